@@ -14,15 +14,17 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// Like [`replace`], with content that `write` produces piece by piece.
 pub fn replace_with(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let unfinished = path.with_extension("new");
-    let written = (|| {
-        let mut file = File::create(&unfinished)?;
-        write(&mut file)?;
-        file.sync_data()?;
-        fs::rename(&unfinished, path)?;
-        File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
-    })();
+    let written = write_and_rename(&unfinished, path, write);
     if written.is_err() {
         let _ = fs::remove_file(&unfinished);
     }
     written
+}
+
+fn write_and_rename(unfinished: &Path, path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
+    let mut file = File::create(unfinished)?;
+    write(&mut file)?;
+    file.sync_data()?;
+    fs::rename(unfinished, path)?;
+    File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
 }

@@ -5,10 +5,10 @@ use metlog_formats::{AcceptAll, Decoded, Entry, Scratch};
 pub fn rejections(code: u8, datagram: &[u8]) -> Option<Vec<(&'static str, u64)>> {
     let mut scratch = Scratch::default();
     let mut decoded = Decoded::default();
-    let at = Entry { index: 0, received_at: 0 };
+    let entry = Entry { index: 0, received_at: 0 };
     scratch.begin();
-    metlog_formats::enter(code, datagram, at, &mut scratch, &mut AcceptAll, &mut decoded);
-    metlog_formats::decode(code, datagram, at, &mut scratch, &mut decoded);
-    decoded.settle(&mut AcceptAll, at);
+    metlog_formats::enter(code, datagram, entry, &mut scratch, &mut AcceptAll, &mut decoded);
+    metlog_formats::decode(code, datagram, entry, &mut scratch, &mut decoded);
+    decoded.settle(&mut AcceptAll, entry);
     (decoded.counts.facts == 0 && !decoded.counts.rejected.is_empty()).then_some(decoded.counts.rejected)
 }

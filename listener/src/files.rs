@@ -31,7 +31,7 @@ const POLL: Duration = Duration::from_millis(50);
 /// How often the status is updated during a backlog.
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 /// Between scans, the thread checks this often whether the listener is stopping.
-const NAP_MAX: Duration = Duration::from_millis(250);
+const SLEEP_MAX: Duration = Duration::from_millis(250);
 /// How many notices of lost or skipped files the status keeps.
 const NOTICES_MAX: usize = 100;
 
@@ -185,7 +185,7 @@ impl Files {
             }
             let until = Instant::now() + if has_more { Duration::ZERO } else { self.follower.rest() };
             while Instant::now() < until && !self.is_interrupted() {
-                std::thread::sleep(until.saturating_duration_since(Instant::now()).min(NAP_MAX));
+                std::thread::sleep(until.saturating_duration_since(Instant::now()).min(SLEEP_MAX));
             }
         }
     }
@@ -268,7 +268,8 @@ impl Files {
             // A backlog must not keep new settings waiting.
             has_more &= !self.is_interrupted();
             if published_at.elapsed() >= PUBLISH_EVERY {
-                self.publish(false);
+                let is_waiting = false;
+                self.publish(is_waiting);
                 published_at = Instant::now();
             }
         }
@@ -306,9 +307,9 @@ impl Files {
         let problems = self.follower.problems().iter().chain(&self.scan_failure).chain(&self.notices);
         let problems: BTreeSet<String> = problems.cloned().collect();
         let failures: BTreeSet<String> = self.follower.failures().iter().chain(&self.scan_failure).cloned().collect();
-        let with_key = |problem: &String| format!("listener.files: {problem}");
-        let warnings = problems.difference(&failures).map(with_key).collect();
-        let failures = failures.iter().map(with_key).collect();
+        let with_prefix = |problem: &String| format!("listener.files: {problem}");
+        let warnings = problems.difference(&failures).map(with_prefix).collect();
+        let failures = failures.iter().map(with_prefix).collect();
         for problem in problems.difference(&self.logged) {
             tracing::warn!("listener.files: {problem}");
         }
@@ -317,7 +318,7 @@ impl Files {
         let mut problems = Vec::from_iter(problems);
         for (parser, (name, throttle)) in self.follower.parsers().iter().zip(&mut self.inputs) {
             for remark in parser.warnings() {
-                let problem = format!("{name}: {}", with_keys(&remark.to_string()));
+                let problem = format!("{name}: {}", options_as_keys(&remark.to_string()));
                 if throttle.admits(&remark, Instant::now()) {
                     tracing::warn!("listener.files: {problem}");
                 }
@@ -344,7 +345,7 @@ impl Files {
         let mut plans = self.follower.plans();
         if !self.has_options {
             for line in plans.iter_mut().flat_map(|log| &mut log.plan) {
-                *line = with_keys(line);
+                *line = options_as_keys(line);
             }
         }
         plans
@@ -356,7 +357,7 @@ impl Files {
         let logged = std::mem::take(&mut self.logged_levels);
         let mut problems = Vec::new();
         for (path, remark) in self.follower.missing_levels() {
-            let problem = format!("{}: {}", path.display(), with_keys(&remark.to_string()));
+            let problem = format!("{}: {}", path.display(), options_as_keys(&remark.to_string()));
             if !logged.contains(path) {
                 tracing::warn!("listener.files: {problem}");
             }
@@ -369,7 +370,7 @@ impl Files {
 
 /// The status row for a file with lines that had no readable time.
 fn undated_row((path, lines, advice): (&Path, u64, &str)) -> Undated {
-    let advice = format!("in [[listener.files]], {}", with_keys(advice));
+    let advice = format!("in [[listener.files]], {}", options_as_keys(advice));
     Undated { source: path.to_string_lossy().into_owned(), lines, advice }
 }
 
@@ -379,7 +380,7 @@ pub fn record_bytes(pipeline: &Pipeline) -> usize {
 }
 
 /// Replaces the options of `metlog replay` in `text` by the configuration's keys: `--time-zone` becomes `time_zone`.
-fn with_keys(text: &str) -> String {
+fn options_as_keys(text: &str) -> String {
     let mut words = Vec::new();
     for word in text.split(' ') {
         let is_option = word.trim_start_matches('(').starts_with("--");

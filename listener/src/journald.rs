@@ -27,9 +27,9 @@ const POLL: Duration = Duration::from_millis(100);
 const POSITIONS_EVERY: Duration = Duration::from_secs(60);
 /// The time between scans grows by this much for each file that the last scan read, since each file needs a
 /// `journalctl` process.
-const REST_PER_FILE: Duration = Duration::from_millis(50);
-const REST_MIN: Duration = Duration::from_millis(500);
-const REST_MAX: Duration = Duration::from_secs(5);
+const PAUSE_PER_FILE: Duration = Duration::from_millis(50);
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// A process that writes nothing for this long has failed.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 const BUFFER_BYTES: usize = 64 << 10;
@@ -86,7 +86,7 @@ impl Journald {
                 return;
             }
             self.report(PROGRAM, [error.to_string()]);
-            self.rest(REST_MAX);
+            self.sleep(PAUSE_MAX);
         }
         self.report(PROGRAM, []);
         while let Some(files) = self.read_new_entries() {
@@ -95,7 +95,7 @@ impl Journald {
             }
             self.report(FILES, self.journal.failures());
             self.report(LOSSES, self.journal.warnings());
-            self.rest((REST_PER_FILE * files).clamp(REST_MIN, REST_MAX));
+            self.sleep((PAUSE_PER_FILE * files).clamp(PAUSE_MIN, PAUSE_MAX));
             if self.has_ended() {
                 self.journal.finish(&mut |parsed| add(&mut self.bulk, parsed));
                 break;
@@ -108,7 +108,7 @@ impl Journald {
         self.end.load(Ordering::Relaxed)
     }
 
-    fn rest(&self, duration: Duration) {
+    fn sleep(&self, duration: Duration) {
         let until = Instant::now() + duration;
         while Instant::now() < until && !self.has_ended() {
             std::thread::sleep(POLL);
@@ -128,10 +128,11 @@ impl Journald {
             let mut command = Command::new("journalctl");
             // Pass the open file as stdin, since after a rotation its path leads to another file.
             command.args(["--output=export", "--all", "--file=/dev/stdin", "--cursor", &cursor]).stdin(file);
-            let outcome = self.read(&mut command, |this, bytes| {
-                let has_more = this.journal.feed(bytes, clock::wall(), &mut |parsed| add(&mut this.bulk, parsed));
-                if this.bulk.bytes() >= bytes_max {
-                    this.store();
+            let outcome = self.read(&mut command, |journald, bytes| {
+                let has_more =
+                    journald.journal.feed(bytes, clock::wall(), &mut |parsed| add(&mut journald.bulk, parsed));
+                if journald.bulk.bytes() >= bytes_max {
+                    journald.store();
                 }
                 has_more
             });
@@ -145,19 +146,19 @@ impl Journald {
         Some(files)
     }
 
-    /// Runs a command, and passes its output to `take` until the output ends, `take` returns false, or the listener
-    /// stops.
-    fn read(&mut self, command: &mut Command, mut take: impl FnMut(&mut Self, &[u8]) -> bool) -> io::Result<()> {
+    /// Runs a command, and passes its output to `consume` until the output ends, `consume` returns false, or the
+    /// listener stops.
+    fn read(&mut self, command: &mut Command, mut consume: impl FnMut(&mut Self, &[u8]) -> bool) -> io::Result<()> {
         let failed = |error: io::Error| io::Error::other(format!("journalctl failed: {error}"));
         let mut process = Journalctl::start(command).map_err(failed)?;
         let mut buffer = vec![0; BUFFER_BYTES];
-        let mut heard_at = Instant::now();
+        let mut last_output_at = Instant::now();
         while !self.has_ended() {
             match process.output.read(&mut buffer) {
                 Ok(0) => return process.outcome().map_err(failed),
-                Ok(read) if !take(self, &buffer[..read]) => break,
-                Ok(_) => heard_at = Instant::now(),
-                Err(_) if heard_at.elapsed() >= SILENCE_MAX => return Err(failed(ErrorKind::TimedOut.into())),
+                Ok(read) if !consume(self, &buffer[..read]) => break,
+                Ok(_) => last_output_at = Instant::now(),
+                Err(_) if last_output_at.elapsed() >= SILENCE_MAX => return Err(failed(ErrorKind::TimedOut.into())),
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => (),
                 Err(error) => return Err(failed(error)),
             }

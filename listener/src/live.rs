@@ -49,11 +49,11 @@ pub(crate) struct Broadcast {
 struct Sent {
     rows: LiveRows,
     /// Rows per table sent before this batch.
-    before: TableMap<u64>,
+    rows_before: TableMap<u64>,
     /// The number of batches sent before this batch.
     batches_before: u64,
     /// The rows' memory reservation, kept until the last reader has taken them.
-    _room: Arc<Reservation>,
+    _reservation: Arc<Reservation>,
 }
 
 impl Broadcast {
@@ -69,21 +69,23 @@ impl Broadcast {
     /// Sends a batch to all readers. Calls must not overlap, so that the counts are in the same order as the batches.
     pub(crate) fn send(&self, table: Table, batch: &RecordBatch) {
         if self.has_readers() {
-            let before = self.counts();
+            let rows_before = self.counts();
             self.rows[table].fetch_add(batch.num_rows() as u64, Ordering::Relaxed);
             let batches_before = self.batches.fetch_add(1, Ordering::Relaxed);
             // If there is no memory for a batch, all readers miss it, and the next batch reports that.
             let Ok(batch) = metlog_model::streams::expand(batch) else { return };
-            let Some(room) = self.budget.reserve(Use::Live, batch.get_array_memory_size() as u64) else { return };
+            let Some(reservation) = self.budget.reserve(Use::Live, batch.get_array_memory_size() as u64) else {
+                return;
+            };
             let rows = LiveRows { table, batch };
-            let _ = self.sender.send(Sent { rows, before, batches_before, _room: Arc::new(room) });
+            let _ = self.sender.send(Sent { rows, rows_before, batches_before, _reservation: Arc::new(reservation) });
         }
     }
 
     pub(crate) fn subscribe(&self) -> Live {
         let receiver = self.sender.subscribe();
         let batches_seen = self.batches.load(Ordering::Relaxed);
-        Live { receiver, seen: self.counts(), batches_seen, pending: None }
+        Live { receiver, rows_seen: self.counts(), batches_seen, pending: None }
     }
 
     fn counts(&self) -> TableMap<u64> {
@@ -96,7 +98,7 @@ impl Broadcast {
 pub struct Live {
     receiver: broadcast::Receiver<Sent>,
     /// The number of rows per table that were sent up to the reader's position.
-    seen: TableMap<u64>,
+    rows_seen: TableMap<u64>,
     /// The number of batches that were sent up to the reader's position.
     batches_seen: u64,
     pending: Option<LiveRows>,
@@ -110,17 +112,17 @@ impl Live {
         }
         loop {
             match self.receiver.recv().await {
-                Ok(Sent { rows, before, batches_before, .. }) => {
-                    let seen = self.seen;
+                Ok(Sent { rows, rows_before, batches_before, .. }) => {
+                    let rows_seen = self.rows_seen;
                     let missed_batches = batches_before.saturating_sub(self.batches_seen);
                     self.batches_seen = batches_before + 1;
-                    self.seen = before;
-                    self.seen[rows.table] += rows.batch.num_rows() as u64;
+                    self.rows_seen = rows_before;
+                    self.rows_seen[rows.table] += rows.batch.num_rows() as u64;
                     if missed_batches == 0 {
                         return Some(LiveEvent::Rows(rows));
                     }
                     self.pending = Some(rows);
-                    let missed = TableMap::of(|table| before[table].saturating_sub(seen[table]));
+                    let missed = TableMap::of(|table| rows_before[table].saturating_sub(rows_seen[table]));
                     return Some(LiveEvent::Missed { batches: missed_batches, rows: missed });
                 }
                 // The counts in the next batch show how many were missed.

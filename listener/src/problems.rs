@@ -34,7 +34,13 @@ impl Problems {
     }
 
     /// The current problems of all subjects with this level.
-    pub fn of(&self, level: Level) -> Vec<String> {
-        lock(&self.0).iter().filter(|(subject, _)| subject.0 == level).flat_map(|(_, all)| all.clone()).collect()
+    pub fn at_level(&self, level: Level) -> Vec<String> {
+        let mut found = Vec::new();
+        for ((subject_level, _), problems) in lock(&self.0).iter() {
+            if *subject_level == level {
+                found.extend_from_slice(problems);
+            }
+        }
+        found
     }
 }

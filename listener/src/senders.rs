@@ -112,7 +112,7 @@ impl Senders {
             self.senders.insert(header.sender, Sender::new(header, received_at));
         }
         let Some(sender) = self.senders.get_mut(&header.sender) else { return Verdict::New };
-        if must_be_plausible && !sender.may_be_at(header.sequence, received_at) {
+        if must_be_plausible && !sender.is_plausible(header.sequence, received_at) {
             sender.implausible += 1;
             return Verdict::Implausible;
         }
@@ -164,12 +164,12 @@ impl Senders {
             self.senders.insert(id, new);
         }
         let Some(sender) = self.senders.get_mut(&id) else { return };
-        if sender.may_be_at(next, received_at) {
+        if sender.is_plausible(next, received_at) {
             let before = sender.losses();
             sender.last_seen = received_at;
             sender.dropped = sender.dropped.max(dropped.min(SEQUENCE_END));
             if let Some(left_at) = left_at {
-                sender.come_back(left_at, next);
+                sender.resume_after_absence(left_at, next);
             }
             if next > sender.next {
                 sender.skip_to(next);
@@ -183,12 +183,12 @@ impl Senders {
             return;
         }
         // Evict in bulk, so that forged senders cannot each force a full scan.
-        let mut silent: Vec<_> = self.senders.values().map(|sender| (sender.last_seen, sender.id)).collect();
-        silent.select_nth_unstable(SENDERS_FORGOTTEN);
-        for (_, id) in &silent[..SENDERS_FORGOTTEN] {
-            if let Some(gone) = self.senders.remove(id) {
-                self.forgotten_lost = self.forgotten_lost.saturating_add(gone.lost);
-                self.forgotten_dropped = self.forgotten_dropped.saturating_add(gone.dropped);
+        let mut by_last_seen: Vec<_> = self.senders.values().map(|sender| (sender.last_seen, sender.id)).collect();
+        by_last_seen.select_nth_unstable(SENDERS_FORGOTTEN);
+        for (_, id) in &by_last_seen[..SENDERS_FORGOTTEN] {
+            if let Some(evicted) = self.senders.remove(id) {
+                self.forgotten_lost = self.forgotten_lost.saturating_add(evicted.lost);
+                self.forgotten_dropped = self.forgotten_dropped.saturating_add(evicted.dropped);
             }
         }
     }
@@ -260,10 +260,10 @@ impl Sender {
     }
 
     /// True if the sender could plausibly have reached `sequence` in the time since its last datagram.
-    fn may_be_at(&self, sequence: u64, received_at: i64) -> bool {
+    fn is_plausible(&self, sequence: u64, received_at: i64) -> bool {
         let seconds = u64::try_from(received_at.saturating_sub(self.last_seen) / SECOND).unwrap_or(0) + 1;
-        let most = self.next.saturating_add(JUMP_MAX).saturating_add(seconds.saturating_mul(DATAGRAMS_PER_SECOND_MAX));
-        sequence < most.min(SEQUENCE_END)
+        let limit = self.next.saturating_add(JUMP_MAX).saturating_add(seconds.saturating_mul(DATAGRAMS_PER_SECOND_MAX));
+        sequence < limit.min(SEQUENCE_END)
     }
 
     /// Counts the numbers before `sequence` as lost. `sequence` must not be below the next expected number.
@@ -278,7 +278,7 @@ impl Sender {
     /// Skips the numbers from `left_at` up to `next`, which the sender sent to other addresses, without counting them
     /// as lost. If this listener has seen any of those numbers, the other address also led to this listener, so nothing
     /// is skipped and the missing numbers count as lost.
-    fn come_back(&mut self, left_at: u64, next: u64) {
+    fn resume_after_absence(&mut self, left_at: u64, next: u64) {
         if self.next <= left_at {
             self.skip_to(left_at);
             let lost = self.lost;
@@ -304,7 +304,9 @@ impl Sender {
         self.seen[word] |= bit;
         self.late += 1;
         // Datagrams sent before tracking began were never counted as lost.
-        self.lost -= u64::from(sequence >= self.first && self.lost > 0);
+        if sequence >= self.first && self.lost > 0 {
+            self.lost -= 1;
+        }
         Verdict::Late
     }
 

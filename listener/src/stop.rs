@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// Wait before sealing is retried.
-const SEAL_AGAIN: Duration = Duration::from_secs(1);
+const SEAL_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The longest wait for input that has already been sent. Under steady traffic, a socket may never be empty.
 const INPUT_WAIT: Duration = Duration::from_secs(2);
 /// The longest that [`Listener::deliver_rest`] takes.
@@ -28,8 +28,8 @@ pub struct Stopped {
     pub waiting: Vec<String>,
 }
 
-async fn until(holds: impl Fn() -> bool) {
-    while !holds() {
+async fn wait_until(condition: impl Fn() -> bool) {
+    while !condition() {
         sleep(TICK).await;
     }
 }
@@ -46,22 +46,23 @@ impl Listener {
                 .with_ordered(|ordered| ordered.aggregator.has_open_data().then(|| ordered.aggregator.window_serial()))
         };
         let delivered = async {
-            let _ = timeout(INPUT_WAIT, until(|| self.inner.barrier.is_passed())).await;
+            let _ = timeout(INPUT_WAIT, wait_until(|| self.inner.barrier.is_passed())).await;
             if let Some(window) = open_window() {
                 // Seal now: the process may be killed before the window ends, and the other rows need not wait for the
                 // window.
                 self.seal_content().await;
-                until(|| pipeline.active.with_ordered(|ordered| ordered.aggregator.window_serial()) != window).await;
+                wait_until(|| pipeline.active.with_ordered(|ordered| ordered.aggregator.window_serial()) != window)
+                    .await;
             }
             self.seal().await;
             let last = pipeline.outbox.active_segment() - 1;
-            until(|| pipeline.outbox.lacking(last).is_empty()).await;
+            wait_until(|| pipeline.outbox.lacking(last).is_empty()).await;
             pipeline.outbox.end_queues_with(last);
-            until(|| !pipeline.outbox.is_queued(last)).await;
+            wait_until(|| !pipeline.outbox.is_queued(last)).await;
         };
         tokio::select! {
             () = delivered => true,
-            () = until(|| self.has_lost_its_directory()) => false,
+            () = wait_until(|| self.has_lost_its_directory()) => false,
         }
     }
 
@@ -73,14 +74,14 @@ impl Listener {
         let is_failing =
             |sink: &String| lock(&self.inner.sinks).get(&**sink).is_some_and(|state| state.failing.is_some());
         let ended = async {
-            until(|| self.inner.intake.have_ended()).await;
+            wait_until(|| self.inner.intake.have_ended()).await;
             self.inner.submit.finished().await;
         };
         let delivered = async {
             let _ = timeout(INPUT_WAIT, ended).await;
             self.seal_content().await;
             let last = outbox.active_segment() - 1;
-            until(|| outbox.lacking(last).iter().all(is_failing)).await;
+            wait_until(|| outbox.lacking(last).iter().all(is_failing)).await;
         };
         let _ = timeout(REST_WAIT, delivered).await;
     }
@@ -98,14 +99,14 @@ impl Listener {
         self.end_intake();
         self.inner.datagrams.end();
         // Wait even in a hurry, because input that these threads still accept must be synced and counted below.
-        until(|| self.inner.intake.have_ended() && self.inner.datagrams.have_ended()).await;
+        wait_until(|| self.inner.intake.have_ended() && self.inner.datagrams.have_ended()).await;
         let pipeline = &self.inner.pipeline;
         let drained = async {
             pipeline.outbox.end_queues_with(u64::MAX);
             self.inner.submit.finished().await;
-            until(|| !pipeline.active.has_open_data()).await;
+            wait_until(|| !pipeline.active.has_open_data()).await;
             self.seal().await;
-            until(|| pipeline.outbox.is_drained()).await;
+            wait_until(|| pipeline.outbox.is_drained()).await;
         };
         tokio::select! {
             biased;
@@ -120,7 +121,7 @@ impl Listener {
     /// Ends the deliveries, and every input but datagrams. After that, the listener no longer needs its runtime.
     pub async fn end_deliveries(&self) {
         self.end_intake();
-        until(|| self.inner.intake.have_ended()).await;
+        wait_until(|| self.inner.intake.have_ended()).await;
         let deliveries = std::mem::take(&mut *lock(&self.inner.deliveries));
         for delivery in &deliveries {
             delivery.abort();
@@ -166,8 +167,8 @@ impl Listener {
 
     async fn seal(&self) {
         while let Err(error) = self.inner.pipeline.sealer.seal() {
-            let soon = error.kind() == std::io::ErrorKind::WouldBlock;
-            sleep(if soon { TICK } else { SEAL_AGAIN }).await;
+            let is_briefly_blocked = error.kind() == std::io::ErrorKind::WouldBlock;
+            sleep(if is_briefly_blocked { TICK } else { SEAL_RETRY_PAUSE }).await;
         }
     }
 

@@ -82,11 +82,11 @@ fn texts(attributes: Attributes<'_>) -> Vec<(String, String)> {
 /// Call [`flush`](crate::flush) before reading, because the sender thread delivers asynchronously.
 #[derive(Debug, Clone, Default)]
 pub struct Captured {
-    kept: Arc<Mutex<Kept>>,
+    contents: Arc<Mutex<Contents>>,
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct Contents {
     datagrams: Vec<Vec<u8>>,
     lines: Vec<String>,
 }
@@ -94,15 +94,15 @@ struct Kept {
 impl Captured {
     /// The messages, in the order in which they were sent.
     pub fn messages(&self) -> Vec<Message> {
-        let kept = self.kept();
-        let datagrams = kept.datagrams.iter().filter_map(|bytes| Datagram::decode(bytes).ok());
+        let contents = self.contents();
+        let datagrams = contents.datagrams.iter().filter_map(|bytes| Datagram::decode(bytes).ok());
         datagrams.flat_map(|datagram| datagram.messages()).flatten().map(|message| message.to_message()).collect()
     }
 
     /// The spans, in the order in which they ended.
     pub fn spans(&self) -> Vec<CapturedSpan> {
-        let kept = self.kept();
-        let datagrams = kept.datagrams.iter().filter_map(|bytes| Datagram::decode(bytes).ok());
+        let contents = self.contents();
+        let datagrams = contents.datagrams.iter().filter_map(|bytes| Datagram::decode(bytes).ok());
         let frames = datagrams.flat_map(|datagram| datagram.frames()).flatten();
         frames
             .filter_map(|frame| if let Frame::Span(view) = frame { Some(CapturedSpan::from_view(&view)) } else { None })
@@ -111,33 +111,33 @@ impl Captured {
 
     /// The datagrams of messages, as they would have gone over the network.
     pub fn datagrams(&self) -> Vec<Vec<u8>> {
-        self.kept().datagrams.clone()
+        self.contents().datagrams.clone()
     }
 
     /// Removes and returns the datagrams in one step, so that a datagram that arrives meanwhile is not missed.
     pub fn take_datagrams(&self) -> Vec<Vec<u8>> {
-        std::mem::take(&mut self.kept().datagrams)
+        std::mem::take(&mut self.contents().datagrams)
     }
 
     /// The statsd lines, in the order in which they were sent.
     pub fn statsd_lines(&self) -> Vec<String> {
-        self.kept().lines.clone()
+        self.contents().lines.clone()
     }
 
     /// Discards everything captured so far.
     pub fn clear(&self) {
-        *self.kept() = Kept::default();
+        *self.contents() = Contents::default();
     }
 
     pub(crate) fn keep_datagram(&self, bytes: &[u8]) {
-        self.kept().datagrams.push(bytes.to_owned());
+        self.contents().datagrams.push(bytes.to_owned());
     }
 
     pub(crate) fn keep_lines(&self, bytes: &[u8]) {
-        self.kept().lines.extend(String::from_utf8_lossy(bytes).lines().map(str::to_owned));
+        self.contents().lines.extend(String::from_utf8_lossy(bytes).lines().map(str::to_owned));
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn contents(&self) -> MutexGuard<'_, Contents> {
+        self.contents.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

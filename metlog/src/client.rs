@@ -7,7 +7,7 @@ use crate::outcome::{Outcome, Stats};
 use crate::statsd::{Number, Statsd, Tags};
 use crate::tagged::Tagged;
 use crate::timer::Timer;
-use crate::trace::{Context, Entered, Span, To};
+use crate::trace::{ClientRef, Context, Entered, Span};
 use metlog_wire::v1::{Ping, Probe};
 use std::fmt::Display;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ impl Client {
     /// If the configuration is invalid. A missing network or thread is not an error: messages are dropped and counted.
     pub fn new(config: Config) -> Result<Client, ConfigError> {
         let emitter = Arc::new(Emitter::new(config.settings()?));
-        config.warn_if_statsd_is_left_behind();
+        config.warn_if_statsd_goes_elsewhere();
         Ok(Client { owner: Arc::new(Owner { emitter }) })
     }
 
@@ -90,16 +90,16 @@ impl Client {
 
     /// Starts a child of the current span, or a new trace, without making the new span current.
     pub fn start_span(&self, name: &str) -> Span {
-        Span::start_here(self.to(), name)
+        Span::start_here(self.downgrade(), name)
     }
 
     /// Like [`Client::start_span`], with an explicit parent. `None` starts a new trace.
     pub fn start_span_of(&self, parent: Option<&Context>, name: &str) -> Span {
-        Span::start(self.to(), parent, name)
+        Span::start(self.downgrade(), parent, name)
     }
 
-    pub(crate) fn to(&self) -> To {
-        To::Client(Arc::downgrade(self.emitter()))
+    pub(crate) fn downgrade(&self) -> ClientRef {
+        ClientRef::Client(Arc::downgrade(self.emitter()))
     }
 
     /// Sends a summary of network probes for the *mesh*, metlog's network prober. The message filters do not apply.

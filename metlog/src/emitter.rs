@@ -36,11 +36,12 @@ impl Emitter {
         let pipes = Arc::new(Pipes::start(settings.clone()));
         let statsd = settings.statsd.as_ref().map(|statsd| Statsd::new(&statsd.prefix, pipes.clone()));
         let unfiltered = settings.filters.is_empty();
-        let resource = (!settings.service_version.is_empty()).then(|| {
-            let mut resource = Encoded::default();
-            resource.attribute(VERSION, settings.service_version.as_str().into());
-            resource
-        });
+        let mut resource = None;
+        if !settings.service_version.is_empty() {
+            let mut attributes = Encoded::default();
+            attributes.attribute(VERSION, settings.service_version.as_str().into());
+            resource = Some(attributes);
+        }
         Emitter { settings, pipes, statsd, unfiltered, resource }
     }
 
@@ -62,7 +63,7 @@ impl Emitter {
         if !self.is_timed(name) {
             return Outcome::Off;
         }
-        if !sample::takes(rate) {
+        if !sample::is_sampled(rate) {
             return Outcome::SampledOut;
         }
         self.timed(name, elapsed, rate, tags)

@@ -24,10 +24,10 @@ impl Filters {
 
     /// True if a message of this type and severity is sent.
     pub fn passes(&self, r#type: &str, severity: Severity) -> bool {
-        self.severity_max.is_none_or(|most| severity <= most)
+        self.severity_max.is_none_or(|limit| severity <= limit)
             && !self.type_blacklist.contains(r#type)
             && (self.type_whitelist.is_empty() || self.type_whitelist.contains(r#type))
-            && self.type_severity_max.get(r#type).is_none_or(|&most| severity <= most)
+            && self.type_severity_max.get(r#type).is_none_or(|&limit| severity <= limit)
     }
 }
 

@@ -7,7 +7,7 @@ use crate::outcome::{Outcome, Stats};
 use crate::statsd::{Number, Statsd, Tags};
 use crate::tagged::Tagged;
 use crate::timer::Timer;
-use crate::trace::{Context, Entered, Span, To};
+use crate::trace::{ClientRef, Context, Entered, Span};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,12 +72,12 @@ pub fn span_of(parent: Option<&Context>, name: &str) -> Entered<'static> {
 
 /// Starts a child of the current span, or a new trace, without making the new span current.
 pub fn start_span(name: &str) -> Span {
-    Span::start_here(To::Global, name)
+    Span::start_here(ClientRef::Global, name)
 }
 
 /// Like [`start_span`], with an explicit parent. `None` starts a new trace.
 pub fn start_span_of(parent: Option<&Context>, name: &str) -> Span {
-    Span::start(To::Global, parent, name)
+    Span::start(ClientRef::Global, parent, name)
 }
 
 fn on_statsd(call: impl FnOnce(&Statsd) -> Outcome) -> Outcome {

@@ -7,10 +7,10 @@ mod spans;
 use crate::client::Client;
 use crate::emitter::Emitter;
 use crate::message::MessageBuilder;
-use crate::trace::{Span, To};
+use crate::trace::{ClientRef, Span};
 use fields::Scopes;
 use metlog_wire::Severity;
-use spans::{Described, Spans};
+use spans::{SpanVisitor, Spans};
 use std::sync::Arc;
 use tracing_core::span::{Attributes, Id, Record};
 use tracing_core::{Event, Level, Subscriber};
@@ -108,14 +108,14 @@ impl<S: Subscriber> tracing_subscriber::Layer<S> for Layer {
             None if attributes.is_contextual() => context.current_span().id().cloned(),
             None => None,
         };
-        let to = self.client.as_ref().map_or(To::Global, Client::to);
-        spans.begin(to, attributes, id, parent.as_ref());
+        let client = self.client.as_ref().map_or(ClientRef::Global, Client::downgrade);
+        spans.begin(client, attributes, id, parent.as_ref());
     }
 
     fn on_record(&self, id: &Id, values: &Record<'_>, _: Context<'_, S>) {
         self.scopes.record(id, values);
         if let Some(spans) = &self.spans {
-            spans.with(id, |span| values.record(&mut Described(span)));
+            spans.with(id, |span| values.record(&mut SpanVisitor(span)));
         }
     }
 
@@ -148,13 +148,13 @@ impl<S: Subscriber> tracing_subscriber::Layer<S> for Layer {
 
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let Some(emitter) = self.emitter() else { return };
-        let found = self.scopes.fields_of(event);
+        let recorded = self.scopes.fields_of(event);
         let metadata = event.metadata();
-        let mut message = MessageBuilder::new(Some(emitter), found.payload.as_str())
+        let mut message = MessageBuilder::new(Some(emitter), recorded.payload.as_str())
             .of_type(&self.r#type)
             .logger(metadata.target())
             .severity(severity(*metadata.level()));
-        for (name, value) in &found.fields {
+        for (name, value) in &recorded.fields {
             message = message.field(name, value.as_str());
         }
         message.send_record();

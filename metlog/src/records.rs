@@ -129,7 +129,7 @@ impl Log {
         }
     }
 
-    fn takes(&self, metadata: &Metadata<'_>) -> bool {
+    fn is_enabled(&self, metadata: &Metadata<'_>) -> bool {
         let covers = |module: &str| {
             metadata.target().strip_prefix(module).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
         };
@@ -175,18 +175,18 @@ fn severity(level: Level) -> Severity {
 impl log::Log for Log {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         let other = || self.other.as_ref().is_some_and(|(logger, _)| logger.enabled(metadata));
-        (self.emitter().is_some() && self.takes(metadata)) || other()
+        (self.emitter().is_some() && self.is_enabled(metadata)) || other()
     }
 
     fn log(&self, record: &Record<'_>) {
-        let takes = self.takes(record.metadata());
+        let is_enabled = self.is_enabled(record.metadata());
         let Some(_guard) = LoggingGuard::enter() else {
-            if let Some(emitter) = self.emitter().filter(|_| takes) {
+            if let Some(emitter) = self.emitter().filter(|_| is_enabled) {
                 emitter.pipes.current().count_dropped();
             }
             return;
         };
-        if let Some(emitter) = self.emitter().filter(|_| takes) {
+        if let Some(emitter) = self.emitter().filter(|_| is_enabled) {
             self.send(emitter, record);
         }
         if let Some((logger, _)) = self.other.as_ref().filter(|(logger, _)| logger.enabled(record.metadata())) {
@@ -207,9 +207,9 @@ impl log::Log for Log {
 
 impl fmt::Debug for Log {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut shown = f.debug_struct("Log");
-        shown.field("client", &self.client).field("type", &self.r#type).field("level", &self.level);
-        shown.field("levels", &self.levels).finish_non_exhaustive()
+        let mut debug = f.debug_struct("Log");
+        debug.field("client", &self.client).field("type", &self.r#type).field("level", &self.level);
+        debug.field("levels", &self.levels).finish_non_exhaustive()
     }
 }
 
@@ -220,9 +220,9 @@ impl LoggingGuard {
     fn enter() -> Option<LoggingGuard> {
         // A thread that is exiting can no longer access its thread-local flag. Its records are dropped, because
         // recursion could not be detected.
-        let was = LOGGING.try_with(|logging| logging.replace(true)).unwrap_or(true);
+        let was_logging = LOGGING.try_with(|logging| logging.replace(true)).unwrap_or(true);
         // A guard must not even be created for a nested record, because dropping the guard clears the flag.
-        if was { None } else { Some(LoggingGuard) }
+        if was_logging { None } else { Some(LoggingGuard) }
     }
 }
 

@@ -35,9 +35,10 @@ impl<T> Slot<T> {
         }
     }
 
-    /// Stores `new` if the slot still holds `seen`, which is then leaked. Otherwise changes nothing and returns false.
-    pub fn replace(&self, seen: Option<&T>, new: Option<Arc<T>>) -> bool {
-        let expected = seen.map_or(ptr::null_mut(), |seen| ptr::from_ref(seen).cast_mut());
+    /// Stores `new` if the slot still holds `current`, which is then leaked. Otherwise changes nothing and returns
+    /// false.
+    pub fn replace(&self, current: Option<&T>, new: Option<Arc<T>>) -> bool {
+        let expected = current.map_or(ptr::null_mut(), |current| ptr::from_ref(current).cast_mut());
         let offered = new.map_or(ptr::null_mut(), |new| Arc::into_raw(new).cast_mut());
         if self.pointer.compare_exchange(expected, offered, Ordering::AcqRel, Ordering::Acquire).is_ok() {
             return true;
@@ -70,13 +71,13 @@ mod tests {
         let one = Arc::new(1);
         let two = Arc::new(2);
         assert!(slot.replace(None, Some(one.clone())));
-        let seen = slot.get();
-        assert_eq!(seen, Some(&1));
+        let current = slot.get();
+        assert_eq!(current, Some(&1));
         assert!(!slot.replace(None, Some(two.clone())), "it is no longer empty");
         assert_eq!(Arc::strong_count(&two), 1, "what was not taken is freed");
-        assert!(slot.replace(seen, Some(two.clone())));
-        assert!(!slot.replace(seen, None), "it is no longer the first");
-        assert_eq!((seen, slot.get()), (Some(&1), Some(&2)), "a replaced value can still be read");
+        assert!(slot.replace(current, Some(two.clone())));
+        assert!(!slot.replace(current, None), "it is no longer the first");
+        assert_eq!((current, slot.get()), (Some(&1), Some(&2)), "a replaced value can still be read");
         assert_eq!((Arc::strong_count(&one), Arc::strong_count(&two)), (2, 2));
     }
 
@@ -95,10 +96,10 @@ mod tests {
         let slot = &Slot::<Vec<u64>>::empty();
         let add = |number: u64| {
             loop {
-                let seen = slot.get();
-                let mut next = seen.cloned().unwrap_or_default();
+                let current = slot.get();
+                let mut next = current.cloned().unwrap_or_default();
                 next.push(number);
-                if slot.replace(seen, Some(Arc::new(next))) {
+                if slot.replace(current, Some(Arc::new(next))) {
                     return;
                 }
             }

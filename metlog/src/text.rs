@@ -30,8 +30,8 @@ impl<const N: usize> InlineText<N> {
     pub fn push_str(&mut self, text: &str) {
         let end = self.length + text.len();
         match self.bytes.get_mut(self.length..end) {
-            Some(place) if self.long.is_none() => {
-                place.copy_from_slice(text.as_bytes());
+            Some(target) if self.long.is_none() => {
+                target.copy_from_slice(text.as_bytes());
                 self.length = end;
             }
             _ => self.push_long(text),

@@ -18,7 +18,7 @@ impl<'a> Timer<'a> {
     pub(crate) fn start(emitter: Option<&'a Emitter>, name: &'a str, rate: f64) -> Timer<'a> {
         let running = match emitter {
             Some(emitter) if emitter.is_timed(name) => {
-                if sample::takes(rate) {
+                if sample::is_sampled(rate) {
                     Ok((emitter, Instant::now()))
                 } else {
                     Err(Outcome::SampledOut)

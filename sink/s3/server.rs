@@ -26,7 +26,7 @@ use tokio::net::{TcpListener, TcpStream};
 /// Responses by their request's target; `None` until the first `OPTIONS /freeze`.
 type Listings = Option<HashMap<String, Bytes>>;
 
-fn frozen() -> MutexGuard<'static, Listings> {
+fn frozen_listings() -> MutexGuard<'static, Listings> {
     static LISTINGS: Mutex<Listings> = Mutex::new(None);
     LISTINGS.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -50,27 +50,30 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 async fn serve(stream: TcpStream, service: S3Service) {
-    let answer = service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
+    let handler = service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
         let service = service.clone();
         if request.uri().path() == "/freeze" {
-            *frozen() = Some(HashMap::new());
+            *frozen_listings() = Some(HashMap::new());
         }
         // The parent process may not be reading.
         let _ = writeln!(std::io::stdout(), "{} {}", request.method(), request.uri());
         async move { Ok::<_, Infallible>(respond(service, request.map(Body::from)).await) }
     });
-    let _ = Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), answer).await;
+    let _ = Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), handler).await;
 }
 
 async fn respond(service: S3Service, request: hyper::Request<Body>) -> Response<Body> {
     let target = request.uri().to_string();
-    let repeated = frozen().as_ref().and_then(|listings| listings.get(&target).cloned());
-    if let Some(listing) = repeated {
+    let cached = frozen_listings().as_ref().and_then(|listings| listings.get(&target).cloned());
+    if let Some(listing) = cached {
         return Response::new(Body::from(listing));
     }
     let response = service.call(request).await.unwrap_or_else(|_| Response::new(Body::empty()));
     let is_listing = target.contains("list-type=") && response.status().is_success();
-    if let (true, Some(listings), Some(body)) = (is_listing, frozen().as_mut(), response.body().bytes()) {
+    if let Some(listings) = frozen_listings().as_mut()
+        && let Some(body) = response.body().bytes()
+        && is_listing
+    {
         listings.insert(target, body);
     }
     response

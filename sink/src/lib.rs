@@ -82,9 +82,9 @@ impl Batch {
     /// timestamp does count, although it is in the same table.
     pub fn fact_rows(&self) -> u64 {
         let rows: u64 = Table::ALL.into_iter().map(|table| table.definition().counted(self.row_count(table))).sum();
-        let of_windows = self.windows.iter().flat_map(|window| &window.rows).filter(|row| row.fresh).count() as u64;
+        let window_rows = self.windows.iter().flat_map(|window| &window.rows).filter(|row| row.fresh).count() as u64;
         // A sink that takes windows is not given the windows' rows, so never subtract more rows than the table has.
-        rows - of_windows.min(self.row_count(Table::Metrics))
+        rows - window_rows.min(self.row_count(Table::Metrics))
     }
 
     /// The number of statsd values in the batch's windows.

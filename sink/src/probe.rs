@@ -11,8 +11,8 @@ pub const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// # Errors
 /// A description of the problem, for an operator.
 pub async fn probe(sink: &mut dyn Sink) -> Result<(), SinkError> {
-    let late = |_| SinkError::retry(format!("no response within {PROBE_TIMEOUT:?}"));
-    tokio::time::timeout(PROBE_TIMEOUT, sink.probe()).await.map_err(late)?
+    let timed_out = |_| SinkError::retry(format!("no response within {PROBE_TIMEOUT:?}"));
+    tokio::time::timeout(PROBE_TIMEOUT, sink.probe()).await.map_err(timed_out)?
 }
 
 /// Checks all sinks concurrently, each for at most [`PROBE_TIMEOUT`]. Returns named results in the same order.

@@ -56,14 +56,16 @@ pub struct Redelivery {
 impl Redelivery {
     /// Removes the document if it was delivered.
     pub(crate) fn finish(file: PathBuf, result: Result<u64, SinkError>) -> Redelivery {
-        let remove = |rows| {
-            let kept = |error| SinkError::retry(format!("it was delivered, but cannot be removed: {error}"));
-            std::fs::remove_file(&file).map_err(kept)?;
-            // Ignore a failure, because a reason without its document is never read.
-            let _ = std::fs::remove_file(file.with_extension("reason.txt"));
-            Ok(rows)
-        };
-        Redelivery { result: result.and_then(remove), file }
+        if result.is_err() {
+            return Redelivery { file, result };
+        }
+        if let Err(error) = std::fs::remove_file(&file) {
+            let error = SinkError::retry(format!("it was delivered, but cannot be removed: {error}"));
+            return Redelivery { file, result: Err(error) };
+        }
+        // Ignore a failure, because a reason without its document is never read.
+        let _ = std::fs::remove_file(file.with_extension("reason.txt"));
+        Redelivery { file, result }
     }
 }
 

@@ -31,7 +31,7 @@ pub struct Load {
 
 impl Load {
     /// The size of one series.
-    pub fn of(identity: &Identity) -> Load {
+    pub fn from_identity(identity: &Identity) -> Load {
         let text_bytes = identity.text_bytes();
         let memory_bytes = SERIES_BYTES + identity.tags.len() * TAG_BYTES + text_bytes * TEXT_COPIES;
         Load { series: 1, text_bytes, memory_bytes, gauges: usize::from(identity.kind == MetricKind::Gauge) }
@@ -47,12 +47,12 @@ impl Load {
         self.combine(self, |amount, _| amount / 10)
     }
 
-    fn combine(self, other: Load, by: fn(usize, usize) -> usize) -> Load {
+    fn combine(self, other: Load, operation: fn(usize, usize) -> usize) -> Load {
         Load {
-            series: by(self.series, other.series),
-            text_bytes: by(self.text_bytes, other.text_bytes),
-            memory_bytes: by(self.memory_bytes, other.memory_bytes),
-            gauges: by(self.gauges, other.gauges),
+            series: operation(self.series, other.series),
+            text_bytes: operation(self.text_bytes, other.text_bytes),
+            memory_bytes: operation(self.memory_bytes, other.memory_bytes),
+            gauges: operation(self.gauges, other.gauges),
         }
     }
 }
@@ -69,9 +69,9 @@ impl Census {
         self.total
     }
 
-    /// True if `more` can be added without exceeding `limit`.
-    pub fn has_room(&self, more: Load, limit: Load) -> bool {
-        let total = self.total.combine(more, usize::saturating_add);
+    /// True if `added` can be added without exceeding `limit`.
+    pub fn has_room(&self, added: Load, limit: Load) -> bool {
+        let total = self.total.combine(added, usize::saturating_add);
         total.series <= limit.series && total.text_bytes <= limit.text_bytes && total.memory_bytes <= limit.memory_bytes
     }
 
@@ -95,11 +95,11 @@ impl Census {
         }
     }
 
-    fn change(&mut self, window: i64, load: Load, by: fn(usize, usize) -> usize) {
-        self.total = self.total.combine(load, by);
-        let of_window = self.by_window.entry(window).or_default();
-        *of_window = of_window.combine(load, by);
-        if of_window.series == 0 {
+    fn change(&mut self, window: i64, load: Load, operation: fn(usize, usize) -> usize) {
+        self.total = self.total.combine(load, operation);
+        let window_load = self.by_window.entry(window).or_default();
+        *window_load = window_load.combine(load, operation);
+        if window_load.series == 0 {
             self.by_window.remove(&window);
         }
     }

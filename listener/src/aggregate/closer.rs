@@ -79,9 +79,10 @@ impl Closer {
         let mut ended = Vec::new();
         for (identity, data) in fresh {
             let gauge = if let Data::Gauge(value) = data { value } else { 0.0 };
-            match is_unset(gauge) {
-                true => ended.push(Arc::clone(&identity)),
-                false => rows.push(row(&identity, true, data.row(percentiles))),
+            if is_unset(gauge) {
+                ended.push(Arc::clone(&identity));
+            } else {
+                rows.push(row(&identity, true, data.row(percentiles)));
             }
             self.known.insert(identity, Known { last_value: open.end, gauge });
         }
@@ -91,7 +92,9 @@ impl Closer {
             rows.push(row(identity, false, Data::idle_row(identity.kind, known.gauge)));
         }
         if let Some(latest) = set_back {
-            self.known.values_mut().for_each(|known| known.last_value = known.last_value.min(latest));
+            for known in self.known.values_mut() {
+                known.last_value = known.last_value.min(latest);
+            }
         }
         rows.sort_unstable_by(|a, b| (&a.name, a.data.kind(), &a.tags).cmp(&(&b.name, b.data.kind(), &b.tags)));
         ended.sort_unstable_by(|a, b| (&a.name, &a.tags).cmp(&(&b.name, &b.tags)));
@@ -114,25 +117,27 @@ impl Closer {
     /// The full aggregation state at the moment of `cut`: the known series, and the open window's data.
     pub fn state(&self, cut: &Cut) -> State {
         let open = Part::merged(&cut.parts);
-        let mut all: Vec<(SeriesState, Option<Data>)> = Vec::with_capacity(self.known.len() + open.len());
-        let mut places: HashMap<&Arc<Identity>, usize> = HashMap::with_capacity(self.known.len());
+        let mut series_states: Vec<(SeriesState, Option<Data>)> = Vec::with_capacity(self.known.len() + open.len());
+        let mut indices: HashMap<&Arc<Identity>, usize> = HashMap::with_capacity(self.known.len());
         for (identity, known) in &self.known {
-            places.insert(identity, all.len());
-            all.push((SeriesState::new(identity, known.last_value, known.gauge), None));
+            indices.insert(identity, series_states.len());
+            series_states.push((SeriesState::new(identity, known.last_value, known.gauge), None));
         }
         for (identity, data) in &open {
             let gauge = if let Data::Gauge(value) = data { *value } else { 0.0 };
             let fresh = (SeriesState::new(identity, cut.open.end, gauge), Some(data.clone()));
-            match places.get(identity) {
-                Some(at) => all[*at] = fresh,
-                None => all.push(fresh),
+            match indices.get(identity) {
+                Some(index) => series_states[*index] = fresh,
+                None => series_states.push(fresh),
             }
         }
         let gauges = cut.gauges.clone();
         let mut state = State { open: cut.open.clone(), overflow: cut.overflow.clone(), gauges, ..State::default() };
-        for (at, (series, data)) in all.into_iter().enumerate() {
+        for (index, (series, data)) in series_states.into_iter().enumerate() {
             state.series.push(series);
-            state.data.extend(data.map(|data| (at as u32, data)));
+            if let Some(data) = data {
+                state.data.push((index as u32, data));
+            }
         }
         state
     }

@@ -88,29 +88,29 @@ impl Totals {
     ) -> Result<(Delta, bool), &'static str> {
         let writer = self.admit(series, &total, received_at, writers_max)?;
         let known = self.histories.of_writers.get(&writer).copied();
-        let before = match known {
+        let previous_writer = match known {
             Some(_) => None,
             None => Arc::make_mut(&mut self.histories).newest.insert(key(&[series.bytes]), writer),
         };
         let mut history = known.unwrap_or_default();
-        let mut adds_up = false;
+        let mut is_rebuildable = false;
         let increase = match self.writers.get(&writer) {
             Some(last) => {
-                let is_exact = |(then, now): (&f64, &f64)| now.is_nan() || then + (now - then) == *now;
-                adds_up = history.time == last.time && history.constants == constants;
-                adds_up &= last.numbers.iter().zip(&total.numbers).all(is_exact);
+                let is_exact = |(earlier, now): (&f64, &f64)| now.is_nan() || earlier + (now - earlier) == *now;
+                is_rebuildable = history.time == last.time && history.constants == constants;
+                is_rebuildable &= last.numbers.iter().zip(&total.numbers).all(is_exact);
                 // A reader that adds up histograms can only reach a coarser scale, so a finer one cannot be rebuilt.
-                adds_up &= total.scale <= last.scale;
+                is_rebuildable &= total.scale <= last.scale;
                 last.increase(&total)
             }
             None if total.start == 0 || total.start == total.time => Some(baseline(&total)),
-            None => before.and_then(|before| {
-                let last = self.writers.get(&before)?;
-                let its_history = *self.histories.of_writers.get(&before)?;
-                let increase = last.increase(&total).filter(|_| its_history.is_continued_by(last, &total))?;
-                history = its_history;
-                Some(increase)
-            }),
+            None => match previous_writer.and_then(|previous| self.continue_from(previous, &total)) {
+                Some((increase, previous_history)) => {
+                    history = previous_history;
+                    Some(increase)
+                }
+                None => None,
+            },
         };
         if let Some(increase) = increase.as_ref().filter(|increase| increase.since < total.time) {
             history.peak_rate = history.peak_rate_with(&increase.by.numbers, increase.since, total.time);
@@ -118,10 +118,19 @@ impl Totals {
         // If a missing number, such as a histogram's sum, comes back, the total cannot be rebuilt from increases. A
         // number that is always missing does no harm.
         let lacks_number = total.numbers.iter().any(|number| number.is_nan());
-        adds_up &= lacks_number || !history.lacked_number;
+        is_rebuildable &= lacks_number || !history.lacked_number;
         history = History { time: total.time, constants, lacked_number: lacks_number, ..history };
         Arc::make_mut(&mut self.histories).of_writers.insert(writer, history);
-        Ok((self.record(writer, total, increase, received_at), adds_up))
+        Ok((self.record(writer, total, increase, received_at), is_rebuildable))
+    }
+
+    /// The increase since the last point of the writer `previous`, and that writer's history, if `total` continues
+    /// that writer's count.
+    fn continue_from(&self, previous: Key, total: &Total) -> Option<(Delta, History)> {
+        let last = self.writers.get(&previous)?;
+        let history = *self.histories.of_writers.get(&previous)?;
+        let increase = last.increase(total)?;
+        history.is_continued_by(last, total).then_some((increase, history))
     }
 
     /// Like [`Totals::advance`], for a journal of the second revision: every new writer counts in full, unless its
@@ -182,7 +191,10 @@ impl Totals {
         let increase = match self.writers.get(&key) {
             Some(last) if total.time <= last.time && total.start <= last.start => return Err(NOT_NEWER),
             Some(last) => last.increase(&total).filter(|_| last.start == total.start),
-            None => self.make_room(received_at, series_max).map(|()| None)?,
+            None => {
+                self.make_room(received_at, series_max)?;
+                None
+            }
         };
         Ok(self.record(key, total, increase, received_at))
     }
@@ -193,8 +205,9 @@ impl Totals {
         let old_key = key(&[series]);
         if self.writers.get(&old_key).is_some_and(|last| last.start == start) {
             let writers = Arc::make_mut(&mut self.writers);
-            let last = writers.remove(&old_key);
-            writers.extend(last.map(|last| (new_key, last)));
+            if let Some(last) = writers.remove(&old_key) {
+                writers.insert(new_key, last);
+            }
         }
     }
 
@@ -214,10 +227,10 @@ impl Totals {
         let Total { start, time, mut numbers, scale, buckets, .. } = total.clone();
         // For a missing (NaN) number, keep the amount that was counted so far, so that the next increase covers the
         // gap.
-        for (at, number) in numbers.iter_mut().enumerate().filter(|(_, number)| number.is_nan()) {
+        for (index, number) in numbers.iter_mut().enumerate().filter(|(_, number)| number.is_nan()) {
             *number = match (&increase, writers.get(&key)) {
                 (None, _) => 0.0,
-                (Some(_), last) => last.and_then(|last| last.numbers.get(at).copied()).unwrap_or(f64::NAN),
+                (Some(_), last) => last.and_then(|last| last.numbers.get(index).copied()).unwrap_or(f64::NAN),
             };
         }
         writers.insert(key, Last { start, time, numbers, scale, buckets, received_at });
@@ -228,7 +241,7 @@ impl Totals {
 
 fn key(parts: &[&[u8]]) -> Key {
     let digest = parts.iter().fold(Sha256::new(), |hasher, part| hasher.chain_update(part)).finalize();
-    std::array::from_fn(|at| digest[at])
+    std::array::from_fn(|index| digest[index])
 }
 
 /// An increase of zero, for a first total that was reached at an unknown earlier time.
@@ -241,7 +254,8 @@ impl Last {
     /// The increase up to a later total; `None` if anything decreased, which implies a reset.
     fn increase(&self, total: &Total) -> Option<Delta> {
         let pairs = || total.numbers.iter().zip(&self.numbers);
-        if self.numbers.len() != total.numbers.len() || pairs().take(total.growing).any(|(now, then)| now < then) {
+        if self.numbers.len() != total.numbers.len() || pairs().take(total.growing).any(|(now, earlier)| now < earlier)
+        {
             return None;
         }
         // A histogram without buckets has no meaningful scale: SDKs report 0, and a fine one with the first sample.
@@ -252,7 +266,7 @@ impl Last {
             *count = count.checked_sub(before)?;
         }
         let buckets = buckets.into_iter().filter(|(_, count)| *count > 0).collect();
-        let numbers = pairs().map(|(now, then)| now - then).collect();
+        let numbers = pairs().map(|(now, earlier)| now - earlier).collect();
         Some(Delta { since: self.time, by: Total { numbers, scale, buckets, ..*total }, is_whole: false })
     }
 }

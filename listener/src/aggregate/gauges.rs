@@ -75,7 +75,14 @@ impl Gauges {
     }
 
     fn take(&mut self, identity: &Identity) -> Option<f64> {
-        let key = (!self.idle.is_empty()).then(|| key(identity)).filter(|key| self.idle.contains_key(key))?;
+        if self.idle.is_empty() {
+            return None;
+        }
+        let key = key(identity);
+        // Check first, because `make_mut` copies a map that is shared.
+        if !self.idle.contains_key(&key) {
+            return None;
+        }
         Arc::make_mut(&mut self.idle).remove(&key).map(|idle| idle.value)
     }
 
@@ -136,8 +143,8 @@ impl Aggregator {
             }
         }
         self.gauges.aside_until = self.gauges.aside_until.max(dead_until);
-        let fitting = self.config.memory_bytes.unwrap_or(usize::MAX) / IDLE_FRACTION / IDLE_BYTES;
-        self.gauges.limit_to(fitting.min(self.config.series_max));
+        let count_within_memory = self.config.memory_bytes.unwrap_or(usize::MAX) / IDLE_FRACTION / IDLE_BYTES;
+        self.gauges.limit_to(count_within_memory.min(self.config.series_max));
         self.index.sweep(dead_until);
     }
 
@@ -147,15 +154,16 @@ impl Aggregator {
     pub(super) fn resume_gauge(&mut self, at: u32, revision: Revision, sample: &Sample<'_>) {
         let identity = Arc::clone(&self.index.at(at).identity);
         let mut value = self.gauges.take(&identity);
-        let all = Arc::clone(&self.gauges.lists);
-        let former = all.get(&self.input).and_then(|lists| lists.split_last()).map_or(&[][..], |(_, former)| former);
+        let lists_by_input = Arc::clone(&self.gauges.lists);
+        let former =
+            lists_by_input.get(&self.input).and_then(|lists| lists.split_last()).map_or(&[][..], |(_, former)| former);
         if !former.is_empty()
-            && let Ok((_, own)) = canonical_in(revision, sample.name, sample.tags)
+            && let Ok((_, sender_tags)) = canonical_in(revision, sample.name, sample.tags)
         {
             for constants in former.iter().rev() {
-                let tags = with_constants(&own, constants).into_owned().into();
-                let before = Identity { kind: MetricKind::Gauge, name: Arc::clone(&identity.name), tags };
-                value = value.or(self.end_gauge(&before));
+                let tags = with_constants(&sender_tags, constants).into_owned().into();
+                let former_identity = Identity { kind: MetricKind::Gauge, name: Arc::clone(&identity.name), tags };
+                value = value.or(self.end_gauge(&former_identity));
             }
         }
         self.index.at(at).gauge = value.unwrap_or_default();
@@ -178,7 +186,8 @@ impl Aggregator {
             series.epoch = self.epoch;
         }
         series.gauge = value;
-        self.part.slots[series.slot as usize].1 = Data::Gauge(value);
+        let (_, data) = &mut self.part.slots[series.slot as usize];
+        *data = Data::Gauge(value);
     }
 }
 

@@ -75,7 +75,7 @@ pub struct Index {
     free: Vec<u32>,
     spellings: HashTable<Spelling>,
     /// Finds a series by its sanitised identity. Each entry is the series' position in `series`, and its hash.
-    clean: HashTable<(u32, u32)>,
+    by_identity: HashTable<(u32, u32)>,
     hasher: DefaultHashBuilder,
     pub(super) spelling_bytes: usize,
     is_unbounded: bool,
@@ -83,7 +83,7 @@ pub struct Index {
     swept_until: i64,
     alive: Census,
     limit: Load,
-    hand: usize,
+    sweep_cursor: usize,
 }
 
 impl Index {
@@ -111,7 +111,7 @@ impl Index {
     /// The position of the series with this spelling, if the spelling is cached.
     #[inline(always)]
     pub fn find(&self, kind: MetricKind, name: &[u8], tags: &[u8]) -> Option<u32> {
-        let hash = hash_of(&self.hasher, kind, name, tags);
+        let hash = spelling_hash(&self.hasher, kind, name, tags);
         for known in self.spellings.iter_hash(widened(hash)) {
             if equal(&known.name, name) && known.kind == kind && equal(&known.tags, tags) {
                 return (self.series[known.series as usize].generation == known.generation).then_some(known.series);
@@ -134,14 +134,14 @@ impl Index {
         // An empty `Arc::default()` needs no allocation.
         let tags = if tags.is_empty() { Arc::default() } else { tags.into() };
         let at = self.find_or_create(Identity { kind, name: name.into(), tags })?;
-        self.remember(kind, raw_name, raw_tags, at);
+        self.add_spelling(kind, raw_name, raw_tags, at);
         Ok(at)
     }
 
     /// Like [`Index::admit`], but caches no spelling. The listener's own series have none.
     pub fn find_or_create(&mut self, identity: Identity) -> Result<u32, Refused> {
-        let hash = self.clean_hash(&identity);
-        if let Some(at) = self.place_of(&identity, hash) {
+        let hash = self.identity_hash(&identity);
+        if let Some(at) = self.index_of(&identity, hash) {
             return Ok(at);
         }
         self.check_new(&identity)?;
@@ -150,24 +150,26 @@ impl Index {
 
     /// Restores a series from a saved [`super::State`], even if the series exceeds the current limits.
     pub fn restore(&mut self, identity: Arc<Identity>, last_value: i64, gauge: f64) {
-        self.alive.add(last_value, Load::of(&identity));
-        let hash = self.clean_hash(&identity);
+        self.alive.add(last_value, Load::from_identity(&identity));
+        let hash = self.identity_hash(&identity);
         let at = self.insert(identity, hash);
         let series = self.at(at);
         series.last_value = last_value;
         series.gauge = gauge;
     }
 
-    fn place_of(&self, identity: &Identity, hash: u32) -> Option<u32> {
-        self.clean.find(widened(hash), |(at, _)| *self.series[*at as usize].identity == *identity).map(|(at, _)| *at)
+    fn index_of(&self, identity: &Identity, hash: u32) -> Option<u32> {
+        self.by_identity
+            .find(widened(hash), |(at, _)| *self.series[*at as usize].identity == *identity)
+            .map(|(at, _)| *at)
     }
 
-    fn clean_hash(&self, identity: &Identity) -> u32 {
+    fn identity_hash(&self, identity: &Identity) -> u32 {
         self.hasher.hash_one(identity) as u32
     }
 
     fn check_new(&self, identity: &Identity) -> Result<(), Refused> {
-        let load = Load::of(identity);
+        let load = Load::from_identity(identity);
         if is_too_long(&identity.name, &identity.tags) && !self.is_unbounded {
             return Err(Refused::NameTooLong);
         }
@@ -188,22 +190,22 @@ impl Index {
                 (self.series.len() - 1) as u32
             }
         };
-        self.clean.insert_unique(widened(hash), (at, hash), |(_, hash)| widened(*hash));
+        self.by_identity.insert_unique(widened(hash), (at, hash), |(_, hash)| widened(*hash));
         at
     }
 
-    fn remember(&mut self, kind: MetricKind, name: &[u8], tags: &[u8], series: u32) {
-        let are_many = self.spellings.len() >= (self.series.len() * SPELLINGS_PER_SERIES).max(SPELLINGS_MIN);
-        if are_many || self.spelling_bytes > 2 * self.alive.total().text_bytes + SPELLING_BYTES_MIN {
+    fn add_spelling(&mut self, kind: MetricKind, name: &[u8], tags: &[u8], series: u32) {
+        let has_too_many = self.spellings.len() >= (self.series.len() * SPELLINGS_PER_SERIES).max(SPELLINGS_MIN);
+        if has_too_many || self.spelling_bytes > 2 * self.alive.total().text_bytes + SPELLING_BYTES_MIN {
             self.spellings.clear();
             self.spelling_bytes = 0;
         }
         self.spelling_bytes += name.len() + tags.len();
-        let hash = hash_of(&self.hasher, kind, name, tags);
+        let hash = spelling_hash(&self.hasher, kind, name, tags);
         // A stale spelling would shadow the new one.
         let same = |known: &Spelling| *known.name == *name && known.kind == kind && *known.tags == *tags;
-        if let Ok(void) = self.spellings.find_entry(widened(hash), same) {
-            void.remove();
+        if let Ok(stale) = self.spellings.find_entry(widened(hash), same) {
+            stale.remove();
         }
         let generation = self.series[series as usize].generation;
         let spelling = Spelling { kind, name: name.into(), tags: tags.into(), hash, series, generation };
@@ -215,7 +217,7 @@ impl Index {
     pub fn revive(&mut self, at: u32, end: i64, dead_until: i64) -> bool {
         let series = &mut self.series[at as usize];
         let was_alive = series.last_value > dead_until.max(self.swept_until) && series.last_value > 0;
-        let load = Load::of(&series.identity);
+        let load = Load::from_identity(&series.identity);
         if was_alive {
             self.alive.remove(series.last_value, load);
         } else if self.alive.has_room(load, self.limit) {
@@ -231,14 +233,14 @@ impl Index {
     /// Keeps a series alive by making the window that ends at `end` its last one. The series must not have been swept.
     pub fn prolong(&mut self, at: u32, end: i64) {
         let series = &mut self.series[at as usize];
-        let load = Load::of(&series.identity);
+        let load = Load::from_identity(&series.identity);
         self.alive.remove(std::mem::replace(&mut series.last_value, end), load);
         self.alive.add(end, load);
     }
 
     /// The index of a series, if it is alive.
     pub fn find_alive(&self, identity: &Identity) -> Option<u32> {
-        let at = self.place_of(identity, self.clean_hash(identity))?;
+        let at = self.index_of(identity, self.identity_hash(identity))?;
         (self.series[at as usize].last_value > self.swept_until.max(0)).then_some(at)
     }
 
@@ -267,14 +269,14 @@ impl Index {
         self.forget_some(SWEEP);
     }
 
-    /// Checks the next `few` entries, in a cycle through all series, and frees those that are dead.
-    fn forget_some(&mut self, few: usize) {
-        for _ in 0..few.min(self.series.len()) {
-            self.hand = if self.hand + 1 < self.series.len() { self.hand + 1 } else { 0 };
-            let series = &self.series[self.hand];
+    /// Checks the next `count` entries, in a cycle through all series, and frees those that are dead.
+    fn forget_some(&mut self, count: usize) {
+        for _ in 0..count.min(self.series.len()) {
+            self.sweep_cursor = if self.sweep_cursor + 1 < self.series.len() { self.sweep_cursor + 1 } else { 0 };
+            let series = &self.series[self.sweep_cursor];
             // A series without a value has only just been admitted.
             if !series.is_free && series.last_value > 0 && series.last_value <= self.swept_until {
-                self.forget(self.hand as u32);
+                self.forget(self.sweep_cursor as u32);
             }
         }
     }
@@ -296,7 +298,7 @@ impl Index {
         self.swept_until = 0;
         self.alive = Census::default();
         for series in self.series.iter().filter(|series| !series.is_free && series.last_value > 0) {
-            self.alive.add(series.last_value, Load::of(&series.identity));
+            self.alive.add(series.last_value, Load::from_identity(&series.identity));
         }
     }
 
@@ -308,8 +310,8 @@ impl Index {
 
     fn forget(&mut self, at: u32) {
         let identity = std::mem::replace(&mut self.series[at as usize].identity, Arc::clone(&VACANT));
-        let hash = self.clean_hash(&identity);
-        if let Ok(entry) = self.clean.find_entry(widened(hash), |(known, _)| *known == at) {
+        let hash = self.identity_hash(&identity);
+        if let Ok(entry) = self.by_identity.find_entry(widened(hash), |(known, _)| *known == at) {
             entry.remove();
         }
         let series = &mut self.series[at as usize];
@@ -328,7 +330,7 @@ impl Series {
 /// Hashes a spelling. Cheaper than a tuple's `Hash`, because no lengths are hashed; a name and tags that concatenate to
 /// the same bytes may therefore collide.
 #[inline(always)]
-fn hash_of(hasher: &DefaultHashBuilder, kind: MetricKind, name: &[u8], tags: &[u8]) -> u32 {
+fn spelling_hash(hasher: &DefaultHashBuilder, kind: MetricKind, name: &[u8], tags: &[u8]) -> u32 {
     let mut state = hasher.build_hasher();
     state.write(name);
     if !tags.is_empty() {

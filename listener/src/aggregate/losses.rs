@@ -5,7 +5,7 @@
 //! the ledger (the listener's account of its messages) does not count them. Otherwise the counters are ordinary series,
 //! within the same limits.
 use super::identity::Identity;
-use super::{Aggregator, Refused, overflowed};
+use super::{Aggregator, Refused, count_overflow};
 use metlog_formats::Revision;
 use metlog_formats::statsd::MetricKind;
 use metlog_model::window::LOSS_COUNTERS;
@@ -27,12 +27,20 @@ impl Aggregator {
     fn add_loss(&mut self, name: &str, logger: &str, count: f64) -> Result<(), Refused> {
         let tags = vec![("logger".to_owned(), logger.to_owned())];
         let identity = Identity { kind: MetricKind::Counter, name: name.into(), tags: tags.into() };
-        let at = self.index.find_or_create(identity).inspect_err(|_| overflowed(&mut self.overflow, name))?;
+        let at = match self.index.find_or_create(identity) {
+            Ok(at) => at,
+            Err(refused) => {
+                count_overflow(&mut self.overflow, name);
+                return Err(refused);
+            }
+        };
         if self.index.at(at).epoch != self.epoch {
             self.begin(at)?;
         }
         let slot = self.index.at(at).slot as usize;
-        self.part.slots[slot].1.number(count, 1.0);
+        let (_, data) = &mut self.part.slots[slot];
+        let sample_rate = 1.0;
+        data.number(count, sample_rate);
         Ok(())
     }
 }

@@ -178,8 +178,8 @@ impl Aggregator {
         }
         // Give the closer only the series without data in the open window. It learns of the others when the window
         // closes.
-        let before = series.iter().zip(&identities).enumerate().filter(|(at, _)| !is_open[*at]).map(|(_, both)| both);
-        let closer = Closer::new(before.map(|(series, identity)| (identity.clone(), series.last_value, series.gauge)));
+        let idle = (0..series.len()).filter(|&at| !is_open[at]);
+        let closer = Closer::new(idle.map(|at| (identities[at].clone(), series[at].last_value, series[at].gauge)));
         let cut = if part.slots.is_empty() { Vec::new() } else { vec![Arc::new(part)] };
         let part = Part::default();
         let mut aggregator = Aggregator {
@@ -277,7 +277,7 @@ impl Aggregator {
             return Err(Refused::WindowFull);
         }
         let at = if let Some(constants) = self.constants.current {
-            self.find_with(constants, revision, sample)?
+            self.find_with_constants(constants, revision, sample)?
         } else if let Some(at) = self.index.find(sample.kind, sample.name, sample.tags) {
             at
         } else {
@@ -290,7 +290,7 @@ impl Aggregator {
             self.resume_gauge(at, revision, sample);
         }
         let series = self.index.at(at);
-        let data = &mut self.part.slots[series.slot as usize].1;
+        let (_, data) = &mut self.part.slots[series.slot as usize];
         self.part.bytes += match (sample.value, data) {
             (Value::Number(value), Data::Gauge(gauge)) => {
                 *gauge = value;
@@ -332,21 +332,22 @@ impl Aggregator {
     /// Applies the limits on a name and its tags to a value that bypasses the window.
     pub(crate) fn check_size(&mut self, name: &str, tags: &[(String, String)]) -> Result<(), Refused> {
         if tags.len() > self.config.tags_max {
-            overflowed(&mut self.overflow, name);
+            count_overflow(&mut self.overflow, name);
             return Err(Refused::TooManyTags);
         }
         if identity::is_too_long(name, tags) { Err(Refused::NameTooLong) } else { Ok(()) }
     }
 
     fn admit(&mut self, revision: Revision, kind: MetricKind, name: &[u8], tags: &[u8]) -> Result<u32, Refused> {
-        let (clean, tag_list) = metlog_formats::statsd::canonical_in(revision, name, tags).map_err(Refused::Name)?;
+        let (clean_name, tag_list) =
+            metlog_formats::statsd::canonical_in(revision, name, tags).map_err(Refused::Name)?;
         if tag_list.len() > self.config.tags_max {
-            overflowed(&mut self.overflow, &clean);
+            count_overflow(&mut self.overflow, &clean_name);
             return Err(Refused::TooManyTags);
         }
-        let admitted = self.index.admit(kind, (name, tags), &clean, tag_list);
+        let admitted = self.index.admit(kind, (name, tags), &clean_name, tag_list);
         if admitted == Err(Refused::TooManySeries) {
-            overflowed(&mut self.overflow, &clean);
+            count_overflow(&mut self.overflow, &clean_name);
         }
         admitted
     }
@@ -357,7 +358,7 @@ impl Aggregator {
         let dead_until = self.dead_until();
         if self.index.at(at).last_value != end && !self.index.revive(at, end, dead_until) {
             let name = self.index.at(at).identity.name.clone();
-            overflowed(&mut self.overflow, &name);
+            count_overflow(&mut self.overflow, &name);
             return Err(Refused::TooManySeries);
         }
         let series = self.index.at(at);
@@ -445,7 +446,7 @@ impl Open {
     }
 }
 
-fn overflowed(overflow: &mut BTreeMap<String, u64>, name: &str) {
+fn count_overflow(overflow: &mut BTreeMap<String, u64>, name: &str) {
     let name = &name[..name.floor_char_boundary(OVERFLOW_NAME_BYTES_MAX)];
     let name = if overflow.len() < OVERFLOW_NAMES_MAX || overflow.contains_key(name) { name } else { "*" };
     *overflow.entry(name.to_owned()).or_default() += 1;

@@ -75,6 +75,7 @@ impl Data {
             (Data::Gauge(value), Data::Gauge(last)) => *value = *last,
             (Data::Timer(samples), Data::Timer(more)) => samples.merge(more),
             (Data::Set(members), Data::Set(more)) => members.extend(more.iter().cloned()),
+            // The kind is part of a series' identity, so the two kinds never differ.
             _ => (),
         }
     }
@@ -122,13 +123,16 @@ impl Part {
         if later.is_empty() {
             return merged;
         }
-        let mut places: HashMap<Arc<Identity>, usize> =
-            merged.iter().enumerate().map(|(at, (identity, _))| (identity.clone(), at)).collect();
+        let mut indices: HashMap<Arc<Identity>, usize> =
+            merged.iter().enumerate().map(|(index, (identity, _))| (identity.clone(), index)).collect();
         for (identity, data) in later.iter().flat_map(|part| &part.slots) {
-            match places.get(identity) {
-                Some(at) => merged[*at].1.merge(data),
+            match indices.get(identity) {
+                Some(index) => {
+                    let (_, earlier) = &mut merged[*index];
+                    earlier.merge(data);
+                }
                 None => {
-                    places.insert(identity.clone(), merged.len());
+                    indices.insert(identity.clone(), merged.len());
                     merged.push((identity.clone(), data.clone()));
                 }
             }

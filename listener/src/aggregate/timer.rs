@@ -38,21 +38,21 @@ impl Samples {
     /// Adds one sample taken at `rate`. Returns the growth in bytes.
     #[inline(always)]
     pub fn add(&mut self, value: f64, rate: f64) -> usize {
-        let mut grown = 0;
+        let mut added_bytes = 0;
         if rate == 1.0 && self.weights.is_none() {
             self.scaled += 1.0;
         } else {
-            grown = self.weigh(value, 1.0 / rate);
+            added_bytes = self.weigh(value, 1.0 / rate);
         }
-        let room = self.pending.capacity();
+        let old_capacity = self.pending.capacity();
         self.pending.push(value);
-        grown += (self.pending.capacity() - room) * size_of::<f64>();
+        added_bytes += (self.pending.capacity() - old_capacity) * size_of::<f64>();
         if self.pending.len() < PENDING_MAX.max(self.runs.len()) {
-            return grown;
+            return added_bytes;
         }
-        let before = self.runs.len();
+        let old_runs = self.runs.len();
         self.settle();
-        grown + (self.runs.len() - before) * RUN_BYTES
+        added_bytes + (self.runs.len() - old_runs) * RUN_BYTES
     }
 
     /// Records the weight of a sample that is about to be added. Returns the growth in bytes.
@@ -118,8 +118,8 @@ impl Samples {
     /// top.
     pub fn statistics(&mut self, percents: &[f64]) -> Option<Timer> {
         self.settle();
-        let lower = self.runs.first()?.0;
-        let upper = self.runs.last()?.0;
+        let &(lower, _) = self.runs.first()?;
+        let &(upper, _) = self.runs.last()?;
         let samples = self.count();
         let Sums { sum, sum_squares } = sums(self.runs.iter().copied());
         let mean = sum / samples as f64;
@@ -156,7 +156,7 @@ impl Samples {
         }
         let skipped = if percent > 0.0 { 0 } else { samples - count };
         let bound = nth(&self.runs, if percent > 0.0 { count - 1 } else { skipped })?;
-        let Sums { sum, sum_squares } = sums(part(&self.runs, skipped, count));
+        let Sums { sum, sum_squares } = sums(slice_runs(&self.runs, skipped, count));
         Some(Percentile { percent, count, mean: sum / count as f64, bound, sum, sum_squares })
     }
 
@@ -164,12 +164,12 @@ impl Samples {
     /// Each run's rounding error is carried to the next run, so the count below any value is off by at most a half.
     fn sketch(&self) -> Vec<u8> {
         let mut sketch = DDSketch::new(Config::defaults());
-        let mut carried = 0.0;
+        let mut rounding_error = 0.0;
         for (value, samples) in &self.runs {
             let mut count = *samples;
             if let Some(weights) = &self.weights {
-                let weight = weights.total(*value, *samples) + carried;
-                carried = weight - weight.round();
+                let weight = weights.total(*value, *samples) + rounding_error;
+                rounding_error = weight - weight.round();
                 count = weight.round() as u64;
             }
             sketch.add_with_count(*value, count);
@@ -185,10 +185,10 @@ fn merged(a: &[(f64, u64)], b: &[(f64, u64)]) -> Box<[(f64, u64)]> {
     let mut b = b.iter().copied().peekable();
     loop {
         let next = match (a.peek(), b.peek()) {
-            (Some((x, n)), Some((y, m))) if x == y => {
-                let both = (*x, n + m);
-                let _ = (a.next(), b.next());
-                Some(both)
+            (Some(&(x, count_a)), Some(&(y, count_b))) if x == y => {
+                a.next();
+                b.next();
+                Some((x, count_a + count_b))
             }
             (Some((x, _)), Some((y, _))) => {
                 if x < y {
@@ -235,12 +235,12 @@ fn nth(runs: &[(f64, u64)], mut at: u64) -> Option<f64> {
 }
 
 /// `count` samples of the sorted list after the first `skipped`, as runs.
-fn part(runs: &[(f64, u64)], mut skipped: u64, mut count: u64) -> impl Iterator<Item = (f64, u64)> {
+fn slice_runs(runs: &[(f64, u64)], mut skipped: u64, mut count: u64) -> impl Iterator<Item = (f64, u64)> {
     runs.iter().filter_map(move |(value, length)| {
-        let here = length.saturating_sub(skipped).min(count);
+        let taken = length.saturating_sub(skipped).min(count);
         skipped = skipped.saturating_sub(*length);
-        count -= here;
-        (here > 0).then_some((*value, here))
+        count -= taken;
+        (taken > 0).then_some((*value, taken))
     })
 }
 

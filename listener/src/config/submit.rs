@@ -17,7 +17,7 @@ pub struct SubmitConfig {
 /// A logger name or name prefix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoggerPattern {
-    begin: String,
+    stem: String,
     is_prefix: bool,
 }
 
@@ -45,20 +45,20 @@ impl LoggerPattern {
     /// # Errors
     /// If a `*` is not at the end, or the pattern is empty.
     pub fn parse(text: &str) -> Result<LoggerPattern, String> {
-        let (begin, is_prefix) = text.strip_suffix('*').map_or((text, false), |begin| (begin, true));
-        if begin.contains('*') || text.is_empty() {
+        let (stem, is_prefix) = text.strip_suffix('*').map_or((text, false), |stem| (stem, true));
+        if stem.contains('*') || text.is_empty() {
             Err(format!("`{text}` must be a logger name, or a prefix followed by a single `*`"))
         } else {
-            Ok(LoggerPattern { begin: begin.to_owned(), is_prefix })
+            Ok(LoggerPattern { stem: stem.to_owned(), is_prefix })
         }
     }
 
     fn matches(&self, logger: &str) -> bool {
-        if self.is_prefix { logger.starts_with(&self.begin) } else { logger == self.begin }
+        if self.is_prefix { logger.starts_with(&self.stem) } else { logger == self.stem }
     }
 
-    fn is_every(&self) -> bool {
-        self.is_prefix && self.begin.is_empty()
+    fn matches_all(&self) -> bool {
+        self.is_prefix && self.stem.is_empty()
     }
 }
 
@@ -102,12 +102,16 @@ impl SubmitConfig {
     /// [`Denied`].
     pub fn allow(&self, logger: &str, headers: &HeaderMap, now: i64) -> Result<(), Denied> {
         self.allow_origin(headers)?;
-        let has = |loggers: &[LoggerPattern]| loggers.iter().any(|pattern| pattern.matches(logger));
-        if has(&self.loggers) {
+        let has_logger = |loggers: &[LoggerPattern]| loggers.iter().any(|pattern| pattern.matches(logger));
+        if has_logger(&self.loggers) {
             return Ok(());
         }
-        self.allow_token(headers, now, has, || {
-            if self.tokens.iter().any(|token| has(&token.loggers)) { Denied::NoToken } else { Denied::UnknownLogger }
+        self.allow_token(headers, now, has_logger, || {
+            if self.tokens.iter().any(|token| has_logger(&token.loggers)) {
+                Denied::NoToken
+            } else {
+                Denied::UnknownLogger
+            }
         })
     }
 
@@ -123,12 +127,12 @@ impl SubmitConfig {
         if self.is_open_to_all() {
             return Ok(());
         }
-        self.allow_token(headers, now, |loggers| loggers.iter().any(LoggerPattern::is_every), || Denied::NoToken)
+        self.allow_token(headers, now, |loggers| loggers.iter().any(LoggerPattern::matches_all), || Denied::NoToken)
     }
 
     /// True if a request needs no token to post to arbitrary loggers.
     pub fn is_open_to_all(&self) -> bool {
-        self.tokens.is_empty() || self.loggers.iter().any(LoggerPattern::is_every)
+        self.tokens.is_empty() || self.loggers.iter().any(LoggerPattern::matches_all)
     }
 
     /// Whether a page from the request's origin may post; a request without an origin is not from a page.
@@ -145,17 +149,19 @@ impl SubmitConfig {
         headers: &HeaderMap,
         now: i64,
         grants: impl Fn(&[LoggerPattern]) -> bool,
-        without: impl Fn() -> Denied,
+        missing_token_error: impl Fn() -> Denied,
     ) -> Result<(), Denied> {
-        let Some(authorization) = headers.get(header::AUTHORIZATION) else { return Err(without()) };
+        let Some(authorization) = headers.get(header::AUTHORIZATION) else { return Err(missing_token_error()) };
         // Comparing hashes leaks nothing about the secret through timing.
         let hash: [u8; 32] = Sha256::digest(token(authorization).ok_or(Denied::WrongToken)?).into();
         let known = self.tokens.iter().find(|known| known.sha256 == hash).ok_or(Denied::WrongToken)?;
-        match grants(&known.loggers) {
-            false => Err(Denied::WrongToken),
-            true if known.expires.is_some_and(|expires| expires <= now) => Err(Denied::Expired),
-            true => Ok(()),
+        if !grants(&known.loggers) {
+            return Err(Denied::WrongToken);
         }
+        if known.expires.is_some_and(|expires| expires <= now) {
+            return Err(Denied::Expired);
+        }
+        Ok(())
     }
 }
 
@@ -232,6 +238,6 @@ mod tests {
         for wrong in ["", "a*b", "*a", "**"] {
             assert!(LoggerPattern::parse(wrong).is_err(), "{wrong}");
         }
-        assert!(LoggerPattern::parse("*").unwrap().is_every());
+        assert!(LoggerPattern::parse("*").unwrap().matches_all());
     }
 }

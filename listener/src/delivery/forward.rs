@@ -110,7 +110,8 @@ async fn offer(
         }
         // Either the file is damaged, or the gateway is too old to decode it. Only damage, which a local recount shows,
         // justifies sending the segment without some of its messages.
-        if refused.kinds.contains(&Kind::Undecodable) && !std::mem::replace(&mut attempts.is_recounted, true) {
+        if refused.kinds.contains(&Kind::Undecodable) && !attempts.is_recounted {
+            attempts.is_recounted = true;
             attempts.messages = blocking(outbox, move |outbox| outbox.recount(number)).await?;
             if attempts.messages != messages {
                 return Ok(Offered::Outdated);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long after a failed check the next one runs.
-const AGAIN: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The schedule of one sink's check.
 pub struct Probe {
@@ -38,7 +38,7 @@ impl Probe {
         }
         let name = sink.name();
         let result = probe::probe(sink).await;
-        self.next = result.is_err().then(|| Instant::now() + AGAIN);
+        self.next = result.is_err().then(|| Instant::now() + RETRY_INTERVAL);
         match &result {
             Ok(()) => tracing::info!("{name}: start-up check passed"),
             // Log the error only once, since /health keeps showing it.

@@ -23,23 +23,8 @@ pub struct Reports {
 
 impl Reports {
     pub fn start(reporter: Reporter, pipeline: Arc<Pipeline>, runtime: &Handle) -> Reports {
-        let (stop, mut stopped) = oneshot::channel();
-        let task = runtime.spawn(async move {
-            let mut is_failing = false;
-            loop {
-                // A stop never interrupts this send, or the report could arrive late and overwrite the final one.
-                is_failing = !send(&reporter, &pipeline, false, is_failing).await;
-                tokio::select! {
-                    () = sleep(if is_failing { reporter.interval.min(RETRY_AFTER) } else { reporter.interval }) => (),
-                    stopped = &mut stopped => {
-                        if stopped.is_ok() {
-                            send(&reporter, &pipeline, true, false).await;
-                        }
-                        return;
-                    }
-                }
-            }
-        });
+        let (stop, stopped) = oneshot::channel();
+        let task = runtime.spawn(report_until_stopped(reporter, pipeline, stopped));
         Reports { stop, task }
     }
 
@@ -58,10 +43,33 @@ async fn send(reporter: &Reporter, pipeline: &Arc<Pipeline>, stopped: bool, is_q
     let pipeline = pipeline.clone();
     let Ok(report) = tokio::task::spawn_blocking(move || report(&pipeline)).await else { return false };
     let sent = reporter.send(report, stopped).await;
-    if let (Err(refused), false) = (&sent, is_quiet) {
+    if let Err(refused) = &sent
+        && !is_quiet
+    {
         tracing::warn!("cannot announce this listener to the fleet: {refused}");
     }
     sent.is_ok()
+}
+
+async fn report_until_stopped(reporter: Reporter, pipeline: Arc<Pipeline>, mut stopped: oneshot::Receiver<()>) {
+    let mut is_failing = false;
+    loop {
+        // A stop never interrupts this send, or the report could arrive late and overwrite the final one.
+        let is_final = false;
+        is_failing = !send(&reporter, &pipeline, is_final, is_failing).await;
+        let wait = if is_failing { reporter.interval.min(RETRY_AFTER) } else { reporter.interval };
+        tokio::select! {
+            () = sleep(wait) => (),
+            stopped = &mut stopped => {
+                if stopped.is_ok() {
+                    let is_final = true;
+                    let is_quiet = false;
+                    send(&reporter, &pipeline, is_final, is_quiet).await;
+                }
+                return;
+            }
+        }
+    }
 }
 
 fn report(pipeline: &Pipeline) -> Report {

@@ -23,13 +23,19 @@ pub async fn compare_with_store(outbox: &Outbox, sink: &mut dyn Sink) {
     };
     let is_restored = owner.is_some_and(Owner::is_restored);
     let limit = if is_restored || is_local { PATIENT_TIMEOUT } else { REMOTE_TIMEOUT };
-    let mut is_known = false;
+    let mut has_checkpoint = false;
     if outbox.checkpoints.is_awaited() {
-        let stored = timeout(limit, checkpoints(sink)).await.unwrap_or_else(|late| Err(SinkError::retry(late)));
-        let stored = stored.inspect_err(|error| tracing::info!("logs are read from the journal's positions: {error}"));
-        is_known = outbox.checkpoints.receive(&stored.unwrap_or_default());
+        let response = timeout(limit, checkpoints(sink)).await.map_err(SinkError::retry);
+        let stored = match response {
+            Ok(Ok(stored)) => stored,
+            Ok(Err(error)) | Err(error) => {
+                tracing::info!("logs are read from the journal's positions: {error}");
+                Vec::new()
+            }
+        };
+        has_checkpoint = outbox.checkpoints.receive(&stored);
     }
-    if is_restored && !is_known {
+    if is_restored && !has_checkpoint {
         outbox.checkpoints.may_repeat_lines.store(true, Ordering::Relaxed);
     }
     if let Destination::Parquet(store) = sink.destination() {

@@ -17,7 +17,7 @@ const LOCAL_INTERVAL: Duration = Duration::from_secs(2);
 /// How often an idle listener looks for a twin in a remote warehouse.
 const REMOTE_INTERVAL: Duration = Duration::from_secs(120);
 /// The longest that looking for a twin can delay the next segment.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
+const TWIN_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Retries a segment until the store has it; an error means a permanent refusal.
 pub async fn write(
@@ -67,10 +67,10 @@ pub async fn attempt(
     batch: &Batch,
     origin: &Origin,
 ) -> Result<Receipt, SinkError> {
-    let mut stored = under_current_name(outbox, store, batch, origin).await;
+    let mut stored = store_under_current_name(outbox, store, batch, origin).await;
     if matches!(stored, Err(Unstored::Reused)) {
         outbox.rename(store.rename(outbox.active_segment()).await?);
-        stored = under_current_name(outbox, store, batch, origin).await;
+        stored = store_under_current_name(outbox, store, batch, origin).await;
     }
     stored.map_err(|unstored| match unstored {
         Unstored::Failed(error) => error,
@@ -78,7 +78,7 @@ pub async fn attempt(
     })
 }
 
-async fn under_current_name(
+async fn store_under_current_name(
     outbox: &Outbox,
     store: &mut Parquet,
     batch: &Batch,
@@ -103,9 +103,9 @@ pub fn look_interval(store: &Parquet) -> Duration {
 /// listener would otherwise mistake the twin's objects for copies of the rows that are still in memory, and leave them
 /// out. Must only be called while no segment is waiting for the store.
 pub async fn look_for_twin(outbox: &Outbox, store: &mut Parquet) {
-    let unstored = outbox.last_stored().map_or(0, |last| last + 1);
+    let first_unstored = outbox.last_stored().map_or(0, |last| last + 1);
     // Errors are ignored here: a failing store is reported when there is something to store.
-    if matches!(tokio::time::timeout(LOOK_TIMEOUT, store.is_used(unstored)).await, Ok(Ok(true))) {
+    if matches!(tokio::time::timeout(TWIN_CHECK_TIMEOUT, store.is_used(first_unstored)).await, Ok(Ok(true))) {
         match store.rename(outbox.active_segment()).await {
             Ok(name) => outbox.rename(name),
             Err(error) => tracing::error!("parquet: cannot take a new name: {error}"),

@@ -5,8 +5,8 @@ use metlog_runtime::budget::{Budget, Reservation, Use};
 /// The gateway's share of the memory budget, which all requests draw on.
 #[derive(Debug)]
 pub struct Memory {
-    share: Budget,
-    whole: Budget,
+    gateway_budget: Budget,
+    process_budget: Budget,
 }
 
 /// One request's memory reservation, in both the gateway's share and the whole budget. Released on drop.
@@ -17,14 +17,14 @@ pub struct Room {
 }
 
 impl Memory {
-    pub fn new(whole: &Budget) -> Memory {
-        Memory { share: Budget::new(whole.bytes_max() / 2), whole: whole.clone() }
+    pub fn new(process_budget: &Budget) -> Memory {
+        Memory { gateway_budget: Budget::new(process_budget.bytes_max() / 2), process_budget: process_budget.clone() }
     }
 
     /// An empty reservation for a new request.
     pub fn room(&self) -> Room {
-        let reservations = [&self.share, &self.whole].map(|budget| budget.charge(Use::Requests, 0));
-        Room { reservations, bytes_max: self.share.bytes_max() }
+        let reservations = [&self.gateway_budget, &self.process_budget].map(|budget| budget.charge(Use::Requests, 0));
+        Room { reservations, bytes_max: self.gateway_budget.bytes_max() }
     }
 }
 
@@ -44,10 +44,11 @@ impl Room {
     /// Grows the reservation to at least this size.
     pub fn reach(&mut self, bytes: u64) -> Result<(), Refusal> {
         self.check(bytes)?;
-        if self.reservations.iter_mut().all(|reservation| reservation.grow(bytes)) {
-            Ok(())
-        } else {
-            Err(Refusal::Busy)
+        for reservation in &mut self.reservations {
+            if !reservation.grow(bytes) {
+                return Err(Refusal::Busy);
+            }
         }
+        Ok(())
     }
 }

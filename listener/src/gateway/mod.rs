@@ -36,7 +36,7 @@ pub struct Gateway {
     /// The hosts' tokens. Their `loggers` patterns match the names of hosts.
     tokens: Mutex<SubmitConfig>,
     memory: Memory,
-    turns: Arc<Semaphore>,
+    segment_permits: Arc<Semaphore>,
     counts: Mutex<Counts>,
 }
 
@@ -52,8 +52,14 @@ struct Counts {
 impl Gateway {
     pub fn new(relay: Relay, tokens: Vec<SubmitToken>, budget: &Budget) -> Arc<Gateway> {
         let tokens = Mutex::new(SubmitConfig { tokens, ..SubmitConfig::default() });
-        let turns = Semaphore::new(SEGMENTS_MAX);
-        Arc::new(Gateway { relay, tokens, memory: Memory::new(budget), turns: turns.into(), counts: Mutex::default() })
+        let segment_permits = Semaphore::new(SEGMENTS_MAX);
+        Arc::new(Gateway {
+            relay,
+            tokens,
+            memory: Memory::new(budget),
+            segment_permits: segment_permits.into(),
+            counts: Mutex::default(),
+        })
     }
 
     pub fn replace_tokens(&self, tokens: Vec<SubmitToken>) {
@@ -72,9 +78,9 @@ impl Gateway {
 
     /// Stores the segment in an envelope (a host's request body), and returns the segment's number of messages.
     pub(crate) async fn store(self: Arc<Self>, host: Host, envelope: Vec<u8>, mut room: Room) -> Result<u64, Refusal> {
-        let turn = self.turns.clone().acquire_owned().await.map_err(|_| Refusal::Busy)?;
+        let permit = self.segment_permits.clone().acquire_owned().await.map_err(|_| Refusal::Busy)?;
         let work = async move {
-            let _turn = turn;
+            let _permit = permit;
             let sender = host.clone();
             let decoding = tokio::task::spawn_blocking(move || {
                 let decoded =
@@ -111,12 +117,12 @@ impl Gateway {
     }
 
     /// Counts a refusal of a request from the host `name`, and logs it at a limited rate.
-    fn note(&self, name: &str, refusal: &Refusal) {
+    fn record_refusal(&self, name: &str, refusal: &Refusal) {
         let mut counts = lock(&self.counts);
-        let (count, logged) = counts.refused.entry(refusal.kind()).or_default();
+        let (count, logged_at) = counts.refused.entry(refusal.kind()).or_default();
         *count += 1;
-        if logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
-            *logged = Some(Instant::now());
+        if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            *logged_at = Some(Instant::now());
             let name: String = name.chars().take(metlog_model::object_path::LISTENER_BYTES_MAX).collect();
             tracing::warn!("gateway: refused a request of {name:?}: {}", refusal.to_string().escape_debug());
         }
@@ -132,7 +138,10 @@ impl Gateway {
         page.value("metlog_gateway_segments_total", counts.segments);
         page.value("metlog_gateway_messages_total", counts.messages);
         let refused = |kind| counts.refused.get(&kind).map_or(0, |(count, _)| *count);
-        page.metric("metlog_gateway_refused_total", KINDS.map(|(kind, _, why)| (Some(("reason", why)), refused(kind))));
+        page.metric(
+            "metlog_gateway_refused_total",
+            KINDS.map(|(kind, _, reason)| (Some(("reason", reason)), refused(kind))),
+        );
         page.finish()
     }
 }

@@ -67,8 +67,8 @@ impl Refusal {
         }
     }
 
-    pub fn damaged(why: impl ToString) -> Refusal {
-        Refusal::Damaged(why.to_string())
+    pub fn damaged(reason: impl ToString) -> Refusal {
+        Refusal::Damaged(reason.to_string())
     }
 }
 

@@ -29,7 +29,8 @@ const JSON_BYTES_MAX: usize = 8 << 10;
 const STORE_WAIT: Duration = Duration::from_secs(2);
 
 pub fn router(gateway: Arc<Gateway>) -> Router {
-    let routes = [("/api/forward/v1/{name}", get(check)), ("/api/forward/v1/{name}/{id}/{action}", post(act))];
+    let routes =
+        [("/api/forward/v1/{name}", get(check)), ("/api/forward/v1/{name}/{id}/{action}", post(handle_action))];
     OPENAPI.register(Router::new(), Router::route, routes).with_state(gateway)
 }
 
@@ -38,18 +39,24 @@ async fn check(
     Path(name): Path<String>,
     headers: HeaderMap,
 ) -> Result<Json<Done>, Refusal> {
-    allow(&gateway, &name, &headers).inspect_err(|refusal| gateway.note(&name, refusal))?;
+    if let Err(refusal) = authorize(&gateway, &name, &headers) {
+        gateway.record_refusal(&name, &refusal);
+        return Err(refusal);
+    }
     let ids = tokio::time::timeout(STORE_WAIT, gateway.relay.warehouse_ids()).await;
     Ok(Json(Done { warehouse: ids.ok().and_then(Result::ok).unwrap_or_default(), ..Done::default() }))
 }
 
-async fn act(
+async fn handle_action(
     State(gateway): State<Arc<Gateway>>,
     Path((name, id, action)): Path<(String, String, String)>,
     request: Request,
 ) -> Result<Json<Done>, Refusal> {
     let done = perform(&gateway, &name, &id, &action, request).await;
-    done.inspect_err(|refusal| gateway.note(&name, refusal)).map(Json)
+    if let Err(refusal) = &done {
+        gateway.record_refusal(&name, refusal);
+    }
+    done.map(Json)
 }
 
 /// Checks the token, and performs one action for the host with this name and ID.
@@ -60,7 +67,7 @@ async fn perform(
     action: &str,
     request: Request,
 ) -> Result<Done, Refusal> {
-    allow(gateway, name, request.headers())?;
+    authorize(gateway, name, request.headers())?;
     let host = Host::new(name, id).ok_or_else(|| Refusal::damaged("the name or the ID is invalid"))?;
     // Do not time out a slow upload: the host would resend the same segment for ever, and no faster.
     if let Some(limit) = request.extensions().get::<BodyLimit>() {
@@ -72,12 +79,12 @@ async fn perform(
             let mut room = gateway.room();
             let envelope = read(body, &mut room).await?;
             // An upload may take any time, and the token may have been removed meanwhile.
-            allow(gateway, name, &head.headers)?;
+            authorize(gateway, name, &head.headers)?;
             let stored = Arc::clone(gateway).store(host, envelope, room).await?;
             return Ok(Done { stored, ..Done::default() });
         }
         "checkpoint" => {
-            let Checkpoint { checkpoint } = json_up_to(body, Checkpoint::BYTES_MAX).await?;
+            let Checkpoint { checkpoint } = read_json_up_to(body, Checkpoint::BYTES_MAX).await?;
             gateway.relay.save_checkpoint(&host, &checkpoint).await?;
         }
         "checkpoints" => {
@@ -98,7 +105,7 @@ async fn perform(
     Ok(Done::default())
 }
 
-fn allow(gateway: &Gateway, name: &str, headers: &HeaderMap) -> Result<(), Refusal> {
+fn authorize(gateway: &Gateway, name: &str, headers: &HeaderMap) -> Result<(), Refusal> {
     crate::lock(&gateway.tokens).allow(name, headers, crate::clock::wall() / SECOND).map_err(|denied| match denied {
         Denied::WrongToken => Refusal::OtherName(name.to_owned()),
         // Do not reveal to a client without a token which names have one.
@@ -108,10 +115,10 @@ fn allow(gateway: &Gateway, name: &str, headers: &HeaderMap) -> Result<(), Refus
 }
 
 async fn json<T: DeserializeOwned>(body: Body) -> Result<T, Refusal> {
-    json_up_to(body, JSON_BYTES_MAX).await
+    read_json_up_to(body, JSON_BYTES_MAX).await
 }
 
-async fn json_up_to<T: DeserializeOwned>(body: Body, bytes_max: usize) -> Result<T, Refusal> {
+async fn read_json_up_to<T: DeserializeOwned>(body: Body, bytes_max: usize) -> Result<T, Refusal> {
     let bytes = axum::body::to_bytes(body, bytes_max).await.map_err(Refusal::damaged)?;
     serde_json::from_slice(&bytes).map_err(Refusal::damaged)
 }

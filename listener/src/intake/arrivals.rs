@@ -14,29 +14,34 @@ pub struct Arrivals {
     /// The name used for senders on this host.
     hostname: Arc<str>,
     /// The most recent remote sender, with its address cached as text.
-    peer: Option<(IpAddr, String)>,
+    last_peer: Option<(IpAddr, String)>,
     bytes: Vec<u8>,
     datagrams: Vec<(Range<usize>, Source)>,
 }
 
 impl Arrivals {
     pub fn new(zone: &str, hostname: &str) -> Arrivals {
-        Arrivals { zone: zone.into(), hostname: hostname.into(), peer: None, bytes: Vec::new(), datagrams: Vec::new() }
+        Arrivals {
+            zone: zone.into(),
+            hostname: hostname.into(),
+            last_peer: None,
+            bytes: Vec::new(),
+            datagrams: Vec::new(),
+        }
     }
 
     /// Adds a message that arrived at `time`, in µs since 1970 UTC. A message without a time of its own is counted in
     /// `undated`.
     pub fn push(&mut self, message: &[u8], source: Source, time: i64, undated: &UndatedSenders) {
-        undated.add(
-            Protocol::Syslog,
-            source,
-            u64::from(!syslog::has_time(message) && !message.trim_ascii().is_empty()),
-        );
+        if !syslog::has_time(message) && !message.trim_ascii().is_empty() {
+            undated.add(Protocol::Syslog, source, 1);
+        }
         let host = match source.map(|source| source.ip().to_canonical()).filter(|ip| !ip.is_loopback()) {
             None => &*self.hostname,
             Some(ip) => {
-                self.peer.take_if(|(last, _)| *last != ip);
-                &self.peer.get_or_insert_with(|| (ip, ip.to_string())).1
+                self.last_peer.take_if(|(last, _)| *last != ip);
+                let (_, text) = self.last_peer.get_or_insert_with(|| (ip, ip.to_string()));
+                text.as_str()
             }
         };
         let start = self.bytes.len();

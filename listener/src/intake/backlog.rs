@@ -18,7 +18,8 @@ pub(super) struct Backlog {
 impl Backlog {
     /// Raises the limit, on the first call only.
     pub fn ensure(&mut self) {
-        if !std::mem::replace(&mut self.is_done, true) {
+        if !self.is_done {
+            self.is_done = true;
             match raise(Path::new(LIMIT_FILE)) {
                 LimitOutcome::Enough => (),
                 LimitOutcome::Raised(before) => tracing::info!(
@@ -50,9 +51,9 @@ fn raise(file: &Path) -> LimitOutcome {
     match read() {
         Some(limit) if limit < WANTED_DATAGRAMS => {
             // Do not create the file if it is absent, since it is a kernel setting.
-            let written = std::fs::OpenOptions::new().write(true).truncate(true).open(file);
-            let _ = written
-                .and_then(|mut file| std::io::Write::write_all(&mut file, WANTED_DATAGRAMS.to_string().as_bytes()));
+            if let Ok(mut setting) = std::fs::OpenOptions::new().write(true).truncate(true).open(file) {
+                let _ = std::io::Write::write_all(&mut setting, WANTED_DATAGRAMS.to_string().as_bytes());
+            }
             if read() >= Some(WANTED_DATAGRAMS) { LimitOutcome::Raised(limit) } else { LimitOutcome::Small(limit) }
         }
         _ => LimitOutcome::Enough,

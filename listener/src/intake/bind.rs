@@ -53,7 +53,9 @@ pub fn udp(mut address: SocketAddr, workers: usize, receive_buffer: usize) -> io
         tracing::warn!("UDP {address}: systemd holds only {held}, so other datagrams are lost during a restart");
     }
     for _ in 0..workers {
-        let bound = new_udp(address, workers > 1, !narrower.is_empty(), receive_buffer);
+        let is_shared = workers > 1;
+        let overlaps = !narrower.is_empty();
+        let bound = new_udp(address, is_shared, overlaps, receive_buffer);
         let bound = bound.inspect_err(|error| inherited::explain(error, address))?;
         // If the configured port was 0, the other workers share the port that the kernel chose.
         address = bound.address.parse().unwrap_or(address);
@@ -63,9 +65,9 @@ pub fn udp(mut address: SocketAddr, workers: usize, receive_buffer: usize) -> io
     Ok(sockets)
 }
 
-/// Binds a new UDP socket. `shared` lets several sockets share the address. `overlaps` means that another socket
+/// Binds a new UDP socket. `is_shared` lets several sockets share the address. `overlaps` means that another socket
 /// already has the port on one interface.
-fn new_udp(address: SocketAddr, shared: bool, overlaps: bool, receive_buffer: usize) -> io::Result<Bound> {
+fn new_udp(address: SocketAddr, is_shared: bool, overlaps: bool, receive_buffer: usize) -> io::Result<Bound> {
     let bind = || {
         let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
         if address.is_ipv6() {
@@ -73,12 +75,12 @@ fn new_udp(address: SocketAddr, shared: bool, overlaps: bool, receive_buffer: us
         }
         socket.set_reuse_address(overlaps)?;
         // With `SO_REUSEPORT` already set, port 0 may yield a port that other sockets share.
-        socket.set_reuse_port(shared && address.port() != 0)?;
+        socket.set_reuse_port(is_shared && address.port() != 0)?;
         socket.bind(&address.into())?;
-        socket.set_reuse_port(shared)?;
+        socket.set_reuse_port(is_shared)?;
         finish_udp(socket, receive_buffer)
     };
-    bind().map_err(|error| named(&format!("UDP {address}"), &error))
+    bind().map_err(|error| with_context(&format!("UDP {address}"), &error))
 }
 
 fn finish_udp(socket: Socket, receive_buffer: usize) -> io::Result<Bound> {
@@ -94,11 +96,13 @@ fn finish_udp(socket: Socket, receive_buffer: usize) -> io::Result<Bound> {
 /// Kernel errors, with the path.
 pub fn unix(path: &Path, permissions: &UnixPermissions, receive_buffer: usize) -> io::Result<Bound> {
     let bind = || {
-        let socket =
-            inherited::at_path(Type::DGRAM, path)?.map_or_else(|| new_unix(Type::DGRAM, path, permissions), Ok)?;
+        let socket = match inherited::at_path(Type::DGRAM, path)? {
+            Some(socket) => socket,
+            None => new_unix(Type::DGRAM, path, permissions)?,
+        };
         finish(socket, format!("unix:{}", path.display()), receive_buffer)
     };
-    bind().map_err(|error| named(&format!("unix socket {}", path.display()), &error))
+    bind().map_err(|error| with_context(&format!("unix socket {}", path.display()), &error))
 }
 
 /// A listening TCP socket.
@@ -106,7 +110,7 @@ pub fn unix(path: &Path, permissions: &UnixPermissions, receive_buffer: usize) -
 /// # Errors
 /// Kernel errors, with the address.
 pub fn tcp(address: SocketAddr) -> io::Result<Socket> {
-    listen_tcp(address).map(Socket::from).map_err(|error| named(&format!("TCP {address}"), &error))
+    listen_tcp(address).map(Socket::from).map_err(|error| with_context(&format!("TCP {address}"), &error))
 }
 
 /// A non-blocking socket that listens at an address: the [inherited](inherited::inherit_sockets) socket if there is
@@ -136,20 +140,20 @@ pub fn unix_stream(path: &Path, permissions: &UnixPermissions) -> io::Result<Soc
         socket.listen(libc::SOMAXCONN)?;
         Ok(socket)
     };
-    bind().map_err(|error| named(&format!("unix socket {}", path.display()), &error))
+    bind().map_err(|error| with_context(&format!("unix socket {}", path.display()), &error))
 }
 
 fn new_unix(kind: Type, path: &Path, permissions: &UnixPermissions) -> io::Result<Socket> {
-    make_room(path)?;
+    remove_stale_socket(path)?;
     let socket = Socket::new(Domain::UNIX, kind, None)?;
     permissions::bind(&socket, path, permissions)?;
     Ok(socket)
 }
 
 /// Removes a socket file left by an earlier process.
-fn make_room(path: &Path) -> io::Result<()> {
+fn remove_stale_socket(path: &Path) -> io::Result<()> {
     match std::fs::symlink_metadata(path) {
-        Ok(there) if there.file_type().is_socket() => std::fs::remove_file(path),
+        Ok(metadata) if metadata.file_type().is_socket() => std::fs::remove_file(path),
         Ok(_) => Err(io::Error::new(io::ErrorKind::AlreadyExists, "the path exists and is not a socket")),
         Err(_) => Ok(()),
     }
@@ -185,10 +189,10 @@ fn finish(socket: Socket, address: String, receive_buffer: usize) -> io::Result<
 pub fn report_arrivals(bound: &Bound, is_wanted: bool) {
     let flags = kernel::TimestampingFlag::SOF_TIMESTAMPING_RX_SOFTWARE;
     // A Unix socket records arrival times only while it also returns them, so a Unix socket always returns them.
-    let is_noted =
+    let is_timestamping =
         !bound.address.starts_with("unix:") && kernel::setsockopt(&bound.socket, sockopt::Timestamping, &flags).is_ok();
     // If this fails, a datagram counts as having arrived when it is read.
-    let _ = kernel::setsockopt(&bound.socket, sockopt::ReceiveTimestamp, &(is_wanted || !is_noted));
+    let _ = kernel::setsockopt(&bound.socket, sockopt::ReceiveTimestamp, &(is_wanted || !is_timestamping));
 }
 
 /// Stores in the socket how many of its drops have been counted, so that a process which inherits the socket counts
@@ -201,7 +205,7 @@ pub fn note_counted(socket: &Socket, drops: u32) {
     let _ = socket.set_write_timeout(Some(Duration::from_secs(drops.into())));
 }
 
-fn named(what: &str, error: &io::Error) -> io::Error {
+fn with_context(what: &str, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{what}: {error}"))
 }
 
@@ -216,7 +220,7 @@ pub fn kernel_drops(socket: &Socket) -> Option<u32> {
     let mut length = size as libc::socklen_t;
     // SAFETY: the pointers are to `values` and `length`, which outlive the call, and `length` is the size of
     // `values` in bytes, which the kernel does not exceed.
-    let answer = unsafe {
+    let status = unsafe {
         libc::getsockopt(
             std::os::fd::AsRawFd::as_raw_fd(socket),
             libc::SOL_SOCKET,
@@ -225,7 +229,7 @@ pub fn kernel_drops(socket: &Socket) -> Option<u32> {
             &raw mut length,
         )
     };
-    (answer == 0 && length as usize == size).then_some(values[DROPS])
+    (status == 0 && length as usize == size).then_some(values[DROPS])
 }
 
 #[cfg(test)]

@@ -76,10 +76,14 @@ pub(super) fn split_within<'t>(text: &'t [u8], items_max: usize, room: &mut Room
 pub async fn read(submit: &Submit, head: &Parts, body: Incoming, bytes_max: usize) -> Result<(Vec<u8>, Room), Failure> {
     let length =
         head.headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
-    let check = |bytes: usize| match bytes {
-        _ if bytes > bytes_max => Err(Failure::TooLong(bytes_max)),
-        _ if bytes > submit.body_bytes_max() => Err(Failure::OverBudget),
-        _ => Ok(()),
+    let check = |bytes: usize| {
+        if bytes > bytes_max {
+            Err(Failure::TooLong(bytes_max))
+        } else if bytes > submit.body_bytes_max() {
+            Err(Failure::OverBudget)
+        } else {
+            Ok(())
+        }
     };
     check(length.unwrap_or_default())?;
     let mut room = submit.begin(FIRST_BYTES)?;
@@ -101,17 +105,17 @@ pub async fn read(submit: &Submit, head: &Parts, body: Incoming, bytes_max: usiz
 /// exceeds `expected` only by bytes that have arrived.
 ///
 /// # Errors
-/// The error from `reserve`, or the result of `broken` if the body does not arrive whole.
+/// The error from `reserve`, or the result of `read_error` if the body does not arrive whole.
 pub async fn collect<E>(
     body: Incoming,
     expected: usize,
     mut reserve: impl FnMut(usize) -> Result<(), E>,
-    broken: fn(axum::Error) -> E,
+    read_error: fn(axum::Error) -> E,
 ) -> Result<Vec<u8>, E> {
     let mut bytes = Vec::new();
     let mut frames = body.into_data_stream();
     while let Some(frame) = frames.next().await {
-        let frame = frame.map_err(broken)?;
+        let frame = frame.map_err(read_error)?;
         let needed = bytes.len() + frame.len();
         if needed > bytes.capacity() {
             let capacity = (2 * needed).min(expected).max(needed);

@@ -93,7 +93,7 @@ impl FormerFields {
         }
         let mut requests = Vec::new();
         for former in &mut history.former {
-            if let Ok(Some(ends)) = with_ends(request, &PATH, DefaultHasher::new(), &mut former.ended) {
+            if let Ok(Some(ends)) = with_end_markers(request, &PATH, DefaultHasher::new(), &mut former.ended) {
                 requests.push((Arc::clone(&former.fields), ends));
             }
         }
@@ -106,7 +106,7 @@ impl FormerFields {
 ///
 /// The function recurses along `path`, the remaining part of [`PATH`]; with an empty path, `message` is a data point.
 /// `series` has already hashed the enclosing resource, scope and metric. A series whose hash is in `ended` is skipped.
-fn with_ends(
+fn with_end_markers(
     message: &[u8],
     path: &[&[u32]],
     mut series: DefaultHasher,
@@ -133,13 +133,13 @@ fn with_ends(
     let Some((_, rest)) = path.split_first() else {
         return Ok(end_marker(copy, time, series.finish(), ended));
     };
-    let own_bytes = copy.len();
+    let bytes_without_children = copy.len();
     for (number, child) in children {
-        if let Some(child) = with_ends(child, rest, series.clone(), ended)? {
+        if let Some(child) = with_end_markers(child, rest, series.clone(), ended)? {
             put_bytes(number, &child, &mut copy);
         }
     }
-    Ok((copy.len() > own_bytes).then_some(copy))
+    Ok((copy.len() > bytes_without_children).then_some(copy))
 }
 
 /// Completes `point`, which has only the attributes of a data point at `time`, as the end marker of its series. Returns

@@ -80,9 +80,13 @@ impl Status {
         let mut headers = HeaderMap::new();
         headers.insert(STATUS, HeaderValue::from(self.code as i32));
         let text = utf8_percent_encode(&self.message, ESCAPED).to_string();
-        headers.extend(HeaderValue::try_from(text).ok().map(|text| (MESSAGE, text)));
+        if let Ok(text) = HeaderValue::try_from(text) {
+            headers.insert(MESSAGE, text);
+        }
         let details = BASE64_STANDARD_NO_PAD.encode(self.to_protobuf());
-        headers.extend(HeaderValue::try_from(details).ok().map(|details| (DETAILS, details)));
+        if let Ok(details) = HeaderValue::try_from(details) {
+            headers.insert(DETAILS, details);
+        }
         headers
     }
 }
@@ -123,20 +127,24 @@ pub struct Call {
 pub async fn receive(submit: &Submit, request: Request, bytes_max: usize) -> Result<Call, Status> {
     let (head, body) = request.into_parts();
     let (mut bytes, room) = body::read(submit, &head, body, bytes_max + PREFIX_BYTES).await?;
-    let cut = || Status::new(Code::InvalidArgument, "the call must contain exactly one complete message");
-    let (prefix, message) = bytes.split_first_chunk::<PREFIX_BYTES>().ok_or_else(cut)?;
+    let malformed = || Status::new(Code::InvalidArgument, "the call must contain exactly one complete message");
+    let (prefix, message) = bytes.split_first_chunk::<PREFIX_BYTES>().ok_or_else(malformed)?;
     let [compressed, length @ ..] = *prefix;
     if u32::from_be_bytes(length) as usize != message.len() {
-        return Err(cut());
+        return Err(malformed());
     }
-    let named = head.headers.get(ENCODING).and_then(|name| name.to_str().ok()).unwrap_or_default();
+    let encoding_name = head.headers.get(ENCODING).and_then(|name| name.to_str().ok()).unwrap_or_default();
     let encoding = match compressed {
         0 => Some(Encoding::Identity),
-        1 => Encoding::from_name(named).filter(|encoding| *encoding != Encoding::Identity),
-        _ => return Err(cut()),
+        1 => Encoding::from_name(encoding_name).filter(|encoding| *encoding != Encoding::Identity),
+        _ => return Err(malformed()),
     };
-    let unknown =
-        || Status::new(Code::Unimplemented, format!("`{named}` is not supported: use gzip, zstd, snappy or identity"));
+    let unknown = || {
+        Status::new(
+            Code::Unimplemented,
+            format!("`{encoding_name}` is not supported: use gzip, zstd, snappy or identity"),
+        )
+    };
     let encoding = encoding.ok_or_else(unknown)?;
     bytes.drain(..PREFIX_BYTES);
     Ok(Call { message: bytes, encoding, room })
@@ -148,15 +156,15 @@ pub fn respond(message: &[u8]) -> Response {
     framed.push(0);
     framed.extend_from_slice(&(message.len() as u32).to_be_bytes());
     framed.extend_from_slice(message);
-    let mut response = Response::new(Body::new(Once { message: Some(framed.into()), has_ended: false }));
-    response.headers_mut().extend([(header::CONTENT_TYPE, CONTENT_TYPE), accepted()]);
+    let mut response = Response::new(Body::new(SingleMessageBody { message: Some(framed.into()), has_ended: false }));
+    response.headers_mut().extend([(header::CONTENT_TYPE, CONTENT_TYPE), accept_encoding_header()]);
     response
 }
 
 impl IntoResponse for Status {
     fn into_response(self) -> Response {
         let mut headers = self.headers();
-        headers.extend([(header::CONTENT_TYPE, CONTENT_TYPE), accepted()]);
+        headers.extend([(header::CONTENT_TYPE, CONTENT_TYPE), accept_encoding_header()]);
         (StatusCode::OK, headers).into_response()
     }
 }
@@ -174,17 +182,17 @@ pub async fn unimplemented(request: Request) -> Response {
     }
 }
 
-fn accepted() -> (HeaderName, HeaderValue) {
+fn accept_encoding_header() -> (HeaderName, HeaderValue) {
     (ACCEPTED, HeaderValue::from_static("identity,gzip,zstd,snappy"))
 }
 
 /// A response body with one message, followed by trailers that report success.
-struct Once {
+struct SingleMessageBody {
     message: Option<Bytes>,
     has_ended: bool,
 }
 
-impl HttpBody for Once {
+impl HttpBody for SingleMessageBody {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -192,9 +200,10 @@ impl HttpBody for Once {
         if let Some(message) = self.message.take() {
             return Poll::Ready(Some(Ok(Frame::data(message))));
         }
-        if std::mem::replace(&mut self.has_ended, true) {
+        if self.has_ended {
             return Poll::Ready(None);
         }
+        self.has_ended = true;
         let trailers = HeaderMap::from_iter([(STATUS, HeaderValue::from(0))]);
         Poll::Ready(Some(Ok(Frame::trailers(trailers))))
     }

@@ -80,21 +80,23 @@ pub fn inflate(encoding: Encoding, body: Vec<u8>, bytes_max: usize, room: &mut R
     }
 }
 
-/// Reads a decoder to its end, reserving `held` bytes plus `copies` times the output so far.
+/// Reads a decoder to its end, reserving `compressed_bytes` bytes plus `copies` times the output so far.
 fn read(
     mut decoder: impl Read,
-    held: usize,
+    compressed_bytes: usize,
     copies: usize,
     bytes_max: usize,
     room: &mut Room,
 ) -> Result<Vec<u8>, Failure> {
     let mut inflated = Vec::new();
     loop {
-        room.grow(held + copies * (inflated.len() + STEP_BYTES).min(bytes_max))?;
-        match (&mut decoder).take(STEP_BYTES as u64).read_to_end(&mut inflated).map_err(invalid)? {
-            0 => return Ok(inflated),
-            _ if inflated.len() > bytes_max => return Err(Failure::TooLong(bytes_max)),
-            _ => (),
+        room.grow(compressed_bytes + copies * (inflated.len() + STEP_BYTES).min(bytes_max))?;
+        let read_bytes = (&mut decoder).take(STEP_BYTES as u64).read_to_end(&mut inflated).map_err(invalid)?;
+        if read_bytes == 0 {
+            return Ok(inflated);
+        }
+        if inflated.len() > bytes_max {
+            return Err(Failure::TooLong(bytes_max));
         }
     }
 }

@@ -15,7 +15,10 @@ const GROUP_BYTES_MAX: usize = 1 << 20;
 
 /// Binds a socket to a path and gives the file its group and mode.
 pub fn bind(socket: &Socket, path: &Path, permissions: &UnixPermissions) -> io::Result<()> {
-    let group = permissions.group.as_deref().map(|name| group_id(name).map(|id| (name, id))).transpose()?;
+    let group = match permissions.group.as_deref() {
+        Some(name) => Some((name, group_id(name)?)),
+        None => None,
+    };
     let Some(mode) = permissions.mode.or(group.map(|_| GROUP_MODE)) else { return socket.bind(&SockAddr::unix(path)?) };
     // Linux creates the file with the socket's mode, so nobody else can connect before the permissions are set.
     let _ = fchmod(socket, Mode::S_IRUSR | Mode::S_IWUSR);

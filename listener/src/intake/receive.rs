@@ -31,7 +31,7 @@ const STRIDE_BYTES: usize = DATAGRAM_BYTES + 33 * 64;
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// The longest that a socket is drained at shutdown.
-const LAST_TAKES: Duration = Duration::from_millis(500);
+const DRAIN_TIME: Duration = Duration::from_millis(500);
 /// The read timeout during a stop. With a long timeout, an idle socket would keep the process running after the other
 /// sockets are closed.
 const STOPPING_TIMEOUT: Duration = Duration::from_millis(2);
@@ -59,7 +59,7 @@ struct Part {
     segment: usize,
     source: Source,
     /// True if the kernel truncated the datagram.
-    is_cut: bool,
+    is_truncated: bool,
     /// The arrival time in µs since 1970, if the kernel reported it.
     arrived_at: Option<i64>,
 }
@@ -73,8 +73,9 @@ struct CatchUp {
 
 impl CatchUp {
     fn new(ingest: &Ingest, bound: &Bound) -> CatchUp {
-        bind::report_arrivals(bound, false);
-        CatchUp { reader: ingest.active.add_timed_reader(), is_on: false }
+        let is_on = false;
+        bind::report_arrivals(bound, is_on);
+        CatchUp { reader: ingest.active.add_timed_reader(), is_on }
     }
 
     /// Switches arrival timestamps on or off as needed. Returns the reader's number if the next batch must be assigned
@@ -107,9 +108,9 @@ pub fn receive(
     let mut catch_up = (metlog_formats::name(code) == Some("statsd")).then(|| CatchUp::new(ingest, bound));
     loop {
         // Drain the socket at shutdown, but do not let a flood keep it open.
-        let ends = end.is_due();
+        let is_ending = end.is_due();
         let is_awaited = end.is_awaited();
-        if ends && Instant::now() >= *give_up_at.get_or_insert_with(|| Instant::now() + LAST_TAKES) {
+        if is_ending && Instant::now() >= *give_up_at.get_or_insert_with(|| Instant::now() + DRAIN_TIME) {
             return;
         }
         let slots = if parts.len() < BATCH_AT_REST { BATCH_AT_REST } else { batch };
@@ -120,8 +121,8 @@ pub fn receive(
                 ingest.active.wait_for_window(reader, arrived_at.unwrap_or_else(crate::clock::wall));
             }
         };
-        let at_once = ends || is_awaited || late_reader.is_some();
-        match fill(bound, &mut memory[..slots * STRIDE_BYTES], &mut parts, state, at_once) {
+        let must_not_block = is_ending || is_awaited || late_reader.is_some();
+        match fill(bound, &mut memory[..slots * STRIDE_BYTES], &mut parts, state, must_not_block) {
             Ok(dropped) => ingest.kernel_dropped(&state.address, dropped),
             Err(Errno::EAGAIN) => {
                 // The kernel reports drops along with the next datagram, so ask for any drops after the last one.
@@ -129,7 +130,7 @@ pub fn receive(
                     ingest.kernel_dropped(&state.address, newly_dropped(bound, state, total));
                 }
                 wait_for_window(None);
-                if ends {
+                if is_ending {
                     return;
                 }
                 if is_awaited {
@@ -150,12 +151,12 @@ pub fn receive(
             let source = part.source;
             split(&memory[start..start + part.bytes], part.segment).map(move |datagram| (datagram, source))
         };
-        for part in parts.iter().filter(|part| part.is_cut) {
+        for part in parts.iter().filter(|part| part.is_truncated) {
             let start = part.slot * STRIDE_BYTES;
             let bytes = &memory[start..start + part.bytes];
             ingest.reject("datagram_too_long", metlog_formats::count(code, bytes), part.source, bytes);
         }
-        parts.retain(|part| !part.is_cut);
+        parts.retain(|part| !part.is_truncated);
         let step = |part: &Part| late_reader.and(part.arrived_at).map(|at| at / ARRIVAL_STEP);
         for record in parts.chunk_by(|a, b| step(a) == step(b)).flat_map(records) {
             wait_for_window(record[0].arrived_at);
@@ -171,7 +172,7 @@ pub fn receive(
             }
             ingest.take(inlet, code, arrivals.datagrams());
         }
-        if parts.len() < BATCH_AT_REST && bound.is_patient && !at_once {
+        if parts.len() < BATCH_AT_REST && bound.is_patient && !must_not_block {
             std::thread::sleep(PAUSE);
         }
     }
@@ -184,13 +185,13 @@ fn fill(
     memory: &mut [u8],
     parts: &mut Vec<Part>,
     state: &SocketState,
-    at_once: bool,
+    must_not_block: bool,
 ) -> Result<u64, Errno> {
     let mut slices: Vec<[IoSliceMut<'_>; 1]> =
         memory.chunks_mut(STRIDE_BYTES).map(|chunk| [IoSliceMut::new(&mut chunk[..DATAGRAM_BYTES])]).collect();
     // Rebuilt for each call: the kernel shortens the control buffers to what it wrote.
     let mut headers = MultiHeaders::<SockaddrStorage>::preallocate(slices.len(), Some(cmsg_space!(u32, i32, TimeVal)));
-    let flags = if at_once { MsgFlags::MSG_DONTWAIT } else { MsgFlags::MSG_WAITFORONE };
+    let flags = if must_not_block { MsgFlags::MSG_DONTWAIT } else { MsgFlags::MSG_WAITFORONE };
     let received = recvmmsg(bound.socket.as_raw_fd(), &mut headers, slices.iter_mut(), flags, None)?;
     let mut dropped = 0;
     for (slot, message) in received.enumerate() {
@@ -204,9 +205,9 @@ fn fill(
                 _ => (),
             }
         }
-        let is_cut = message.flags.contains(MsgFlags::MSG_TRUNC);
+        let is_truncated = message.flags.contains(MsgFlags::MSG_TRUNC);
         let source = message.address.as_ref().and_then(socket_address);
-        parts.push(Part { slot, bytes: message.bytes.min(DATAGRAM_BYTES), segment, source, is_cut, arrived_at });
+        parts.push(Part { slot, bytes: message.bytes.min(DATAGRAM_BYTES), segment, source, is_truncated, arrived_at });
     }
     Ok(dropped)
 }
@@ -221,11 +222,18 @@ fn socket_address(address: &SockaddrStorage) -> Source {
 fn records(mut parts: &[Part]) -> impl Iterator<Item = &[Part]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;
-        let fits = |part: &&Part| {
+        let mut count = 0;
+        for part in parts {
             bytes += part.bytes;
-            bytes <= RECORD_BYTES
-        };
-        let count = parts.iter().take_while(fits).count().max(1);
+            // A record has at least one part, however large.
+            if count > 0 && bytes > RECORD_BYTES {
+                break;
+            }
+            count += 1;
+        }
+        if count == 0 {
+            return None;
+        }
         let (record, rest) = parts.split_at_checked(count)?;
         parts = rest;
         Some(record)
@@ -236,15 +244,15 @@ fn records(mut parts: &[Part]) -> impl Iterator<Item = &[Part]> {
 /// socket's creation, which may be before this process started.
 fn newly_dropped(bound: &Bound, state: &SocketState, total: u32) -> u64 {
     let before = state.kernel_dropped.load(Ordering::Relaxed);
-    let new = total.wrapping_sub(bound.counted_drops).wrapping_sub(before as u32);
+    let new_drops = total.wrapping_sub(bound.counted_drops).wrapping_sub(before as u32);
     // A datagram that was queued before the last check carries an older count. The subtraction then wraps around, which
     // must not count as four billion drops.
-    if new == 0 || new > u32::MAX / 2 {
+    if new_drops == 0 || new_drops > u32::MAX / 2 {
         return 0;
     }
     bind::note_counted(&bound.socket, total);
-    state.kernel_dropped.store(before + u64::from(new), Ordering::Relaxed);
-    u64::from(new)
+    state.kernel_dropped.store(before + u64::from(new_drops), Ordering::Relaxed);
+    u64::from(new_drops)
 }
 
 /// Splits datagrams coalesced by the kernel: all but the last have `segment` bytes. An empty datagram counts too.
@@ -275,7 +283,7 @@ mod tests {
         let cut = |bytes: &[usize]| -> Vec<usize> {
             let parts: Vec<Part> = bytes
                 .iter()
-                .map(|&bytes| Part { slot: 0, bytes, segment: 0, source: None, is_cut: false, arrived_at: None })
+                .map(|&bytes| Part { slot: 0, bytes, segment: 0, source: None, is_truncated: false, arrived_at: None })
                 .collect();
             records(&parts).map(<[Part]>::len).collect()
         };

@@ -94,33 +94,34 @@ pub async fn grpc(State(submit): State<Submit>, request: Request) -> Response {
 
 /// Encodes a strategy as `SamplingStrategyResponse`. Source: jaeger-idl, proto/api_v2/sampling.proto.
 fn to_protobuf(strategy: &Strategy) -> Vec<u8> {
-    let double = |field: u32, number: f64, to: &mut Vec<u8>| put_fixed64(field, number.to_bits(), to);
+    let put_double = |field: u32, number: f64, to: &mut Vec<u8>| put_fixed64(field, number.to_bits(), to);
     let rate = |probability: f64| {
         let mut rate = Vec::new();
-        double(1, probability, &mut rate);
+        put_double(1, probability, &mut rate);
         rate
     };
     let mut response = Vec::new();
     match strategy.pick {
         Pick::Probability(probability) => put_bytes(2, &rate(probability), &mut response),
-        Pick::TracesPerSecond(most) => {
+        Pick::TracesPerSecond(per_second) => {
             let mut limit = Vec::new();
-            put_number(1, u64::from(most), &mut limit);
-            put_number(1, 1, &mut response);
+            put_number(1, u64::from(per_second), &mut limit);
+            const RATE_LIMITING: u64 = 1;
+            put_number(1, RATE_LIMITING, &mut response);
             put_bytes(3, &limit, &mut response);
         }
     }
     if let Some(operations) = &strategy.operations {
-        let mut all = Vec::new();
-        double(1, operations.default_probability, &mut all);
-        double(2, operations.lower_bound_per_second, &mut all);
+        let mut per_operation = Vec::new();
+        put_double(1, operations.default_probability, &mut per_operation);
+        put_double(2, operations.lower_bound_per_second, &mut per_operation);
         for (operation, probability) in &operations.listed {
-            let mut one = Vec::new();
-            put_bytes(1, operation.as_bytes(), &mut one);
-            put_bytes(2, &rate(*probability), &mut one);
-            put_bytes(3, &one, &mut all);
+            let mut entry = Vec::new();
+            put_bytes(1, operation.as_bytes(), &mut entry);
+            put_bytes(2, &rate(*probability), &mut entry);
+            put_bytes(3, &entry, &mut per_operation);
         }
-        put_bytes(4, &all, &mut response);
+        put_bytes(4, &per_operation, &mut response);
     }
     response
 }

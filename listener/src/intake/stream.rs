@@ -36,7 +36,7 @@ const GUARANTEED: usize = 64;
 const READ_TIMEOUT: Duration = Duration::from_millis(100);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// At shutdown, data the kernel has already received is still read, for at most this long if the sender never pauses.
-const LAST_READS: Duration = Duration::from_millis(500);
+const DRAIN_TIME: Duration = Duration::from_millis(500);
 /// Failed TLS handshakes are logged at most this often.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
@@ -57,13 +57,13 @@ pub fn accept(
     let name = socket.name;
     listener.set_nonblocking(true)?;
     let open = Arc::new(AtomicUsize::new(0));
-    let most = Limits::default().connections;
+    let connections_max = Limits::default().connections;
     let turned_away = TurnedAway::default();
     let warned_at = Arc::new(Mutex::new(None));
     while !end.is_due() {
         let is_awaited = end.is_awaited();
         match listener.accept() {
-            Ok((stream, peer)) if open.load(Ordering::Relaxed) < most => {
+            Ok((stream, peer)) if open.load(Ordering::Relaxed) < connections_max => {
                 let bytes = if open.load(Ordering::Relaxed) < GUARANTEED { 0 } else { connection_bytes };
                 let Some(room) = ingest.budget().reserve(Use::Intake, bytes) else {
                     turned_away.note(name, peer.as_socket());
@@ -80,11 +80,11 @@ pub fn accept(
                 let frames = arrivals.clone().map(|arrivals| (Framer::default(), arrivals));
                 let thread = std::thread::Builder::new().name(name.into()).stack_size(STACK_BYTES);
                 let spawned = thread.spawn(move || {
-                    let many = || open.load(Ordering::Relaxed) > most / 2;
+                    let has_many_connections = || open.load(Ordering::Relaxed) > connections_max / 2;
                     let _room = room;
                     let mut intake =
                         Lines { ingest: &ingest, inlet, code, name, source: peer, end, warned_at: &warned_at };
-                    if let Err(error) = intake.serve(stream, tls.as_ref(), frames, many) {
+                    if let Err(error) = intake.serve(stream, tls.as_ref(), frames, has_many_connections) {
                         tracing::debug!("{name} from {peer:?}: {error}");
                     }
                     open.fetch_sub(1, Ordering::Relaxed);
@@ -128,31 +128,31 @@ impl Lines<'_> {
         stream: Socket,
         tls: Option<&Tls>,
         frames: Option<Frames>,
-        many: impl Fn() -> bool,
+        has_many_connections: impl Fn() -> bool,
     ) -> io::Result<()> {
         stream.set_nonblocking(false)?;
         stream.set_read_timeout(Some(READ_TIMEOUT))?;
         stream.set_keepalive(true)?;
         // The handshake writes to a peer that might not read.
         stream.set_write_timeout(Some(WRITE_TIMEOUT))?;
-        let Some(tls) = tls else { return self.read(stream, frames, many) };
+        let Some(tls) = tls else { return self.read(stream, frames, has_many_connections) };
         let mut stream = tls.blocking(stream)?;
         let is_syslog = frames.is_some();
-        let outcome = self.read(&mut stream, frames, many);
+        let outcome = self.read(&mut stream, frames, has_many_connections);
         if let Err(error) = &outcome
             && error.kind() == io::ErrorKind::InvalidData
             && stream.conn.is_handshaking()
         {
-            let why = format!("the port requires TLS, and the handshake failed: {error}");
+            let reason = format!("the port requires TLS, and the handshake failed: {error}");
             // Count the failure for syslog, whose senders never read and so do not notice it.
             if is_syslog {
-                self.ingest.reject("tls_handshake_failed", 1, self.source, why.as_bytes());
+                self.ingest.reject("tls_handshake_failed", 1, self.source, reason.as_bytes());
             }
             let mut warned_at = crate::lock(self.warned_at);
             if warned_at.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
                 *warned_at = Some(Instant::now());
                 let peer = self.source.map(|peer| format!(" from {peer}")).unwrap_or_default();
-                tracing::warn!("{}{peer}: {why}", self.name);
+                tracing::warn!("{}{peer}: {reason}", self.name);
             }
         }
         outcome
@@ -162,23 +162,29 @@ impl Lines<'_> {
     /// an error ends the connection, the remainder may be half a line and is rejected, since it could parse as a
     /// different value. Lines that the journal does not accept are retried before anything more is read.
     ///
-    /// `many` returns true if there are so many connections that idle ones should be closed.
-    fn read(&mut self, mut stream: impl Read, mut frames: Option<Frames>, many: impl Fn() -> bool) -> io::Result<()> {
+    /// `has_many_connections` returns true if there are so many connections that idle ones should be closed.
+    fn read(
+        &mut self,
+        mut stream: impl Read,
+        mut frames: Option<Frames>,
+        has_many_connections: impl Fn() -> bool,
+    ) -> io::Result<()> {
         let mut buffer = vec![0; BUFFER_BYTES_MIN];
-        let mut held = 0;
+        let mut filled = 0;
         let mut give_up_at = None;
         let mut last_read = Instant::now();
         loop {
-            let ends = self.end.is_due();
+            let is_ending = self.end.is_due();
             let is_awaited = self.end.is_awaited();
-            let late = ends && Instant::now() >= *give_up_at.get_or_insert_with(|| Instant::now() + LAST_READS);
-            if held == buffer.len() {
-                buffer.resize(2 * held, 0);
+            let is_past_deadline =
+                is_ending && Instant::now() >= *give_up_at.get_or_insert_with(|| Instant::now() + DRAIN_TIME);
+            if filled == buffer.len() {
+                buffer.resize(2 * filled, 0);
             }
-            let flow = match stream.read(&mut buffer[held..]) {
-                Ok(0) => return self.finish(&buffer[..held], frames.as_mut(), Flow::Closed),
+            let flow = match stream.read(&mut buffer[filled..]) {
+                Ok(0) => return self.finish(&buffer[..filled], frames.as_mut(), Flow::Closed),
                 Ok(bytes) => {
-                    held += bytes;
+                    filled += bytes;
                     Flow::Running
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
@@ -187,48 +193,53 @@ impl Lines<'_> {
                         self.end.caught_up();
                     }
                     let idle = last_read.elapsed();
-                    if ends || (idle >= IDLE && frames.is_none()) || (idle >= IDLE_WHEN_MANY && many()) {
-                        return self.finish(&buffer[..held], frames.as_mut(), Flow::Paused);
+                    if is_ending
+                        || (idle >= IDLE && frames.is_none())
+                        || (idle >= IDLE_WHEN_MANY && has_many_connections())
+                    {
+                        return self.finish(&buffer[..filled], frames.as_mut(), Flow::Paused);
                     }
                     // A pause in the input can end a syslog message only after a newline. In the middle of a line, more
                     // input is sure to come.
                     match &frames {
-                        Some((framer, _)) if idle >= framer.pause() && buffer[..held].ends_with(b"\n") => Flow::Paused,
+                        Some((framer, _)) if idle >= framer.pause() && buffer[..filled].ends_with(b"\n") => {
+                            Flow::Paused
+                        }
                         _ => continue,
                     }
                 }
                 Err(error) => {
-                    self.finish(&buffer[..held], frames.as_mut(), Flow::Paused)?;
+                    self.finish(&buffer[..filled], frames.as_mut(), Flow::Paused)?;
                     return Err(error);
                 }
             };
-            let whole = self.take_whole(&buffer[..held], frames.as_mut(), flow);
+            let consumed = self.take_complete_lines(&buffer[..filled], frames.as_mut(), flow);
             if flow == Flow::Running {
                 // Restart the idle timer after journaling, since waiting for a full journal is not the sender's
                 // idleness.
                 last_read = Instant::now();
             }
-            buffer.copy_within(whole..held, 0);
-            let was_full = held == buffer.len();
-            held -= whole;
+            buffer.copy_within(consumed..filled, 0);
+            let was_full = filled == buffer.len();
+            filled -= consumed;
             // Busy connections get larger reads; idle ones keep a small buffer.
             if was_full && buffer.len() < 2 * LINE_BYTES_MAX {
                 buffer.resize(2 * buffer.len(), 0);
             }
             // Syslog needs no check here, since its framer skips messages that are too long.
-            if held > LINE_BYTES_MAX && frames.is_none() {
-                return self.refuse(&buffer[..held], "line_too_long");
+            if filled > LINE_BYTES_MAX && frames.is_none() {
+                return self.refuse(&buffer[..filled], "line_too_long");
             }
-            if late {
-                return self.finish(&buffer[..held], frames.as_mut(), Flow::Paused);
+            if is_past_deadline {
+                return self.finish(&buffer[..filled], frames.as_mut(), Flow::Paused);
             }
         }
     }
 
     /// At the end of a connection, journals the complete lines or messages, and rejects the rest.
     fn finish(&self, bytes: &[u8], frames: Option<&mut Frames>, flow: Flow) -> io::Result<()> {
-        let whole = self.take_whole(bytes, frames, flow);
-        self.refuse(&bytes[whole..], "line_cut_off")
+        let consumed = self.take_complete_lines(bytes, frames, flow);
+        self.refuse(&bytes[consumed..], "line_cut_off")
     }
 
     /// Counts an incomplete line as rejected, and returns an error that ends the connection. An empty line is ignored.
@@ -241,14 +252,14 @@ impl Lines<'_> {
     }
 
     /// Journals the complete lines or messages at the start of `bytes`, and returns their length.
-    fn take_whole(&self, bytes: &[u8], frames: Option<&mut Frames>, flow: Flow) -> usize {
+    fn take_complete_lines(&self, bytes: &[u8], frames: Option<&mut Frames>, flow: Flow) -> usize {
         let Some((framer, batch)) = frames else {
             let is_end = flow == Flow::Closed;
-            let whole = if is_end { bytes.len() } else { memchr::memrchr(b'\n', bytes).map_or(0, |at| at + 1) };
-            if whole > 0 {
-                self.take(std::iter::once((&bytes[..whole], self.source)));
+            let consumed = if is_end { bytes.len() } else { memchr::memrchr(b'\n', bytes).map_or(0, |at| at + 1) };
+            if consumed > 0 {
+                self.take(std::iter::once((&bytes[..consumed], self.source)));
             }
-            return whole;
+            return consumed;
         };
         let mut rest = bytes;
         let now = crate::clock::wall();

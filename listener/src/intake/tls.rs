@@ -177,7 +177,7 @@ impl Files {
     }
 
     /// Each file's modification time.
-    fn changed(&self) -> [Option<SystemTime>; 2] {
+    fn modified_times(&self) -> [Option<SystemTime>; 2] {
         [&self.certificate, &self.key].map(|file| std::fs::metadata(file).and_then(|metadata| metadata.modified()).ok())
     }
 }
@@ -185,7 +185,7 @@ impl Files {
 /// The certificate in use, with its files' modification times and when those were last checked.
 struct Current {
     files: Files,
-    changed: [Option<SystemTime>; 2],
+    modified_times: [Option<SystemTime>; 2],
     checked_at: Instant,
     key: Arc<CertifiedKey>,
 }
@@ -193,7 +193,7 @@ struct Current {
 impl Current {
     fn read(certificate: &Path, key: &Path) -> Result<Current, TlsError> {
         let files = Files { certificate: certificate.to_owned(), key: key.to_owned() };
-        Ok(Current { changed: files.changed(), checked_at: Instant::now(), key: files.read()?, files })
+        Ok(Current { modified_times: files.modified_times(), checked_at: Instant::now(), key: files.read()?, files })
     }
 }
 
@@ -215,9 +215,9 @@ impl CertificateResolver {
             return Arc::clone(&current.key);
         }
         current.checked_at = now;
-        let changed = current.files.changed();
-        if changed != current.changed {
-            current.changed = changed;
+        let modified_times = current.files.modified_times();
+        if modified_times != current.modified_times {
+            current.modified_times = modified_times;
             match current.files.read() {
                 Ok(key) => {
                     tracing::info!("certificate reloaded");

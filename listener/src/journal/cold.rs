@@ -78,8 +78,8 @@ impl Cold {
         super::origin::from_file(self.segment()?, self.sealed, messages, history)
     }
 
-    /// Calls `take` with successive chunks of the state file and the segment file.
-    pub(super) fn write(&self, mut take: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
+    /// Calls `consume` with successive chunks of the state file and the segment file.
+    pub(super) fn write(&self, mut consume: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
         let end = self.bytes()?;
         let mut piece = vec![0; PIECE_BYTES];
         let mut at = 0;
@@ -88,7 +88,7 @@ impl Cold {
             match self.read_at(&mut piece[..length], at)? {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                 read => {
-                    take(&piece[..read])?;
+                    consume(&piece[..read])?;
                     at += read as u64;
                 }
             }
@@ -159,16 +159,16 @@ pub fn decode_segment(description: &str, bytes: &[u8]) -> Result<TableMap<Vec<Re
 /// # Errors
 /// As for [`decode_segment`].
 pub fn decode_compact_segment(description: &str, bytes: &[u8]) -> Result<TableMap<Vec<RecordBatch>>, ArrowError> {
-    let in_arrow = |error: io::Error| ArrowError::IoError(error.to_string(), error);
+    let to_arrow_error = |error: io::Error| ArrowError::IoError(error.to_string(), error);
     let Description { sealed, state_bytes } =
         serde_json::from_str(description).map_err(|error| ArrowError::JsonError(error.to_string()))?;
     let Some((state, segment)) = bytes.split_at_checked(state_bytes as usize) else {
-        return Err(in_arrow(io::ErrorKind::UnexpectedEof.into()));
+        return Err(to_arrow_error(io::ErrorKind::UnexpectedEof.into()));
     };
-    let mut kept = Collected::default();
-    let state = replay::state_in(segment)
-        .or_else(|| state_file::decode(state))
-        .ok_or_else(|| in_arrow(io::Error::new(io::ErrorKind::InvalidData, "the state of a segment cannot be read")))?;
-    replay::replay(io::Cursor::new(segment), state, sealed, &mut kept).map_err(in_arrow)?;
-    Ok(kept.rows)
+    let mut collected = Collected::default();
+    let state = replay::state_in(segment).or_else(|| state_file::decode(state)).ok_or_else(|| {
+        to_arrow_error(io::Error::new(io::ErrorKind::InvalidData, "the state of a segment cannot be read"))
+    })?;
+    replay::replay(io::Cursor::new(segment), state, sealed, &mut collected).map_err(to_arrow_error)?;
+    Ok(collected.rows)
 }

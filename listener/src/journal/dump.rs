@@ -16,8 +16,8 @@ pub fn decode(bytes: &[u8], emit: &mut dyn FnMut(Value)) -> io::Result<()> {
         Some((framing, start)) => segment(framing, bytes, start, emit),
         None => {
             let described = metlog_formats::describe_any(bytes).map_err(|reason| {
-                let none = "neither a journal segment nor a datagram of a known format";
-                io::Error::new(io::ErrorKind::InvalidData, format!("{none}: {reason}"))
+                let problem = "neither a journal segment nor a datagram of a known format";
+                io::Error::new(io::ErrorKind::InvalidData, format!("{problem}: {reason}"))
             })?;
             for message in described {
                 emit(message);
@@ -29,7 +29,7 @@ pub fn decode(bytes: &[u8], emit: &mut dyn FnMut(Value)) -> io::Result<()> {
 
 fn segment(framing: Framing, bytes: &[u8], mut at: usize, emit: &mut dyn FnMut(Value)) {
     while let Some(found) = read(framing, &bytes[at..]) {
-        let lost = |kind: &str, region: &[u8]| {
+        let describe_damage = |kind: &str, region: &[u8]| {
             let text = String::from_utf8_lossy(region);
             json!({"at": at, "kind": kind, "bytes": region.len(), "text": text})
         };
@@ -39,11 +39,11 @@ fn segment(framing: Framing, bytes: &[u8], mut at: usize, emit: &mut dyn FnMut(V
                 length
             }
             Read::Corrupt(region) => {
-                emit(lost("corrupt", region));
+                emit(describe_damage("corrupt", region));
                 region.len()
             }
             Read::Torn(length) => {
-                emit(lost("torn", &bytes[at..]));
+                emit(describe_damage("torn", &bytes[at..]));
                 length
             }
         };
@@ -66,24 +66,24 @@ fn describe(at: usize, record: &Record<'_>) -> Value {
 
 fn describe_input(at: usize, record: &Record<'_>) -> Value {
     let Record { code, received_at, payload } = *record;
-    let with =
+    let describe_as =
         |kind: &str, key: &str, value: Value| json!({"at": at, "kind": kind, "received_at": received_at, key: value});
     match code {
         code::CHECKPOINT => {
             let totals = v01::checkpoint(payload).map(|(begin, _)| begin.totals);
-            with("checkpoint", "totals", json!(totals))
+            describe_as("checkpoint", "totals", json!(totals))
         }
-        code::BEGIN => with(
+        code::BEGIN => describe_as(
             "begin",
             "begin",
             json!(Begin::decode_with_revision(payload).map(|(begin, revision)| begin.to_json(revision))),
         ),
         code::TALLY => describe_counts(at, received_at, v01::tally(payload)),
         code::COUNTS => describe_counts(at, received_at, serde_json::from_slice(payload).ok()),
-        code::WINDOW => with("window", "end", json!(payload.first_chunk().map(|end| i64::from_le_bytes(*end)))),
+        code::WINDOW => describe_as("window", "end", json!(payload.first_chunk().map(|end| i64::from_le_bytes(*end)))),
         code => match metlog_formats::name(code) {
             Some(name) => {
-                with(name, "datagrams", record.datagrams().map(|datagram| datagrams(code, datagram)).collect())
+                describe_as(name, "datagrams", record.datagrams().map(|datagram| datagrams(code, datagram)).collect())
             }
             None => {
                 json!({"at": at, "kind": "unknown", "code": code, "received_at": received_at, "bytes": payload.len()})
@@ -99,7 +99,7 @@ fn describe_counts(at: usize, received_at: i64, totals: Option<Totals>) -> Value
 fn datagrams(code: u8, bytes: &[u8]) -> Value {
     match metlog_formats::describe(code, bytes) {
         Ok(messages) => messages.into(),
-        Err(why) => json!({"refused": why, "bytes": String::from_utf8_lossy(bytes)}),
+        Err(reason) => json!({"refused": reason, "bytes": String::from_utf8_lossy(bytes)}),
     }
 }
 

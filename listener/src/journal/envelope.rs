@@ -88,7 +88,7 @@ pub fn pack(cold: &Cold, listener: &str, messages: u64, history: History) -> io:
 /// An envelope of which only the label has been read, so that the caller can check the size before decompressing.
 pub struct Opened<'b> {
     pub label: Label,
-    rest: BufReader<zstd::Decoder<'static, &'b [u8]>>,
+    reader: BufReader<zstd::Decoder<'static, &'b [u8]>>,
 }
 
 impl<'b> Opened<'b> {
@@ -99,12 +99,12 @@ impl<'b> Opened<'b> {
     pub fn new(envelope: &'b [u8]) -> io::Result<Opened<'b>> {
         let mut frame = zstd::Decoder::with_buffer(envelope)?;
         frame.window_log_max(WINDOW_LOG_MAX)?;
-        let mut rest = BufReader::new(frame);
+        let mut reader = BufReader::new(frame);
         let mut line = Vec::new();
-        rest.by_ref().take(LABEL_BYTES_MAX).read_until(b'\n', &mut line)?;
+        reader.by_ref().take(LABEL_BYTES_MAX).read_until(b'\n', &mut line)?;
         let label: Label = serde_json::from_slice(&line)?;
         match label {
-            Label { version: VERSION, .. } if label.state_bytes <= label.bytes => Ok(Opened { label, rest }),
+            Label { version: VERSION, .. } if label.state_bytes <= label.bytes => Ok(Opened { label, reader }),
             Label { version: VERSION, .. } => Err(io::Error::other("its state is longer than its content")),
             Label { version, .. } => Err(io::Error::other(format!("version {version} needs a newer gateway"))),
         }
@@ -116,9 +116,9 @@ impl<'b> Opened<'b> {
     /// If the length or the checksum is wrong.
     pub fn content(mut self) -> io::Result<Vec<u8>> {
         let mut content = vec![0; usize::try_from(self.label.bytes).map_err(io::Error::other)?];
-        self.rest.read_exact(&mut content)?;
+        self.reader.read_exact(&mut content)?;
         // The decoder verifies the checksum only when it reaches the end of the frame.
-        match self.rest.read(&mut [0])? {
+        match self.reader.read(&mut [0])? {
             0 => Ok(content),
             _ => Err(io::Error::other("it is longer than its label says")),
         }

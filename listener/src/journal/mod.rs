@@ -63,19 +63,11 @@ impl Spare {
         let framing = Framing::salted(rand::random());
         let path = folder.join(file_name(segment));
         let head = framing.head();
-        let made = (|| {
-            let mut file = OpenOptions::new().create(true).truncate(true).write(true).open(&path)?;
-            file.write_all(&head)?;
-            file.sync_all()?;
-            File::open(folder)?.sync_all()?;
-            // Reopen with `O_APPEND`, so that after a failed write is truncated away, the next write goes to the new
-            // end.
-            OpenOptions::new().append(true).open(&path)
-        })();
-        if made.is_err() {
+        let created = create_synced(folder, &path, &head);
+        if created.is_err() {
             let _ = fs::remove_file(&path);
         }
-        Ok(Spare { segment, file: made?, framing, head_bytes: head.len() as u64 })
+        Ok(Spare { segment, file: created?, framing, head_bytes: head.len() as u64 })
     }
 
     /// The number of the segment that this file is for.
@@ -219,10 +211,10 @@ impl Journal {
     fn write(&mut self, record: &[u8]) -> Result<(), Refused> {
         if let Err(error) = (&*self.file).write_all(record) {
             // The write may have been partial. Truncate it, or the next append would follow a torn record.
-            if let Err(not_cut) = self.file.set_len(self.bytes) {
+            if let Err(truncate_error) = self.file.set_len(self.bytes) {
                 // The partial write remains as garbage; a later truncation must not remove a good record.
                 self.bytes = self.file.metadata().map_or(self.bytes, |file| file.len());
-                return Err(not_cut.into());
+                return Err(truncate_error.into());
             }
             return Err(error.into());
         }
@@ -246,9 +238,10 @@ impl Journal {
         self.segment = spare.segment;
         self.framing = spare.framing;
         let sealed = std::mem::replace(&mut self.file, Arc::new(spare.file));
-        if std::mem::replace(&mut self.dirty, true) {
+        if self.dirty {
             self.unsynced.push(sealed);
         }
+        self.dirty = true;
         self.bytes = bytes;
         // The first record says which window is open. Earlier unrecorded windows received no values, and can be
         // dropped.
@@ -307,4 +300,14 @@ fn write_begin(spare: &Spare, begin: &Begin, now: i64) -> io::Result<u64> {
 /// The path of a segment in a journal folder.
 pub fn path(folder: &Path, segment: u64) -> PathBuf {
     folder.join(file_name(segment))
+}
+
+/// Creates the file `path` in `folder` with the content `head`, syncs both, and opens the file for appending.
+fn create_synced(folder: &Path, path: &Path, head: &[u8]) -> io::Result<File> {
+    let mut file = OpenOptions::new().create(true).truncate(true).write(true).open(path)?;
+    file.write_all(head)?;
+    file.sync_all()?;
+    File::open(folder)?.sync_all()?;
+    // Reopen with `O_APPEND`, so that after a failed write is truncated away, the next write goes to the new end.
+    OpenOptions::new().append(true).open(path)
 }

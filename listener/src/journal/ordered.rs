@@ -106,11 +106,12 @@ pub(crate) fn enter_observed(
     ordered.aggregator.set_input(input);
     // Messages read from logs have no sender, so only the read positions depend on journal order.
     if let Some(positions) = positions {
-        return ordered.senders.positions.apply(positions);
+        ordered.senders.positions.apply(positions);
+        return;
     }
     for (index, datagram) in record.datagrams().enumerate() {
-        let at = Entry { index, received_at: record.received_at };
-        metlog_formats::enter(record.code, datagram, at, scratch, ordered, decoded);
+        let entry = Entry { index, received_at: record.received_at };
+        metlog_formats::enter(record.code, datagram, entry, scratch, ordered, decoded);
         observe(index, decoded);
     }
 }
@@ -129,8 +130,8 @@ pub(crate) fn decode_observed(
 ) -> bool {
     let record = record.open().input;
     for (index, datagram) in record.datagrams().enumerate() {
-        let at = Entry { index, received_at: record.received_at };
-        metlog_formats::decode(record.code, datagram, at, scratch, decoded);
+        let entry = Entry { index, received_at: record.received_at };
+        metlog_formats::decode(record.code, datagram, entry, scratch, decoded);
         observe(index, decoded);
     }
     !decoded.samples.is_empty()

@@ -66,14 +66,18 @@ impl<R: Read + Seek> Reader<R> {
         Ok(Some((start..self.at, if next.is_some() { Entry::Corrupt } else { Entry::Torn })))
     }
 
-    /// Calls `take` with successive chunks of a byte range of the file.
-    pub fn read_range(&mut self, range: Range<u64>, mut take: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
+    /// Calls `consume` with successive chunks of a byte range of the file.
+    pub fn read_range(
+        &mut self,
+        range: Range<u64>,
+        mut consume: impl FnMut(&[u8]) -> io::Result<()>,
+    ) -> io::Result<()> {
         let mut at = range.start;
         let end = range.end.min(self.input.len);
         while at < end {
             let piece = self.input.get(at, (end - at).min(CHUNK_BYTES as u64) as usize)?;
             at += piece.len() as u64;
-            take(piece)?;
+            consume(piece)?;
         }
         Ok(())
     }
@@ -127,10 +131,10 @@ struct Input<R> {
 impl<R: Read + Seek> Input<R> {
     /// Returns `bytes` bytes from offset `at`, or fewer at the end of the file.
     fn get(&mut self, at: u64, bytes: usize) -> io::Result<&[u8]> {
-        let left = usize::try_from(self.len.saturating_sub(at)).unwrap_or(usize::MAX);
-        let bytes = bytes.min(left);
+        let remaining = usize::try_from(self.len.saturating_sub(at)).unwrap_or(usize::MAX);
+        let bytes = bytes.min(remaining);
         if at < self.buffer_at || at + bytes as u64 > self.buffer_at + self.buffer.len() as u64 {
-            self.buffer.resize(bytes.max(CHUNK_BYTES).min(left), 0);
+            self.buffer.resize(bytes.max(CHUNK_BYTES).min(remaining), 0);
             self.buffer_at = at;
             self.source.seek(SeekFrom::Start(at))?;
             self.source.read_exact(&mut self.buffer)?;

@@ -46,13 +46,13 @@ pub fn read_receipts(data: &Path) -> io::Result<Option<Receipts>> {
     }
 }
 
-/// Adapts the receipts that were `read` from disk to the configured `sinks`. `first` and `begin` are the number and the
-/// first record of the oldest segment.
+/// Adapts the receipts that were `saved` from disk to the configured `sinks`. `first` and `begin` are the number and
+/// the first record of the oldest segment.
 ///
 /// If there are no receipts on disk, everything before the oldest segment counts as stored, since a segment's file is
 /// deleted only when every sink has the segment.
 pub fn for_sinks(
-    read: Option<Receipts>,
+    saved: Option<Receipts>,
     sinks: &[&'static str],
     store: &str,
     first: Option<u64>,
@@ -60,8 +60,8 @@ pub fn for_sinks(
     now: i64,
 ) -> Receipts {
     // A new sink starts at the oldest segment that is still in the journal. A removed sink is no longer waited for.
-    let before = first.unwrap_or_else(|| first_number(now)) - 1;
-    let mut receipts = match (read, begin) {
+    let before_first = first.unwrap_or_else(|| first_number(now)) - 1;
+    let mut receipts = match (saved, begin) {
         (Some(receipts), _) => receipts,
         (None, Some(begin)) => {
             let Receipts { set_aside, missing, .. } = begin.receipts;
@@ -70,7 +70,7 @@ pub fn for_sinks(
                 tracing::error!(
                     "receipts.json is missing: everything before segment {} counts as stored ({stored} messages); \
                      everything in the journal is offered to every sink again",
-                    before + 1
+                    before_first + 1
                 );
             }
             Receipts { stored, set_aside, missing, ..Receipts::default() }
@@ -82,7 +82,7 @@ pub fn for_sinks(
     }
     receipts.sinks.retain(|sink, _| sinks.contains(&sink.as_str()) || sink == store);
     for sink in sinks {
-        receipts.sinks.entry((*sink).to_owned()).or_insert(before);
+        receipts.sinks.entry((*sink).to_owned()).or_insert(before_first);
     }
     receipts
 }

@@ -340,13 +340,13 @@ pub fn read(framing: Framing, bytes: &[u8]) -> Option<Read<'_>> {
     if bytes.is_empty() {
         return None;
     }
-    if let Some((record, length)) = whole(framing, bytes) {
+    if let Some((record, length)) = intact_record(framing, bytes) {
         return Some(Read::Record(record, length));
     }
     let mut at = 1;
     while let Some(found) = memchr::memmem::find(&bytes[at..], &framing.magic) {
         at += found;
-        if whole(framing, &bytes[at..]).is_some() {
+        if intact_record(framing, &bytes[at..]).is_some() {
             return Some(Read::Corrupt(&bytes[..at]));
         }
         at += 1;
@@ -360,7 +360,7 @@ pub fn length_of(header: &[u8]) -> Option<usize> {
     (length <= PAYLOAD_BYTES_MAX).then_some(HEADER_BYTES + length)
 }
 
-fn whole(framing: Framing, bytes: &[u8]) -> Option<(Record<'_>, usize)> {
+fn intact_record(framing: Framing, bytes: &[u8]) -> Option<(Record<'_>, usize)> {
     let mut check = framing.check(bytes)?;
     let record = bytes.get(..check.record_bytes)?;
     check.add(&record[HEADER_BYTES..]);
@@ -370,7 +370,11 @@ fn whole(framing: Framing, bytes: &[u8]) -> Option<(Record<'_>, usize)> {
 /// The digest by which retries of a request are recognised; `None` unless the record has the flag `UNIQUE`. The bytes
 /// must be a valid record. Constant fields are left out, since a reload may change them before the retry.
 pub(super) fn digest(record: &[u8]) -> Option<Digest> {
-    let Record { code, payload, .. } = fields(record).filter(|_| record[FLAGS_AT] & UNIQUE != 0)?.open_constants().1;
+    let parsed = fields(record)?;
+    if record[FLAGS_AT] & UNIQUE == 0 {
+        return None;
+    }
+    let (_, Record { code, payload, .. }) = parsed.open_constants();
     Some(Digest::new(code, payload))
 }
 
@@ -404,14 +408,14 @@ mod tests {
     }
 
     fn read_all(mut bytes: &[u8]) -> (Vec<i64>, usize, usize) {
-        let mut whole = Vec::new();
+        let mut intact_record = Vec::new();
         let mut corrupt = 0;
         let mut torn = 0;
         while let Some(read) = read(FRAMING, bytes) {
             let length = match read {
                 Read::Record(record, length) => {
                     assert_eq!(record.datagrams().count(), 2);
-                    whole.push(record.received_at);
+                    intact_record.push(record.received_at);
                     length
                 }
                 Read::Corrupt(region) => {
@@ -425,7 +429,7 @@ mod tests {
             };
             bytes = &bytes[length..];
         }
-        (whole, corrupt, torn)
+        (intact_record, corrupt, torn)
     }
 
     #[test]
@@ -435,8 +439,8 @@ mod tests {
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 0x10;
-            let (whole, corrupt, torn) = read_all(&changed);
-            assert_eq!((whole.len(), corrupt + torn), (2, 1), "a change at {at}");
+            let (intact_record, corrupt, torn) = read_all(&changed);
+            assert_eq!((intact_record.len(), corrupt + torn), (2, 1), "a change at {at}");
         }
     }
 
@@ -445,8 +449,8 @@ mod tests {
         let bytes = segment();
         let record = bytes.len() / 3;
         for end in 0..bytes.len() {
-            let (whole, corrupt, torn) = read_all(&bytes[..end]);
-            assert_eq!((whole.len(), corrupt, torn), (end / record, 0, usize::from(end % record != 0)));
+            let (intact_record, corrupt, torn) = read_all(&bytes[..end]);
+            assert_eq!((intact_record.len(), corrupt, torn), (end / record, 0, usize::from(end % record != 0)));
         }
     }
 

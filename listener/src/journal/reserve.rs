@@ -12,7 +12,7 @@ const RESERVE_BYTES: usize = 4 << 20;
 /// The largest size of the reserve. The size of a state file is bounded too.
 const RESERVE_BYTES_MAX: usize = 256 << 20;
 /// Delay before retrying on a full disk.
-const RESTORE_AGAIN: Duration = Duration::from_secs(1);
+const RESTORE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The reserve file.
 #[derive(Debug)]
@@ -52,7 +52,7 @@ impl Reserve {
                 self.given_up.store(true, Ordering::Relaxed);
                 work()
             }
-            done => done,
+            result => result,
         }
     }
 
@@ -65,7 +65,7 @@ impl Reserve {
     /// Like [`Reserve::restore`], but rate-limited, because each failed attempt fills the disk for a moment.
     pub fn restore_at_times(&self) {
         let mut tried_at = self.tried_at.lock().unwrap_or_else(PoisonError::into_inner);
-        if tried_at.is_none_or(|at| at.elapsed() >= RESTORE_AGAIN) {
+        if tried_at.is_none_or(|at| at.elapsed() >= RESTORE_INTERVAL) {
             *tried_at = Some(Instant::now());
             self.restore();
         }
@@ -85,10 +85,10 @@ impl Reserve {
         let bytes = self.bytes.load(Ordering::Relaxed);
         let length = self.path.metadata().map_or(0, |file| file.len());
         let unfinished = self.path.with_extension("new");
-        let made =
+        let create =
             || std::fs::write(&unfinished, vec![0; bytes]).and_then(|()| std::fs::rename(&unfinished, &self.path));
         // Keep a smaller file if a larger one does not fit.
-        if length == bytes as u64 || made().is_ok() || length >= RESERVE_BYTES as u64 {
+        if length == bytes as u64 || create().is_ok() || length >= RESERVE_BYTES as u64 {
             let _ = std::fs::remove_file(&unfinished);
             self.given_up.store(false, Ordering::Relaxed);
         } else {
@@ -109,11 +109,11 @@ mod tests {
         let reserve = Reserve::new(folder.path());
         let full = || io::Error::from(io::ErrorKind::StorageFull);
         let mut attempts = 0;
-        let done = reserve.with(|| {
+        let result = reserve.with(|| {
             attempts += 1;
             if attempts == 1 { Err(full()) } else { Ok(attempts) }
         });
-        assert_eq!(done.unwrap(), 2);
+        assert_eq!(result.unwrap(), 2);
         assert!(!folder.path().join("reserve").exists() && reserve.is_given_up());
         assert!(reserve.with(|| Err::<(), _>(full())).is_err());
         reserve.restore();

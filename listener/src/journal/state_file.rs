@@ -62,31 +62,35 @@ pub fn write(folder: &Path, segment: u64, state: &StateAt) -> io::Result<u64> {
 /// If serialisation fails, for which there is no known cause.
 pub fn encode(state: &StateAt) -> io::Result<Vec<u8>> {
     let mut bytes = MAGIC.to_vec();
-    section(&mut bytes, AGGREGATE, &postcard::to_allocvec(&state.aggregate).map_err(io::Error::other)?);
-    section(&mut bytes, SENDERS, &postcard::to_allocvec(&state.senders).map_err(io::Error::other)?);
+    push_section(&mut bytes, AGGREGATE, &postcard::to_allocvec(&state.aggregate).map_err(io::Error::other)?);
+    push_section(&mut bytes, SENDERS, &postcard::to_allocvec(&state.senders).map_err(io::Error::other)?);
     if !state.senders.totals.is_empty() {
-        section(&mut bytes, TOTALS, &postcard::to_allocvec(&state.senders.totals).map_err(io::Error::other)?);
+        push_section(&mut bytes, TOTALS, &postcard::to_allocvec(&state.senders.totals).map_err(io::Error::other)?);
     }
     if !state.senders.totals.histories.is_empty() {
         let histories = &*state.senders.totals.histories;
-        section(&mut bytes, HISTORIES, &postcard::to_allocvec(histories).map_err(io::Error::other)?);
+        push_section(&mut bytes, HISTORIES, &postcard::to_allocvec(histories).map_err(io::Error::other)?);
     }
     let timer_types = state.aggregate.timer_types();
     if !timer_types.is_empty() {
-        section(&mut bytes, TIMER_TYPES, &postcard::to_allocvec(&timer_types).map_err(io::Error::other)?);
+        push_section(&mut bytes, TIMER_TYPES, &postcard::to_allocvec(&timer_types).map_err(io::Error::other)?);
     }
     let timer_weights = state.aggregate.timer_weights();
     if !timer_weights.is_empty() {
-        section(&mut bytes, TIMER_WEIGHTS, &postcard::to_allocvec(&timer_weights).map_err(io::Error::other)?);
+        push_section(&mut bytes, TIMER_WEIGHTS, &postcard::to_allocvec(&timer_weights).map_err(io::Error::other)?);
     }
     if state.aggregate.gauges != Gauges::default() {
-        section(&mut bytes, GAUGES, &postcard::to_allocvec(&state.aggregate.gauges).map_err(io::Error::other)?);
+        push_section(&mut bytes, GAUGES, &postcard::to_allocvec(&state.aggregate.gauges).map_err(io::Error::other)?);
     }
     if !state.senders.requests.is_empty() {
-        section(&mut bytes, REQUESTS, &postcard::to_allocvec(&state.senders.requests).map_err(io::Error::other)?);
+        push_section(&mut bytes, REQUESTS, &postcard::to_allocvec(&state.senders.requests).map_err(io::Error::other)?);
     }
     if !state.senders.positions.is_empty() {
-        section(&mut bytes, POSITIONS, &postcard::to_allocvec(&state.senders.positions).map_err(io::Error::other)?);
+        push_section(
+            &mut bytes,
+            POSITIONS,
+            &postcard::to_allocvec(&state.senders.positions).map_err(io::Error::other)?,
+        );
     }
     Ok(bytes)
 }
@@ -109,21 +113,19 @@ pub fn decode(bytes: &[u8]) -> Option<StateAt> {
     let mut requests = None;
     let mut positions = Some(Positions::default());
     while !rest.is_empty() {
-        let Section { name, version, content, rest: after } = next(rest)?;
-        match (name, version) {
-            (name, version) if (name, version) == (AGGREGATE.0.as_bytes(), AGGREGATE.1) => aggregate = read_as(content),
-            (name, version) if (name, version) == (SENDERS.0.as_bytes(), SENDERS.1) => senders = read_as(content),
-            (name, version) if (name, version) == (TOTALS.0.as_bytes(), TOTALS.1) => totals = read_as(content),
-            (name, version) if (name, version) == (HISTORIES.0.as_bytes(), HISTORIES.1) => histories = read_as(content),
-            (name, version) if (name, version) == (TIMER_TYPES.0.as_bytes(), TIMER_TYPES.1) => {
-                timer_types = read_as(content);
-            }
-            (name, version) if (name, version) == (TIMER_WEIGHTS.0.as_bytes(), TIMER_WEIGHTS.1) => {
-                timer_weights = read_as(content);
-            }
-            (name, version) if (name, version) == (GAUGES.0.as_bytes(), GAUGES.1) => gauges = read_as(content),
-            (name, version) if (name, version) == (REQUESTS.0.as_bytes(), REQUESTS.1) => requests = read_as(content),
-            (name, version) if (name, version) == (POSITIONS.0.as_bytes(), POSITIONS.1) => positions = read_as(content),
+        let Section { name, version, content, rest: after } = split_section(rest)?;
+        // A name that is not UTF-8 matches no known section.
+        match (str::from_utf8(name).unwrap_or_default(), version) {
+            AGGREGATE => aggregate = deserialize(content),
+            SENDERS => senders = deserialize(content),
+            TOTALS => totals = deserialize(content),
+            HISTORIES => histories = deserialize(content),
+            TIMER_TYPES => timer_types = deserialize(content),
+            TIMER_WEIGHTS => timer_weights = deserialize(content),
+            GAUGES => gauges = deserialize(content),
+            REQUESTS => requests = deserialize(content),
+            POSITIONS => positions = deserialize(content),
+            // Skip a section, or a version of one, that this release does not know.
             _ => (),
         }
         rest = after;
@@ -138,11 +140,11 @@ pub fn decode(bytes: &[u8]) -> Option<StateAt> {
     })
 }
 
-fn read_as<T: DeserializeOwned>(content: &[u8]) -> Option<T> {
+fn deserialize<T: DeserializeOwned>(content: &[u8]) -> Option<T> {
     postcard::from_bytes(content).ok()
 }
 
-fn section(bytes: &mut Vec<u8>, (name, version): (&str, u32), content: &[u8]) {
+fn push_section(bytes: &mut Vec<u8>, (name, version): (&str, u32), content: &[u8]) {
     bytes.push(name.len() as u8);
     bytes.extend_from_slice(name.as_bytes());
     bytes.extend_from_slice(&version.to_le_bytes());
@@ -160,7 +162,7 @@ struct Section<'b> {
 }
 
 /// Parses the section at the start of `bytes`; `None` if the section is not intact.
-fn next(bytes: &[u8]) -> Option<Section<'_>> {
+fn split_section(bytes: &[u8]) -> Option<Section<'_>> {
     let (length, rest) = bytes.split_first()?;
     let (name, rest) = rest.split_at_checked(usize::from(*length))?;
     let (version, rest) = rest.split_first_chunk::<4>()?;
@@ -215,7 +217,7 @@ mod tests {
         let bytes = fs::read(&path).unwrap();
         assert_eq!((read(folder.path(), 7), written), (Some(StateAt::default()), bytes.len() as u64));
         let mut newer = bytes.clone();
-        section(&mut newer, ("spans", 3), b"whatever");
+        push_section(&mut newer, ("spans", 3), b"whatever");
         assert_eq!(decode(&newer), Some(StateAt::default()), "a section that is not known is passed over");
         for at in 0..bytes.len() {
             assert_eq!(decode(&bytes[..at]), None, "cut at {at}");

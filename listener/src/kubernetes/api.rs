@@ -167,10 +167,10 @@ impl Api {
     /// Requests only the pods' metadata, as objects of this `kind`. The rest of a pod is larger, and may hold secrets.
     async fn get(&self, kind: &str, query: &[(&str, &str)], timeout: Duration) -> Result<Response, Failure> {
         let accept = format!("application/json;as={kind};g=meta.k8s.io;v=v1,application/json");
-        let complete = |request: RequestBuilder| {
+        let customize = |request: RequestBuilder| {
             let request = request.query(&[("fieldSelector", &self.selector)]).query(query);
             request.header(header::ACCEPT, accept).timeout(timeout)
         };
-        self.client.get("pods", "list and watch pods", complete).await
+        self.client.get("pods", "list and watch pods", customize).await
     }
 }

@@ -21,10 +21,13 @@ pub struct Client {
 impl Client {
     pub fn new(config: &KubernetesConfig) -> Result<Client, Failure> {
         // Use the service account's files only with the pod's own API server, so that the token goes nowhere else.
-        let own = |name: &str| config.url.is_none().then(|| Path::new(SERVICE_ACCOUNT).join(name));
-        let server = config.url.clone().map_or_else(own_server, Ok)?;
+        let service_account_file = |name: &str| config.url.is_none().then(|| Path::new(SERVICE_ACCOUNT).join(name));
+        let server = match &config.url {
+            Some(url) => url.clone(),
+            None => in_cluster_server()?,
+        };
         let mut http = reqwest::Client::builder().no_proxy().connect_timeout(CONNECT_TIMEOUT);
-        if let Some(path) = config.ca_file.clone().or_else(|| own("ca.crt")) {
+        if let Some(path) = config.ca_file.clone().or_else(|| service_account_file("ca.crt")) {
             http = http.tls_built_in_root_certs(false);
             for authority in Certificate::from_pem_bundle(read(&path)?.as_bytes())? {
                 http = http.add_root_certificate(authority);
@@ -33,20 +36,20 @@ impl Client {
         Ok(Client {
             http: http.redirect(reqwest::redirect::Policy::none()).build()?,
             server: server.trim_end_matches('/').to_owned(),
-            token_file: config.token_file.clone().or_else(|| own("token")),
+            token_file: config.token_file.clone().or_else(|| service_account_file("token")),
         })
     }
 
-    /// Gets a resource of the core API. `permission` names what the account needs, for the error message. `complete`
+    /// Gets a resource of the core API. `permission` names what the account needs, for the error message. `customize`
     /// adds to the request before it is sent.
     pub async fn get(
         &self,
         resource: &str,
         permission: &str,
-        complete: impl FnOnce(RequestBuilder) -> RequestBuilder,
+        customize: impl FnOnce(RequestBuilder) -> RequestBuilder,
     ) -> Result<Response, Failure> {
         let url = format!("{}/api/v1/{resource}", self.server);
-        let mut request = complete(self.http.get(&url));
+        let mut request = customize(self.http.get(&url));
         if let Some(path) = &self.token_file {
             request = request.bearer_auth(read(path)?.trim());
         }
@@ -74,7 +77,7 @@ pub async fn node(name: &str) -> Result<serde_json::Value, Failure> {
 }
 
 /// The API server of the pod that this process runs in.
-fn own_server() -> Result<String, Failure> {
+fn in_cluster_server() -> Result<String, Failure> {
     let variable = |name| {
         std::env::var(name).map_err(|_| format!("{name} is not set: is this a pod? For logs outside one, set `url`"))
     };

@@ -105,17 +105,19 @@ impl Pod {
     }
 
     fn problem(&self) -> Option<String> {
-        self.annotations.iter().find_map(|(key, value)| {
-            let expected = match key.split('.').next()? {
-                EXCLUDE if exclusion(value).is_some() => return None,
-                FORMAT if format(value).is_some() => return None,
-                key if KEYS.contains(&key) => return None,
+        for (key, value) in &self.annotations {
+            let complaint = match key.split('.').next()? {
+                EXCLUDE if exclusion(value).is_some() => continue,
+                FORMAT if format(value).is_some() => continue,
+                key if KEYS.contains(&key) => continue,
                 EXCLUDE => "is not true or false",
                 FORMAT => "is not auto, lines, json, logfmt, syslog or combined",
                 _ => "is unknown",
             };
-            Some(format!("listener.kubernetes: pod {}: the annotation {key} {expected}, and is ignored", self.name))
-        })
+            let pod = &self.name;
+            return Some(format!("listener.kubernetes: pod {pod}: the annotation {key} {complaint}, and is ignored"));
+        }
+        None
     }
 }
 
@@ -153,7 +155,7 @@ impl Pods {
         let full_name = format!("{}/{}", name.namespace, name.pod);
         let known = lock(&self.known);
         let pod =
-            known.get(&full_name).and_then(|all| all.iter().rfind(|pod| name.uid.is_none_or(|uid| uid == pod.uid)));
+            known.get(&full_name).and_then(|pods| pods.iter().rfind(|pod| name.uid.is_none_or(|uid| uid == pod.uid)));
         let mut container = Container::default();
         let mut unknown = lock(&self.unknown);
         match pod.and_then(|pod| pod.fields.as_ref()) {
@@ -176,17 +178,18 @@ impl Pods {
     /// Records why the API cannot be used, or with `None` that it works.
     pub(super) fn set_failure(&self, failure: Option<String>) {
         lock(&self.unknown).set_failing(failure.is_some(), Instant::now());
-        let problem = |why| format!("listener.kubernetes: the logs of new pods get no labels or annotations: {why}");
+        let problem =
+            |reason| format!("listener.kubernetes: the logs of new pods get no labels or annotations: {reason}");
         self.problems.set(API, failure.map(problem));
     }
 
     /// Applies a full list of the node's pods. Known pods that are not in the list are marked as gone.
-    pub(super) fn replace(&self, all: impl Iterator<Item = Metadata>, node: &str) {
+    pub(super) fn replace(&self, pods: impl Iterator<Item = Metadata>, node: &str) {
         let now = Instant::now();
         for pod in lock(&self.known).values_mut().flatten() {
             pod.gone_since.get_or_insert(now);
         }
-        for metadata in all {
+        for metadata in pods {
             self.update(metadata, node, false);
         }
     }
@@ -203,8 +206,8 @@ impl Pods {
 
     /// Adds the awaited pods from a list that was requested at `asked_at`. Other pods are left alone, since the watch
     /// may know newer versions of them.
-    pub(super) fn complete(&self, all: impl Iterator<Item = Metadata>, node: &str, asked_at: Instant) {
-        for metadata in all {
+    pub(super) fn complete(&self, pods: impl Iterator<Item = Metadata>, node: &str, asked_at: Instant) {
+        for metadata in pods {
             let is_awaited = lock(&self.unknown).found(&metadata.full_name(), metadata.uid_on_node());
             if is_awaited {
                 self.update(metadata, node, false);
@@ -259,7 +262,10 @@ impl Pods {
         drop(known);
         self.problems.set(ANNOTATION, problem);
         if bytes != *saved {
-            let written = atomic_file::replace(&self.file, &bytes).map(|()| *saved = bytes);
+            let written = atomic_file::replace(&self.file, &bytes);
+            if written.is_ok() {
+                *saved = bytes;
+            }
             self.problems.set(FILE, written.err().map(|error| format!("{}: {error}", self.file.display())));
         }
     }

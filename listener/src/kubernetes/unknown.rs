@@ -16,7 +16,7 @@ const FORGET_AFTER: Duration = Duration::from_secs(3_600);
 
 /// The wait for one unknown pod. `first` and `last` are when its logs first and last had new lines.
 #[derive(Debug)]
-struct Asked {
+struct Lookup {
     first: Instant,
     last: Instant,
     is_given_up: bool,
@@ -28,7 +28,7 @@ struct Asked {
 #[derive(Debug, Default)]
 pub struct Unknown {
     /// The unknown pods by `namespace/name` and UID.
-    pods: BTreeMap<(String, Option<String>), Asked>,
+    pods: BTreeMap<(String, Option<String>), Lookup>,
     is_watching: bool,
     /// The first and the last failure of the current outage.
     failures: Option<(Instant, Instant)>,
@@ -42,49 +42,55 @@ impl Unknown {
     /// Notes that an unknown pod has new lines. Returns true if the lines must wait.
     pub fn is_awaited(&mut self, name: &str, uid: Option<&str>, now: Instant) -> bool {
         let key = (name.to_owned(), uid.map(str::to_owned));
-        let asked =
-            self.pods.entry(key).or_insert(Asked { first: now, last: now, is_given_up: false, is_unexplained: false });
-        let is_absent = self.listed_at.is_some_and(|at| at >= asked.first);
-        let is_outage = self.failures.is_some_and(|(first, last)| last - first >= OUTAGE && last >= asked.first);
-        asked.last = now;
-        asked.is_given_up |=
-            is_outage || now.duration_since(asked.first) >= if is_absent { WAIT_MIN } else { WAIT_MAX };
-        asked.is_unexplained |= asked.is_given_up && self.is_watching;
-        !asked.is_given_up
+        let lookup =
+            self.pods.entry(key).or_insert(Lookup { first: now, last: now, is_given_up: false, is_unexplained: false });
+        let is_absent = self.listed_at.is_some_and(|at| at >= lookup.first);
+        let is_outage = self.failures.is_some_and(|(first, last)| last - first >= OUTAGE && last >= lookup.first);
+        lookup.last = now;
+        let wait = if is_absent { WAIT_MIN } else { WAIT_MAX };
+        if is_outage || now.duration_since(lookup.first) >= wait {
+            lookup.is_given_up = true;
+        }
+        if lookup.is_given_up && self.is_watching {
+            lookup.is_unexplained = true;
+        }
+        !lookup.is_given_up
     }
 
     /// Notes that the API has described a pod. Returns true if the pod was unknown.
     pub fn found(&mut self, name: &str, uid: &str) -> bool {
-        let mut remove = |uid| self.pods.remove(&(name.to_owned(), uid)).is_some();
-        let was_unknown = remove(Some(uid.to_owned())) | remove(None);
+        let with_uid = self.pods.remove(&(name.to_owned(), Some(uid.to_owned())));
+        let without_uid = self.pods.remove(&(name.to_owned(), None));
+        let was_unknown = with_uid.is_some() || without_uid.is_some();
         self.has_known_a_log |= was_unknown;
         was_unknown
     }
 
     pub fn set_failing(&mut self, is_failing: bool, now: Instant) {
         self.is_watching = !is_failing;
-        self.failures = is_failing.then(|| (self.failures.map_or(now, |(first, _)| first), now));
+        let first_failure = self.failures.map_or(now, |(first, _)| first);
+        self.failures = is_failing.then_some((first_failure, now));
     }
 
     /// True if the logs of any pod are still waiting.
     pub fn has_awaited(&self, now: Instant) -> bool {
-        self.pods.values().any(|asked| !asked.is_given_up && now.duration_since(asked.first) < WAIT_MAX)
+        self.pods.values().any(|lookup| !lookup.is_given_up && now.duration_since(lookup.first) < WAIT_MAX)
     }
 
     /// True if the watch works, but has not reported a pod in time, and no list has been requested since that pod
     /// appeared.
     pub fn needs_list(&self, now: Instant) -> bool {
-        let is_overdue = |asked: &Asked| {
-            let waited = now.duration_since(asked.first);
-            (LIST_AFTER..WAIT_MAX).contains(&waited) && self.listed_at.is_none_or(|at| at < asked.first)
+        let is_overdue = |lookup: &Lookup| {
+            let waited = now.duration_since(lookup.first);
+            (LIST_AFTER..WAIT_MAX).contains(&waited) && self.listed_at.is_none_or(|at| at < lookup.first)
         };
         self.is_watching && self.pods.values().any(is_overdue)
     }
 
     /// The names of the unknown pods whose logs were read without metadata, unless an outage of the API explains that.
     pub fn given_up(&mut self, now: Instant) -> Vec<String> {
-        self.pods.retain(|_, asked| now.duration_since(asked.last) < FORGET_AFTER);
-        let given_up = self.pods.iter().filter(|(_, asked)| self.is_watching && asked.is_unexplained);
+        self.pods.retain(|_, lookup| now.duration_since(lookup.last) < FORGET_AFTER);
+        let given_up = self.pods.iter().filter(|(_, lookup)| self.is_watching && lookup.is_unexplained);
         given_up.map(|((name, _), _)| name.clone()).collect()
     }
 }

@@ -120,10 +120,10 @@ impl Checks {
         }
         match rewriter.rewrite(code, datagram) {
             None => Admitted::AsItIs,
-            Some(left) if left.kept.is_empty() && left.moved.is_empty() && !left.is_taken => {
-                Admitted::Refused(left.rejected)
+            Some(rewritten) if rewritten.kept.is_empty() && rewritten.moved.is_empty() && !rewritten.is_taken => {
+                Admitted::Refused(rewritten.rejected)
             }
-            Some(left) => Admitted::Rewritten(left),
+            Some(rewritten) => Admitted::Rewritten(rewritten),
         }
     }
 }

@@ -18,14 +18,14 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 /// Delay before retrying after a failure.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Delay before a failed journal sync is retried; see `Background::confirm`.
-const CONFIRM_AGAIN: Duration = Duration::from_millis(50);
+const CONFIRM_RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// How long an idle thread waits unless it is woken.
-const REST: Duration = Duration::from_secs(1);
+const IDLE_WAIT: Duration = Duration::from_secs(1);
 /// If the journal uses more than this fraction (1/n) of its budget, the state files of intermediate segments are
 /// deleted, since they can be rebuilt from an earlier state.
-const STATES_PART: u64 = 4;
+const STATES_FRACTION: u64 = 4;
 /// The state file of every nth segment is always kept, so that rebuilding a state is quick.
 const STATES_KEPT_EVERY: u64 = 16;
 
@@ -68,12 +68,13 @@ enum File {
 #[derive(Debug)]
 struct Queue<T> {
     list: Ranked<VecDeque<T>>,
-    woken: (Mutex<bool>, Condvar),
+    is_woken: Mutex<bool>,
+    wakeup: Condvar,
 }
 
 impl<T> Queue<T> {
     fn new() -> Queue<T> {
-        Queue { list: Ranked::new(Rank::Work, VecDeque::new()), woken: Default::default() }
+        Queue { list: Ranked::new(Rank::Work, VecDeque::new()), is_woken: Mutex::new(false), wakeup: Condvar::new() }
     }
 
     fn push(&self, item: T) {
@@ -82,18 +83,19 @@ impl<T> Queue<T> {
     }
 
     fn wake(&self) {
-        *self.woken.0.lock().unwrap_or_else(PoisonError::into_inner) = true;
-        self.woken.1.notify_all();
+        *self.is_woken.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        self.wakeup.notify_all();
     }
 
     fn pop(&self) -> Option<T> {
         self.list.lock().pop_front()
     }
 
-    fn rest(&self, at_most: Duration) {
-        let woken = self.woken.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = self.woken.1.wait_timeout_while(woken, at_most, |woken| !*woken);
-        *waited.unwrap_or_else(PoisonError::into_inner).0 = false;
+    fn wait(&self, at_most: Duration) {
+        let is_woken = self.is_woken.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = self.wakeup.wait_timeout_while(is_woken, at_most, |is_woken| !*is_woken);
+        let (mut is_woken, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        *is_woken = false;
     }
 }
 
@@ -146,7 +148,7 @@ impl Background {
     /// Builds rows and states, or waits briefly if none are pending.
     pub fn make(&self) {
         if !self.make_once() {
-            self.items.rest(REST);
+            self.items.wait(IDLE_WAIT);
         }
     }
 
@@ -156,10 +158,10 @@ impl Background {
         self.outbox.quota.measure_if_due();
         match self.write_once() {
             Ok(true) => (),
-            Ok(false) => self.files.rest(REST),
+            Ok(false) => self.files.wait(IDLE_WAIT),
             Err(error) => {
                 self.failure.began(format_args!("the next segment cannot be prepared: {error}"));
-                std::thread::sleep(AGAIN);
+                std::thread::sleep(RETRY_PAUSE);
             }
         }
     }
@@ -200,13 +202,13 @@ impl Background {
                         reserve.want(2 * bytes);
                         self.confirm(segment, bytes);
                     }
-                    Err(error) => return self.again(File::State(segment, state), error),
+                    Err(error) => return self.requeue(File::State(segment, state), error),
                 }
             }
             Some(File::Confirm(segment, bytes)) => self.confirm(segment, bytes),
             Some(File::Prepare(segment)) => match reserve.with(|| Spare::new(folder, segment)) {
                 Ok(spare) => *self.spare.lock() = Some(spare),
-                Err(error) => return self.again(File::Prepare(segment), error),
+                Err(error) => return self.requeue(File::Prepare(segment), error),
             },
         }
         self.failure.ended();
@@ -214,7 +216,7 @@ impl Background {
     }
 
     /// Queues failed disk work for another attempt, and returns the error.
-    fn again(&self, file: File, error: io::Error) -> io::Result<bool> {
+    fn requeue(&self, file: File, error: io::Error) -> io::Result<bool> {
         self.files.list.lock().push_back(file);
         Err(error)
     }
@@ -243,7 +245,7 @@ impl Background {
     fn confirm(&self, number: u64, bytes: u64) {
         if !self.syncer.sync() {
             self.files.list.lock().push_back(File::Confirm(number, bytes));
-            std::thread::sleep(CONFIRM_AGAIN);
+            std::thread::sleep(CONFIRM_RETRY_PAUSE);
             return;
         }
         let mut segments = self.outbox.segments.lock();
@@ -259,16 +261,16 @@ impl Background {
 
     /// Deletes the previous segment's state if space is low.
     fn thin_out_states(&self, number: u64) {
-        let before = number - 1;
-        let is_tight = self.writer.uses_more_than(STATES_PART);
-        if !is_tight || before.is_multiple_of(STATES_KEPT_EVERY) {
+        let previous = number - 1;
+        let is_tight = self.writer.uses_more_than(STATES_FRACTION);
+        if !is_tight || previous.is_multiple_of(STATES_KEPT_EVERY) {
             return;
         }
-        let path: PathBuf = state_file::path(&self.writer.folder, before);
+        let path: PathBuf = state_file::path(&self.writer.folder, previous);
         let mut segments = self.outbox.segments.lock();
         // Keep the first segment's state: there is nothing earlier to rebuild it from.
-        let is_first = segments.list.front().is_none_or(|first| first.number >= before);
-        let Some(segment) = segments.get(before).filter(|segment| segment.has_state && !is_first) else { return };
+        let is_first = segments.list.front().is_none_or(|first| first.number >= previous);
+        let Some(segment) = segments.get(previous).filter(|segment| segment.has_state && !is_first) else { return };
         let Ok(bytes) = path.metadata().map(|file| file.len()) else { return };
         if std::fs::remove_file(&path).is_ok() {
             segment.has_state = false;

@@ -98,11 +98,12 @@ impl Counters {
     pub(super) fn kernel_problem(&self) -> Option<String> {
         let drops = lock(&self.kernel);
         let KernelDrops { recent, socket, .. } = &*drops;
-        drops.is_recent(self.clock.now().steady).then(|| {
-            format!(
-                "messages are being lost: the kernel dropped {recent} datagrams at {socket} in the last few \
+        if !drops.is_recent(self.clock.now().steady) {
+            return None;
+        }
+        Some(format!(
+            "messages are being lost: the kernel dropped {recent} datagrams at {socket} in the last few \
                  seconds, because its receive buffer was full"
-            )
-        })
+        ))
     }
 }

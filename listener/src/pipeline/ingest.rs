@@ -29,9 +29,9 @@ use std::borrow::Cow;
 use std::sync::{Arc, Mutex};
 
 /// Once the journal uses more than 1/n of its budget, input that would be rejected anyway is not journaled.
-const TIGHT_FROM_NTH: u64 = 2;
+const TIGHT_FRACTION: u64 = 2;
 /// Log files leave 1/n of the journal's budget free, for senders that cannot wait.
-const FILES_LEAVE_NTH: u64 = 4;
+const FILES_HEADROOM_FRACTION: u64 = 4;
 
 /// The result of appending the records of a batch.
 enum Appended {
@@ -155,7 +155,7 @@ impl Ingest {
     pub fn has_room_for_files(&self, bytes: usize) -> bool {
         let total = self.writer.total_bytes();
         let budget = self.writer.budget_bytes();
-        total <= budget - budget / FILES_LEAVE_NTH && total + bytes as u64 <= budget
+        total <= budget - budget / FILES_HEADROOM_FRACTION && total + bytes as u64 <= budget
     }
 
     /// Like [`Ingest::offer`], for messages from logs and the read positions after them, which become one record.
@@ -264,16 +264,16 @@ impl Ingest {
         } else {
             code
         };
-        let is_tight = self.writer.uses_more_than(TIGHT_FROM_NTH);
+        let is_tight = self.writer.uses_more_than(TIGHT_FRACTION);
         let mut buffers = std::mem::take(&mut slot.buffers);
         let mut rewriter = Rewriter::new(&checks.rules, constants, self.active.clock.now().wall, &mut buffers);
         for (mut datagram, source) in datagrams {
-            let whole;
+            let reassembled;
             if let Some(fragment) = Fragment::decode(datagram).filter(|_| code == METLOG && slot.items.is_none()) {
                 let now = self.active.clock.now().steady;
                 let Some(complete) = crate::lock(&self.fragments).add(fragment, now) else { continue };
-                whole = complete;
-                datagram = &whole;
+                reassembled = complete;
+                datagram = &reassembled;
             }
             match checks.admit(code, datagram, trust, is_tight, &mut rewriter) {
                 Admitted::AsItIs => {
@@ -393,8 +393,8 @@ impl Ingest {
         BatchContext { checks, retry, .. }: BatchContext<'_>,
         unrecorded: &mut Totals,
     ) -> Option<u64> {
-        if let Some(why) = self.writer.refusal() {
-            self.writer.failure.began(format_args!("dropping messages: {why}"));
+        if let Some(reason) = self.writer.refusal() {
+            self.writer.failure.began(format_args!("dropping messages: {reason}"));
             return None;
         }
         if !self.memory.admits_rows() {
@@ -407,9 +407,9 @@ impl Ingest {
         let mut journal = self.writer.journal.lock();
         // Look up under the journal's lock, so that the second of two concurrent identical requests finds the first.
         let find = |digest| self.active.ordered.lock().senders.requests.find(digest, original, received_at);
-        let first = request.and_then(find).or_else(|| digest.and_then(find));
+        let earlier = request.and_then(find).or_else(|| digest.and_then(find));
         let may_be_lost = |position| self.syncer.has_failed(position) || self.active.outbox.may_have_refused(position);
-        if let Some(position) = first.filter(|position| !may_be_lost(*position)) {
+        if let Some(position) = earlier.filter(|position| !may_be_lost(*position)) {
             drop(journal);
             self.count_rejected(
                 &[(DUPLICATE, slot.messages())],
@@ -469,11 +469,11 @@ impl Ingest {
             return false;
         }
         let _gate = self.active.gate.shared();
-        let works = self.append_counts(&Totals::default()).is_ok();
-        if works {
+        let is_writable = self.append_counts(&Totals::default()).is_ok();
+        if is_writable {
             self.writer.failure.ended();
         }
-        works
+        is_writable
     }
 
     /// Journals counts of input that never reached a record, so that they survive a kill.

@@ -48,9 +48,10 @@ impl Items {
     pub fn observe(&mut self, index: usize, decoded: &Decoded) {
         let Some(outcome) = self.in_record.get(index).map(|item| &mut self.outcomes[*item]) else { return };
         let accepted = decoded.counts.facts + decoded.samples.len() as u64;
-        if std::mem::replace(&mut self.accepted, accepted) < accepted {
+        if accepted > self.accepted {
             *outcome = ItemOutcome::Accepted;
         }
+        self.accepted = accepted;
         if let Some((reason, _)) = decoded.counts.rejected.iter().find(|count| !self.rejected.contains(count)) {
             if *outcome == ItemOutcome::Undecided {
                 *outcome = ItemOutcome::Rejected(reason);

@@ -122,8 +122,8 @@ impl Outbox {
 
     /// True if a request waits for the active segment.
     pub(super) fn is_active_awaited(&self) -> bool {
-        let below = self.awaited_below.load(Ordering::SeqCst);
-        below > 0 && self.active_segment() < below
+        let awaited_below = self.awaited_below.load(Ordering::SeqCst);
+        awaited_below > 0 && self.active_segment() < awaited_below
     }
 
     /// True if the store has every sealed segment.
@@ -173,20 +173,30 @@ impl Outbox {
             };
             (segment.number, segment.is_whole(), segment.content.windows.clone())
         };
-        if cursor.0 != number {
-            *cursor = (number, 0);
+        let (cursor_segment, windows_taken) = cursor;
+        if *cursor_segment != number {
+            *cursor_segment = number;
+            *windows_taken = 0;
         }
-        let (windows, metrics) = match windows {
-            Some(windows) if !is_whole => (windows, Vec::new()),
+        // Timestamped values are handed over only once, when the segment is whole.
+        let mut metrics = Vec::new();
+        let windows = match windows {
+            Some(in_memory) if !is_whole => in_memory,
             _ => {
-                let Collected { rows, windows } = self.content_of(number, false)?;
-                (windows, rows[Table::Metrics].iter().filter(|_| is_whole).filter_map(timestamped::rows).collect())
+                let in_order = false;
+                let Collected { rows, windows } = self.content_of(number, in_order)?;
+                if is_whole {
+                    metrics = rows[Table::Metrics].iter().filter_map(timestamped::rows).collect();
+                }
+                windows
             }
         };
-        let fresh = windows.get(cursor.1..).unwrap_or_default().to_vec();
-        cursor.1 = windows.len();
-        let closed = ClosedWindows { segment: number, windows: fresh, metrics, last: is_whole };
-        Ok((!closed.windows.is_empty() || closed.last).then_some(closed))
+        let new_windows = windows.get(*windows_taken..).unwrap_or_default().to_vec();
+        *windows_taken = windows.len();
+        if new_windows.is_empty() && !is_whole {
+            return Ok(None);
+        }
+        Ok(Some(ClosedWindows { segment: number, windows: new_windows, metrics, last: is_whole }))
     }
 
     /// A sealed segment's content, from memory or read back from the journal. With `in_order` the segment is always
@@ -225,9 +235,9 @@ impl Outbox {
         match content {
             Content { rows: Some(rows), windows: Some(windows), .. } if !in_order => Ok(Collected { rows, windows }),
             _ => {
-                let mut kept = Collected::default();
-                replay::segment(&self.writer.folder, number, sealed, &mut kept)?;
-                Ok(kept)
+                let mut collected = Collected::default();
+                replay::segment(&self.writer.folder, number, sealed, &mut collected)?;
+                Ok(collected)
             }
         }
     }
@@ -263,30 +273,26 @@ impl Outbox {
         segments.first_without(segments.store).checked_sub(1)
     }
 
-    /// Records that a sink is done with a segment, which was either delivered or `set_aside`. `unreadable` is the
+    /// Records that a sink is done with a segment, which was either delivered or `is_set_aside`. `unreadable` is the
     /// number of the segment's messages that could not be read back.
     ///
     /// # Errors
     /// If the receipt cannot be written; the sink will then get the segment again.
-    pub fn acknowledge(&self, sink: &str, number: u64, set_aside: bool, unreadable: u64) -> io::Result<()> {
-        if set_aside || unreadable > 0 {
-            // Measure now, so that `/health` reports the set-aside data no later than the ledger does.
-            self.quota.measure();
-            if self.awaited_below.load(Ordering::SeqCst) > 0 && self.is_store(sink) {
-                self.refused_up_to.store(self.writer.journal.lock().position(), Ordering::SeqCst);
-            }
+    pub fn acknowledge(&self, sink: &str, number: u64, is_set_aside: bool, unreadable: u64) -> io::Result<()> {
+        if is_set_aside || unreadable > 0 {
+            self.record_refusal(sink);
         }
         // Concurrent acknowledgements from two sinks must not overwrite each other's receipts.
         let acknowledging = self.acknowledging.lock();
         let mut segments = self.segments.lock();
         let Some(segment) = segments.get(number) else { return Ok(()) };
-        let content = segment.content.facts;
+        let messages = segment.content.facts;
         let mut receipts = segments.receipts.clone();
         receipts.sinks.insert(sink.to_owned(), number);
         if sink == segments.store {
-            let aside = if set_aside { content } else { unreadable.min(content) };
-            receipts.set_aside += aside;
-            receipts.stored += content - aside;
+            let messages_set_aside = if is_set_aside { messages } else { unreadable.min(messages) };
+            receipts.set_aside += messages_set_aside;
+            receipts.stored += messages - messages_set_aside;
         }
         drop(segments);
         self.write_receipts(receipts)?;
@@ -295,6 +301,17 @@ impl Outbox {
         self.writer.reserve.restore();
         self.notify();
         Ok(())
+    }
+
+    /// Records that `sink` did not get all messages of a segment.
+    fn record_refusal(&self, sink: &str) {
+        // Measure now, so that `/health` reports the set-aside data no later than the ledger does.
+        self.quota.measure();
+        // Requests that wait for the store must learn that their records may be among those messages.
+        let has_awaited_store = self.awaited_below.load(Ordering::SeqCst) > 0;
+        if has_awaited_store && self.is_store(sink) {
+            self.refused_up_to.store(self.writer.journal.lock().position(), Ordering::SeqCst);
+        }
     }
 
     fn write_receipts(&self, receipts: Receipts) -> io::Result<()> {

@@ -34,17 +34,17 @@ pub(super) struct Rejects {
     kept: Mutex<VecDeque<Rejected>>,
     /// The current second, and how many entries were sampled in it.
     second: AtomicI64,
-    taken: AtomicU64,
+    count_this_second: AtomicU64,
 }
 
 impl Rejects {
     /// Records a rejection, unless this second's limit has been reached.
-    pub fn note(&self, reason: &'static str, source: Source, bytes: &[u8], wall: i64) {
-        let second = wall / 1_000_000;
+    pub fn note(&self, reason: &'static str, source: Source, bytes: &[u8], now: i64) {
+        let second = now / 1_000_000;
         if self.second.swap(second, Ordering::Relaxed) != second {
-            self.taken.store(0, Ordering::Relaxed);
+            self.count_this_second.store(0, Ordering::Relaxed);
         }
-        if self.taken.fetch_add(1, Ordering::Relaxed) >= PER_SECOND_MAX {
+        if self.count_this_second.fetch_add(1, Ordering::Relaxed) >= PER_SECOND_MAX {
             return;
         }
         let text = String::from_utf8_lossy(&bytes[..bytes.len().min(BYTES_MAX)]).into_owned();
@@ -53,7 +53,7 @@ impl Rejects {
         if kept.len() >= KEPT_MAX {
             kept.pop_front();
         }
-        kept.push_back(Rejected { received_at: wall, reason, source, text });
+        kept.push_back(Rejected { received_at: now, reason, source, text });
     }
 
     /// The sampled entries, newest first.

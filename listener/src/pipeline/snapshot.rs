@@ -90,7 +90,8 @@ impl Pipeline {
     /// copy of the directory has read them.
     pub fn restore_warning(&self) -> Option<String> {
         let may_repeat = self.outbox.checkpoints.may_repeat_lines.load(Ordering::Relaxed);
-        (may_repeat && self.active.with_ordered(|ordered| !ordered.senders.positions.is_empty())).then(|| {
+        let repeats_lines = may_repeat && self.active.with_ordered(|ordered| !ordered.senders.positions.is_empty());
+        repeats_lines.then(|| {
             "the data directory was restored, reverted or cloned: log lines that were read since its copy was made are \
              stored again"
                 .to_owned()

@@ -13,10 +13,12 @@ pub struct Syncer {
     pub(super) failure: Failure,
     /// Set to skip syncs, if no data has to survive a power failure.
     pub is_off: AtomicBool,
-    /// A flag that is true while a caller is waiting for a sync, and the condition variable that signals it.
-    wanted: (Mutex<bool>, Condvar),
+    /// True while a caller is waiting for a sync.
+    is_requested: Mutex<bool>,
+    /// Signals that `is_requested` has become true.
+    request: Condvar,
     /// Held during a sync, so that only one runs at a time. Intake never waits for this lock.
-    one: Mutex<()>,
+    syncing: Mutex<()>,
     reached: watch::Sender<Reached>,
 }
 
@@ -57,8 +59,9 @@ impl Syncer {
             writer,
             failure: Failure::new("the journal cannot be synced: a power failure may lose more data than usual"),
             is_off: AtomicBool::new(false),
-            wanted: Default::default(),
-            one: Mutex::default(),
+            is_requested: Mutex::new(false),
+            request: Condvar::new(),
+            syncing: Mutex::default(),
             reached: watch::Sender::new(Reached::default()),
         }
     }
@@ -74,8 +77,8 @@ impl Syncer {
 
     /// Wakes the thread in [`Syncer::wait_for_request`].
     pub fn wake(&self) {
-        *self.wanted.0.lock().unwrap_or_else(PoisonError::into_inner) = true;
-        self.wanted.1.notify_one();
+        *self.is_requested.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        self.request.notify_one();
     }
 
     /// True if the append that ends at `position` will never be known to be on disk.
@@ -85,9 +88,10 @@ impl Syncer {
 
     /// Waits up to `at_most` for a sync request.
     pub fn wait_for_request(&self, at_most: Duration) {
-        let wanted = self.wanted.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = self.wanted.1.wait_timeout_while(wanted, at_most, |wanted| !*wanted);
-        *waited.unwrap_or_else(PoisonError::into_inner).0 = false;
+        let is_requested = self.is_requested.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = self.request.wait_timeout_while(is_requested, at_most, |is_requested| !*is_requested);
+        let (mut is_requested, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        *is_requested = false;
     }
 
     /// Syncs what was written since the last call; false if any of it is not on disk.
@@ -95,7 +99,7 @@ impl Syncer {
     /// The kernel reports a failed write only once, so nothing appended before a failure is ever considered durable,
     /// and its waiters are told so.
     pub fn sync(&self) -> bool {
-        self.sync_alone(self.one.lock().unwrap_or_else(PoisonError::into_inner))
+        self.sync_locked(self.syncing.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Syncs on the calling thread, unless `position` is on disk or another sync is running. For a small request,
@@ -103,35 +107,35 @@ impl Syncer {
     /// way.
     pub fn sync_if_idle(&self, position: u64) {
         let is_synced = self.reached.borrow().synced >= position;
-        if !is_synced && let Ok(one) = self.one.try_lock() {
-            self.sync_alone(one);
+        if !is_synced && let Ok(syncing) = self.syncing.try_lock() {
+            self.sync_locked(syncing);
         }
     }
 
-    /// Performs the sync. The caller must hold the lock `one`. Otherwise a concurrent sync could have taken some of the
-    /// unsynced files, and this sync would report their bytes as durable too early.
-    fn sync_alone(&self, _one: MutexGuard<'_, ()>) -> bool {
+    /// Performs the sync. The caller must hold the lock `syncing`. Otherwise a concurrent sync could have taken some of
+    /// the unsynced files, and this sync would report their bytes as durable too early.
+    fn sync_locked(&self, _syncing: MutexGuard<'_, ()>) -> bool {
         let (files, position) = self.writer.journal.lock().take_unsynced();
-        let mut all = true;
+        let mut all_synced = true;
         for file in files.into_iter().filter(|_| !self.is_off.load(Ordering::Relaxed)) {
             if let Err(error) = file.sync_data() {
                 self.failure.began(format_args!("the journal cannot be synced: {error}"));
                 self.writer.journal.lock().sync_failed(file);
-                all = false;
+                all_synced = false;
             }
         }
-        if all {
+        if all_synced {
             self.failure.ended();
         }
         self.reached.send_if_modified(|reached| {
             let before = *reached;
-            if all {
+            if all_synced {
                 reached.synced = reached.synced.max(position)
             } else {
                 reached.failed = reached.failed.max(position)
             }
             *reached != before
         });
-        all
+        all_synced
     }
 }

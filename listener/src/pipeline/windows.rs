@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 /// A wall clock that is behind a window's end by less than 1/n of the window's length is considered to have drifted,
 /// and not to have been set back.
-const DRIFT_PART: i64 = 2;
+const DRIFT_FRACTION: i64 = 2;
 
 /// A window that is this many µs overdue shows that the process was paused.
 const PAUSE_MIN: i64 = 500_000;
@@ -51,8 +51,8 @@ impl WindowClock {
     /// Schedules the end of a new window. The end follows the wall clock as it is now, and comes after two window
     /// lengths at most.
     pub fn began(&self, aggregator: &Aggregator, now: Now) {
-        let left = (aggregator.window_end() - now.wall).clamp(0, 2 * aggregator.window_length());
-        self.due.store(now.steady + left, Ordering::Relaxed);
+        let remaining = (aggregator.window_end() - now.wall).clamp(0, 2 * aggregator.window_length());
+        self.due.store(now.steady + remaining, Ordering::Relaxed);
     }
 
     /// The end of the open window, in monotonic µs.
@@ -64,7 +64,8 @@ impl WindowClock {
     /// after a pause, when it is the time that the slowest reader has reached.
     pub fn next_begins(&self, now: Now) -> Option<Now> {
         let lag = self.slowest_reader(now).map_or(0, |reached| (now.steady - reached).max(0));
-        Some(Now { wall: now.wall - lag, steady: now.steady - lag }).filter(|then| then.steady >= self.due_at())
+        let reached = Now { wall: now.wall - lag, steady: now.steady - lag };
+        (reached.steady >= self.due_at()).then_some(reached)
     }
 
     /// The arrival time that the slowest reader has reached; `None` unless the open window should have ended during a
@@ -79,8 +80,9 @@ impl WindowClock {
             pause.ended_at = Some(now.steady);
             pause.reached.fill(due - 1);
         }
-        pause.ended_at.filter(|end| due <= *end && now.steady - end < CATCH_UP_MAX)?;
-        pause.reached.iter().copied().min()
+        let ended_at = pause.ended_at?;
+        let is_catching_up = due <= ended_at && now.steady - ended_at < CATCH_UP_MAX;
+        if is_catching_up { pause.reached.iter().copied().min() } else { None }
     }
 
     /// Adds a reader that windows wait for after a pause, and returns its number.
@@ -98,7 +100,7 @@ impl WindowClock {
 
 /// The time that labels the next window: the wall clock, or the previous window's end if the clock has drifted.
 pub(super) fn label(wall: i64, end: i64, length: i64) -> i64 {
-    if wall < end && end - wall < length / DRIFT_PART { end } else { wall }
+    if wall < end && end - wall < length / DRIFT_FRACTION { end } else { wall }
 }
 
 #[cfg(test)]

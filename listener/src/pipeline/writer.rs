@@ -97,9 +97,9 @@ impl Writer {
         journal.total_bytes() + FULL_MARGIN_BYTES > journal.budget_bytes()
     }
 
-    /// True if the journal uses more than `1 / nth` of its budget.
-    pub(super) fn uses_more_than(&self, nth: u64) -> bool {
+    /// True if the journal uses more than `1 / divisor` of its budget.
+    pub(super) fn uses_more_than(&self, divisor: u64) -> bool {
         let journal = self.journal.lock();
-        journal.total_bytes() > journal.budget_bytes() / nth
+        journal.total_bytes() > journal.budget_bytes() / divisor
     }
 }

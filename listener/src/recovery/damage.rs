@@ -25,13 +25,13 @@ pub struct Damage {
 /// Logs which segments are missing between the existing ones, or since the last one that the store received.
 pub fn log_gaps(numbers: &[u64], receipts: &Receipts, store: &str) {
     let stored = receipts.sinks.get(store).copied().unwrap_or_default();
-    let mut due = stored + 1;
+    let mut expected = stored + 1;
     for number in numbers {
-        if *number > due {
+        if *number > expected {
             let last = number - 1;
-            tracing::error!("journal segments {due} to {last} are missing: their files are gone from `journal`");
+            tracing::error!("journal segments {expected} to {last} are missing: their files are gone from `journal`");
         }
-        due = due.max(number + 1);
+        expected = expected.max(number + 1);
     }
 }
 
@@ -42,14 +42,15 @@ pub fn reconcile(totals: &mut Totals, open_values: u64, healed: u64, segments: &
     totals.received += healed;
     let receipts = &segments.receipts;
     let unknown = totals.unknown_records - receipts.recovered_records.min(totals.unknown_records);
-    let aside = receipts.set_aside + totals.corrupt_records + unknown;
-    let found = totals.rejected() + totals.dropped + receipts.stored + aside + segments.held() + open_values;
+    let set_aside = receipts.set_aside + totals.corrupt_records + unknown;
+    let accounted_for =
+        totals.rejected() + totals.dropped + receipts.stored + set_aside + segments.held() + open_values;
     let received = totals.received + receipts.recovered_more;
-    if received == found {
+    if received == accounted_for {
         return;
     }
-    let missing = received.saturating_sub(found);
-    let uncounted = found.saturating_sub(received);
+    let missing = received.saturating_sub(accounted_for);
+    let uncounted = accounted_for.saturating_sub(received);
     tracing::error!(
         "the data directory is damaged: {missing} received messages are missing, {uncounted} were not counted; \
          the ledger counts the missing ones as `missing`, a part of `set_aside`"
@@ -82,8 +83,8 @@ pub fn keep_region(
 ///
 /// # Errors
 /// On a disk error.
-pub fn keep_unknown(config: &Config, number: u64, segment: &mut Reader<File>, places: &[Range<u64>]) -> io::Result<()> {
-    if places.is_empty() {
+pub fn keep_unknown(config: &Config, number: u64, segment: &mut Reader<File>, ranges: &[Range<u64>]) -> io::Result<()> {
+    if ranges.is_empty() {
         return Ok(());
     }
     let begin = Begin {
@@ -98,7 +99,7 @@ pub fn keep_unknown(config: &Config, number: u64, segment: &mut Reader<File>, pl
     let path = config.data.join("set_aside").join(format!("{}.newer", journal::file_name(number)));
     tracing::error!(
         "{} records of {} were written by a newer version of metlog: they are kept in {}",
-        places.len(),
+        ranges.len(),
         journal::file_name(number),
         path.display()
     );
@@ -106,5 +107,8 @@ pub fn keep_unknown(config: &Config, number: u64, segment: &mut Reader<File>, pl
     let framing = segment.framing();
     file.write_all(&framing.head())?;
     file.write_all(Builder::of(code::BEGIN, &begin.encode()).finish(framing, 0))?;
-    places.iter().try_for_each(|place| segment.read_range(place.clone(), |piece| file.write_all(piece)))
+    for range in ranges {
+        segment.read_range(range.clone(), |piece| file.write_all(piece))?;
+    }
+    Ok(())
 }

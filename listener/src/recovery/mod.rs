@@ -44,8 +44,8 @@ pub fn lock(data: &Path) -> io::Result<File> {
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => {
-            let taken = format!("{} is in use by another metlog; give each its own `data`", data.display());
-            Err(io::Error::new(io::ErrorKind::AddrInUse, taken))
+            let message = format!("{} is in use by another metlog; give each its own `data`", data.display());
+            Err(io::Error::new(io::ErrorKind::AddrInUse, message))
         }
         Err(TryLockError::Error(error)) => Err(error),
     }
@@ -106,10 +106,11 @@ pub fn open(
     let folder = config.data.join("journal");
     let mut damage = Damage::default();
     let reserve = Reserve::new(&config.data);
-    let read = receipts::read_receipts(&config.data)?;
-    let list = on_disk(config, &folder, &read, store, &reserve, &mut damage)?;
+    let saved_receipts = receipts::read_receipts(&config.data)?;
+    let list = scan_segments(config, &folder, &saved_receipts, store, &reserve, &mut damage)?;
     let first = list.front().map(|segment| &segment.head.begin);
-    let mut receipts = receipts::for_sinks(read, sinks, store, list.front().map(|front| front.number), first, now);
+    let mut receipts =
+        receipts::for_sinks(saved_receipts, sinks, store, list.front().map(|front| front.number), first, now);
     let known = list.iter().map(|segment| segment.number).chain(receipts.sinks.values().copied());
     let number = known.max().unwrap_or_default() + 1;
     for last in receipts.sinks.values_mut() {
@@ -123,9 +124,10 @@ pub fn open(
         let begin = (found.head.begin.clone(), found.number);
         let is_delivered = segments.receipts.sinks.values().any(|last| *last >= found.number);
         let segment = match &following {
-            Some((next, number)) => older(&folder, found, next, *number)?,
+            Some((next, number)) => load_older_segment(&folder, found, next, *number)?,
             None => {
-                let (segment, end) = newest(config, options, &folder, found, is_delivered, now, &mut damage)?;
+                let (segment, end) =
+                    replay_newest_segment(config, options, &folder, found, is_delivered, now, &mut damage)?;
                 last = end;
                 segment
             }
@@ -215,7 +217,7 @@ fn begin(
 
 /// The readable segments, oldest first. Files that never became segments are removed; completely unreadable ones are
 /// set aside.
-fn on_disk(
+fn scan_segments(
     config: &Config,
     folder: &Path,
     receipts: &Option<Receipts>,
@@ -248,7 +250,9 @@ fn on_disk(
         };
         match found {
             Some(found) => {
-                damage.healed += u64::from(found.healed);
+                if found.healed {
+                    damage.healed += 1;
+                }
                 list.push_back(found);
             }
             None => {
@@ -272,17 +276,17 @@ fn is_unused(path: &Path) -> io::Result<bool> {
         return Ok(true);
     }
     let Some(mut reader) = Reader::open(path)?.filter(|reader| !reader.framing().is_v1()) else { return Ok(false) };
-    let rest = match reader.next()? {
+    let torn = match reader.next()? {
         None => return Ok(true),
-        Some((rest, Entry::Torn)) => rest,
+        Some((torn, Entry::Torn)) => torn,
         Some(_) => return Ok(false),
     };
     // The file is unused if the write was cut short, or a power cut left zeros. Any other content once was data.
     let framing = reader.framing();
     let mut is_cut = None;
     let mut is_zero = true;
-    reader.read_range(rest.clone(), |piece| {
-        let is_short = |length: usize| rest.end - rest.start < length as u64;
+    reader.read_range(torn.clone(), |piece| {
+        let is_short = |length: usize| torn.end - torn.start < length as u64;
         is_cut.get_or_insert_with(|| framing.begins(piece) && length_of(piece).is_none_or(is_short));
         is_zero = is_zero && piece.iter().all(|byte| *byte == 0);
         Ok(())
@@ -292,7 +296,7 @@ fn is_unused(path: &Path) -> io::Result<bool> {
 
 /// Loads a segment that has a successor. Its number of accepted messages is the difference between the two segments'
 /// starting counts, so the segment usually need not be replayed.
-fn older(folder: &Path, found: OnDisk, next: &Begin, next_number: u64) -> io::Result<Segment> {
+fn load_older_segment(folder: &Path, found: OnDisk, next: &Begin, next_number: u64) -> io::Result<Segment> {
     let OnDisk { number, bytes, path, head, healed, has_state } = found;
     let sealed = next.sealed();
     let mut facts = next.closed_facts().saturating_sub(head.begin.closed_facts());
@@ -307,29 +311,29 @@ fn older(folder: &Path, found: OnDisk, next: &Begin, next_number: u64) -> io::Re
 }
 
 /// Rebuilds a first record that is corrupt or from a later version, so that the rest of the segment can be read. The
-/// new record comes from replaying the segment `before`, or from scratch if there is none. `stored` is the last segment
-/// that the store has.
+/// new record comes from replaying the segment `previous`, or from scratch if there is none. `last_stored` is the last
+/// segment that the store has.
 fn heal(
     config: &Config,
     receipts: &Receipts,
-    stored: u64,
+    last_stored: u64,
     number: u64,
     path: &Path,
-    before: Option<&OnDisk>,
+    previous: Option<&OnDisk>,
 ) -> io::Result<Option<OnDisk>> {
     let folder = config.data.join("journal");
     // If the file's header is unreadable, its salt is unknown, and without the salt no record can be found.
     let Some(mut reader) = Reader::open(path)? else { return Ok(None) };
     let Some((first, _)) = reader.next()? else { return Ok(None) };
-    let on_disk = state_file::read(&folder, number);
-    let (made, totals) = match before {
-        Some(before) => {
+    let saved_state = state_file::read(&folder, number);
+    let (rebuilt_state, totals) = match previous {
+        Some(previous) => {
             let mut replayed =
-                replay::segment_from(&folder, before.number, None, MissingState::StartEmpty, &mut replay::Discard)?;
+                replay::segment_from(&folder, previous.number, None, MissingState::StartEmpty, &mut replay::Discard)?;
             // Only the store's receipt reveals whether the last statsd window closed before or after the seal: if the
             // store has all messages of the previous segment, the window closed before.
             let all_stored = receipts.stored + receipts.set_aside >= replayed.totals.facts;
-            if stored == before.number && all_stored {
+            if last_stored == previous.number && all_stored {
                 let end = replayed.ordered.aggregator.window_end();
                 replayed.close_window(end, &mut replay::Discard)?;
             }
@@ -339,13 +343,13 @@ fn heal(
         None => (StateAt::default(), Totals::default()),
     };
     // The state is in a separate file, and may be intact.
-    let state = on_disk.unwrap_or(made);
+    let state = saved_state.unwrap_or(rebuilt_state);
     let begun_at = match reader.next()? {
         Some((_, Entry::Record(record, _))) => record.received_at,
         _ => crate::clock::wall(),
     };
     let begin = Begin {
-        context: before.map_or_else(|| Context::new(config), |before| before.head.begin.context.clone()),
+        context: previous.map_or_else(|| Context::new(config), |previous| previous.head.begin.context.clone()),
         by_start: false,
         totals,
         open_values: state.aggregate.open_values(),
@@ -355,7 +359,7 @@ fn heal(
     };
     tracing::error!("the first record of {} cannot be read; it is set aside and rebuilt", path.display());
     damage::keep_region(config, number, &mut reader, first.clone(), 0)?;
-    let revision = before.map_or_else(Revision::default, |before| before.head.revision);
+    let revision = previous.map_or_else(Revision::default, |previous| previous.head.revision);
     let payload = begin.to_json(revision).to_string();
     let mut builder = journal::record::Builder::of(journal::record::code::BEGIN, payload.as_bytes());
     let state_bytes = state_file::write(&folder, number, &state)?;
@@ -370,7 +374,7 @@ fn heal(
 }
 
 /// Replays the newest segment in full, truncates any torn last write, and seals it.
-fn newest(
+fn replay_newest_segment(
     config: &Config,
     options: &Options,
     folder: &Path,
@@ -383,8 +387,8 @@ fn newest(
     if !has_state && replay::state_at(folder, number)?.is_none() {
         tracing::error!("the start state of {} is lost: series and senders start afresh", path.display());
     }
-    let mut kept = Bounded { content: Content::empty(), bytes_max: config.memory_bytes };
-    let mut replayed = replay::segment_from(folder, number, None, MissingState::StartEmpty, &mut kept)?;
+    let mut collected = Bounded { content: Content::empty(), bytes_max: config.memory_bytes };
+    let mut replayed = replay::segment_from(folder, number, None, MissingState::StartEmpty, &mut collected)?;
     let mut reader = Reader::open(&path)?.ok_or(io::ErrorKind::InvalidData)?;
     for region in &replayed.corrupt {
         damage::keep_region(config, number, &mut reader, region.clone(), region.start)?;
@@ -401,7 +405,7 @@ fn newest(
     // is a segment that a sink already has, for example because a power cut destroyed the next one. That sink has not
     // received the window, so the window carries over into the new segment.
     if !is_delivered && replayed.ordered.aggregator.window_end() <= now {
-        replayed.close_window(now, &mut kept)?;
+        replayed.close_window(now, &mut collected)?;
     }
     let state = replayed.state();
     let Replayed { totals, facts, .. } = replayed;
@@ -411,6 +415,6 @@ fn newest(
         until: last.ordered.aggregator.window_end(),
         by_start: true,
     });
-    kept.content.facts = facts;
-    Ok((Segment { content: kept.content, sealed, bytes, has_state, ..Segment::new(number, path) }, last))
+    collected.content.facts = facts;
+    Ok((Segment { content: collected.content, sealed, bytes, has_state, ..Segment::new(number, path) }, last))
 }

@@ -39,7 +39,7 @@ pub struct Redelivered {
 #[boxed]
 pub async fn redeliver(config: &Config, store: &mut dyn Sink) -> io::Result<Vec<Redelivered>> {
     let _lock = lock(&config.data)?;
-    segments(config, &config.name, store, &mut []).await
+    redeliver_segments(config, &config.name, store, &mut []).await
 }
 
 /// Offers everything in `set_aside` to the sinks that lack it, and reports every file that remains. No other process
@@ -58,26 +58,27 @@ pub async fn redeliver_all(
     others: &mut [Box<dyn Sink>],
 ) -> io::Result<Vec<Redelivered>> {
     let _lock = lock(&config.data)?;
-    let mut outcomes = segments(config, configured_name, store, others).await?;
+    let mut outcomes = redeliver_segments(config, configured_name, store, others).await?;
     for sink in others {
         for Redelivery { file, result } in sink.redeliver(&config.name).await.map_err(io::Error::other)? {
             outcomes.push(match result {
                 Ok(stored) => Redelivered { file, stored, left: None },
-                Err(error) => Redelivered { file, ..left(error) },
+                Err(error) => Redelivered { file, ..undelivered(error) },
             });
         }
     }
     let folder = config.data.join("set_aside");
     // A segment's note and state, and a document's reason, belong to the file with the same name up to the first dot.
     let stem = |file: &Path| file.with_file_name(file.file_prefix().unwrap_or_default());
-    let reported: HashSet<_> = outcomes.iter().filter(|one| one.left.is_some()).map(|one| stem(&one.file)).collect();
+    let reported: HashSet<_> =
+        outcomes.iter().filter(|outcome| outcome.left.is_some()).map(|outcome| stem(&outcome.file)).collect();
     for file in files(&folder)?.into_iter().filter(|file| !reported.contains(&stem(file))) {
-        let why = if file.parent() == Some(&folder) {
+        let reason = if file.parent() == Some(&folder) {
             "it is damaged: inspect it with `metlog decode`, then delete it"
         } else {
             "no configured sink can deliver it"
         };
-        outcomes.push(Redelivered { file, ..left(why) });
+        outcomes.push(Redelivered { file, ..undelivered(reason) });
     }
     Ok(outcomes)
 }
@@ -87,13 +88,17 @@ fn files(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
-        found.extend(if entry.file_type()?.is_dir() { files(&entry.path())? } else { vec![entry.path()] });
+        if entry.file_type()?.is_dir() {
+            found.extend(files(&entry.path())?);
+        } else {
+            found.push(entry.path());
+        }
     }
     found.sort();
     Ok(found)
 }
 
-async fn segments(
+async fn redeliver_segments(
     config: &Config,
     configured_name: &str,
     store: &mut dyn Sink,
@@ -108,9 +113,9 @@ async fn segments(
     for name in names {
         let file = folder.join(&name);
         let done = if let Some(number) = journal::number_of(&name, ".mlj") {
-            segment(config, configured_name, number, store, others, &mut receipts).await?
+            redeliver_segment(config, configured_name, number, store, others, &mut receipts).await?
         } else if let Some(number) = journal::number_of(&name, ".mlj.newer") {
-            newer(config, number, &file, store, &mut receipts).await?
+            redeliver_newer_records(config, number, &file, store, &mut receipts).await?
         } else {
             continue;
         };
@@ -120,11 +125,11 @@ async fn segments(
 }
 
 /// The outcome for a file that stays in `set_aside`. The caller fills in the path.
-fn left(why: impl ToString) -> Redelivered {
-    Redelivered { file: PathBuf::new(), stored: 0, left: Some(why.to_string()) }
+fn undelivered(reason: impl ToString) -> Redelivered {
+    Redelivered { file: PathBuf::new(), stored: 0, left: Some(reason.to_string()) }
 }
 
-async fn segment(
+async fn redeliver_segment(
     config: &Config,
     configured_name: &str,
     number: u64,
@@ -134,20 +139,20 @@ async fn segment(
 ) -> io::Result<Redelivered> {
     let folder = config.data.join("set_aside");
     let note = Note::read(&folder, number);
-    let mut found = replay::Collected::default();
-    let facts = match replay::segment(&folder, number, note.as_ref().map(|note| note.sealed), &mut found) {
+    let mut collected = replay::Collected::default();
+    let facts = match replay::segment(&folder, number, note.as_ref().map(|note| note.sealed), &mut collected) {
         Ok(replayed) => replayed.facts,
-        Err(error) => return Ok(left(error)),
+        Err(error) => return Ok(undelivered(error)),
     };
-    found.expand()?;
+    collected.expand()?;
     // Use the name that the listener had when the segment was set aside, so that any part that was already stored is
     // overwritten.
     let listener = note.as_ref().map_or(&*config.name, |note| note.listener.as_deref().unwrap_or(configured_name));
-    let batch = Batch { listener: listener.into(), segment: number, rows: found.rows, windows: found.windows };
+    let batch = Batch { listener: listener.into(), segment: number, rows: collected.rows, windows: collected.windows };
     // A segment without a note (its metadata file) was never counted, so its messages do not change the ledger.
     // Messages that an earlier run counted as stored are not counted again.
-    let (counted, before) = note.as_ref().map_or((0, 0), |note| (note.messages, note.stored));
-    let recovered = facts.saturating_sub(before).min(counted);
+    let (counted, already_stored) = note.as_ref().map_or((0, 0), |note| (note.messages, note.stored));
+    let recovered = facts.saturating_sub(already_stored).min(counted);
     let mut stored = 0;
     let is_for_store = note.as_ref().is_none_or(|note| receipts::is_same_store(&note.sink, store.name()));
     if is_for_store {
@@ -158,7 +163,7 @@ async fn segment(
             written = write(store, &renamed, &cold, facts, History::Recovered).await;
         }
         if let Err(error) = written {
-            return Ok(left(error));
+            return Ok(undelivered(error));
         }
         let name = journal::file_name(number);
         stored = recovered.saturating_sub(receipts.recovered.get(&name).copied().unwrap_or_default());
@@ -170,18 +175,21 @@ async fn segment(
     // Other sinks get a segment only if all of it can be read, since they may not recognise a part that they already
     // have.
     if recovered < counted {
-        return Ok(Redelivered { stored, ..left(format!("{} of its messages cannot be read", counted - recovered)) });
+        return Ok(Redelivered {
+            stored,
+            ..undelivered(format!("{} of its messages cannot be read", counted - recovered))
+        });
     }
     if let Some(mut note) = note {
         while let Some(name) = note.other_sinks.pop() {
-            if let Some(why) = offer(&batch, &name, others).await {
-                return Ok(Redelivered { stored, ..left(why) });
+            if let Some(reason) = offer(&batch, &name, others).await {
+                return Ok(Redelivered { stored, ..undelivered(reason) });
             }
             note.write(&folder, number)?;
         }
         if !is_for_store {
-            if let Some(why) = offer(&batch, &note.sink, others).await {
-                return Ok(left(why));
+            if let Some(reason) = offer(&batch, &note.sink, others).await {
+                return Ok(undelivered(reason));
             }
             stored = recovered;
         }
@@ -220,15 +228,15 @@ async fn write(
 
 /// Writes a segment to the sink with this name. Returns the reason if the write failed.
 async fn offer(batch: &Batch, name: &str, sinks: &mut [Box<dyn Sink>]) -> Option<String> {
-    let why = match sinks.iter_mut().find(|sink| sink.name() == name) {
+    let reason = match sinks.iter_mut().find(|sink| sink.name() == name) {
         Some(sink) => sink.write(batch).await.err()?.message,
         None => "it is not configured".to_owned(),
     };
-    Some(format!("it is stored, but was not delivered to the sink `{name}`: {why}"))
+    Some(format!("it is stored, but was not delivered to the sink `{name}`: {reason}"))
 }
 
 /// Stores a file of records from a newer version, which an older version set aside because it could not read them.
-async fn newer(
+async fn redeliver_newer_records(
     config: &Config,
     number: u64,
     file: &Path,
@@ -244,9 +252,12 @@ async fn newer(
             replayed
         }
         Ok(replayed) => {
-            return Ok(left(format!("{} of its records still need a newer version of metlog", replayed.unknown.len())));
+            return Ok(undelivered(format!(
+                "{} of its records still need a newer version of metlog",
+                replayed.unknown.len()
+            )));
         }
-        Err(error) => return Ok(left(error)),
+        Err(error) => return Ok(undelivered(error)),
     };
     found.expand()?;
     let listener = recovered_name(&config.name).into();
@@ -256,7 +267,7 @@ async fn newer(
     if let Err(error) =
         write(store, &batch, &Cold::stateless(file, number, sealed)?, replayed.facts, History::Recovered).await
     {
-        return Ok(left(error));
+        return Ok(undelivered(error));
     }
     let records = replayed.records;
     let key = format!("{}.newer", journal::file_name(number));

@@ -103,14 +103,14 @@ impl Rule {
         Some(self.drops && (is_cut || !may_be_joined || !joined::has_other_failure(row, filter)))
     }
 
-    /// Changes the row, and calls `wrote` with each field that is written. Returns false if the row is unchanged.
-    pub(super) fn apply<'a>(&'a self, row: &mut Row<'a>, wrote: &mut dyn FnMut(Written<'a>)) -> bool {
+    /// Changes the row, and calls `on_write` with each field that is written. Returns false if the row is unchanged.
+    pub(super) fn apply<'a>(&'a self, row: &mut Row<'a>, on_write: &mut dyn FnMut(Written<'a>)) -> bool {
         let is_message = self.filter.table() == Table::Messages;
         let severity = row.severity;
         let mut is_changed = false;
         let mut write = |row: &mut Row<'a>, field: Written<'a>| {
             put(row, field.key, field.value);
-            wrote(field);
+            on_write(field);
             is_changed = true;
         };
         let source_key = self.extract_from.as_deref();
@@ -134,11 +134,13 @@ impl Rule {
             }
         }
         // Remove all renamed fields before writing any, so that two keys can be swapped.
-        let taken = self.rename.iter().filter_map(|(former, key)| {
-            let value = take(row, former)?;
-            Some(Written { key, value, source_key: Some(former), source: value })
-        });
-        for field in Vec::from_iter(taken) {
+        let mut renamed = Vec::new();
+        for (former, key) in &self.rename {
+            if let Some(value) = take(row, former) {
+                renamed.push(Written { key, value, source_key: Some(former), source: value });
+            }
+        }
+        for field in renamed {
             write(row, field);
         }
         let service = self.service.as_deref().filter(|_| is_message).map(|name| (service::FIELD, name));
@@ -187,22 +189,22 @@ impl Rule {
 
 /// Removes a field with its repetitions and nested fields. Returns false if the row has no such field.
 fn remove(row: &mut Row<'_>, key: &str) -> bool {
-    let stays = |(known, _): &(&str, &str)| {
+    let is_kept = |(known, _): &(&str, &str)| {
         !known.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[', '#']))
     };
     let count = row.own.len() + row.shared.len();
-    row.own.retain(stays);
+    row.own.retain(is_kept);
     // Copy the shared fields only if one is removed. While they are borrowed, the row shares its stream with other
     // rows.
-    if !row.shared.iter().all(stays) {
-        row.shared.to_mut().retain(stays);
+    if !row.shared.iter().all(is_kept) {
+        row.shared.to_mut().retain(is_kept);
     }
     row.own.len() + row.shared.len() < count
 }
 
 fn put<'a>(row: &mut Row<'a>, key: &'a str, value: &'a str) {
     match row.own.iter_mut().find(|(known, _)| *known == key) {
-        Some(field) => field.1 = value,
+        Some((_, old_value)) => *old_value = value,
         None => {
             take(row, key);
             row.own.push((key, value));
@@ -212,9 +214,11 @@ fn put<'a>(row: &mut Row<'a>, key: &'a str, value: &'a str) {
 
 /// Removes a field and returns its value. Constant fields cannot be removed.
 fn take<'a>(row: &mut Row<'a>, key: &str) -> Option<&'a str> {
-    if let Some(at) = row.own.iter().position(|(known, _)| *known == key) {
-        return Some(row.own.remove(at).1);
+    if let Some(index) = row.own.iter().position(|(known, _)| *known == key) {
+        let (_, value) = row.own.remove(index);
+        return Some(value);
     }
-    let at = row.shared.iter().position(|(known, _)| *known == key)?;
-    Some(row.shared.to_mut().remove(at).1)
+    let index = row.shared.iter().position(|(known, _)| *known == key)?;
+    let (_, value) = row.shared.to_mut().remove(index);
+    Some(value)
 }

@@ -33,7 +33,10 @@ impl<'r> Rewriter<'r> {
 
     /// Applies the rules to a wire v1 datagram, and rewrites only the frames that change. `None` if nothing changes.
     pub(super) fn rewrite_wire(&mut self, code: u8, datagram: &[u8]) -> Option<Rewritten> {
-        let rules = Some(self.rules).filter(|rules| !rules.message_rules.is_empty())?;
+        let rules = self.rules;
+        if rules.message_rules.is_empty() {
+            return None;
+        }
         let mut row = self.row();
         let mut rejected = Vec::new();
         let edited = edit::splice(datagram, |header, frame, splice| {
@@ -68,21 +71,22 @@ impl<'r> Rewriter<'r> {
     pub(super) fn rewrite_streams(&mut self, datagram: &[u8]) -> Option<Rewritten> {
         let reader = Reader::new(datagram).ok()?;
         let mut row = self.row();
-        let first = reader.messages().position(|message| {
+        let first_match = reader.messages().position(|message| {
             message.is_ok_and(|(view, stream)| {
                 fill(&mut row, &view, &reader.streams[stream]);
                 self.rules.message_rules.iter().any(|(filter, _)| filter.matches(&row))
             })
         })?;
         let mut output = Output::new(datagram.len(), reader.wire.header.hostname, reader.streams.len());
-        for (at, message) in reader.messages().enumerate() {
+        for (index, message) in reader.messages().enumerate() {
             match message {
                 Ok((view, stream)) => {
                     fill(&mut row, &view, &reader.streams[stream]);
-                    if at < first {
+                    if index < first_match {
                         output.push(&row, Some(stream))
                     } else {
-                        self.pass(&mut row, true, stream, &mut output)
+                        let is_from_log = true;
+                        self.apply_rules(&mut row, is_from_log, stream, &mut output)
                     }
                 }
                 Err(refusal) => output.rewritten.rejected.push((refusal.reason(), 1)),
@@ -124,18 +128,19 @@ impl<'r> Rewriter<'r> {
             row.payload = payloads.value(at);
             row.env_version = versions.value(at);
             row.tokens.clear();
-            let ends = lists.value_offsets();
-            row.tokens.extend((ends[at]..ends[at + 1]).map(|token| tokens.value(token as usize)));
+            let offsets = lists.value_offsets();
+            row.tokens.extend((offsets[at]..offsets[at + 1]).map(|token| tokens.value(token as usize)));
             row.own.clear();
             row.own.extend(pairs(own, at));
             row.shared = Cow::Borrowed(&streams[stream]);
-            self.pass(&mut row, false, stream, &mut output);
+            let is_from_log = false;
+            self.apply_rules(&mut row, is_from_log, stream, &mut output);
         }
         Some(output.finish())
     }
 
     /// Applies the rules to one row, and adds the result to `output`.
-    fn pass<'a>(&mut self, row: &mut Row<'a>, is_from_log: bool, stream: usize, output: &mut Output<'_>)
+    fn apply_rules<'a>(&mut self, row: &mut Row<'a>, is_from_log: bool, stream: usize, output: &mut Output<'_>)
     where
         'r: 'a,
     {
@@ -171,8 +176,8 @@ fn fill<'a>(row: &mut Row<'a>, view: &MessageView<'a>, shared: &'a [Pair<'a>]) {
 fn pairs(maps: &MapArray, at: usize) -> impl Iterator<Item = Pair<'_>> {
     let keys = maps.keys().as_string::<i32>();
     let values = maps.values().as_string::<i32>();
-    let ends = maps.value_offsets();
-    (ends[at] as usize..ends[at + 1] as usize).map(|entry| (keys.value(entry), values.value(entry)))
+    let offsets = maps.value_offsets();
+    (offsets[at] as usize..offsets[at + 1] as usize).map(|entry| (keys.value(entry), values.value(entry)))
 }
 
 /// The row as a draft to encode, for a datagram whose header has the host name and process ID in `origin`.
@@ -219,7 +224,8 @@ impl<'h> Output<'h> {
     fn push(&mut self, row: &Row<'_>, stream: Option<usize>) {
         if [row.r#type, row.logger, row.hostname, row.env_version].iter().any(|name| name.len() > NAME_BYTES_MAX) {
             // Only the wire format limits the length of these names, so fall back to JSON.
-            return self.rewritten.kept.push(as_json(&row.to_message(), Some(row.timestamp)));
+            self.rewritten.kept.push(as_json(&row.to_message(), Some(row.timestamp)));
+            return;
         }
         if self.try_push(row, stream) {
             return;

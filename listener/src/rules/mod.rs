@@ -171,14 +171,18 @@ impl Rules {
         self.privacy.is_empty() && self.message_rules.is_empty() && self.span_rules.is_empty()
     }
 
-    /// The constant fields of an input, including the listener's. `more` holds the fields of an input that has no key
-    /// in `[listener]`, such as a log file.
-    pub(crate) fn constants(&self, input: Option<&str>, more: &[(String, String)]) -> Cow<'_, [(String, String)]> {
-        match more {
+    /// The constant fields of an input, including the listener's. `extra_fields` holds the fields of an input that has
+    /// no key in `[listener]`, such as a log file.
+    pub(crate) fn constants(
+        &self,
+        input: Option<&str>,
+        extra_fields: &[(String, String)],
+    ) -> Cow<'_, [(String, String)]> {
+        match extra_fields {
             [] => {
                 Cow::Borrowed(input.and_then(|input| self.input_fields.get(input)).unwrap_or(&self.fields).as_slice())
             }
-            more => Cow::Owned(self.with_listener_fields(more)),
+            extra_fields => Cow::Owned(self.with_listener_fields(extra_fields)),
         }
     }
 
@@ -211,8 +215,8 @@ impl Rules {
 
 /// Adds the constant fields whose keys the message lacks.
 fn with_constants(mut message: Message, constants: &[(String, String)]) -> Message {
-    let lacking = constants.iter().filter(|(key, _)| message.fields.iter().all(|(known, _)| known != key));
-    let lacking = Vec::from_iter(lacking.cloned());
-    message.fields.extend(lacking);
+    let missing = constants.iter().filter(|(key, _)| message.fields.iter().all(|(known, _)| known != key));
+    let missing = Vec::from_iter(missing.cloned());
+    message.fields.extend(missing);
     message
 }

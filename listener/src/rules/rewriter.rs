@@ -75,13 +75,16 @@ impl<'r> Rewriter<'r> {
     /// Applies the rules to the messages that were taken out of their datagrams. Returns the remaining messages in
     /// datagrams of the format `streams`.
     pub fn finish(&mut self) -> Rewritten {
-        let Some(buffers) = self.buffers.messages.as_deref_mut().filter(|(_, decoded)| !decoded.rows.is_empty()) else {
+        let Some((_, decoded)) = self.buffers.messages.as_deref_mut() else { return Rewritten::default() };
+        if decoded.rows.is_empty() {
             return Rewritten::default();
-        };
-        let bytes = buffers.1.rows.text_bytes();
-        let count = buffers.1.rows.len();
-        let batches = buffers.1.rows.compact_batches();
-        self.buffers.messages.take_if(|_| bytes > KEPT_BYTES_MAX);
+        }
+        let bytes = decoded.rows.text_bytes();
+        let count = decoded.rows.len();
+        let batches = decoded.rows.compact_batches();
+        if bytes > KEPT_BYTES_MAX {
+            self.buffers.messages = None;
+        }
         let batch = batches.ok().and_then(|batches| batches[metlog_model::table::Table::Messages].clone());
         // The batch is missing only if Arrow refuses the columns, which would be a bug.
         let refused =
@@ -104,9 +107,11 @@ impl<'r> Rewriter<'r> {
                 let Some(mut rewritten) = self.rewrite_spans(code, datagram) else {
                     return self.rewrite_wire(code, datagram);
                 };
-                if let Some(again) = rewritten.kept.first().and_then(|left| self.rewrite_wire(code, left)) {
-                    rewritten.kept = again.kept;
-                    rewritten.rejected.extend(again.rejected);
+                if let Some(with_messages) =
+                    rewritten.kept.first().and_then(|remainder| self.rewrite_wire(code, remainder))
+                {
+                    rewritten.kept = with_messages.kept;
+                    rewritten.rejected.extend(with_messages.rejected);
                 }
                 Some(rewritten)
             }
@@ -128,8 +133,8 @@ impl<'r> Rewriter<'r> {
 
     /// Applies the rules to each part that privacy rules or a conversion made of a datagram.
     fn apply_to_all(&mut self, code: u8, parts: Redacted) -> Rewritten {
-        let mut all = Rewritten { rejected: parts.rejected, ..Rewritten::default() };
-        for (part_code, part) in parts.datagram.map(|left| (code, left)).into_iter().chain(parts.moved) {
+        let mut combined = Rewritten { rejected: parts.rejected, ..Rewritten::default() };
+        for (part_code, part) in parts.datagram.map(|remainder| (code, remainder)).into_iter().chain(parts.moved) {
             // After a conversion, what remains of the original datagram is only its sequence number, so rules have
             // nothing to change.
             let is_converted = matches!(edit::kind(part_code, &part), Kind::Convertible { .. });
@@ -137,14 +142,14 @@ impl<'r> Rewriter<'r> {
             let Rewritten { kept, moved, rejected, is_taken } =
                 rewritten.unwrap_or_else(|| Rewritten { kept: vec![part], ..Rewritten::default() });
             if part_code == code {
-                all.kept.extend(kept)
+                combined.kept.extend(kept)
             } else {
-                all.moved.extend(kept.into_iter().map(|kept| (part_code, kept)))
+                combined.moved.extend(kept.into_iter().map(|kept| (part_code, kept)))
             }
-            all.moved.extend(moved);
-            all.rejected.extend(rejected);
-            all.is_taken |= is_taken;
+            combined.moved.extend(moved);
+            combined.rejected.extend(rejected);
+            combined.is_taken |= is_taken;
         }
-        all
+        combined
     }
 }

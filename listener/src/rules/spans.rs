@@ -25,8 +25,8 @@ impl Rewriter<'_> {
     /// Applies the rules to the spans of a datagram; `None` if the datagram stays as it is.
     pub(super) fn rewrite_spans(&mut self, code: u8, datagram: &[u8]) -> Option<Rewritten> {
         let mut rewritten: Option<Rewritten> = None;
-        let all = self.rules;
-        let mut rules = all.span_rules.iter();
+        let all_rules = self.rules;
+        let mut rules = all_rules.span_rules.iter();
         // The services that each span had before rules changed them, by span ID. The privacy rules of those services
         // still apply to the fields that later rules write.
         let mut former_services = HashMap::<String, Vec<String>>::new();
@@ -41,24 +41,27 @@ impl Rewriter<'_> {
             let mut fates = Vec::from_iter(spans.iter().map(|_| Fate::Keep));
             let mut rejected = Vec::new();
             for (rule, service_privacy) in rules.by_ref() {
-                for at in selected(rule, &batch) {
-                    if matches!(fates[at], Fate::Drop) {
+                for index in selected(rule, &batch) {
+                    if matches!(fates[index], Fate::Drop) {
                         continue;
                     }
-                    fates[at] = if rule.drops {
+                    fates[index] = if rule.drops {
                         self.count(rule);
                         Fate::Drop
                     } else {
-                        let span = spans.get(at);
+                        let span = spans.get(index);
                         if rule.service.is_some() {
                             let former = former_services.entry(span.span_id().to_owned()).or_default();
                             former.push(span.service().to_owned());
                         }
                         let former = former_services.get(span.span_id()).map_or(&[][..], Vec::as_slice);
-                        change(span, rule, &all.privacy, service_privacy, former).unwrap_or_else(|reason| {
-                            rejected.push((reason, 1));
-                            Fate::Drop
-                        })
+                        match change(span, rule, &all_rules.privacy, service_privacy, former) {
+                            Ok(fate) => fate,
+                            Err(reason) => {
+                                rejected.push((reason, 1));
+                                Fate::Drop
+                            }
+                        }
                     };
                 }
                 if fates.iter().any(|fate| matches!(fate, Fate::Replace(_))) {
@@ -74,9 +77,10 @@ impl Rewriter<'_> {
                 rows.next_if(|(span, _)| span.span_id() == hex(id)).map(|(_, fate)| fate).unwrap_or_default()
             };
             let mut edited = Rewritten::from(edit::edit_spans(code, bytes, &mut judge));
-            edited
-                .rejected
-                .extend(rejected.into_iter().chain(rewritten.into_iter().flat_map(|before| before.rejected)));
+            edited.rejected.extend(rejected);
+            if let Some(earlier) = rewritten {
+                edited.rejected.extend(earlier.rejected);
+            }
             rewritten = Some(edited);
         }
         rewritten
@@ -92,7 +96,9 @@ impl Rewriter<'_> {
         metlog_formats::decode(code, datagram, self.at, scratch, decoded);
         decoded.rejects.clear();
         let batch = decoded.rows.batches().ok()?[Table::Spans].take()?;
-        self.buffers.spans.take_if(|_| batch.num_rows() > KEPT_ROWS_MAX);
+        if batch.num_rows() > KEPT_ROWS_MAX {
+            self.buffers.spans = None;
+        }
         Some(batch)
     }
 }
@@ -125,19 +131,19 @@ fn change(
     }
     let mut data = otlp::traces([span]);
     let covered = match span_in(&mut data).filter(|_| !written.is_empty()) {
-        Some(own) => Some(cover(own, &row, &written, privacy, former_services)?),
+        Some(otlp_span) => Some(cover(otlp_span, &row, &written, privacy, former_services)?),
         None => None,
     };
     let row = covered.as_ref().map_or(row, Row::of);
-    if let Some(own) = span_in(&mut data) {
-        row.payload.clone_into(&mut own.name);
+    if let Some(otlp_span) = span_in(&mut data) {
+        row.payload.clone_into(&mut otlp_span.name);
         // A value keeps its type unless its text has changed.
-        let mut typed: HashMap<_, _> = former.into_iter().zip(own.attributes.drain(..)).collect();
+        let mut typed: HashMap<_, _> = former.into_iter().zip(otlp_span.attributes.drain(..)).collect();
         for &(key, text) in &row.own {
             let former_key = rule.rename.iter().find(|(_, new)| new == key).map_or(key, |(former, _)| former);
             let same = typed.remove(&(former_key, text)).or_else(|| typed.remove(&(key, text)));
-            own.attributes
-                .push(KeyValue { key: key.to_owned(), value: same.map_or_else(|| string(text), |pair| pair.value) });
+            let value = same.map_or_else(|| string(text), |pair| pair.value);
+            otlp_span.attributes.push(KeyValue { key: key.to_owned(), value });
         }
     }
     let Some(service) = service else { return Ok(Fate::Replace(data)) };

@@ -250,8 +250,8 @@ impl Operation {
     fn effective(&self, polls: &[u32; POLL_STEPS + 1]) -> f64 {
         let mut weighted_sum = 0.0;
         let mut all_polls = 0.0;
-        for (at, polls) in polls.iter().enumerate() {
-            let served = self.served.get(at).or(self.served.last()).copied().unwrap_or(1.0);
+        for (index, polls) in polls.iter().enumerate() {
+            let served = self.served.get(index).or(self.served.last()).copied().unwrap_or(1.0);
             weighted_sum += f64::from(*polls) * served;
             all_polls += f64::from(*polls);
         }
@@ -264,10 +264,10 @@ impl Operation {
 
     fn step(&mut self, polls: &[u32; POLL_STEPS + 1], goal: &Goal) {
         self.estimate(self.effective(polls));
-        let now = self.probability();
-        let wanted = self.traffic.map_or(now, |traffic| goal.target_per_second / traffic);
-        let is_near = (now / wanted - 1.0).abs() < TOLERANCE;
-        let next = if is_near { now } else { wanted.min(now * RISE_MAX) };
+        let current = self.probability();
+        let wanted = self.traffic.map_or(current, |traffic| goal.target_per_second / traffic);
+        let is_near = (current / wanted - 1.0).abs() < TOLERANCE;
+        let next = if is_near { current } else { wanted.min(current * RISE_MAX) };
         self.served.insert(0, goal.clamped(next));
         self.served.truncate(POLL_STEPS + 1);
     }
@@ -281,22 +281,22 @@ impl Operation {
         }
         let gap = f64::from(std::mem::take(&mut self.empty_steps)) * STEP_SECONDS;
         let observed = traces / STEP_SECONDS;
-        let is_sudden_rise = |before: f64| observed >= 2.0 * before && traces * effective >= CERTAIN_TRACES;
-        let Some(before) = self.traffic.filter(|before| *before > 0.0 && !is_sudden_rise(*before)) else {
+        let is_sudden_rise = |previous: f64| observed >= 2.0 * previous && traces * effective >= CERTAIN_TRACES;
+        let Some(previous) = self.traffic.filter(|previous| *previous > 0.0 && !is_sudden_rise(*previous)) else {
             self.traffic = Some(observed);
             self.seconds = STEP_SECONDS;
             self.low_steps = 0;
             return;
         };
-        let expected_per_second = before * effective;
-        let is_low = observed < LOW * before && expected_per_second * STEP_SECONDS >= GAP_TRACES_MAX;
+        let expected_per_second = previous * effective;
+        let is_low = observed < LOW * previous && expected_per_second * STEP_SECONDS >= GAP_TRACES_MAX;
         self.low_steps = if is_low { self.low_steps.saturating_add(1) } else { 0 };
         if is_low && self.low_steps <= LOW_STEPS_IGNORED {
             return;
         }
         let remembered = MEMORY * self.seconds.max(2.0 * STEP_SECONDS);
         self.seconds = remembered + STEP_SECONDS + gap.min(GAP_TRACES_MAX / expected_per_second);
-        self.traffic = Some((remembered * before + traces) / self.seconds);
+        self.traffic = Some((remembered * previous + traces) / self.seconds);
     }
 }
 

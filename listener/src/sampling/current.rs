@@ -79,9 +79,9 @@ pub(super) struct FileError {
 }
 
 pub(super) fn read(file: &std::path::Path, probability: f64) -> Result<Strategies, FileError> {
-    let named = |cause: StrategiesError| FileError { file: file.to_owned(), cause };
-    let text = std::fs::read_to_string(file).map_err(|error| named(error.into()))?;
-    Strategies::from_json(&text, probability).map_err(named)
+    let with_path = |cause: StrategiesError| FileError { file: file.to_owned(), cause };
+    let text = std::fs::read_to_string(file).map_err(|error| with_path(error.into()))?;
+    Strategies::from_json(&text, probability).map_err(with_path)
 }
 
 fn load(goal: Goal, file: &std::path::Path) -> Adaptive {

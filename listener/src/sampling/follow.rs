@@ -33,9 +33,9 @@ impl Sampling {
                     None => return,
                 },
                 _ = ticks.tick() => {
-                    let this = self.clone();
+                    let sampling = self.clone();
                     let step = std::mem::take(&mut step);
-                    let _ = tokio::task::spawn_blocking(move || this.step(step)).await;
+                    let _ = tokio::task::spawn_blocking(move || sampling.step(step)).await;
                 }
             }
         }
@@ -53,23 +53,24 @@ impl Sampling {
             adaptive.step();
             let saved = adaptive.save();
             drop(adaptive);
-            if let Err(error) = saved
-                .map_err(std::io::Error::from)
-                .and_then(|saved| crate::atomic_file::replace(&self.state_file, &saved))
-            {
+            let written = match saved {
+                Ok(saved) => crate::atomic_file::replace(&self.state_file, &saved),
+                Err(error) => Err(error.into()),
+            };
+            if let Err(error) = written {
                 tracing::warn!("{}: {error}: sampling probabilities cannot be saved", self.state_file.display());
             }
         }
         if let Some(file) = &self.config.strategies {
             match read(file, self.config.probability) {
                 Ok(strategies) => {
-                    let mut held = lock(&self.strategies);
-                    if *held != strategies {
+                    let mut current = lock(&self.strategies);
+                    if *current != strategies {
                         for warning in &strategies.warnings {
                             tracing::warn!("sampling.strategies: {warning}");
                         }
                         tracing::info!("sampling.strategies: reloaded");
-                        *held = strategies;
+                        *current = strategies;
                     }
                 }
                 Err(error) => tracing::warn!("{error}: keeping the previous strategies"),
@@ -112,8 +113,11 @@ impl Step {
             return;
         };
         for row in (0..batch.num_rows()).filter(|row| parent.value(*row).is_empty()) {
-            let told = probability.is_valid(row).then(|| probability.value(row).to_bits());
-            *self.roots.entry((service.value(row).to_owned(), name.value(row).to_owned(), told)).or_default() += 1;
+            let reported_probability = probability.is_valid(row).then(|| probability.value(row).to_bits());
+            *self
+                .roots
+                .entry((service.value(row).to_owned(), name.value(row).to_owned(), reported_probability))
+                .or_default() += 1;
         }
     }
 }

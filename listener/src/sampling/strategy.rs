@@ -51,8 +51,8 @@ impl Strategy {
             Pick::Probability(rate) => {
                 json!({"strategyType": probabilistic, "probabilisticSampling": {"samplingRate": number(rate)}})
             }
-            Pick::TracesPerSecond(most) => {
-                json!({"strategyType": rate_limiting, "rateLimitingSampling": {"maxTracesPerSecond": most}})
+            Pick::TracesPerSecond(per_second) => {
+                json!({"strategyType": rate_limiting, "rateLimitingSampling": {"maxTracesPerSecond": per_second}})
             }
         };
         if let Some(operations) = &self.operations {

@@ -11,24 +11,25 @@ const LISTED_MAX: usize = 10;
 impl Listener {
     pub(super) fn input_failures(&self) -> Vec<String> {
         let files = lock(&self.inner.files).failures.clone();
-        let is_deleted = |path: &str| Path::new(path).metadata().is_err_and(|it| it.kind() == ErrorKind::NotFound);
+        let is_deleted =
+            |path: &str| Path::new(path).metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound);
         let sockets = self.inner.addresses.iter().filter_map(|(key, address)| {
             let path = address.strip_prefix("unix:").filter(|path| is_deleted(path))?;
             Some(format!("listener.{key}: the socket {path} was deleted, so no program can connect: restart metlog"))
         });
-        sockets.chain(listed(self.inner.problems.of(Level::Failure))).chain(listed(files)).collect()
+        sockets.chain(abridged(self.inner.problems.at_level(Level::Failure))).chain(abridged(files)).collect()
     }
 
     pub(super) fn input_warnings(&self) -> Vec<String> {
         let files = lock(&self.inner.files).warnings.clone();
-        listed(self.inner.problems.of(Level::Warning)).chain(listed(files)).collect()
+        abridged(self.inner.problems.at_level(Level::Warning)).chain(abridged(files)).collect()
     }
 }
 
-fn listed(problems: Vec<String>) -> impl Iterator<Item = String> {
-    let more = problems.len().saturating_sub(LISTED_MAX);
-    let rest = (more > 0).then(|| format!("and {more} more: see /api/files"));
+fn abridged(problems: Vec<String>) -> impl Iterator<Item = String> {
+    let omitted = problems.len().saturating_sub(LISTED_MAX);
+    let summary = (omitted > 0).then(|| format!("and {omitted} more: see /api/files"));
     // Replace control characters, because problems contain file names that anyone may have chosen, and are printed to
     // terminals.
-    problems.into_iter().take(LISTED_MAX).map(|problem| problem.replace(char::is_control, "\u{fffd}")).chain(rest)
+    problems.into_iter().take(LISTED_MAX).map(|problem| problem.replace(char::is_control, "\u{fffd}")).chain(summary)
 }

@@ -36,7 +36,9 @@ impl Listener {
     /// time.
     pub fn files(&self) -> crate::FilesStatus {
         let mut status = lock(&self.inner.files).clone();
-        status.problems.extend([Level::Failure, Level::Warning].into_iter().flat_map(|it| self.inner.problems.of(it)));
+        for level in [Level::Failure, Level::Warning] {
+            status.problems.extend(self.inner.problems.at_level(level));
+        }
         status.undated.extend(self.inner.pipeline.ingest.undated.rows());
         status.undated.sort_by_key(|undated| std::cmp::Reverse(undated.lines));
         status

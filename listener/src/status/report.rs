@@ -13,13 +13,14 @@ impl Listener {
     /// Reports whether messages are being accepted and delivered, with any problems and warnings.
     pub fn health(&self) -> Health {
         let mut problems = self.inner.pipeline.problems();
-        let ended = self.inner.threads().iter().any(|threads| threads.has_lost_one());
-        if ended {
+        let has_lost_thread = self.inner.threads().iter().any(|threads| threads.has_lost_one());
+        if has_lost_thread {
             problems.push("a thread that receives or stores messages has exited: see the log, and restart".to_owned());
         }
         for (sink, state) in lock(&self.inner.sinks).iter() {
-            let why = state.failing.as_ref().or(state.probe_failure.as_ref());
-            problems.extend(why.map(|why| format!("{sink}: {why}")));
+            if let Some(failure) = state.failing.as_ref().or(state.probe_failure.as_ref()) {
+                problems.push(format!("{sink}: {failure}"));
+            }
         }
         problems.extend(self.inner.pipeline.outbox.queue_problems());
         // Failed inputs do not clear `ok`. Restarting this listener, or routing traffic away from it, would only stop
@@ -38,7 +39,7 @@ impl Listener {
         if self.is_stopping() {
             problems.insert(0, "stopping: it exits once the sinks have what came before the signal".to_owned());
         }
-        Health { ok: !self.inner.pipeline.is_losing() && !ended && !is_closing, problems, warnings }
+        Health { ok: !self.inner.pipeline.is_losing() && !has_lost_thread && !is_closing, problems, warnings }
     }
 
     /// True if the listener's journal was deleted or moved, so that the next start will not find the journal's data.
@@ -85,10 +86,10 @@ impl Listener {
     fn intake_metrics(&self, text: &mut Exposition) {
         let pipeline = &self.inner.pipeline;
         let sockets = &self.inner.sockets;
-        let socket = |at: usize| Some(("socket", format!("{}#{at}", sockets[at].address)));
-        let dropped = |at: usize| (socket(at), sockets[at].kernel_dropped.load(Ordering::Relaxed));
+        let socket = |index: usize| Some(("socket", format!("{}#{index}", sockets[index].address)));
+        let dropped = |index: usize| (socket(index), sockets[index].kernel_dropped.load(Ordering::Relaxed));
         text.metric(Metric::KernelDropped, (0..sockets.len()).map(dropped));
-        let granted = |at: usize| (socket(at), sockets[at].receive_buffer as u64);
+        let granted = |index: usize| (socket(index), sockets[index].receive_buffer as u64);
         text.metric(Metric::ReceiveBuffer, (0..sockets.len()).map(granted));
         let journal = self.journal();
         text.value(Metric::JournalBytes, journal.bytes);
@@ -110,9 +111,9 @@ impl Listener {
     fn memory_metrics(&self, text: &mut Exposition) {
         let budget = &self.inner.pipeline.config.budget;
         text.value(Metric::MemoryBudget, budget.bytes_max());
-        let label = |of: &Use| Some(("use", of.name().to_owned()));
-        text.metric(Metric::MemoryUsed, Use::ALL.iter().map(|of| (label(of), budget.used_by(*of))));
-        text.metric(Metric::MemoryRefused, Use::ALL.iter().map(|of| (label(of), budget.refused(*of))));
+        let label = |purpose: &Use| Some(("use", purpose.name().to_owned()));
+        text.metric(Metric::MemoryUsed, Use::ALL.iter().map(|purpose| (label(purpose), budget.used_by(*purpose))));
+        text.metric(Metric::MemoryRefused, Use::ALL.iter().map(|purpose| (label(purpose), budget.refused(*purpose))));
     }
 
     fn sink_metrics(&self, text: &mut Exposition) {

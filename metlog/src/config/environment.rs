@@ -57,12 +57,12 @@ impl Config {
             self.destinations = Some(list(&texts).map(Destination::from).collect());
         }
         if let Some(text) = get("METLOG_STATSD") {
-            self.statsd = truth("METLOG_STATSD", &text)?;
+            self.statsd = boolean("METLOG_STATSD", &text)?;
         }
         if let Some(text) = get("METLOG_STATSD_DESTINATION") {
             self.statsd_destination = Some(text.into());
         }
-        for (name, place) in [
+        for (name, setting) in [
             ("METLOG_HOST", &mut self.host),
             ("METLOG_STATSD_PREFIX", &mut self.statsd_prefix),
             ("METLOG_LOGGER", &mut self.logger),
@@ -70,25 +70,25 @@ impl Config {
             ("METLOG_TYPE", &mut self.r#type),
         ] {
             if let Some(text) = get(name) {
-                *place = text;
+                *setting = text;
             }
         }
-        for (name, place) in [
+        for (name, setting) in [
             ("METLOG_STATSD_DATAGRAM_BYTES", &mut self.statsd_datagram_bytes),
             ("METLOG_QUEUE_BYTES", &mut self.queue_bytes),
         ] {
             if let Some(text) = get(name) {
-                *place = number(name, &text)?;
+                *setting = number(name, &text)?;
             }
         }
         if let Some(text) = get("METLOG_DATAGRAM_BYTES") {
             self.datagram_bytes = Some(number("METLOG_DATAGRAM_BYTES", &text)?);
         }
-        for (name, place) in
+        for (name, setting) in
             [("METLOG_FLUSH_TIMEOUT_MS", &mut self.flush_timeout), ("METLOG_EXIT_TIMEOUT_MS", &mut self.exit_timeout)]
         {
             if let Some(text) = get(name) {
-                *place = Duration::from_millis(number(name, &text)?);
+                *setting = Duration::from_millis(number(name, &text)?);
             }
         }
         if let Some(text) = get("METLOG_SEVERITY") {
@@ -106,19 +106,20 @@ impl Config {
         if let Some(text) = get("METLOG_SEVERITY_MAX") {
             self.filters.severity_max = Some(severity("METLOG_SEVERITY_MAX", &text)?);
         }
-        for (name, place) in [
+        for (name, setting) in [
             ("METLOG_TYPE_BLACKLIST", &mut self.filters.type_blacklist),
             ("METLOG_TYPE_WHITELIST", &mut self.filters.type_whitelist),
         ] {
             if let Some(types) = get(name) {
-                *place = list(&types).map(str::to_owned).collect();
+                *setting = list(&types).map(str::to_owned).collect();
             }
         }
         if let Some(texts) = get("METLOG_TYPE_SEVERITY_MAX") {
             let variable = "METLOG_TYPE_SEVERITY_MAX";
             let rule = |text: &str| {
-                let (name, most) = text.split_once('=').ok_or_else(|| wrong(variable, text, "type=severity"))?;
-                Ok((name.trim().to_owned(), severity(variable, most)?))
+                let (name, limit) =
+                    text.split_once('=').ok_or_else(|| invalid_value(variable, text, "type=severity"))?;
+                Ok((name.trim().to_owned(), severity(variable, limit)?))
             };
             self.filters.type_severity_max = list(&texts).map(rule).collect::<Result<_, _>>()?;
         }
@@ -127,25 +128,25 @@ impl Config {
 }
 
 fn severity(variable: &'static str, text: &str) -> Result<Severity, ConfigError> {
-    Severity::find(text.trim()).ok_or_else(|| wrong(variable, text, "0 to 7, or a word such as warning"))
+    Severity::find(text.trim()).ok_or_else(|| invalid_value(variable, text, "0 to 7, or a word such as warning"))
 }
 
 fn list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|part| !part.is_empty())
 }
 
-fn truth(variable: &'static str, text: &str) -> Result<bool, ConfigError> {
+fn boolean(variable: &'static str, text: &str) -> Result<bool, ConfigError> {
     match text.trim().to_ascii_lowercase().as_str() {
         "true" | "t" | "on" | "yes" | "1" => Ok(true),
         "false" | "f" | "off" | "no" | "0" => Ok(false),
-        _ => Err(wrong(variable, text, "true or false")),
+        _ => Err(invalid_value(variable, text, "true or false")),
     }
 }
 
 fn number<N: FromStr>(variable: &'static str, text: &str) -> Result<N, ConfigError> {
-    text.trim().parse().map_err(|_| wrong(variable, text, "a number"))
+    text.trim().parse().map_err(|_| invalid_value(variable, text, "a number"))
 }
 
-fn wrong(variable: &'static str, text: &str, expected: &str) -> ConfigError {
+fn invalid_value(variable: &'static str, text: &str, expected: &str) -> ConfigError {
     ConfigError::Environment { variable, reason: format!("is `{text}`; expected {expected}") }
 }

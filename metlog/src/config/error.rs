@@ -43,12 +43,12 @@ pub enum ConfigError {
 
 impl fmt::Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let place =
+        let prefix =
             |path: &Option<PathBuf>| path.as_ref().map_or(String::new(), |path| format!("{}: ", path.display()));
         match self {
             ConfigError::Read { path, error } => write!(f, "{}: {error}", path.display()),
-            ConfigError::Toml { path, message } => write!(f, "{}{}", place(path), message.trim_end()),
-            ConfigError::NoSection { path } => write!(f, "{}there is no [metlog] section", place(path)),
+            ConfigError::Toml { path, message } => write!(f, "{}{}", prefix(path), message.trim_end()),
+            ConfigError::NoSection { path } => write!(f, "{}there is no [metlog] section", prefix(path)),
             ConfigError::Environment { variable, reason } => write!(f, "{variable} {reason}"),
             ConfigError::Invalid { key, reason } => write!(f, "metlog.{key}: {reason}"),
         }

@@ -26,7 +26,7 @@ use toml::de::{DeString, DeTable, DeValue};
 /// A TOML value, with its byte range in the text.
 type Value<'t> = Spanned<DeValue<'t>>;
 /// A key, and the function that puts the key's value into a `T`.
-type Setting<T> = (&'static str, fn(&mut T, &Value<'_>) -> Result<(), Mistake>);
+type Setting<T> = (&'static str, fn(&mut T, &Value<'_>) -> Result<(), SettingError>);
 
 /// The keys of `[metlog]`. Missing ones keep their defaults.
 const SETTINGS: &[Setting<Config>] = &[
@@ -83,35 +83,35 @@ impl Config {
 
 /// Parses the `[metlog]` section of a TOML text. Other sections belong to the service, and are ignored.
 fn read(text: &str, path: Option<&Path>) -> Result<Config, ConfigError> {
-    let refused = |message| ConfigError::Toml { path: path.map(Into::into), message };
-    let document = DeTable::parse(text).map_err(|error| refused(error.to_string()))?;
+    let toml_error = |message| ConfigError::Toml { path: path.map(Into::into), message };
+    let document = DeTable::parse(text).map_err(|error| toml_error(error.to_string()))?;
     let Some(section) = document.get_ref().get("metlog") else {
         return Err(ConfigError::NoSection { path: path.map(Into::into) });
     };
-    read_table(section, SETTINGS).map_err(|mistake| refused(mistake.describe(text)))
+    read_table(section, SETTINGS).map_err(|error| toml_error(error.describe(text)))
 }
 
-fn read_table<T: Default>(value: &Value<'_>, settings: &[Setting<T>]) -> Result<T, Mistake> {
+fn read_table<T: Default>(value: &Value<'_>, settings: &[Setting<T>]) -> Result<T, SettingError> {
     let mut target = T::default();
     for (key, value) in table(value)? {
         let Some((_, set)) = settings.iter().find(|(name, _)| *name == key.get_ref()) else {
-            return Err(Mistake::unknown_key(key, settings));
+            return Err(SettingError::unknown_key(key, settings));
         };
         set(&mut target, value)?;
     }
     Ok(target)
 }
 
-fn table<'v, 't>(value: &'v Value<'t>) -> Result<&'v DeTable<'t>, Mistake> {
-    value.get_ref().as_table().ok_or_else(|| Mistake::wrong_type(value, "a table"))
+fn table<'v, 't>(value: &'v Value<'t>) -> Result<&'v DeTable<'t>, SettingError> {
+    value.get_ref().as_table().ok_or_else(|| SettingError::wrong_type(value, "a table"))
 }
 
-fn string(value: &Value<'_>) -> Result<String, Mistake> {
-    value.get_ref().as_str().map(str::to_owned).ok_or_else(|| Mistake::wrong_type(value, "a string"))
+fn string(value: &Value<'_>) -> Result<String, SettingError> {
+    value.get_ref().as_str().map(str::to_owned).ok_or_else(|| SettingError::wrong_type(value, "a string"))
 }
 
-fn boolean(value: &Value<'_>) -> Result<bool, Mistake> {
-    value.get_ref().as_bool().ok_or_else(|| Mistake::wrong_type(value, "a boolean"))
+fn boolean(value: &Value<'_>) -> Result<bool, SettingError> {
+    value.get_ref().as_bool().ok_or_else(|| SettingError::wrong_type(value, "a boolean"))
 }
 
 /// The value as an integer; `None` if the value has another type, or needs more than 128 bits.
@@ -120,37 +120,38 @@ fn integer(value: &Value<'_>) -> Option<i128> {
     i128::from_str_radix(integer.as_str(), integer.radix()).ok()
 }
 
-fn unsigned<N: TryFrom<i128>>(value: &Value<'_>) -> Result<N, Mistake> {
+fn unsigned<N: TryFrom<i128>>(value: &Value<'_>) -> Result<N, SettingError> {
     const EXPECTED: &str = "a whole number that is not negative";
-    let Some(written) = value.get_ref().as_integer() else { return Err(Mistake::wrong_type(value, EXPECTED)) };
-    let expected = if written.as_str().starts_with('-') { EXPECTED } else { "a smaller number" };
-    let out_of_range = || Mistake::new(value, format!("invalid value: integer `{written}`, expected {expected}"));
+    let Some(literal) = value.get_ref().as_integer() else { return Err(SettingError::wrong_type(value, EXPECTED)) };
+    let expected = if literal.as_str().starts_with('-') { EXPECTED } else { "a smaller number" };
+    let out_of_range = || SettingError::new(value, format!("invalid value: integer `{literal}`, expected {expected}"));
     integer(value).and_then(|number| N::try_from(number).ok()).ok_or_else(out_of_range)
 }
 
-fn milliseconds(value: &Value<'_>) -> Result<Duration, Mistake> {
+fn milliseconds(value: &Value<'_>) -> Result<Duration, SettingError> {
     unsigned(value).map(Duration::from_millis)
 }
 
-fn float(value: &Value<'_>) -> Result<f64, Mistake> {
+fn float(value: &Value<'_>) -> Result<f64, SettingError> {
     let number = match value.get_ref() {
         DeValue::Float(number) => number.as_str().parse().ok(),
         _ => integer(value).map(|number| number as f64),
     };
-    number.ok_or_else(|| Mistake::wrong_type(value, "a number"))
+    number.ok_or_else(|| SettingError::wrong_type(value, "a number"))
 }
 
-fn severity(value: &Value<'_>) -> Result<Severity, Mistake> {
+fn severity(value: &Value<'_>) -> Result<Severity, SettingError> {
     let text = match (value.get_ref().as_str(), integer(value)) {
         (Some(word), _) => word.to_owned(),
         (_, Some(number)) => number.to_string(),
-        _ => return Err(Mistake::new(value, "expected a severity: 0 to 7, or a word such as warning".into())),
+        _ => return Err(SettingError::new(value, "expected a severity: 0 to 7, or a word such as warning".into())),
     };
-    let unknown = || Mistake::new(value, format!("severity {text} is not between 0 and 7, or a word such as warning"));
+    let unknown =
+        || SettingError::new(value, format!("severity {text} is not between 0 and 7, or a word such as warning"));
     Severity::find(&text).ok_or_else(unknown)
 }
 
-fn severities(value: &Value<'_>) -> Result<HashMap<String, Severity>, Mistake> {
+fn severities(value: &Value<'_>) -> Result<HashMap<String, Severity>, SettingError> {
     let mut by_type = HashMap::new();
     for (name, value) in table(value)? {
         by_type.insert(name.get_ref().to_string(), severity(value)?);
@@ -158,51 +159,51 @@ fn severities(value: &Value<'_>) -> Result<HashMap<String, Severity>, Mistake> {
     Ok(by_type)
 }
 
-fn string_set(value: &Value<'_>) -> Result<HashSet<String>, Mistake> {
-    let items = value.get_ref().as_array().ok_or_else(|| Mistake::wrong_type(value, "a list of strings"))?;
+fn string_set(value: &Value<'_>) -> Result<HashSet<String>, SettingError> {
+    let items = value.get_ref().as_array().ok_or_else(|| SettingError::wrong_type(value, "a list of strings"))?;
     items.iter().map(string).collect()
 }
 
 /// A list of strings, or a single string.
-fn one_or_many(value: &Value<'_>) -> Result<Vec<String>, Mistake> {
+fn one_or_many(value: &Value<'_>) -> Result<Vec<String>, SettingError> {
     let items = match value.get_ref() {
         DeValue::Array(items) => &items[..],
         _ => std::slice::from_ref(value),
     };
     let strings: Result<_, _> = items.iter().map(string).collect();
-    strings.map_err(|_| Mistake::new(value, "expected a string or a list of strings".into()))
+    strings.map_err(|_| SettingError::new(value, "expected a string or a list of strings".into()))
 }
 
-fn destinations(value: &Value<'_>) -> Result<Vec<Destination>, Mistake> {
+fn destinations(value: &Value<'_>) -> Result<Vec<Destination>, SettingError> {
     Ok(one_or_many(value)?.into_iter().map(Destination::from).collect())
 }
 
 /// A key or value that cannot be used.
-struct Mistake {
+struct SettingError {
     /// The bytes of the text that are at fault.
     span: Range<usize>,
     message: String,
 }
 
-impl Mistake {
-    fn new<T>(place: &Spanned<T>, message: String) -> Mistake {
-        Mistake { span: place.span(), message }
+impl SettingError {
+    fn new<T>(place: &Spanned<T>, message: String) -> SettingError {
+        SettingError { span: place.span(), message }
     }
 
-    fn unknown_key<T>(key: &Spanned<DeString<'_>>, settings: &[Setting<T>]) -> Mistake {
+    fn unknown_key<T>(key: &Spanned<DeString<'_>>, settings: &[Setting<T>]) -> SettingError {
         let known: Vec<&str> = settings.iter().map(|(name, _)| *name).collect();
-        Mistake::new(key, format!("unknown field `{}`, expected one of `{}`", key.get_ref(), known.join("`, `")))
+        SettingError::new(key, format!("unknown field `{}`, expected one of `{}`", key.get_ref(), known.join("`, `")))
     }
 
-    fn wrong_type(value: &Value<'_>, expected: &str) -> Mistake {
+    fn wrong_type(value: &Value<'_>, expected: &str) -> SettingError {
         let found = match value.get_ref() {
             DeValue::String(text) => format!("string {text:?}"),
             DeValue::Integer(number) => format!("integer `{number}`"),
             DeValue::Float(number) => format!("floating point `{number}`"),
-            DeValue::Boolean(truth) => format!("boolean `{truth}`"),
+            DeValue::Boolean(flag) => format!("boolean `{flag}`"),
             other => other.type_str().to_owned(),
         };
-        Mistake::new(value, format!("invalid type: {found}, expected {expected}"))
+        SettingError::new(value, format!("invalid type: {found}, expected {expected}"))
     }
 
     /// Formats the error as shown at the top of this file: the position, the line of `text` at fault, and the message.

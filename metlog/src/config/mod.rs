@@ -270,11 +270,12 @@ impl Config {
     }
 
     fn message_queue_bytes(&self) -> usize {
-        self.queue_bytes - if self.statsd { self.queue_bytes / 4 } else { 0 }
+        let statsd_bytes = if self.statsd { self.queue_bytes / 4 } else { 0 };
+        self.queue_bytes - statsd_bytes
     }
 
     /// The destination with this port on the host that the option `host` names, by default 127.0.0.1.
-    fn on_host(&self, port: u16) -> Result<Destination, ConfigError> {
+    fn destination_on_host(&self, port: u16) -> Result<Destination, ConfigError> {
         let host = Some(self.host.trim()).filter(|host| !host.is_empty()).unwrap_or("127.0.0.1");
         Destination::from_host(host, port).ok_or_else(|| {
             let advice = "for other ports, set `destinations` and `statsd_destination`";
@@ -284,16 +285,16 @@ impl Config {
 
     /// True if `destinations` sends messages to another host, while statsd values still go to this host by default. The
     /// user probably meant to redirect both.
-    fn leaves_statsd_behind(&self) -> bool {
+    fn sends_statsd_elsewhere(&self) -> bool {
         let is_default = self.statsd && self.statsd_destination.is_none() && self.host.trim().is_empty();
         is_default && self.destinations.iter().flatten().any(Destination::is_remote)
     }
 
     /// Warns on stderr, once per process, if messages go to another host while statsd values go to this host. The
     /// warning does not use a logging crate, because the application may have routed its logs into this client.
-    pub(crate) fn warn_if_statsd_is_left_behind(&self) {
+    pub(crate) fn warn_if_statsd_goes_elsewhere(&self) {
         static HAS_WARNED: AtomicBool = AtomicBool::new(false);
-        if self.leaves_statsd_behind() && !HAS_WARNED.swap(true, Ordering::Relaxed) {
+        if self.sends_statsd_elsewhere() && !HAS_WARNED.swap(true, Ordering::Relaxed) {
             // `eprintln!` would panic if stderr is a broken pipe.
             let _ = writeln!(
                 std::io::stderr(),
@@ -304,7 +305,9 @@ impl Config {
     }
 
     fn checked_destinations(&self) -> Result<Vec<Destination>, ConfigError> {
-        let Some(destinations) = self.destinations.clone() else { return Ok(vec![self.on_host(PORT_METLOG)?]) };
+        let Some(destinations) = self.destinations.clone() else {
+            return Ok(vec![self.destination_on_host(PORT_METLOG)?]);
+        };
         for destination in &destinations {
             check_destination("destinations", destination)?;
         }
@@ -312,7 +315,10 @@ impl Config {
     }
 
     fn statsd_settings(&self) -> Result<StatsdSettings, ConfigError> {
-        let destination = self.statsd_destination.clone().map_or_else(|| self.on_host(PORT_STATSD), Ok)?;
+        let destination = match &self.statsd_destination {
+            Some(destination) => destination.clone(),
+            None => self.destination_on_host(PORT_STATSD)?,
+        };
         check_destination("statsd_destination", &destination)?;
         let datagram_bytes = check_datagram("statsd_datagram_bytes", self.statsd_datagram_bytes)?;
         let prefix = self.statsd_prefix.trim_end_matches('.');
@@ -346,8 +352,8 @@ impl Config {
     fn check_sizes(&self, settings: &Settings) -> Result<(), ConfigError> {
         let header_bytes = settings.header_bytes();
         if settings.datagram_bytes < header_bytes + BODY_BYTES_MIN {
-            let least = header_bytes + BODY_BYTES_MIN;
-            let reason = format!("must be at least {least} with this hostname, logger and key_id");
+            let minimum = header_bytes + BODY_BYTES_MIN;
+            let reason = format!("must be at least {minimum} with this hostname, logger and key_id");
             return Err(invalid("datagram_bytes", reason));
         }
         let statsd_datagrams = settings.statsd.as_ref().map_or(QUEUE_DATAGRAMS_MIN, |statsd| statsd.datagrams);

@@ -255,7 +255,7 @@ fn host_moves_messages_and_statsd_as_in_the_other_clients() {
         let statsd = settings.statsd.map(|statsd| address(&statsd.destination));
         assert_eq!(messages, case["messages"], "{case}");
         assert_eq!(statsd.as_deref(), case["statsd"].as_str(), "{case}");
-        assert_eq!(config.leaves_statsd_behind(), case["warns"] == true, "{case}");
+        assert_eq!(config.sends_statsd_elsewhere(), case["warns"] == true, "{case}");
     }
     for host in vectors["invalid"].as_array().unwrap() {
         check_refused(&format!("[metlog]\nhost = {host}"), &["metlog.host", "without a port"]);

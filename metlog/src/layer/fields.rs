@@ -28,13 +28,13 @@ struct Entered {
 /// A `tracing` span's recorded fields, and a link to its parent span's.
 #[derive(Debug)]
 pub(super) struct Scope {
-    found: Mutex<RecordedFields>,
+    recorded: Mutex<RecordedFields>,
     parent: Option<Arc<Scope>>,
 }
 
 impl Scope {
-    fn found(&self) -> MutexGuard<'_, RecordedFields> {
-        self.found.lock().unwrap_or_else(PoisonError::into_inner)
+    fn recorded(&self) -> MutexGuard<'_, RecordedFields> {
+        self.recorded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -43,10 +43,10 @@ pub(super) type Scopes = Open<Scope>;
 
 impl Scopes {
     pub(super) fn begin(&self, attributes: &Attributes<'_>, id: &Id) {
-        let mut found = RecordedFields::default();
-        attributes.record(&mut found);
+        let mut recorded = RecordedFields::default();
+        attributes.record(&mut recorded);
         let parent = self.parent(attributes.parent(), attributes.is_contextual());
-        self.insert(id, Scope { found: Mutex::new(found), parent });
+        self.insert(id, Scope { recorded: Mutex::new(recorded), parent });
     }
 
     pub(super) fn record(&self, id: &Id, values: &Record<'_>) {
@@ -55,9 +55,9 @@ impl Scopes {
         // deadlock.
         let mut new = RecordedFields::default();
         values.record(&mut new);
-        let mut found = scope.found();
+        let mut recorded = scope.recorded();
         for (name, value) in new.fields {
-            found.set(name, value);
+            recorded.set(name, value);
         }
     }
 
@@ -70,8 +70,8 @@ impl Scopes {
     pub(super) fn exit(&self, id: &Id) {
         let _ = ENTERED.try_with(|entered| {
             let mut entered = entered.borrow_mut();
-            if let Some(at) = entered.iter().rposition(|it| it.layer == self.address() && it.id == *id) {
-                entered.remove(at);
+            if let Some(index) = entered.iter().rposition(|span| span.layer == self.address() && span.id == *id) {
+                entered.remove(index);
             }
         });
     }
@@ -79,25 +79,25 @@ impl Scopes {
     /// An event's fields, followed by the fields of its enclosing spans. If two fields have the same name, the inner
     /// one is kept. A span's `otel.…` fields are left out.
     pub(super) fn fields_of(&self, event: &Event<'_>) -> RecordedFields {
-        let mut found = RecordedFields::default();
-        event.record(&mut found);
+        let mut recorded = RecordedFields::default();
+        event.record(&mut recorded);
         let innermost = self.parent(event.parent(), event.is_contextual());
         for scope in std::iter::successors(innermost.as_deref(), |scope| scope.parent.as_deref()) {
-            for (name, value) in &scope.found().fields {
-                if !name.starts_with("otel.") && found.fields.iter().all(|(known, _)| known != name) {
-                    found.fields.push((name.clone(), value.clone()));
+            for (name, value) in &scope.recorded().fields {
+                if !name.starts_with("otel.") && recorded.fields.iter().all(|(known, _)| known != name) {
+                    recorded.fields.push((name.clone(), value.clone()));
                 }
             }
         }
-        found
+        recorded
     }
 
-    fn parent(&self, named: Option<&Id>, is_contextual: bool) -> Option<Arc<Scope>> {
+    fn parent(&self, explicit: Option<&Id>, is_contextual: bool) -> Option<Arc<Scope>> {
         if !is_contextual {
-            return self.get(named?);
+            return self.get(explicit?);
         }
         let innermost = |entered: &RefCell<Vec<Entered>>| {
-            entered.borrow().iter().rfind(|it| it.layer == self.address()).map(|it| it.id.clone())
+            entered.borrow().iter().rfind(|span| span.layer == self.address()).map(|span| span.id.clone())
         };
         self.get(&ENTERED.try_with(innermost).ok()??)
     }
@@ -162,19 +162,19 @@ impl Visit for RecordedFields {
     }
 
     fn record_error(&mut self, field: &Field, value: &(dyn std::error::Error + 'static)) {
-        self.put(field, written(format_args!("{value}")));
+        self.put(field, format_lossy(format_args!("{value}")));
         for (name, source) in sources(field, value) {
             self.set(name.into(), source.into());
         }
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        self.put(field, written(format_args!("{value:?}")));
+        self.put(field, format_lossy(format_args!("{value:?}")));
     }
 }
 
 /// Formats a value, keeping the text so far if its `Display` or `Debug` fails. `format!` would panic instead.
-pub(super) fn written(arguments: fmt::Arguments<'_>) -> String {
+pub(super) fn format_lossy(arguments: fmt::Arguments<'_>) -> String {
     let mut text = String::new();
     let _ = text.write_fmt(arguments);
     text
@@ -183,6 +183,6 @@ pub(super) fn written(arguments: fmt::Arguments<'_>) -> String {
 /// The name and text of each source of an error: `error.sources[0]` and so on.
 pub(super) fn sources(field: &Field, error: &dyn Error) -> Vec<(String, String)> {
     let chain = std::iter::successors(error.source(), |&source| source.source()).take(SOURCES_MAX);
-    let name = |at: usize| format!("{}.sources[{at}]", field.name());
-    chain.enumerate().map(|(at, source)| (name(at), written(format_args!("{source}")))).collect()
+    let name = |index: usize| format!("{}.sources[{index}]", field.name());
+    chain.enumerate().map(|(index, source)| (name(index), format_lossy(format_args!("{source}")))).collect()
 }

@@ -1,7 +1,7 @@
 //! Turns spans of the `tracing` crate into this client's spans.
-use super::fields::{sources, written};
+use super::fields::{format_lossy, sources};
 use super::open::Open;
-use crate::trace::{Span, To};
+use crate::trace::{ClientRef, Span};
 use metlog_wire::span::{SpanKind, Status, Value};
 use std::fmt;
 use tracing_core::field::{Field, Visit};
@@ -18,16 +18,16 @@ impl Spans {
         }
     }
 
-    pub(super) fn begin(&self, to: To, attributes: &Attributes<'_>, id: &Id, parent: Option<&Id>) {
+    pub(super) fn begin(&self, client: ClientRef, attributes: &Attributes<'_>, id: &Id, parent: Option<&Id>) {
         let metadata = attributes.metadata();
         let span = match parent.and_then(|parent| self.get(parent)) {
-            Some(parent) => Span::start(to, Some(parent.context()), metadata.name()),
-            None if attributes.is_root() => Span::start(to, None, metadata.name()),
-            None => Span::start_here(to, metadata.name()),
+            Some(parent) => Span::start(client, Some(parent.context()), metadata.name()),
+            None if attributes.is_root() => Span::start(client, None, metadata.name()),
+            None => Span::start_here(client, metadata.name()),
         };
         if span.is_recording() {
             span.attribute("level", metadata.level().as_str()).attribute("code.namespace", metadata.target());
-            attributes.record(&mut Described(&span));
+            attributes.record(&mut SpanVisitor(&span));
         }
         self.insert(id, span);
     }
@@ -41,9 +41,9 @@ impl Spans {
 
 /// A visitor that turns `tracing` fields into attributes of a span. The `otel.…` fields set the span's name, kind and
 /// status instead.
-pub(super) struct Described<'s>(pub(super) &'s Span);
+pub(super) struct SpanVisitor<'s>(pub(super) &'s Span);
 
-impl Described<'_> {
+impl SpanVisitor<'_> {
     fn put(&self, field: &Field, value: Value<'_>) {
         let text = if let Value::Str(text) = value { text } else { "" };
         match field.name() {
@@ -57,7 +57,7 @@ impl Described<'_> {
     }
 }
 
-impl Visit for Described<'_> {
+impl Visit for SpanVisitor<'_> {
     fn record_str(&mut self, field: &Field, value: &str) {
         self.put(field, Value::Str(value));
     }
@@ -90,14 +90,14 @@ impl Visit for Described<'_> {
     }
 
     fn record_error(&mut self, field: &Field, value: &(dyn std::error::Error + 'static)) {
-        self.put(field, Value::Str(&written(format_args!("{value}"))));
+        self.put(field, Value::Str(&format_lossy(format_args!("{value}"))));
         for (name, source) in sources(field, value) {
             self.0.attribute(&name, Value::Str(&source));
         }
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        self.put(field, Value::Str(&written(format_args!("{value:?}"))));
+        self.put(field, Value::Str(&format_lossy(format_args!("{value:?}"))));
     }
 }
 

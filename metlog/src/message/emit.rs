@@ -33,15 +33,17 @@ impl Emitter {
             return Outcome::Filtered;
         }
         let version = self.settings.service_version.as_str();
-        if version.is_empty() && !trace::is_in_use() {
+        if version.is_empty() && !trace::has_entered_span() {
             return pipe.push(timestamp, draft, tokens, fields);
         }
         let lacks = |name: &str| !fields().any(|(key, _)| key == name);
-        let ids = trace::is_in_use().then(trace::ids_of_current).flatten().filter(|_| lacks("trace_id"));
+        let ids = trace::has_entered_span().then(trace::ids_of_current).flatten().filter(|_| lacks("trace_id"));
         let [trace_id, span_id] = ids.as_ref().map(|ids| ids.fields()).unwrap_or_default();
         let added = [(VERSION, version), trace_id, span_id];
-        let start = usize::from(version.is_empty() || !lacks(VERSION));
-        let added = &added[start..if ids.is_some() { added.len() } else { 1 }];
+        let adds_version = !version.is_empty() && lacks(VERSION);
+        let start = if adds_version { 0 } else { 1 };
+        let end = if ids.is_some() { added.len() } else { 1 };
+        let added = &added[start..end];
         pipe.push(timestamp, draft, tokens, || WithAdded { fields: fields(), added: added.iter() })
     }
 }
@@ -61,8 +63,8 @@ impl<'i, 'f: 'i, F: ExactSizeIterator<Item = (&'f str, &'f str)>> Iterator for W
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        let left = self.fields.len() + self.added.len();
-        (left, Some(left))
+        let remaining = self.fields.len() + self.added.len();
+        (remaining, Some(remaining))
     }
 }
 

@@ -111,29 +111,30 @@ impl<'a, S: AsRef<str>> MessageBuilder<'a, S> {
 /// A message's fields: the first [`FIELDS_INLINE`] on the stack, and the others on the heap.
 #[derive(Debug, Clone, Default)]
 struct Fields<'a> {
-    few: [(&'a str, Value<'a>); FIELDS_INLINE],
-    length: usize,
-    more: Vec<(&'a str, Value<'a>)>,
+    inline: [(&'a str, Value<'a>); FIELDS_INLINE],
+    inline_count: usize,
+    spilled: Vec<(&'a str, Value<'a>)>,
 }
 
 impl<'a> Fields<'a> {
     fn push(&mut self, name: &'a str, value: Value<'a>) {
-        match self.few.get_mut(self.length) {
-            Some(place) => {
-                *place = (name, value);
-                self.length += 1;
+        match self.inline.get_mut(self.inline_count) {
+            Some(slot) => {
+                *slot = (name, value);
+                self.inline_count += 1;
             }
-            None => self.more.push((name, value)),
+            None => self.spilled.push((name, value)),
         }
     }
 
     fn len(&self) -> usize {
-        self.length + self.more.len()
+        self.inline_count + self.spilled.len()
     }
 
     /// The field at index `i`, which must be less than [`Fields::len`].
     fn get(&self, i: usize) -> (&str, &str) {
-        let (name, value) = self.few[..self.length].get(i).unwrap_or_else(|| &self.more[i - self.length]);
+        let (name, value) =
+            self.inline[..self.inline_count].get(i).unwrap_or_else(|| &self.spilled[i - self.inline_count]);
         (name, value.as_str())
     }
 }

@@ -3,7 +3,7 @@
 //! Shortening has two steps. Take a record with the fields `items[0]` to `items[9999]`, a long `stack`, and `user`:
 //!
 //! 1. Fields are selected until they fill half of the datagram. Top-level keys take turns, so the order is `items[0]`,
-//! `stack`, `user`, `items[1]`, `items[2]` and so on.
+//!    `stack`, `user`, `items[1]`, `items[2]` and so on.
 //! 2. The longest values, including the payload, are all cut to the greatest length at which everything fits.
 use super::{Fields, MessageBuilder};
 use crate::emitter::VERSION;
@@ -15,7 +15,7 @@ const SERVICE: &str = "service.name";
 /// The field that marks a shortened record.
 const TRUNCATED: &str = "metlog.truncated";
 /// The fields that are always kept whole, because a truncated name or ID would identify something else.
-const WHOLE: [&str; 4] = [SERVICE, VERSION, "trace_id", "span_id"];
+const NEVER_TRUNCATED: [&str; 4] = [SERVICE, VERSION, "trace_id", "span_id"];
 /// Room kept in a datagram for the timestamp, trace IDs and lengths.
 const RESERVED_BYTES: usize = 96;
 /// The most bytes that a string's length takes on the wire.
@@ -53,19 +53,20 @@ impl MessageBuilder<'_> {
     /// Leaves out fields, and cuts the longest values, so that payload and fields take at most `room` bytes.
     #[cold]
     fn send_shortened(&self, room: usize) {
-        let is_whole = |(name, value): &Field<'_>| WHOLE.contains(name) && value.len() <= 2 * VALUE_BYTES_MIN;
-        let (mut whole, others): (Vec<_>, Vec<_>) = self.fields.iter().partition(is_whole);
-        whole.push((TRUNCATED, "true"));
-        let room = room.saturating_sub(whole.iter().copied().map(field_size).sum());
-        let kept = select(others, room / 2);
+        let is_never_truncated =
+            |(name, value): &Field<'_>| NEVER_TRUNCATED.contains(name) && value.len() <= 2 * VALUE_BYTES_MIN;
+        let (mut intact, others): (Vec<_>, Vec<_>) = self.fields.iter().partition(is_never_truncated);
+        intact.push((TRUNCATED, "true"));
+        let room = room.saturating_sub(intact.iter().copied().map(field_size).sum());
+        let kept = select_fields(others, room / 2);
         let room = room.saturating_sub(kept.iter().map(|(name, _)| size(name)).sum());
         let limit = limit(kept.iter().map(|(_, value)| size(value)).chain([size(self.payload)]).collect(), room);
-        let payload = cut(self.payload, limit);
+        let payload = truncate(self.payload, limit);
         let mut message = MessageBuilder { payload: &payload, fields: Fields::default(), ..*self };
         for (name, value) in kept {
-            message = message.field(name, cut(value, limit));
+            message = message.field(name, truncate(value, limit));
         }
-        for (name, value) in whole {
+        for (name, value) in intact {
             message = message.field(name, value);
         }
         message.send();
@@ -74,7 +75,7 @@ impl MessageBuilder<'_> {
 
 impl Fields<'_> {
     fn iter(&self) -> impl Iterator<Item = Field<'_>> {
-        (0..self.len()).map(|at| self.get(at))
+        (0..self.len()).map(|index| self.get(index))
     }
 }
 
@@ -88,35 +89,35 @@ fn field_size((name, value): Field<'_>) -> usize {
 
 /// Selects the fields that fit in `room` bytes once their values are cut, and keeps their order. Top-level keys take
 /// turns, so that the items of one long list do not displace all other fields.
-fn select(fields: Vec<Field<'_>>, mut room: usize) -> Vec<Field<'_>> {
+fn select_fields(fields: Vec<Field<'_>>, mut room: usize) -> Vec<Field<'_>> {
     let value_bytes = VALUE_BYTES_MIN.min(room / 4);
     let mut seen: HashMap<&str, usize> = HashMap::new();
     let mut order = Vec::from_iter(0..fields.len());
-    let mut turns = Vec::with_capacity(fields.len());
+    let mut ranks = Vec::with_capacity(fields.len());
     for (name, _) in &fields {
-        let turn = seen.entry(name.split(['.', '[']).next().unwrap_or(name)).or_default();
-        turns.push(*turn);
-        *turn += 1;
+        let rank = seen.entry(name.split(['.', '[']).next().unwrap_or(name)).or_default();
+        ranks.push(*rank);
+        *rank += 1;
     }
-    order.sort_by_key(|at| turns[*at]);
+    order.sort_by_key(|index| ranks[*index]);
     let mut kept = Vec::new();
-    for at in order {
-        let (name, value) = fields[at];
-        if let Some(left) = room.checked_sub(size(name) + size(value).min(value_bytes)) {
-            room = left;
-            kept.push(at);
+    for index in order {
+        let (name, value) = fields[index];
+        if let Some(remaining) = room.checked_sub(size(name) + size(value).min(value_bytes)) {
+            room = remaining;
+            kept.push(index);
         }
     }
     kept.sort_unstable();
-    kept.into_iter().map(|at| fields[at]).collect()
+    kept.into_iter().map(|index| fields[index]).collect()
 }
 
 /// The greatest size to which values must be cut so that all of them fit in `room` bytes; `usize::MAX` if none needs
 /// cutting. For the sizes 10, 100 and 200 and a room of 110, the result is 50.
 fn limit(mut sizes: Vec<usize>, mut room: usize) -> usize {
     sizes.sort_unstable();
-    for (at, size) in sizes.iter().enumerate() {
-        let share = room / (sizes.len() - at);
+    for (index, size) in sizes.iter().enumerate() {
+        let share = room / (sizes.len() - index);
         if *size > share {
             return share;
         }
@@ -125,7 +126,7 @@ fn limit(mut sizes: Vec<usize>, mut room: usize) -> usize {
     usize::MAX
 }
 
-fn cut(text: &str, limit: usize) -> Cow<'_, str> {
+fn truncate(text: &str, limit: usize) -> Cow<'_, str> {
     if size(text) <= limit {
         return text.into();
     }
@@ -171,9 +172,9 @@ mod tests {
         for config in [base(), base().datagram_bytes(512), base().key("web", "secret")] {
             let (client, captured) = capturing(config);
             let _span = client.span("request");
-            for (at, payload) in texts.iter().enumerate() {
+            for (index, payload) in texts.iter().enumerate() {
                 for count in [0, 1, 3, 30] {
-                    let pairs = texts.iter().cycle().skip(at).zip(texts.iter().rev().cycle()).take(count);
+                    let pairs = texts.iter().cycle().skip(index).zip(texts.iter().rev().cycle()).take(count);
                     let message = client.message(payload).logger("shop::cart");
                     pairs.fold(message, |message, (name, value)| message.field(name, value)).send_record();
                 }

@@ -28,7 +28,7 @@ const CLOCK_SOURCE: &str = "/sys/devices/system/clocksource/clocksource0/current
 
 /// Whether Linux uses the TSC as its clock source: `UNKNOWN`, `NO` or `YES`. This is checked once per process, so that
 /// all clients agree. A `OnceLock` is avoided, because a forked child might inherit one that is half initialized.
-static COUNTS: AtomicU8 = AtomicU8::new(UNKNOWN);
+static USES_COUNTER: AtomicU8 = AtomicU8::new(UNKNOWN);
 const UNKNOWN: u8 = 0;
 const NO: u8 = 1;
 const YES: u8 = 2;
@@ -36,7 +36,7 @@ const YES: u8 = 2;
 /// Reads the TSC; 0 if it is unusable or has not been checked yet.
 #[inline]
 pub(super) fn ticks() -> u64 {
-    if COUNTS.load(Ordering::Relaxed) == YES { counter() } else { 0 }
+    if USES_COUNTER.load(Ordering::Relaxed) == YES { counter() } else { 0 }
 }
 
 #[cfg(target_arch = "x86_64")]
@@ -103,9 +103,9 @@ impl Clock {
     fn read(&mut self) -> i64 {
         let before = ticks();
         let nanos = origin::nanos();
-        let took = ticks().wrapping_sub(before);
-        if before != 0 && took < self.rate.reach / INTERRUPTED_SHARE {
-            self.read_at = before.wrapping_add(took / 2);
+        let elapsed_ticks = ticks().wrapping_sub(before);
+        if before != 0 && elapsed_ticks < self.rate.reach / INTERRUPTED_SHARE {
+            self.read_at = before.wrapping_add(elapsed_ticks / 2);
             self.read_nanos = nanos;
         }
         nanos / 1_000
@@ -127,39 +127,42 @@ pub(super) struct Measure {
 impl Measure {
     /// Starts a measurement. The first call in a process also checks whether Linux's clock source is the TSC.
     pub fn new() -> Measure {
-        if COUNTS.load(Ordering::Relaxed) == UNKNOWN {
-            let counts = cfg!(all(target_arch = "x86_64", target_os = "linux"))
+        if USES_COUNTER.load(Ordering::Relaxed) == UNKNOWN {
+            let uses_counter = cfg!(all(target_arch = "x86_64", target_os = "linux"))
                 && std::fs::read_to_string(CLOCK_SOURCE).is_ok_and(|source| source.trim_end() == "tsc");
-            let answer = if counts { YES } else { NO };
+            let answer = if uses_counter { YES } else { NO };
             // If two threads check at once, the first answer stays.
-            let _ = COUNTS.compare_exchange(UNKNOWN, answer, Ordering::Relaxed, Ordering::Relaxed);
+            let _ = USES_COUNTER.compare_exchange(UNKNOWN, answer, Ordering::Relaxed, Ordering::Relaxed);
         }
         Measure { from: Measure::sample() }
     }
 
     /// Pairs an instant with a tick count, taking the fastest of a few attempts to exclude interruptions.
     fn sample() -> (Instant, u64) {
-        let mut best = (u64::MAX, Instant::now(), 0);
+        let mut shortest = u64::MAX;
+        let mut best = (Instant::now(), 0);
         for _ in 0..8 {
             let before = ticks();
             let now = Instant::now();
-            let took = ticks().wrapping_sub(before);
-            if took < best.0 {
-                best = (took, now, before);
+            let elapsed_ticks = ticks().wrapping_sub(before);
+            if elapsed_ticks < shortest {
+                shortest = elapsed_ticks;
+                best = (now, before);
             }
         }
-        (best.1, best.2)
+        best
     }
 
     /// The length of a tick, measured since the previous measurement; `None` if too little time has passed, or the
     /// result is implausible.
     pub fn rate(&mut self) -> Option<Rate> {
         let (now, ticks) = Measure::sample();
-        let nanos = u64::try_from(now.duration_since(self.from.0).as_nanos()).ok()?;
+        let (from_instant, from_ticks) = self.from;
+        let nanos = u64::try_from(now.duration_since(from_instant).as_nanos()).ok()?;
         if nanos < MEASURED_NANOS {
             return None;
         }
-        let passed = ticks.wrapping_sub(self.from.1);
+        let passed = ticks.wrapping_sub(from_ticks);
         self.from = (now, ticks);
         Rate::new(nanos, passed)
     }

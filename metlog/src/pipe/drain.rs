@@ -16,7 +16,7 @@ use super::heartbeat::{CLOSING_PAUSES, Schedule};
 use super::lane::{Datagram, Lane, Lines, restore_pool};
 use super::moves::Moves;
 use super::send::Outlet;
-use super::{Control, Life, Pipe, State, TICK};
+use super::{Control, Lifecycle, Pipe, State, TICK};
 use crate::config::Settings;
 use crate::origin::{self, Origin};
 use crate::outcome::Stats;
@@ -83,18 +83,22 @@ pub(super) fn prepare(settings: &Settings, origin: Origin) -> (State, Sender) {
         let logger = &settings.logger;
         Encoder::new(bytes, origin.sender, origin.pid, hostname, logger, settings.key.clone())
     };
-    let with_messages = (!settings.destinations.is_empty()).then(|| {
+    let mut messages = None;
+    let mut message_drain = None;
+    if !settings.destinations.is_empty() {
         let (mut lane, spare) = Lane::new(settings.message_datagrams, || encoder(settings.datagram_bytes));
         lane.long = settings.long_datagram_bytes.map(encoder);
         let outlet = |destination| Outlet::with_moves(destination, Moves::new(encoder(settings.datagram_bytes)));
-        (lane, Drain::new(spare, settings.destinations.iter().cloned().map(outlet).collect()))
-    });
-    let with_statsd = settings.statsd.as_ref().map(|statsd| {
-        let (lane, spare) = Lane::new(statsd.datagrams, || Lines::new(statsd.datagram_bytes));
-        (lane, Drain::new(spare, vec![Outlet::new(statsd.destination.clone())]))
-    });
-    let (messages, message_drain) = with_messages.unzip();
-    let (statsd, statsd_drain) = with_statsd.unzip();
+        messages = Some(lane);
+        message_drain = Some(Drain::new(spare, settings.destinations.iter().cloned().map(outlet).collect()));
+    }
+    let mut statsd = None;
+    let mut statsd_drain = None;
+    if let Some(statsd_settings) = &settings.statsd {
+        let (lane, spare) = Lane::new(statsd_settings.datagrams, || Lines::new(statsd_settings.datagram_bytes));
+        statsd = Some(lane);
+        statsd_drain = Some(Drain::new(spare, vec![Outlet::new(statsd_settings.destination.clone())]));
+    }
     let state = State { messages, statsd, control: Control::new(), clock: Clock::default() };
     (state, Sender { messages: message_drain, statsd: statsd_drain, heartbeats: Schedule::default() })
 }
@@ -118,28 +122,29 @@ enum Tick {
 impl Sender {
     /// Starts the sender thread. If no thread can be started, the pipe is marked as failed.
     pub fn spawn(mut self, pipe: Arc<Pipe>) {
-        let ends = Ends(pipe);
-        // If the thread cannot start, the closure is dropped. That drops `ends`, which marks the pipe as failed.
-        drop(std::thread::Builder::new().name("metlog-sender".into()).spawn(move || self.run(&ends)));
+        let guard = ExitGuard(pipe);
+        // If the thread cannot start, the closure is dropped. That drops `guard`, which marks the pipe as failed.
+        drop(std::thread::Builder::new().name("metlog-sender".into()).spawn(move || self.run(&guard)));
     }
 
     /// The sender thread's loop, which returns when the pipe is closed.
-    fn run(&mut self, Ends(pipe): &Ends) {
-        let mut quiet = 0;
+    fn run(&mut self, ExitGuard(pipe): &ExitGuard) {
+        let mut quiet_ticks = 0;
         let mut measure = Measure::new();
         let mut pause = TICK;
         let mut last = Instant::now();
         loop {
-            pipe.rest(quiet >= QUIET_TICKS, pause, self.heartbeats.pause(Instant::now()));
+            pipe.rest(quiet_ticks >= QUIET_TICKS, pause, self.heartbeats.pause(Instant::now()));
             let now = Instant::now();
-            let elapsed = now - std::mem::replace(&mut last, now);
+            let elapsed = now - last;
+            last = now;
             pause = TICK;
             match self.tick(pipe, &mut measure) {
                 Tick::Sent { share } => {
-                    quiet = 0;
+                    quiet_ticks = 0;
                     pause = next_pause(share, elapsed);
                 }
-                Tick::Nothing => quiet += 1,
+                Tick::Nothing => quiet_ticks += 1,
                 Tick::Last => return self.end(pipe),
             }
         }
@@ -150,8 +155,8 @@ impl Sender {
     fn tick(&mut self, pipe: &Pipe, measure: &mut Measure) -> Tick {
         let mut state = pipe.lock();
         let flush = state.control.flush_wanted;
-        let closing = state.control.life == Life::Closing;
-        let asked = closing || flush > state.control.flush_done;
+        let closing = state.control.lifecycle == Lifecycle::Closing;
+        let is_requested = closing || flush > state.control.flush_done;
         let messages = Waiting::take(&mut state, &mut self.messages);
         let statsd = Waiting::take(&mut state, &mut self.statsd);
         drop(state);
@@ -161,12 +166,12 @@ impl Sender {
         }
         if let Some(drain) = &mut self.messages {
             drain.run(pipe, messages);
-            if asked {
+            if is_requested {
                 drain.announce_dropped(pipe);
             }
             if drain.has_heartbeats() && !closing {
                 let now = Instant::now();
-                if asked {
+                if is_requested {
                     self.heartbeats.after_flush(now);
                 } else if messages.any() {
                     self.heartbeats.after_traffic(now);
@@ -234,11 +239,11 @@ struct Drain<D> {
     /// datagram even if the pool has no free one.
     spare: D,
     batch: Vec<D>,
-    gate: Gate,
+    output: Output,
 }
 
 /// Numbers datagrams and hands them to each destination.
-struct Gate {
+struct Output {
     outlets: Vec<Outlet>,
     /// The sequence number of the next datagram.
     sequence: u64,
@@ -251,7 +256,7 @@ struct Gate {
     dropped: u64,
 }
 
-impl Gate {
+impl Output {
     fn send<D: Traffic>(&mut self, datagram: &mut D, dropped: u64) {
         let bytes = datagram.seal(self.sequence, dropped);
         let mut refused = 0;
@@ -270,29 +275,29 @@ impl Gate {
 
 impl<D: Traffic> Drain<D> {
     fn new(spare: D, outlets: Vec<Outlet>) -> Drain<D> {
-        let gate = Gate { outlets, sequence: 0, announced_dropped: 0, send_errors: 0, dropped: 0 };
-        Drain { spare, batch: Vec::with_capacity(BATCH_DATAGRAMS), gate }
+        let output = Output { outlets, sequence: 0, announced_dropped: 0, send_errors: 0, dropped: 0 };
+        Drain { spare, batch: Vec::with_capacity(BATCH_DATAGRAMS), output }
     }
 
     /// Sends the waiting datagrams, oldest first, and returns them to the pool.
     fn run(&mut self, pipe: &Pipe, waiting: Waiting) {
-        let mut left = waiting.full;
+        let mut remaining = waiting.full;
         let mut taken = 0;
-        while left > 0 || taken > 0 {
+        while remaining > 0 || taken > 0 {
             // One lock per batch returns the sent datagrams to the pool, and takes the next ones.
             let mut state = pipe.lock();
             self.count(&mut state, taken);
             let dropped = state.control.stats.dropped;
             let Some(lane) = D::lane(&mut state) else { return };
             lane.free.append(&mut self.batch);
-            taken = left.min(BATCH_DATAGRAMS).min(lane.full.len());
+            taken = remaining.min(BATCH_DATAGRAMS).min(lane.full.len());
             self.batch.extend(lane.full.drain(..taken));
             drop(state);
             for datagram in &mut self.batch {
-                self.gate.send(datagram, dropped);
+                self.output.send(datagram, dropped);
             }
             restore_pool(&mut self.batch, &self.spare);
-            left = if taken == 0 { 0 } else { left - taken };
+            remaining = if taken == 0 { 0 } else { remaining - taken };
         }
         if waiting.spare {
             self.send_spare(pipe);
@@ -303,36 +308,36 @@ impl<D: Traffic> Drain<D> {
     /// it.
     fn announce_dropped(&mut self, pipe: &Pipe) {
         let dropped = pipe.lock().control.stats.dropped;
-        if dropped != self.gate.announced_dropped {
+        if dropped != self.output.announced_dropped {
             self.send_spare(pipe);
         }
     }
 
     fn send_spare(&mut self, pipe: &Pipe) {
         let dropped = pipe.lock().control.stats.dropped;
-        self.gate.send(&mut self.spare, dropped);
+        self.output.send(&mut self.spare, dropped);
         self.count(&mut pipe.lock(), 1);
     }
 
     fn count(&mut self, state: &mut State, datagrams: usize) {
         let stats = &mut state.control.stats;
         *D::sent(stats) += datagrams as u64;
-        stats.send_errors += std::mem::take(&mut self.gate.send_errors);
-        stats.dropped += std::mem::take(&mut self.gate.dropped);
+        stats.send_errors += std::mem::take(&mut self.output.send_errors);
+        stats.dropped += std::mem::take(&mut self.output.dropped);
     }
 }
 
 impl Drain<Encoder> {
     /// True if heartbeats are needed, which is once a datagram has been sent to a socket, where it may have been lost.
     fn has_heartbeats(&self) -> bool {
-        self.gate.sequence > 0 && self.gate.outlets.iter().any(Outlet::is_network)
+        self.output.sequence > 0 && self.output.outlets.iter().any(Outlet::is_network)
     }
 
     /// Sends a heartbeat to every destination. Heartbeats count as neither datagrams nor send errors.
     fn send_heartbeat(&mut self, pipe: &Pipe) {
         let dropped = pipe.lock().control.stats.dropped;
-        let bytes = self.spare.heartbeat(origin::now(), self.gate.sequence, dropped);
-        for outlet in &mut self.gate.outlets {
+        let bytes = self.spare.heartbeat(origin::now(), self.output.sequence, dropped);
+        for outlet in &mut self.output.outlets {
             outlet.send_heartbeat(&bytes);
         }
     }
@@ -341,17 +346,19 @@ impl Drain<Encoder> {
 impl Pipe {
     /// Sleeps for `pause`, but no longer than until the next heartbeat is due or a caller reports urgency.
     ///
-    /// If `quiet`, the thread first sleeps until a caller queues something. It then still sleeps for `pause`, so that a
-    /// burst of messages shares one datagram.
-    fn rest(&self, quiet: bool, pause: Duration, heartbeat_in: Option<Duration>) {
+    /// If `is_quiet`, the thread first sleeps until a caller queues something. It then still sleeps for `pause`, so
+    /// that a burst of messages shares one datagram.
+    fn rest(&self, is_quiet: bool, pause: Duration, heartbeat_in: Option<Duration>) {
         let mut state = self.lock();
-        if quiet && state.is_idle() {
+        if is_quiet && state.is_idle() {
             state.control.asleep = true;
             let asleep = |state: &mut State| state.control.asleep;
             state = match heartbeat_in {
                 None => self.wake.wait_while(state, asleep).unwrap_or_else(PoisonError::into_inner),
                 Some(limit) => {
-                    self.wake.wait_timeout_while(state, limit, asleep).unwrap_or_else(PoisonError::into_inner).0
+                    let waited = self.wake.wait_timeout_while(state, limit, asleep);
+                    let (state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+                    state
                 }
             };
             if std::mem::take(&mut state.control.asleep) {
@@ -360,14 +367,15 @@ impl Pipe {
         }
         let limit = heartbeat_in.map_or(pause, |limit| limit.min(pause));
         let waited = self.wake.wait_timeout_while(state, limit, |state| !state.control.urgent);
-        waited.unwrap_or_else(PoisonError::into_inner).0.control.urgent = false;
+        let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        state.control.urgent = false;
     }
 
     /// Records that the sender thread has ended or could not start, and frees the queues.
     pub(super) fn ended(&self) {
         let mut state = self.lock();
-        let closed = state.control.life == Life::Closing;
-        state.control.life = if closed { Life::Closed } else { Life::Failed };
+        let closed = state.control.lifecycle == Lifecycle::Closing;
+        state.control.lifecycle = if closed { Lifecycle::Closed } else { Lifecycle::Failed };
         let freed = (state.messages.take(), state.statsd.take());
         drop(state);
         drop(freed);
@@ -379,14 +387,14 @@ impl State {
     fn is_idle(&self) -> bool {
         let empty =
             self.messages.as_ref().is_none_or(Lane::is_empty) && self.statsd.as_ref().is_none_or(Lane::is_empty);
-        empty && self.control.life == Life::Running && self.control.flush_done == self.control.flush_wanted
+        empty && self.control.lifecycle == Lifecycle::Running && self.control.flush_done == self.control.flush_wanted
     }
 }
 
 /// A guard that marks the pipe as closed or failed when the sender thread ends, even by a panic.
-struct Ends(Arc<Pipe>);
+struct ExitGuard(Arc<Pipe>);
 
-impl Drop for Ends {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
         self.0.ended();
     }

@@ -87,12 +87,12 @@ impl Lines {
 
     /// Appends the concatenation of `parts`, which is one value's lines. If that does not fit, nothing is added.
     pub fn push(&mut self, parts: &[&str]) -> Result<(), DoesNotFit> {
-        let newline = usize::from(!self.bytes.is_empty());
+        let needs_newline = !self.bytes.is_empty();
         let length: usize = parts.iter().map(|part| part.len()).sum();
-        if self.bytes.len() + newline + length > self.capacity {
+        if self.bytes.len() + usize::from(needs_newline) + length > self.capacity {
             return Err(DoesNotFit { never: length > self.capacity });
         }
-        if newline == 1 {
+        if needs_newline {
             self.bytes.push(b'\n');
         }
         for part in parts {
@@ -184,7 +184,8 @@ impl<D: Datagram> Lane<D> {
         let datagram = scratch.to_fitted();
         scratch.clear();
         let displaced = datagram.buffer_bytes().div_ceil(self.current.buffer_bytes());
-        if self.free.len() < displaced + usize::from(!self.current.is_empty()) {
+        let needed = if self.current.is_empty() { displaced } else { displaced + 1 };
+        if self.free.len() < needed {
             return Outcome::Dropped;
         }
         if !self.current.is_empty() {

@@ -33,7 +33,7 @@ use std::time::{Duration, Instant};
 const TICK: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd)]
-enum Life {
+enum Lifecycle {
     Running,
     /// The sender thread sends what is left, then ends.
     Closing,
@@ -45,7 +45,7 @@ enum Life {
 /// What callers and the sender thread tell each other.
 #[derive(Debug)]
 struct Control {
-    life: Life,
+    lifecycle: Lifecycle,
     /// True while the sender thread sleeps until there is traffic. A caller that clears this flag must wake the thread.
     asleep: bool,
     /// True if the sender thread should start its next round at once.
@@ -77,27 +77,30 @@ pub(crate) struct Pipe {
 impl Control {
     fn new() -> Control {
         let stats = Stats::default();
-        Control { life: Life::Running, asleep: false, urgent: false, flush_wanted: 0, flush_done: 0, stats }
+        Control { lifecycle: Lifecycle::Running, asleep: false, urgent: false, flush_wanted: 0, flush_done: 0, stats }
     }
 
     #[cold]
     fn drop_one(&mut self, outcome: Outcome) -> Outcome {
         self.stats.dropped += 1;
-        self.stats.oversize += u64::from(outcome == Outcome::Oversize);
+        if outcome == Outcome::Oversize {
+            self.stats.oversize += 1;
+        }
         outcome
     }
 
     #[cold]
     fn refuse(&mut self) -> Outcome {
-        if self.life == Life::Failed { self.drop_one(Outcome::Dropped) } else { Outcome::Off }
+        if self.lifecycle == Lifecycle::Failed { self.drop_one(Outcome::Dropped) } else { Outcome::Off }
     }
 
     /// True if the sender thread must be woken for the item that was just queued.
     #[inline]
     fn must_wake(&mut self, urgent: bool) -> bool {
-        let news = urgent && !self.urgent;
+        let becomes_urgent = urgent && !self.urgent;
         self.urgent |= urgent;
-        std::mem::replace(&mut self.asleep, false) | news
+        let was_asleep = std::mem::take(&mut self.asleep);
+        was_asleep || becomes_urgent
     }
 }
 
@@ -117,9 +120,9 @@ fn shrink(span: &mut SpanDraft<'_>) -> bool {
         span.trace_state = "";
         return true;
     }
-    for (part, at) in [(&mut span.events, 1), (&mut span.links, 2), (&mut span.attributes, 0)] {
+    for (part, index) in [(&mut span.events, 1), (&mut span.links, 2), (&mut span.attributes, 0)] {
         if let Some(left_out) = part.take().filter(|part| !part.is_empty()) {
-            span.dropped[at] = span.dropped[at].saturating_add(left_out.len());
+            span.dropped[index] = span.dropped[index].saturating_add(left_out.len());
             return true;
         }
     }
@@ -190,7 +193,7 @@ impl Pipe {
         let ticks = clock::ticks(); // the time of the call, however long locking takes
         let mut guard = self.lock();
         let State { messages, control, clock, .. } = &mut *guard;
-        let (Some(lane), Life::Running) = (messages, control.life) else { return control.refuse() };
+        let (Some(lane), Lifecycle::Running) = (messages, control.lifecycle) else { return control.refuse() };
         let now = clock.micros(ticks);
         let (outcome, urgent) = lane.push(|encoder, is_largest| push(encoder, now, is_largest));
         self.finish(guard, urgent, outcome, |stats| stats.queued += 1)
@@ -207,7 +210,7 @@ impl Pipe {
     pub fn push_statsd_with(&self, write: impl Fn(&mut Lines) -> Result<(), DoesNotFit>) -> Outcome {
         let mut guard = self.lock();
         let State { statsd, control, .. } = &mut *guard;
-        let (Some(lane), Life::Running) = (statsd, control.life) else { return control.refuse() };
+        let (Some(lane), Lifecycle::Running) = (statsd, control.lifecycle) else { return control.refuse() };
         let (outcome, urgent) = lane.push(|lines, _| write(lines));
         self.finish(guard, urgent, outcome, |stats| stats.statsd_queued += 1)
     }
@@ -252,24 +255,25 @@ impl Pipe {
     /// Waits up to `limit` for everything queued so far to be sent. Returns false on timeout.
     pub fn flush(&self, limit: Duration) -> bool {
         let mut state = self.lock();
-        if state.control.life != Life::Running {
-            return state.control.life == Life::Closed;
+        if state.control.lifecycle != Lifecycle::Running {
+            return state.control.lifecycle == Lifecycle::Closed;
         }
         state.control.flush_wanted += 1;
         let wanted = state.control.flush_wanted;
-        self.hurry(&mut state.control);
-        let waiting = |control: &Control| control.flush_done < wanted && control.life < Life::Closed;
+        self.wake_urgently(&mut state.control);
+        let waiting = |control: &Control| control.flush_done < wanted && control.lifecycle < Lifecycle::Closed;
         self.wait(state, limit, waiting).control.flush_done >= wanted
     }
 
     /// Stops accepting items, and waits up to `limit` for the rest to be sent. Returns false on timeout.
     pub fn close(&self, limit: Duration) -> bool {
         let mut state = self.lock();
-        if state.control.life == Life::Running {
-            state.control.life = Life::Closing;
+        if state.control.lifecycle == Lifecycle::Running {
+            state.control.lifecycle = Lifecycle::Closing;
         }
-        self.hurry(&mut state.control);
-        self.wait(state, limit, |control| control.life == Life::Closing).control.life == Life::Closed
+        self.wake_urgently(&mut state.control);
+        self.wait(state, limit, |control| control.lifecycle == Lifecycle::Closing).control.lifecycle
+            == Lifecycle::Closed
     }
 
     /// Waits up to `limit` while `waiting` returns true. `Condvar::wait_timeout_while` is not used, because it returns
@@ -282,16 +286,16 @@ impl Pipe {
     ) -> MutexGuard<'s, State> {
         let started = Instant::now();
         while waiting(&state.control) {
-            let left = limit.saturating_sub(started.elapsed());
-            if left.is_zero() {
+            let remaining = limit.saturating_sub(started.elapsed());
+            if remaining.is_zero() {
                 break;
             }
-            state = self.done.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0;
+            (state, _) = self.done.wait_timeout(state, remaining).unwrap_or_else(PoisonError::into_inner);
         }
         state
     }
 
-    fn hurry(&self, control: &mut Control) {
+    fn wake_urgently(&self, control: &mut Control) {
         control.urgent = true;
         control.asleep = false;
         self.wake.notify_one();

@@ -165,11 +165,14 @@ impl Outlet {
                         Some(looking_up) => looking_up,
                         None => look_up(host.clone(), *port)?,
                     };
-                    let wait = match (is_new, std::mem::replace(&mut self.looked_up, true)) {
-                        (true, false) => FIRST_LOOK_UP_WAIT,
-                        (true, true) => LOOK_UP_WAIT,
-                        (false, _) => Duration::ZERO,
+                    let wait = if !is_new {
+                        Duration::ZERO
+                    } else if self.looked_up {
+                        LOOK_UP_WAIT
+                    } else {
+                        FIRST_LOOK_UP_WAIT
                     };
+                    self.looked_up = true;
                     match looking_up.recv_timeout(wait) {
                         Ok(address) => open_udp(address?),
                         Err(RecvTimeoutError::Timeout) => {
@@ -197,11 +200,11 @@ impl Outlet {
     ///
     /// Returns false, and does nothing, unless the destination is a hostname with an open UDP socket.
     fn follow_name(&mut self, age: Duration) -> bool {
-        let (Target::Udp { host, port }, Some(Socket::Udp(socket)), true) =
-            (&self.destination.0, &self.socket, self.looked_up)
-        else {
+        let Target::Udp { host, port } = &self.destination.0 else { return false };
+        let Some(Socket::Udp(socket)) = &self.socket else { return false };
+        if !self.looked_up {
             return false;
-        };
+        }
         match self.looking_up.as_ref().map(Receiver::try_recv) {
             None if self.opened_at.is_none_or(|at| at.elapsed() >= age) => {
                 self.opened_at = Some(Instant::now());
@@ -210,7 +213,11 @@ impl Outlet {
             None | Some(Err(TryRecvError::Empty)) => {}
             Some(answer) => {
                 self.looking_up = None;
-                let address = answer.ok().and_then(Result::ok).map_or_else(|| socket.peer_addr(), Ok);
+                let address = match answer {
+                    Ok(Ok(address)) => Ok(address),
+                    // The lookup failed, so keep the current address.
+                    _ => socket.peer_addr(),
+                };
                 if let Ok(opened) = address.and_then(open_udp) {
                     if let (Some(moves), Socket::Udp(new)) = (&mut self.moves, &opened) {
                         moves.announce(socket, new);
@@ -276,11 +283,11 @@ fn open_udp(address: SocketAddr) -> io::Result<Socket> {
 
 /// Resolves a hostname in a new thread, which ends after sending the answer.
 fn look_up(host: String, port: u16) -> io::Result<Receiver<io::Result<SocketAddr>>> {
-    let (answer, answered) = sync_channel(1);
+    let (sender, receiver) = sync_channel(1);
     std::thread::Builder::new()
         .name("metlog-resolver".into())
-        .spawn(move || drop(answer.send(resolve(&host, port))))?;
-    Ok(answered)
+        .spawn(move || drop(sender.send(resolve(&host, port))))?;
+    Ok(receiver)
 }
 
 /// The first IPv4 address of a host, or else its first address. Blocks until the resolver answers.
@@ -354,9 +361,9 @@ mod tests {
         assert_eq!(received(&listeners[0]), b"first");
         outlet.looked_up = true;
         for (at, next, left_at) in [(1, 1, 0), (0, 2, 1), (1, 3, 2)] {
-            let (answer, answered) = sync_channel(1);
+            let (answer, receiver) = sync_channel(1);
             answer.send(Ok(address(at))).unwrap();
-            outlet.looking_up = Some(answered);
+            outlet.looking_up = Some(receiver);
             assert!(outlet.send_messages(b"moved"));
             for _ in 0..3 {
                 let bytes = received(&listeners[at]);

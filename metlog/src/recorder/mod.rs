@@ -4,7 +4,7 @@ mod series;
 mod table;
 
 use crate::client::Client;
-use crate::trace::To;
+use crate::trace::ClientRef;
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, SharedString, Unit};
 use series::{Count, LabelledLevel, Level, Line, Scale, Times};
 use std::sync::Arc;
@@ -113,24 +113,30 @@ impl Recorder {
     }
 
     fn line(&self, key: &Key) -> Line {
-        Line::new(self.client.as_ref().map_or(To::Global, Client::to), key)
+        Line::new(self.client.as_ref().map_or(ClientRef::Global, Client::downgrade), key)
     }
 
     /// A histogram's shared scale, which a later description changes.
     fn scale(&self, name: &str) -> Arc<AtomicU8> {
         let make = || Described { name: name.to_owned(), scale: Arc::new(AtomicU8::new(self.undescribed.code())) };
         let found = self.scales.get_or_insert(table::hash(name), |described| described.name == name, make);
-        found.map_or_else(|unkept| unkept.scale, |described| described.scale.clone())
+        found.map_or_else(|uncached| uncached.scale, |described| described.scale.clone())
     }
 }
 
 /// Returns the cached handle for a key, or creates a handle with `make`. The argument of `make` is true if the new
 /// handle will be cached, and false if the cache is full.
 fn handle<H: Clone>(cache: &Table<Series<H>>, key: &Key, make: impl Fn(bool) -> H) -> H {
-    let kept = || Series { key: key.to_retained(), handle: make(true) };
-    match cache.get_or_insert(key.get_hash(), |series| series.key == *key, kept) {
+    let make_cached = || {
+        let is_cached = true;
+        Series { key: key.to_retained(), handle: make(is_cached) }
+    };
+    match cache.get_or_insert(key.get_hash(), |series| series.key == *key, make_cached) {
         Ok(series) => series.handle.clone(),
-        Err(_) => make(false),
+        Err(_) => {
+            let is_cached = false;
+            make(is_cached)
+        }
     }
 }
 
@@ -148,13 +154,13 @@ impl metrics::Recorder for Recorder {
     }
 
     fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
-        handle(&self.counters, key, |kept| Counter::from_arc(Arc::new(Count::new(self.line(key), kept))))
+        handle(&self.counters, key, |is_cached| Counter::from_arc(Arc::new(Count::new(self.line(key), is_cached))))
     }
 
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
-        handle(&self.gauges, key, |kept| match key.labels().next() {
+        handle(&self.gauges, key, |is_cached| match key.labels().next() {
             None => Gauge::from_arc(Arc::new(Level::new(self.line(key)))),
-            Some(_) => Gauge::from_arc(Arc::new(LabelledLevel::new(self.line(key), kept))),
+            Some(_) => Gauge::from_arc(Arc::new(LabelledLevel::new(self.line(key), is_cached))),
         })
     }
 

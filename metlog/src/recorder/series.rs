@@ -2,7 +2,7 @@
 //! value.
 use crate::outcome::Outcome;
 use crate::statsd::{Form, Quantity, clean};
-use crate::trace::To;
+use crate::trace::ClientRef;
 use metrics::{CounterFn, GaugeFn, HistogramFn, Key, Unit};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
@@ -34,8 +34,8 @@ impl Scale {
     /// Converts to milliseconds, rounded to the nanosecond. `None` if the unit is not a time.
     fn millis(code: u8, value: f64) -> Option<f64> {
         let millis = value * Scale::FACTORS.get(usize::from(code))?;
-        let whole = (millis * 1e6).round() / 1e6;
-        Some(if whole.is_finite() { whole } else { millis })
+        let rounded = (millis * 1e6).round() / 1e6;
+        Some(if rounded.is_finite() { rounded } else { millis })
     }
 }
 
@@ -43,7 +43,7 @@ impl Scale {
 /// configured prefix to the name.
 #[derive(Debug)]
 pub(super) struct Line {
-    to: To,
+    client: ClientRef,
     /// The sanitized name and its colon.
     head: String,
     /// The tag section: empty, or `|#key:value,…`.
@@ -51,7 +51,7 @@ pub(super) struct Line {
 }
 
 impl Line {
-    pub fn new(to: To, key: &Key) -> Line {
+    pub fn new(client: ClientRef, key: &Key) -> Line {
         let mut tags = String::new();
         for label in key.labels() {
             tags.push_str(if tags.is_empty() { "|#" } else { "," });
@@ -59,22 +59,26 @@ impl Line {
             tags.push(':');
             tags.push_str(&clean(label.value(), ",|"));
         }
-        Line { to, head: format!("{}:", clean(&key.name().replace("::", "."), ":|@#")), tags }
+        Line { client, head: format!("{}:", clean(&key.name().replace("::", "."), ":|@#")), tags }
     }
 
     fn send(&self, value: Quantity, form: Form) -> Outcome {
         let sent = self
-            .to
+            .client
             .with(|emitter| emitter.statsd.as_ref().map(|statsd| statsd.send(form, &self.head, value, &self.tags)));
         sent.flatten().unwrap_or(Outcome::Off)
     }
 
     fn count_dropped(&self) {
-        self.to.with(|emitter| emitter.statsd.is_some().then(|| emitter.pipes.current().count_dropped()));
+        self.client.with(|emitter| {
+            if emitter.statsd.is_some() {
+                emitter.pipes.current().count_dropped();
+            }
+        });
     }
 
     fn is_timed(&self, name: &str) -> bool {
-        self.to.with(|emitter| emitter.is_timed(name)).unwrap_or_default()
+        self.client.with(|emitter| emitter.is_timed(name)).unwrap_or_default()
     }
 }
 
@@ -107,10 +111,10 @@ impl CounterFn for Count {
             return;
         }
         let before = self.total.fetch_max(value, Ordering::Relaxed);
-        let Some(grown) = value.checked_sub(before).filter(|&grown| grown > 0) else { return };
-        if self.line.send(Quantity::Unsigned(grown), Form::Count) != Outcome::Queued {
+        let Some(increase) = value.checked_sub(before).filter(|&increase| increase > 0) else { return };
+        if self.line.send(Quantity::Unsigned(increase), Form::Count) != Outcome::Queued {
             // The increase was not sent, so the next absolute value must include it.
-            self.total.fetch_sub(grown, Ordering::Relaxed);
+            self.total.fetch_sub(increase, Ordering::Relaxed);
         }
     }
 }
@@ -160,9 +164,13 @@ impl LabelledLevel {
         if self.value.fetch_update(Ordering::Relaxed, Ordering::Relaxed, changed).is_err() {
             return self.line.count_dropped();
         }
-        let Line { to, head, tags } = &self.line;
+        let Line { client, head, tags } = &self.line;
         let read = || f64::from_bits(self.value.load(Ordering::Relaxed));
-        to.with(|emitter| emitter.statsd.as_ref().map(|statsd| statsd.send_latest(head, read, tags)));
+        client.with(|emitter| {
+            if let Some(statsd) = &emitter.statsd {
+                statsd.send_latest(head, read, tags);
+            }
+        });
     }
 }
 

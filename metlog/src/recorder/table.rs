@@ -13,7 +13,7 @@ const PROBES_MAX: usize = 32;
 #[derive(Debug)]
 pub(super) struct Table<T> {
     /// The slots. Their number is a power of two.
-    places: Box<[Slot<T>]>,
+    slots: Box<[Slot<T>]>,
 }
 
 /// The hash of a string key, for [`Table::get_or_insert`].
@@ -22,34 +22,34 @@ pub(super) fn hash(text: &str) -> u64 {
 }
 
 impl<T> Table<T> {
-    pub fn new(places: usize) -> Table<T> {
-        Table { places: (0..places.next_power_of_two()).map(|_| Slot::empty()).collect() }
+    pub fn new(slots: usize) -> Table<T> {
+        Table { slots: (0..slots.next_power_of_two()).map(|_| Slot::empty()).collect() }
     }
 
-    /// Returns the value with this hash for which `is_it` returns true, or inserts the result of `make`. If there is no
-    /// room, returns the new value as `Err`.
-    pub fn get_or_insert(&self, hash: u64, is_it: impl Fn(&T) -> bool, make: impl Fn() -> T) -> Result<&T, T> {
-        let mask = self.places.len() - 1;
-        let mut made: Option<Arc<T>> = None;
-        for probe in 0..PROBES_MAX.min(self.places.len()) {
+    /// Returns the value with this hash for which `is_match` returns true, or inserts the result of `make`. If there is
+    /// no room, returns the new value as `Err`.
+    pub fn get_or_insert(&self, hash: u64, is_match: impl Fn(&T) -> bool, make: impl Fn() -> T) -> Result<&T, T> {
+        let mask = self.slots.len() - 1;
+        let mut created: Option<Arc<T>> = None;
+        for probe in 0..PROBES_MAX.min(self.slots.len()) {
             #[allow(clippy::cast_possible_truncation, reason = "any bits of a hash will do")]
-            let place = &self.places[(hash as usize).wrapping_add(probe) & mask];
-            if place.get().is_none() {
-                let new = made.get_or_insert_with(|| Arc::new(make()));
-                place.replace(None, Some(new.clone())); // fails if another thread filled the slot first
+            let slot = &self.slots[(hash as usize).wrapping_add(probe) & mask];
+            if slot.get().is_none() {
+                let new = created.get_or_insert_with(|| Arc::new(make()));
+                slot.replace(None, Some(new.clone())); // fails if another thread filled the slot first
             }
-            if let Some(value) = place.get().filter(|value| is_it(value)) {
+            if let Some(value) = slot.get().filter(|value| is_match(value)) {
                 return Ok(value);
             }
         }
-        Err(made.and_then(Arc::into_inner).unwrap_or_else(make))
+        Err(created.and_then(Arc::into_inner).unwrap_or_else(make))
     }
 }
 
 impl<T> Drop for Table<T> {
     fn drop(&mut self) {
-        for place in &mut self.places {
-            drop(place.take());
+        for slot in &mut self.slots {
+            drop(slot.take());
         }
     }
 }
@@ -80,7 +80,7 @@ mod tests {
             let threads: Vec<_> = (0..4).map(|n| scope.spawn(move || all(n).collect())).collect();
             threads.into_iter().map(|thread| thread.join().unwrap()).collect()
         });
-        assert!(found.iter().all(|places| *places == found[0]));
+        assert!(found.iter().all(|slots| *slots == found[0]));
     }
 
     #[test]

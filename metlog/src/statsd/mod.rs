@@ -97,7 +97,7 @@ impl Statsd {
         if !number::is_finite(&increment) {
             return self.pipes.current().count_dropped();
         }
-        if !sample::takes(rate) {
+        if !sample::is_sampled(rate) {
             return Outcome::SampledOut;
         }
         self.send_line(name, &increment, "c", rate, tags)
@@ -114,7 +114,7 @@ impl Statsd {
         if !number::is_finite(&value) {
             return self.pipes.current().count_dropped();
         }
-        if !sample::takes(rate) {
+        if !sample::is_sampled(rate) {
             return Outcome::SampledOut;
         }
         let mut line = Line::default();
@@ -141,7 +141,7 @@ impl Statsd {
     }
 
     pub fn set(&self, name: &str, member: &dyn Display, rate: f64, tags: &str) -> Outcome {
-        if !sample::takes(rate) {
+        if !sample::is_sampled(rate) {
             return Outcome::SampledOut;
         }
         let mut line = Line::default();

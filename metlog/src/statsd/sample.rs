@@ -6,7 +6,7 @@ use std::hash::{BuildHasher, RandomState};
 
 /// Returns true with probability `rate`; never for NaN.
 #[inline]
-pub(crate) fn takes(rate: f64) -> bool {
+pub(crate) fn is_sampled(rate: f64) -> bool {
     rate >= 1.0 || (rate > 0.0 && uniform() < rate)
 }
 
@@ -39,15 +39,15 @@ mod tests {
 
     #[test]
     fn shares() {
-        assert!((0..1_000).all(|_| takes(1.0) && takes(2.0) && takes(f64::INFINITY)));
-        assert!(!(0..1_000).any(|_| takes(0.0) || takes(-1.0) || takes(f64::NAN)));
-        let taken = (0..100_000).filter(|_| takes(0.1)).count();
+        assert!((0..1_000).all(|_| is_sampled(1.0) && is_sampled(2.0) && is_sampled(f64::INFINITY)));
+        assert!(!(0..1_000).any(|_| is_sampled(0.0) || is_sampled(-1.0) || is_sampled(f64::NAN)));
+        let taken = (0..100_000).filter(|_| is_sampled(0.1)).count();
         assert!((9_000..11_000).contains(&taken), "{taken}: ten standard deviations from 10,000");
     }
 
     #[test]
     fn threads_decide_differently() {
-        let draw = || (0..64).map(|_| takes(0.5)).collect::<Vec<_>>();
+        let draw = || (0..64).map(|_| is_sampled(0.5)).collect::<Vec<_>>();
         let other = std::thread::spawn(draw).join().unwrap();
         assert_ne!(draw(), other, "equal with a chance of 2^-64");
     }

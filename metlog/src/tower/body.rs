@@ -14,7 +14,7 @@ pin_project! {
         exchange: Option<Exchange>,
         // The bytes still to come, if the length is known. They are counted because a server that has sent all bytes
         // need not poll the body again, so the body's end might never be seen.
-        left: Option<u64>,
+        remaining_bytes: Option<u64>,
         #[pin]
         inner: B,
     }
@@ -24,14 +24,14 @@ impl<B: http_body::Body> Body<B> {
     /// Wraps a response's body. `length` is the response's `Content-Length`, if it has one. An empty body ends the
     /// request at once.
     pub(super) fn new(inner: B, exchange: Option<Exchange>, length: Option<u64>) -> Body<B> {
-        let left = length.or_else(|| inner.size_hint().exact());
+        let remaining_bytes = length.or_else(|| inner.size_hint().exact());
         let mut exchange = exchange;
-        if (inner.is_end_stream() || left == Some(0))
+        if (inner.is_end_stream() || remaining_bytes == Some(0))
             && let Some(mut exchange) = exchange.take()
         {
             exchange.complete();
         }
-        Body { exchange, left, inner }
+        Body { exchange, remaining_bytes, inner }
     }
 }
 
@@ -53,12 +53,13 @@ where
             Some(Ok(frame)) => {
                 if let Some(data) = frame.data_ref() {
                     let bytes = bytes::Buf::remaining(data) as u64;
-                    *this.left = this.left.map(|left| left.saturating_sub(bytes));
+                    *this.remaining_bytes =
+                        this.remaining_bytes.map(|remaining_bytes| remaining_bytes.saturating_sub(bytes));
                 }
                 if let Some(trailers) = frame.trailers_ref() {
                     exchange.grpc(trailers);
                     exchange.complete();
-                } else if *this.left == Some(0) || this.inner.is_end_stream() {
+                } else if *this.remaining_bytes == Some(0) || this.inner.is_end_stream() {
                     exchange.complete();
                 }
             }
@@ -78,6 +79,6 @@ where
 /// Some of axum's response types require a body that has a default.
 impl<B: Default> Default for Body<B> {
     fn default() -> Self {
-        Body { exchange: None, left: None, inner: B::default() }
+        Body { exchange: None, remaining_bytes: None, inner: B::default() }
     }
 }

@@ -1,11 +1,11 @@
 //! The `tower` layer for HTTP clients, which traces outgoing requests.
-use super::exchange::{Exchange, is_grpc, words};
+use super::exchange::{Exchange, is_grpc, method_names};
 use super::headers;
 use super::server::describe_grpc;
 use super::service::traced_service;
 use crate::SpanKind;
 use crate::client::Client;
-use crate::trace::{Format, Span, To};
+use crate::trace::{ClientRef, Format, Span};
 use http::{Request, Uri};
 
 /// Traces outgoing requests. Each request gets the trace headers, and a span that is a child of the current span and
@@ -48,21 +48,21 @@ impl ClientLayer {
     }
 
     fn begin<B>(&self, request: &mut Request<B>) -> Exchange {
-        let to = self.client.as_ref().map_or(To::Global, Client::to);
-        let (word, method) = words(request.method());
-        let span = Span::start_here(to.clone(), word);
+        let client = self.client.as_ref().map_or(ClientRef::Global, Client::downgrade);
+        let (method_name, method) = method_names(request.method());
+        let span = Span::start_here(client.clone(), method_name);
         let is_grpc = is_grpc(request.headers());
         if span.is_recording() {
-            span.kind(SpanKind::Client).attribute("http.request.method", word);
+            span.kind(SpanKind::Client).attribute("http.request.method", method_name);
             describe_url(&span, request.uri());
             if is_grpc {
                 describe_grpc(&span, request.uri().path());
             }
         }
-        if to.with(|_| ()).is_some() {
+        if client.with(|_| ()).is_some() {
             headers::write(span.context(), request.headers_mut(), &self.formats);
         }
-        let mut exchange = Exchange::begin(span, to, None, method);
+        let mut exchange = Exchange::begin(span, client, None, method);
         exchange.is_grpc = is_grpc;
         exchange
     }

@@ -9,7 +9,7 @@ use super::exception::Exception;
 use crate::Status;
 use crate::emitter::Emitter;
 use crate::text::InlineText;
-use crate::trace::{Span, To};
+use crate::trace::{ClientRef, Span};
 use http::{HeaderMap, Method, Response, StatusCode};
 use pin_project_lite::pin_project;
 use std::fmt::{self, Display, Write};
@@ -19,9 +19,9 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 /// The status of a request whose client disconnected, as in nginx.
-const GONE: u16 = 499;
+const CLIENT_CLOSED_REQUEST: u16 = 499;
 /// The status recorded when the service fails.
-const FAILED: u16 = 500;
+const INTERNAL_SERVER_ERROR: u16 = 500;
 /// gRPC's status for an unknown method. The name of such a method is arbitrary text from a client, so it must not
 /// become a span's name.
 const GRPC_UNIMPLEMENTED: u16 = 12;
@@ -33,7 +33,7 @@ const NAME_BYTES_INLINE: usize = 96;
 
 /// An HTTP method's name in spans and in counters. All non-standard methods get the same names, so that clients cannot
 /// create arbitrarily many.
-pub(super) fn words(method: &Method) -> (&'static str, &'static str) {
+pub(super) fn method_names(method: &Method) -> (&'static str, &'static str) {
     match method.as_str() {
         "GET" => ("GET", "get"),
         "HEAD" => ("HEAD", "head"),
@@ -55,14 +55,14 @@ pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
 
 /// The names of a server's metrics. A client layer sends no metrics.
 #[derive(Debug)]
-pub(super) struct Counted {
+pub(super) struct MetricNames {
     /// What every name begins with: empty, or ending in a dot.
     pub prefix: String,
     /// The timer's name, `<prefix>request`.
     pub timer: String,
 }
 
-impl Counted {
+impl MetricNames {
     /// The service's name, which is the client's logger. Each metric is sent a second time with this name in front,
     /// such as `shop.http.request`, so that one service's requests can be queried.
     ///
@@ -80,8 +80,8 @@ impl Counted {
 #[derive(Debug)]
 pub(super) struct Exchange {
     pub span: Span,
-    pub to: To,
-    pub counted: Option<std::sync::Arc<Counted>>,
+    pub client: ClientRef,
+    pub metric_names: Option<std::sync::Arc<MetricNames>>,
     /// The HTTP method in lower case, for the counter's name.
     pub method: &'static str,
     pub began: Instant,
@@ -96,11 +96,16 @@ pub(super) struct Exchange {
 }
 
 impl Exchange {
-    pub fn begin(span: Span, to: To, counted: Option<std::sync::Arc<Counted>>, method: &'static str) -> Exchange {
+    pub fn begin(
+        span: Span,
+        client: ClientRef,
+        metric_names: Option<std::sync::Arc<MetricNames>>,
+        method: &'static str,
+    ) -> Exchange {
         Exchange {
             span,
-            to,
-            counted,
+            client,
+            metric_names,
             method,
             began: Instant::now(),
             is_grpc: false,
@@ -150,40 +155,41 @@ impl Exchange {
     /// Ends the exchange, because the service or the body failed.
     pub fn failed(&mut self, exception: &Exception) {
         self.record(exception);
-        self.status.get_or_insert(FAILED);
+        self.status.get_or_insert(INTERNAL_SERVER_ERROR);
         self.is_complete = true;
         self.end();
     }
 
     fn end(&mut self) {
-        if std::mem::replace(&mut self.has_ended, true) {
+        if self.has_ended {
             return;
         }
-        let status = self.status.filter(|_| self.is_complete).unwrap_or(GONE);
+        self.has_ended = true;
+        let status = self.status.filter(|_| self.is_complete).unwrap_or(CLIENT_CLOSED_REQUEST);
         if self.span.is_recording() {
             self.describe(status);
         }
         self.span.end_here();
-        if let Some(counted) = &self.counted {
+        if let Some(metric_names) = &self.metric_names {
             let elapsed = self.began.elapsed();
             // As in the other clients, a status outside HTTP's range counts as 0.
             let status = if (100..=599).contains(&status) { status } else { 0 };
-            self.to.with(|emitter| self.send_metrics(emitter, counted, status, elapsed));
+            self.client.with(|emitter| self.send_metrics(emitter, metric_names, status, elapsed));
         }
     }
 
     /// Sends the request's timer and counters under the names that all services share, and again with the service's
-    /// name in front; see `Counted::service`.
-    fn send_metrics(&self, emitter: &Emitter, counted: &Counted, status: u16, elapsed: Duration) {
+    /// name in front; see `MetricNames::service`.
+    fn send_metrics(&self, emitter: &Emitter, metric_names: &MetricNames, status: u16, elapsed: Duration) {
         let Some(statsd) = &emitter.statsd else { return };
-        let service = counted.service(emitter).map(|service| (service, "."));
+        let service = metric_names.service(emitter).map(|service| (service, "."));
         for (service, dot) in std::iter::once(("", "")).chain(service) {
             let name = |rest: fmt::Arguments<'_>| {
                 let mut name = InlineText::<NAME_BYTES_INLINE>::default();
-                let _ = write!(name, "{service}{dot}{}{rest}", counted.prefix); // an `InlineText` never fails
+                let _ = write!(name, "{service}{dot}{}{rest}", metric_names.prefix); // an `InlineText` never fails
                 name
             };
-            if emitter.is_timed(&counted.timer) {
+            if emitter.is_timed(&metric_names.timer) {
                 emitter.timing(name(format_args!("request")).as_str(), elapsed, 1.0, "");
             }
             statsd.incr(name(format_args!("response.{}.{status}", self.method)).as_str());
@@ -195,7 +201,7 @@ impl Exchange {
 
     fn describe(&self, status: u16) {
         self.span.attribute("http.response.status_code", i64::from(status));
-        let is_server = self.counted.is_some();
+        let is_server = self.metric_names.is_some();
         if status >= 500 || (!is_server && status >= 400) {
             self.span.status_unless_set(Status::Error, &format!("HTTP {status}"));
         }
@@ -223,12 +229,15 @@ pub(super) fn within<R>(exchange: &mut Option<Exchange>, run: impl FnOnce() -> R
     // `AssertUnwindSafe` is sound here, because the panic is resumed below, so no code sees half-updated state.
     let outcome = catch_unwind(AssertUnwindSafe(run));
     drop(entered);
-    outcome.unwrap_or_else(|payload| {
-        if let Some(mut exchange) = exchange.take() {
-            exchange.failed(&Exception::from_panic(&*payload));
+    match outcome {
+        Ok(result) => result,
+        Err(payload) => {
+            if let Some(mut exchange) = exchange.take() {
+                exchange.failed(&Exception::from_panic(&*payload));
+            }
+            resume_unwind(payload)
         }
-        resume_unwind(payload)
-    })
+    }
 }
 
 /// Ends a request that the client abandoned.
@@ -270,8 +279,8 @@ where
         Poll::Ready(match polled {
             Ok(response) => {
                 if let Some(exchange) = &mut exchange {
-                    if let Some(exception) =
-                        response.extensions().get::<Exception>().filter(|_| response.status().is_server_error())
+                    if response.status().is_server_error()
+                        && let Some(exception) = response.extensions().get::<Exception>()
                     {
                         exchange.record(exception);
                     }

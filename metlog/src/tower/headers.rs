@@ -11,10 +11,12 @@ fn is_trace_header(name: &str) -> bool {
 
 /// A request's trace context, if any, and its baggage, which may come without a context.
 pub(super) fn extract(headers: &HeaderMap) -> (Option<Context>, Vec<trace::Item>) {
-    let ours = headers.iter().filter(|(name, _)| is_trace_header(name.as_str()));
+    let trace_headers = headers.iter().filter(|(name, _)| is_trace_header(name.as_str()));
     // A value that is not UTF-8 is treated as empty instead of being skipped. The header must still count, because a
     // request with two `traceparent` headers has no valid context.
-    trace::extract(ours.map(|(name, value)| (name.as_str(), std::str::from_utf8(value.as_bytes()).unwrap_or_default())))
+    trace::extract(
+        trace_headers.map(|(name, value)| (name.as_str(), std::str::from_utf8(value.as_bytes()).unwrap_or_default())),
+    )
 }
 
 /// Writes the current span's context as W3C headers. Does nothing outside a span.

@@ -1,10 +1,10 @@
 //! The `tower` layer for HTTP servers, which times, counts and traces incoming requests.
-use super::exchange::{Counted, Exchange, is_grpc, words};
+use super::exchange::{Exchange, MetricNames, is_grpc, method_names};
 use super::headers;
 use super::service::traced_service;
 use crate::SpanKind;
 use crate::client::Client;
-use crate::trace::{Span, To};
+use crate::trace::{ClientRef, Span};
 use http::{Extensions, HeaderMap, Method, Request, Uri};
 use std::borrow::Cow;
 use std::fmt;
@@ -30,19 +30,19 @@ type Route = dyn for<'r> Fn(&Head<'r>) -> Option<Cow<'r, str>> + Send + Sync;
 #[derive(Clone)]
 pub struct Layer {
     client: Option<Client>,
-    counted: Arc<Counted>,
+    metric_names: Arc<MetricNames>,
     route: Option<Arc<Route>>,
 }
 
 impl Default for Layer {
     fn default() -> Layer {
-        Layer { client: None, counted: counted("http"), route: None }
+        Layer { client: None, metric_names: metric_names("http"), route: None }
     }
 }
 
-fn counted(prefix: &str) -> Arc<Counted> {
+fn metric_names(prefix: &str) -> Arc<MetricNames> {
     let prefix = if prefix.is_empty() { String::new() } else { format!("{prefix}.") };
-    Arc::new(Counted { timer: format!("{prefix}request"), prefix })
+    Arc::new(MetricNames { timer: format!("{prefix}request"), prefix })
 }
 
 impl Layer {
@@ -58,7 +58,7 @@ impl Layer {
 
     /// Sets the prefix of the metric names. Default: `http`.
     pub fn prefix(mut self, prefix: &str) -> Layer {
-        self.counted = counted(prefix);
+        self.metric_names = metric_names(prefix);
         self
     }
 
@@ -74,28 +74,32 @@ impl Layer {
     }
 
     fn begin<B>(&self, request: &mut Request<B>) -> Exchange {
-        let to = self.client.as_ref().map_or(To::Global, Client::to);
-        let (word, method) = words(request.method());
+        let client = self.client.as_ref().map_or(ClientRef::Global, Client::downgrade);
+        let (method_name, method) = method_names(request.method());
         let (parent, baggage) = headers::extract(request.headers());
         let span = match parent {
-            Some(parent) => Span::start_with(to.clone(), Some(&parent.with_baggage(baggage)), Vec::new(), word),
-            None => Span::start_with(to.clone(), None, baggage, word),
+            Some(parent) => {
+                Span::start_with(client.clone(), Some(&parent.with_baggage(baggage)), Vec::new(), method_name)
+            }
+            None => Span::start_with(client.clone(), None, baggage, method_name),
         };
         let is_grpc = is_grpc(request.headers());
         if span.is_recording() {
-            self.describe(&span, word, is_grpc, request);
+            self.describe(&span, method_name, is_grpc, request);
         }
-        let mut exchange = Exchange::begin(span, to, Some(self.counted.clone()), method);
+        let mut exchange = Exchange::begin(span, client, Some(self.metric_names.clone()), method);
         exchange.is_grpc = is_grpc;
         exchange
     }
 
-    fn describe<B>(&self, span: &Span, word: &str, is_grpc: bool, request: &Request<B>) {
+    fn describe<B>(&self, span: &Span, method_name: &str, is_grpc: bool, request: &Request<B>) {
         let method = request.method();
         let uri = request.uri();
         let headers = request.headers();
         let extensions = request.extensions();
-        span.kind(SpanKind::Server).attribute("http.request.method", word).attribute("url.path", clip(uri.path()));
+        span.kind(SpanKind::Server)
+            .attribute("http.request.method", method_name)
+            .attribute("url.path", clip(uri.path()));
         if let Some(agent) = headers.get(http::header::USER_AGENT).and_then(|agent| agent.to_str().ok()) {
             span.attribute("user_agent.original", clip(agent));
         }
@@ -104,7 +108,7 @@ impl Layer {
         } else if let Some(route) = &self.route
             && let Some(route) = route(&Head { method, uri, headers, extensions })
         {
-            span.rename(&format!("{word} {route}")).attribute("http.route", &*route);
+            span.rename(&format!("{method_name} {route}")).attribute("http.route", &*route);
         }
     }
 }
@@ -124,7 +128,10 @@ pub(super) fn describe_grpc(span: &Span, path: &str) {
 
 impl fmt::Debug for Layer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Layer").field("client", &self.client).field("counted", &self.counted).finish_non_exhaustive()
+        f.debug_struct("Layer")
+            .field("client", &self.client)
+            .field("counted", &self.metric_names)
+            .finish_non_exhaustive()
     }
 }
 

@@ -11,12 +11,12 @@ thread_local! {
 }
 
 /// Set once any thread has entered a span. Until then, no call looks for a current span.
-static IN_USE: AtomicBool = AtomicBool::new(false);
+static HAS_ENTERED_SPAN: AtomicBool = AtomicBool::new(false);
 
 /// True once a span was entered in this process.
 #[inline]
-pub(crate) fn is_in_use() -> bool {
-    IN_USE.load(Ordering::Relaxed)
+pub(crate) fn has_entered_span() -> bool {
+    HAS_ENTERED_SPAN.load(Ordering::Relaxed)
 }
 
 /// Returns the current span's context.
@@ -26,7 +26,7 @@ pub fn current() -> Option<Context> {
 
 /// The span that this thread is in.
 pub(super) fn active() -> Option<Arc<Active>> {
-    if !is_in_use() {
+    if !has_entered_span() {
         return None;
     }
     // While the thread is exiting, or the stack is already borrowed, there is no current span.
@@ -34,19 +34,19 @@ pub(super) fn active() -> Option<Arc<Active>> {
 }
 
 pub(super) fn enter(active: Arc<Active>) {
-    IN_USE.store(true, Ordering::Relaxed);
+    HAS_ENTERED_SPAN.store(true, Ordering::Relaxed);
     let _ = ENTERED.try_with(|entered| entered.borrow_mut().push(active));
 }
 
 /// Leaves a span, which need not be the innermost one: guards may be dropped in any order.
 pub(super) fn leave(active: &Arc<Active>) {
-    let found = ENTERED.try_with(|entered| {
+    let removed = ENTERED.try_with(|entered| {
         let mut entered = entered.borrow_mut();
-        let at = entered.iter().rposition(|other| Arc::ptr_eq(other, active))?;
-        Some(entered.remove(at))
+        let index = entered.iter().rposition(|other| Arc::ptr_eq(other, active))?;
+        Some(entered.remove(index))
     });
     // This may be the span's last reference, so it is dropped only after the list's borrow has ended.
-    drop(found);
+    drop(removed);
 }
 
 /// Ids of the current span as texts, for the fields of a message.

@@ -18,10 +18,10 @@ pub use span::{Entered, Instrument, Instrumented, Span};
 
 #[cfg(feature = "tower")]
 pub(crate) use baggage::Item;
-pub(crate) use current::{ids_of_current, is_in_use};
+pub(crate) use current::{has_entered_span, ids_of_current};
 #[cfg(feature = "tower")]
 pub(crate) use propagation::extract;
-pub(crate) use span::To;
+pub(crate) use span::ClientRef;
 
 /// The limit on a span's attributes, on its events, and on its links. Further ones are dropped and counted.
 pub const SPAN_PARTS_MAX: u32 = 128;

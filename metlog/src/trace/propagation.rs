@@ -81,7 +81,7 @@ pub(crate) fn extract<'h>(headers: impl IntoIterator<Item = (&'h str, &'h str)>)
         return (None, items);
     }
     let context = w3c(&headers).or_else(|| jaeger(&headers)).or_else(|| b3(&headers)).or_else(|| b3_multi(&headers));
-    baggage::parse(named(&headers, "baggage"), &mut items);
+    baggage::parse(header_values(&headers, "baggage"), &mut items);
     for (name, value) in headers.iter().filter(|(_, value)| value.len() <= VALUE_BYTES_MAX) {
         let is_uber = name.get(..UBER_BAGGAGE.len()).is_some_and(|start| start.eq_ignore_ascii_case(UBER_BAGGAGE));
         if is_uber {
@@ -92,22 +92,22 @@ pub(crate) fn extract<'h>(headers: impl IntoIterator<Item = (&'h str, &'h str)>)
     (context, items)
 }
 
-fn named<'h>(headers: &'h [(&'h str, &'h str)], name: &'h str) -> impl Iterator<Item = &'h str> {
-    let is_it =
+fn header_values<'h>(headers: &'h [(&'h str, &'h str)], name: &'h str) -> impl Iterator<Item = &'h str> {
+    let is_match =
         move |(known, value): &&(&str, &str)| known.eq_ignore_ascii_case(name) && value.len() <= VALUE_BYTES_MAX;
-    headers.iter().filter(is_it).map(|(_, value)| *value)
+    headers.iter().filter(is_match).map(|(_, value)| *value)
 }
 
 /// The value of a header; `None` if the header is missing or repeated.
-fn only<'h>(headers: &'h [(&'h str, &'h str)], name: &'h str) -> Option<&'h str> {
-    let mut values = named(headers, name);
+fn single_value<'h>(headers: &'h [(&'h str, &'h str)], name: &'h str) -> Option<&'h str> {
+    let mut values = header_values(headers, name);
     let value = values.next()?;
     values.next().is_none().then_some(value)
 }
 
 fn w3c(headers: &[(&str, &str)]) -> Option<Context> {
-    let mut context = w3c::parent(only(headers, "traceparent")?)?;
-    context.trace_state = w3c::state(named(headers, "tracestate"));
+    let mut context = w3c::parent(single_value(headers, "traceparent")?)?;
+    context.trace_state = w3c::state(header_values(headers, "tracestate"));
     Some(context)
 }
 
@@ -125,7 +125,7 @@ fn remote(trace_id: [u8; 16], span_id: [u8; 8], sampled: Option<bool>, debug: bo
 }
 
 fn jaeger(headers: &[(&str, &str)]) -> Option<Context> {
-    let value = baggage::decoded(only(headers, "uber-trace-id")?.trim());
+    let value = baggage::decoded(single_value(headers, "uber-trace-id")?.trim());
     let parts: Vec<&str> = value.split(':').collect();
     let [trace, span, _parent, flags] = parts[..] else { return None };
     let flags = u8::from_str_radix(flags, 16).ok()?;
@@ -135,15 +135,15 @@ fn jaeger(headers: &[(&str, &str)]) -> Option<Context> {
 
 /// Parses a B3 trace id, which has exactly 16 or 32 digits.
 fn b3_trace_id(text: &str) -> Option<[u8; 16]> {
-    matches!(text.len(), 16 | 32).then(|| id(text))?
+    if matches!(text.len(), 16 | 32) { id(text) } else { None }
 }
 
 fn b3_span_id(text: &str) -> Option<[u8; 8]> {
-    (text.len() == 16).then(|| id(text))?
+    if text.len() == 16 { id(text) } else { None }
 }
 
 fn b3(headers: &[(&str, &str)]) -> Option<Context> {
-    let parts: Vec<&str> = only(headers, "b3")?.trim().split('-').collect();
+    let parts: Vec<&str> = single_value(headers, "b3")?.trim().split('-').collect();
     let (trace, span, decision) = match parts[..] {
         [trace, span] => (trace, span, None),
         [trace, span, decision] | [trace, span, decision, _] => (trace, span, Some(decision)),
@@ -160,7 +160,7 @@ fn b3(headers: &[(&str, &str)]) -> Option<Context> {
 }
 
 fn b3_multi(headers: &[(&str, &str)]) -> Option<Context> {
-    let value = |name| only(headers, name).map(str::trim);
+    let value = |name| single_value(headers, name).map(str::trim);
     let trace = b3_trace_id(value("x-b3-traceid")?)?;
     let span = b3_span_id(value("x-b3-spanid")?)?;
     let debug = value("x-b3-flags") == Some("1");

@@ -30,7 +30,7 @@ pub(super) struct Active {
 /// The data of a sampled span, which is sent when the span ends.
 #[derive(Debug)]
 struct Record {
-    emitter: To,
+    emitter: ClientRef,
     name: String,
     parent_span_id: [u8; 8],
     is_remote: bool,
@@ -43,25 +43,27 @@ struct Record {
     attributes: Encoded,
     events: Encoded,
     links: Encoded,
-    /// How many attributes, events and links were left out, in that order.
-    dropped: [u32; 3],
+    /// How many attributes were left out because the span had too many; likewise for events and links.
+    dropped_attributes: u32,
+    dropped_events: u32,
+    dropped_links: u32,
     is_ended: bool,
 }
 
 /// The client that sends a span.
 #[derive(Debug, Clone)]
-pub(crate) enum To {
+pub(crate) enum ClientRef {
     /// The process-wide client at the time the span ends.
     Global,
     /// A particular client, as long as that client exists.
     Client(Weak<Emitter>),
 }
 
-impl To {
+impl ClientRef {
     pub(crate) fn with<R>(&self, call: impl FnOnce(&Emitter) -> R) -> Option<R> {
         match self {
-            To::Global => Emitter::global().map(call),
-            To::Client(client) => client.upgrade().map(|emitter| call(&emitter)),
+            ClientRef::Global => Emitter::global().map(call),
+            ClientRef::Client(client) => client.upgrade().map(|emitter| call(&emitter)),
         }
     }
 }
@@ -78,24 +80,22 @@ pub struct Span {
 
 impl Span {
     /// Starts a child of `parent`, or else the root of a new trace.
-    pub(crate) fn start(to: To, parent: Option<&Context>, name: &str) -> Span {
-        Span::start_with(to, parent, Vec::new(), name)
+    pub(crate) fn start(client: ClientRef, parent: Option<&Context>, name: &str) -> Span {
+        Span::start_with(client, parent, Vec::new(), name)
     }
 
     /// Starts a span like [`Span::start`]. A root span gets `baggage`, and a child gets its parent's baggage instead.
-    pub(crate) fn start_with(to: To, parent: Option<&Context>, baggage: Vec<Item>, name: &str) -> Span {
-        let sampling = to.with(|emitter| emitter.settings.sampling);
+    pub(crate) fn start_with(client: ClientRef, parent: Option<&Context>, baggage: Vec<Item>, name: &str) -> Span {
+        let sampling = client.with(|emitter| emitter.settings.sampling);
         let context = match parent {
-            Some(parent) => Context {
-                span_id: ids::span_id(),
-                sampled: Some(
-                    parent
-                        .sampled
-                        .unwrap_or_else(|| sampling.is_some_and(|sampling| sampling.decide_late(ids::random()))),
-                ),
-                remote: false,
-                ..parent.clone()
-            },
+            Some(parent) => {
+                let span_id = ids::span_id();
+                let sampled = match parent.sampled {
+                    Some(sampled) => sampled,
+                    None => sampling.is_some_and(|sampling| sampling.decide_late(ids::random())),
+                };
+                Context { span_id, sampled: Some(sampled), remote: false, ..parent.clone() }
+            }
             None => {
                 let trace_id = ids::trace_id();
                 let (sampled, trace_state) = sampling.map(|sampling| sampling.decide(trace_id)).unwrap_or_default();
@@ -112,14 +112,14 @@ impl Span {
             }
         };
         let is_recording = context.sampled == Some(true) && sampling.is_some();
-        let record = is_recording.then(|| Mutex::new(Record::new(to, parent, name)));
+        let record = is_recording.then(|| Mutex::new(Record::new(client, parent, name)));
         Span { active: Arc::new(Active { context, record }) }
     }
 
     /// Starts a child of this thread's current span, or else the root of a new trace.
-    pub(crate) fn start_here(to: To, name: &str) -> Span {
+    pub(crate) fn start_here(client: ClientRef, name: &str) -> Span {
         let parent = current::active();
-        Span::start(to, parent.as_ref().map(|active| &active.context), name)
+        Span::start(client, parent.as_ref().map(|active| &active.context), name)
     }
 
     /// Returns the span's context, for propagation.
@@ -191,7 +191,7 @@ impl Span {
             if record.attributes.len() < SPAN_PARTS_MAX {
                 record.attributes.attribute(key, value.into());
             } else {
-                record.dropped[0] += 1;
+                record.dropped_attributes += 1;
             }
         })
     }
@@ -253,9 +253,10 @@ impl Span {
     fn finish(&self) -> Outcome {
         let Some(record) = &self.active.record else { return Outcome::SampledOut };
         let mut record = lock(record);
-        if std::mem::replace(&mut record.is_ended, true) {
+        if record.is_ended {
             return Outcome::Off;
         }
+        record.is_ended = true;
         record.send(&self.active.context)
     }
 }
@@ -271,7 +272,7 @@ fn lock(record: &Mutex<Record>) -> MutexGuard<'_, Record> {
 }
 
 impl Record {
-    fn new(emitter: To, parent: Option<&Context>, name: &str) -> Record {
+    fn new(emitter: ClientRef, parent: Option<&Context>, name: &str) -> Record {
         Record {
             emitter,
             name: name.to_owned(),
@@ -286,14 +287,16 @@ impl Record {
             attributes: Encoded::default(),
             events: Encoded::default(),
             links: Encoded::default(),
-            dropped: [0; 3],
+            dropped_attributes: 0,
+            dropped_events: 0,
+            dropped_links: 0,
             is_ended: false,
         }
     }
 
     fn add_event(&mut self, name: &str, attributes: &[(&str, Value<'_>)]) {
         if self.events.len() >= SPAN_PARTS_MAX {
-            self.dropped[1] += 1;
+            self.dropped_events += 1;
             return;
         }
         let after = i64::try_from(self.started.elapsed().as_nanos()).unwrap_or(i64::MAX);
@@ -302,7 +305,7 @@ impl Record {
 
     fn add_link(&mut self, to: &Context) {
         if self.links.len() >= SPAN_PARTS_MAX {
-            self.dropped[2] += 1;
+            self.dropped_links += 1;
             return;
         }
         let flags = u32::from(to.flags()) | HAS_IS_REMOTE | if to.remote { IS_REMOTE } else { 0 };
@@ -328,7 +331,7 @@ impl Record {
             attributes: Some(&self.attributes),
             events: Some(&self.events),
             links: Some(&self.links),
-            dropped: self.dropped,
+            dropped: [self.dropped_attributes, self.dropped_events, self.dropped_links],
             ..SpanDraft::default()
         };
         let push = |emitter: &Emitter| {

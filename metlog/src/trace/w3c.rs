@@ -29,8 +29,8 @@ pub(super) fn parent(header: &str) -> Option<Context> {
         return None;
     }
     // A later version may add fields after another dash.
-    let may_follow = rest.is_empty() || (version != "00" && rest.starts_with('-'));
-    if version == "ff" || !may_follow {
+    let has_valid_end = rest.is_empty() || (version != "00" && rest.starts_with('-'));
+    if version == "ff" || !has_valid_end {
         return None;
     }
     let flags = u8::from_str_radix(flags, 16).ok()?;
@@ -76,21 +76,19 @@ pub(super) fn state<'h>(headers: impl Iterator<Item = &'h str>) -> String {
 fn shortened(mut members: Vec<&str>) -> String {
     let length = |members: &[&str]| members.iter().map(|member| member.len() + 1).sum::<usize>();
     while length(&members) > STATE_BYTES_MAX + 1 {
-        match members.iter().rposition(|member| member.len() > MEMBER_BYTES_LONG) {
-            Some(long) => drop(members.remove(long)),
-            None => drop(members.pop()),
-        }
+        let last_long = members.iter().rposition(|member| member.len() > MEMBER_BYTES_LONG);
+        members.remove(last_long.unwrap_or(members.len() - 1));
     }
     members.join(",")
 }
 
 fn is_key(key: &str) -> bool {
     let may_begin = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-    let may_stand = |byte: u8| may_begin(byte) || b"_-*/@".contains(&byte);
-    key.len() <= 256 && key.bytes().next().is_some_and(may_begin) && key.bytes().all(may_stand)
+    let is_allowed = |byte: u8| may_begin(byte) || b"_-*/@".contains(&byte);
+    key.len() <= 256 && key.bytes().next().is_some_and(may_begin) && key.bytes().all(is_allowed)
 }
 
 fn is_value(value: &str) -> bool {
-    let may_stand = |byte: u8| (0x20..=0x7e).contains(&byte) && byte != b',' && byte != b'=';
-    (1..=256).contains(&value.len()) && value.bytes().all(may_stand)
+    let is_allowed = |byte: u8| (0x20..=0x7e).contains(&byte) && byte != b',' && byte != b'=';
+    (1..=256).contains(&value.len()) && value.bytes().all(is_allowed)
 }

@@ -254,43 +254,43 @@ pub struct Decoded {
 impl Decoded {
     /// Refuses messages; `bytes` is the offending input.
     #[cold]
-    pub fn reject(&mut self, at: Entry, reason: &'static str, messages: u64, bytes: &[u8]) {
+    pub fn reject(&mut self, entry: Entry, reason: &'static str, messages: u64, bytes: &[u8]) {
         self.counts.reject(reason, messages);
         if messages > 0 && self.rejects.len() < REJECTS_MAX {
             let bytes = bytes[..bytes.len().min(REJECT_BYTES_MAX)].to_vec();
-            self.rejects.push(Reject { index: at.index, reason, bytes });
+            self.rejects.push(Reject { index: entry.index, reason, bytes });
         }
     }
 
     /// Adds a value to the open window, and counts it.
     #[inline(always)]
-    pub fn add(&mut self, sample: &Sample<'_>, state: &mut impl InOrder, at: Entry) {
-        self.add_typed(sample, TimerTypes::MILLISECONDS, state, at);
+    pub fn add(&mut self, sample: &Sample<'_>, state: &mut impl InOrder, entry: Entry) {
+        self.add_typed(sample, TimerTypes::MILLISECONDS, state, entry);
     }
 
     #[inline(always)]
-    pub(crate) fn add_typed(&mut self, sample: &Sample<'_>, types: TimerTypes, state: &mut impl InOrder, at: Entry) {
+    pub(crate) fn add_typed(&mut self, sample: &Sample<'_>, types: TimerTypes, state: &mut impl InOrder, entry: Entry) {
         match state.add_typed(sample, types) {
             Ok(()) => self.counts.fact(),
             Err(reason) => {
-                self.reject(at, reason, 1, sample.name);
+                self.reject(entry, reason, 1, sample.name);
                 state.bad_line();
             }
         }
     }
 
-    /// The third phase of decoding, which runs in journal order again: adds `samples` to the open window. `at`
+    /// The third phase of decoding, which runs in journal order again: adds `samples` to the open window. `entry`
     /// identifies the record.
-    pub fn settle(&mut self, state: &mut impl InOrder, at: Entry) {
-        self.settle_typed(TimerTypes::MILLISECONDS, state, at);
+    pub fn settle(&mut self, state: &mut impl InOrder, entry: Entry) {
+        self.settle_typed(TimerTypes::MILLISECONDS, state, entry);
     }
 
     /// Like [`Decoded::settle`], for a record whose timers were sent as this statsd type.
     #[doc(hidden)]
-    pub fn settle_typed(&mut self, types: TimerTypes, state: &mut impl InOrder, at: Entry) {
+    pub fn settle_typed(&mut self, types: TimerTypes, state: &mut impl InOrder, entry: Entry) {
         let mut samples = std::mem::take(&mut self.samples);
         for sample in samples.drain(..) {
-            self.add_typed(&sample.sample(), types, state, at);
+            self.add_typed(&sample.sample(), types, state, entry);
         }
         self.samples = samples;
     }

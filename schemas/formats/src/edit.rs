@@ -78,7 +78,7 @@ pub fn take_messages(
     scratch: &mut Scratch,
     out: &mut Decoded,
 ) -> Option<Redacted> {
-    let before = out.rows.of::<MessageRows>().len();
+    let rows_before = out.rows.of::<MessageRows>().len();
     let mut values = Vec::new();
     let mut keep = |part: &[u8]| values.extend(part.iter().chain(b"\n"));
     match code {
@@ -86,9 +86,10 @@ pub fn take_messages(
             let is_message = |at: usize| datagram[at..].starts_with(b"_e{") || datagram[at..].starts_with(b"_sc|");
             memchr::memchr_iter(b'_', datagram).find(|at| is_message(*at))?;
             for line in datagram.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty()) {
-                match line.starts_with(b"_e{") || line.starts_with(b"_sc|") {
-                    true => Statsd::enter(line, at, scratch, &mut AcceptAll, out),
-                    false => keep(line),
+                if line.starts_with(b"_e{") || line.starts_with(b"_sc|") {
+                    Statsd::enter(line, at, scratch, &mut AcceptAll, out)
+                } else {
+                    keep(line)
                 }
             }
         }
@@ -104,8 +105,9 @@ pub fn take_messages(
     }
     out.rejects.clear();
     let rejected = std::mem::take(&mut out.counts).rejected;
-    let left = Redacted { datagram: Some(values).filter(|values| !values.is_empty()), moved: Vec::new(), rejected };
-    (out.rows.of::<MessageRows>().len() > before).then_some(left)
+    let remainder =
+        Redacted { datagram: Some(values).filter(|values| !values.is_empty()), moved: Vec::new(), rejected };
+    (out.rows.of::<MessageRows>().len() > rows_before).then_some(remainder)
 }
 
 /// True if [`edit_spans`] can read the datagram, and the datagram may hold a span.

@@ -123,10 +123,10 @@ pub trait Format {
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted;
 
     /// The first phase of decoding, which runs in journal order and does the work that depends on that order.
-    fn enter(datagram: &[u8], at: Entry, scratch: &mut Scratch, state: &mut impl InOrder, out: &mut Decoded);
+    fn enter(datagram: &[u8], entry: Entry, scratch: &mut Scratch, state: &mut impl InOrder, out: &mut Decoded);
 
     /// The second phase of decoding, which may run in any order and produces rows and metric values.
-    fn decode(datagram: &[u8], at: Entry, scratch: &mut Scratch, out: &mut Decoded);
+    fn decode(datagram: &[u8], entry: Entry, scratch: &mut Scratch, out: &mut Decoded);
 
     /// Describes each message in the datagram as a JSON value, for an operator.
     ///
@@ -225,24 +225,24 @@ macro_rules! formats {
         pub fn enter(
             code: u8,
             datagram: &[u8],
-            at: Entry,
+            entry: Entry,
             scratch: &mut Scratch,
             state: &mut impl InOrder,
             out: &mut Decoded,
         ) {
             $($(#[$attribute])* if code == $module::$format::CODE && $module::$format::recognises(datagram) {
-                return $module::$format::enter(datagram, at, scratch, state, out);
+                return $module::$format::enter(datagram, entry, scratch, state, out);
             })*
         }
 
         /// See [`Format::decode`]. Counts the datagram, and refuses it if no format with this code recognises it.
         #[inline]
-        pub fn decode(code: u8, datagram: &[u8], at: Entry, scratch: &mut Scratch, out: &mut Decoded) {
+        pub fn decode(code: u8, datagram: &[u8], entry: Entry, scratch: &mut Scratch, out: &mut Decoded) {
             out.counts.datagrams += 1;
             $($(#[$attribute])* if code == $module::$format::CODE && $module::$format::recognises(datagram) {
-                return $module::$format::decode(datagram, at, scratch, out);
+                return $module::$format::decode(datagram, entry, scratch, out);
             })*
-            out.reject(at, unrecognised(datagram), 1, datagram);
+            out.reject(entry, unrecognised(datagram), 1, datagram);
         }
 
         /// See [`Format::describe`].

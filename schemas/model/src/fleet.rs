@@ -145,7 +145,9 @@ impl FleetStatus {
     pub fn new(mut listeners: Vec<ListenerRow>, error: Option<String>) -> FleetStatus {
         listeners.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         let mut total = Ledger::default();
-        listeners.iter().for_each(|row| total.add(&row.report.ledger));
+        for row in &listeners {
+            total.add(&row.report.ledger);
+        }
         FleetStatus { listeners, total, error }
     }
 
@@ -161,9 +163,9 @@ impl FleetStatus {
     pub fn batch(&self) -> Result<RecordBatch, ArrowError> {
         let rows = || self.listeners.iter();
         let text =
-            |of: fn(&ListenerRow) -> Option<&str>| -> ArrayRef { Arc::new(StringArray::from_iter(rows().map(of))) };
-        let number = |of: &dyn Fn(&Report) -> Option<u64>| -> ArrayRef {
-            Arc::new(rows().map(|row| i64::try_from(of(&row.report)?).ok()).collect::<Int64Array>())
+            |get: fn(&ListenerRow) -> Option<&str>| -> ArrayRef { Arc::new(StringArray::from_iter(rows().map(get))) };
+        let number = |get: &dyn Fn(&Report) -> Option<u64>| -> ArrayRef {
+            Arc::new(rows().map(|row| i64::try_from(get(&row.report)?).ok()).collect::<Int64Array>())
         };
         let counts = counts().map(|(name, count)| (name, number(&|report| Some(count(&report.ledger)))));
         let contacts = TimestampMicrosecondArray::from_iter_values(rows().map(|row| row.last_contact));

@@ -105,8 +105,8 @@ impl MergeStatus {
         let mut stopped = Vec::new();
         let mut sentences = Vec::new();
         for table in &tables {
-            let waiting = self.backlogs.get(*table).map(|backlog| (size(backlog.bytes), backlog));
-            sentences.push(match (self.outlook(warehouse, table, now), waiting) {
+            let backlog_and_size = self.backlogs.get(*table).map(|backlog| (size(backlog.bytes), backlog));
+            sentences.push(match (self.outlook(warehouse, table, now), backlog_and_size) {
                 (Outlook::CatchesUp(seconds), Some((bytes, _))) => {
                     format!(
                         "Merging of {table} is catching up: at least {bytes} left, for about {} min.",

@@ -111,9 +111,10 @@ impl MessageRows {
     /// Starts a row, discarding any uncommitted one.
     #[inline]
     pub fn begin(&mut self) -> Row<'_> {
-        if std::mem::replace(&mut self.has_open_row, true) {
+        if self.has_open_row {
             self.rollback();
         }
+        self.has_open_row = true;
         Row {
             rows: self,
             timestamp: None,
@@ -269,9 +270,9 @@ impl Row<'_> {
 
     /// Attaches a stream to the row. If that would repeat a key, copies the stream's fields into the row instead.
     fn add_stream(&mut self, stream: StreamId) {
-        let own = self.fields();
+        let own_range = self.fields();
         let MessageRows { streams, keys, timestamp, .. } = &mut *self.rows;
-        if streams.share(stream, timestamp.len(), own.map(|at| keys.get(at))) {
+        if streams.share(stream, timestamp.len(), own_range.map(|at| keys.get(at))) {
             return;
         }
         let streams = std::mem::take(streams);
@@ -303,11 +304,13 @@ impl Row<'_> {
     /// Looks up a field's value, preferring the fields in `own_fields`. Such a field is stored as `key#2` if another
     /// key of the message had already taken its name.
     pub fn field_value(&self, key: &str) -> Option<&str> {
-        let all = self.fields();
-        let second = format!("{key}#2");
-        let own = all.start + self.own_fields.start..all.start + self.own_fields.end;
-        let find = |places, key: &str| self.rows.keys.find(places, key.as_bytes());
-        let at = find(own.clone(), key).or_else(|| find(own, &second)).or_else(|| find(all, key))?;
+        let all_fields = self.fields();
+        let numbered_key = format!("{key}#2");
+        let own_range = all_fields.start + self.own_fields.start..all_fields.start + self.own_fields.end;
+        let find = |range, key: &str| self.rows.keys.find(range, key.as_bytes());
+        let at = find(own_range.clone(), key)
+            .or_else(|| find(own_range, &numbered_key))
+            .or_else(|| find(all_fields, key))?;
         self.rows.values.text(at)
     }
 
@@ -364,7 +367,9 @@ impl Row<'_> {
         let rows = self.rows;
         if let Some(Order { latest, delay }) = &mut rows.order {
             let stated = self.timestamp.unwrap_or(received_at);
-            *delay += i64::from(stated <= *latest);
+            if stated <= *latest {
+                *delay += 1;
+            }
             *latest = stated.max(*latest);
             received_at = received_at.saturating_add(*delay);
         }

@@ -252,14 +252,14 @@ impl SenderRow {
     /// # Errors
     /// If Arrow refuses the columns, which would be a bug.
     pub fn batch(rows: &[SenderRow]) -> Result<RecordBatch, ArrowError> {
-        let text = |of: fn(&SenderRow) -> &str| -> ArrayRef {
-            Arc::new(rows.iter().map(|row| Some(of(row))).collect::<StringArray>())
+        let text = |get: fn(&SenderRow) -> &str| -> ArrayRef {
+            Arc::new(rows.iter().map(|row| Some(get(row))).collect::<StringArray>())
         };
-        let number = |of: fn(&SenderRow) -> u64| -> ArrayRef {
-            Arc::new(rows.iter().map(|row| i64::try_from(of(row)).ok()).collect::<Int64Array>())
+        let number = |get: fn(&SenderRow) -> u64| -> ArrayRef {
+            Arc::new(rows.iter().map(|row| i64::try_from(get(row)).ok()).collect::<Int64Array>())
         };
-        let time = |of: fn(&SenderRow) -> i64| -> ArrayRef {
-            Arc::new(rows.iter().map(|row| Some(of(row))).collect::<TimestampMicrosecondArray>().with_timezone("UTC"))
+        let time = |get: fn(&SenderRow) -> i64| -> ArrayRef {
+            Arc::new(rows.iter().map(|row| Some(get(row))).collect::<TimestampMicrosecondArray>().with_timezone("UTC"))
         };
         let columns = [
             ("sender", text(|row| &row.sender)),

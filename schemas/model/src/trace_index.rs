@@ -108,9 +108,9 @@ pub fn to_merge(objects: &[(IndexPath, u64)]) -> Option<(Vec<IndexPath>, IndexPa
             let merged = IndexPath { level: level + 1, last: last.last, ..first.clone() };
             // The group is not merged if an object of a higher level overlaps its range of segments. One of the two
             // objects could then appear to be covered by the other, and readers would skip it.
-            let between =
+            let overlaps =
                 |path: &IndexPath| path.level > level && merged.first <= path.last && path.first <= merged.last;
-            if bytes <= MERGED_BYTES_MAX && !objects.iter().any(|(path, _)| between(path)) {
+            if bytes <= MERGED_BYTES_MAX && !objects.iter().any(|(path, _)| overlaps(path)) {
                 return Some((inputs, merged));
             }
         }

@@ -90,23 +90,23 @@ impl Budget {
         Budget(Arc::new(Inner { bytes_max, used, refused, reserving }))
     }
 
-    /// Reserves bytes for the use `of`, until the reservation is dropped. If too few bytes are left, counts a refusal
-    /// and returns `None`.
-    pub fn reserve(&self, of: Use, bytes: u64) -> Option<Reservation> {
-        let mut reservation = Reservation { budget: self.clone(), of, bytes: 0 };
+    /// Reserves bytes for the use `purpose`, until the reservation is dropped. If too few bytes are left, counts a
+    /// refusal and returns `None`.
+    pub fn reserve(&self, purpose: Use, bytes: u64) -> Option<Reservation> {
+        let mut reservation = Reservation { budget: self.clone(), purpose, bytes: 0 };
         reservation.grow(bytes).then_some(reservation)
     }
 
     /// Reserves bytes even if that exceeds the budget. This is for work that must not be refused, because finishing the
     /// work frees memory.
-    pub fn charge(&self, of: Use, bytes: u64) -> Reservation {
-        self.0.used[of as usize].fetch_add(bytes, Ordering::Relaxed);
-        Reservation { budget: self.clone(), of, bytes }
+    pub fn charge(&self, purpose: Use, bytes: u64) -> Reservation {
+        self.0.used[purpose as usize].fetch_add(bytes, Ordering::Relaxed);
+        Reservation { budget: self.clone(), purpose, bytes }
     }
 
     /// The most that one use may have, in bytes.
-    pub fn share(&self, of: Use) -> u64 {
-        let divisor = match of {
+    pub fn share(&self, purpose: Use) -> u64 {
+        let divisor = match purpose {
             Use::Series => 4,
             Use::Intake | Use::Live => 8,
             Use::Rows => 16,
@@ -118,17 +118,21 @@ impl Budget {
     /// The bytes in use, not counting [`Use::Waiting`]: rows that wait for the store are evicted as soon as their
     /// memory is needed.
     pub fn committed(&self) -> u64 {
-        Use::ALL.iter().filter(|of| **of != Use::Waiting).map(|of| self.used_by(*of)).fold(0, u64::saturating_add)
+        Use::ALL
+            .iter()
+            .filter(|purpose| **purpose != Use::Waiting)
+            .map(|purpose| self.used_by(*purpose))
+            .fold(0, u64::saturating_add)
     }
 
     /// Records the current size of a measured use. A use that is measured must have no reservations.
-    pub fn measured(&self, of: Use, bytes: u64) {
-        self.0.used[of as usize].store(bytes, Ordering::Relaxed);
+    pub fn measured(&self, purpose: Use, bytes: u64) {
+        self.0.used[purpose as usize].store(bytes, Ordering::Relaxed);
     }
 
     /// Counts an out-of-memory refusal that involved no reservation.
-    pub fn refuse(&self, of: Use) {
-        self.0.refused[of as usize].fetch_add(1, Ordering::Relaxed);
+    pub fn refuse(&self, purpose: Use) {
+        self.0.refused[purpose as usize].fetch_add(1, Ordering::Relaxed);
     }
 
     /// The budget's size in bytes.
@@ -137,18 +141,18 @@ impl Budget {
     }
 
     /// Bytes taken by one use.
-    pub fn used_by(&self, of: Use) -> u64 {
-        self.0.used[of as usize].load(Ordering::Relaxed)
+    pub fn used_by(&self, purpose: Use) -> u64 {
+        self.0.used[purpose as usize].load(Ordering::Relaxed)
     }
 
     /// Total bytes in use; measured uses can exceed the budget.
     pub fn used(&self) -> u64 {
-        Use::ALL.iter().map(|of| self.used_by(*of)).fold(0, u64::saturating_add)
+        Use::ALL.iter().map(|purpose| self.used_by(*purpose)).fold(0, u64::saturating_add)
     }
 
     /// The number of refusals for a use.
-    pub fn refused(&self, of: Use) -> u64 {
-        self.0.refused[of as usize].load(Ordering::Relaxed)
+    pub fn refused(&self, purpose: Use) -> u64 {
+        self.0.refused[purpose as usize].load(Ordering::Relaxed)
     }
 }
 
@@ -156,7 +160,7 @@ impl Budget {
 #[derive(Debug)]
 pub struct Reservation {
     budget: Budget,
-    of: Use,
+    purpose: Use,
     bytes: u64,
 }
 
@@ -169,24 +173,24 @@ impl Reservation {
     /// Grows the reservation to `bytes` in total. If too few bytes are left, leaves the reservation unchanged, counts a
     /// refusal and returns false.
     pub fn grow(&mut self, bytes: u64) -> bool {
-        let more = bytes.saturating_sub(self.bytes);
+        let added = bytes.saturating_sub(self.bytes);
         let inner = &self.budget.0;
         let _guard = inner.reserving.lock().unwrap_or_else(PoisonError::into_inner);
-        let left = inner.bytes_max.saturating_sub(self.budget.committed());
-        if more > left.min(self.budget.share(self.of).saturating_sub(self.budget.used_by(self.of))) {
-            self.budget.refuse(self.of);
+        let available = inner.bytes_max.saturating_sub(self.budget.committed());
+        if added > available.min(self.budget.share(self.purpose).saturating_sub(self.budget.used_by(self.purpose))) {
+            self.budget.refuse(self.purpose);
             return false;
         }
-        inner.used[self.of as usize].fetch_add(more, Ordering::Relaxed);
-        self.bytes += more;
+        inner.used[self.purpose as usize].fetch_add(added, Ordering::Relaxed);
+        self.bytes += added;
         true
     }
 
     /// Releases everything above `bytes`.
     pub fn shrink(&mut self, bytes: u64) {
-        let less = self.bytes.saturating_sub(bytes);
-        self.budget.0.used[self.of as usize].fetch_sub(less, Ordering::Relaxed);
-        self.bytes -= less;
+        let freed = self.bytes.saturating_sub(bytes);
+        self.budget.0.used[self.purpose as usize].fetch_sub(freed, Ordering::Relaxed);
+        self.bytes -= freed;
     }
 }
 

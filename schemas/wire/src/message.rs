@@ -44,8 +44,8 @@ impl Severity {
         if let Ok(number) = text.parse::<u8>() {
             return Severity::new(number);
         }
-        let of_name = |(_, names): &&(Severity, &[&str])| names.iter().any(|name| name.eq_ignore_ascii_case(text));
-        Severity::NAMES.iter().find(of_name).map(|(found, _)| *found)
+        let has_name = |(_, names): &&(Severity, &[&str])| names.iter().any(|name| name.eq_ignore_ascii_case(text));
+        Severity::NAMES.iter().find(has_name).map(|(found, _)| *found)
     }
 
     /// The display name, such as `warning`.

@@ -40,7 +40,7 @@ pub fn append(to: &mut Vec<u8>, bytes: &[u8]) {
     fn copy<const N: usize>(to: &mut [MaybeUninit<u8>], bytes: &[u8]) {
         // The pieces are read into arrays first. Otherwise the compiler would merge the copies of all sizes into one
         // call of `memcpy`.
-        let piece = |at: usize| std::array::from_fn::<_, N, _>(|nth| bytes[at..][..N][nth]);
+        let piece = |at: usize| std::array::from_fn::<_, N, _>(|index| bytes[at..][..N][index]);
         let last = bytes.len() - N;
         let head = piece(0);
         let tail = piece(last);
@@ -84,10 +84,10 @@ pub fn repeat_tail<T: Copy>(items: &mut Vec<T>, start: usize, times: usize) {
 #[inline(always)]
 pub fn find(bytes: &[u8], matches: impl Fn(u64) -> u64) -> Option<usize> {
     let (words, rest) = bytes.as_chunks();
-    for (nth, word) in words.iter().enumerate() {
+    for (index, word) in words.iter().enumerate() {
         let marks = matches(u64::from_le_bytes(*word));
         if marks != 0 {
-            return Some(8 * nth + marks.trailing_zeros() as usize / 8);
+            return Some(8 * index + marks.trailing_zeros() as usize / 8);
         }
     }
     rest.iter().position(|byte| matches(u64::from(*byte)) & 0x80 != 0).map(|at| 8 * words.len() + at)
@@ -117,7 +117,7 @@ fn fold(a: &[u8], b: &[u8], combine: impl Fn(u64, u64) -> u64) -> u64 {
     let pieces = match a.len() {
         0 => Some(0),
         len @ 1..4 => {
-            Some([0, len / 2, len - 1].into_iter().fold(0, |all, at| all | combine(a[at].into(), b[at].into())))
+            Some([0, len / 2, len - 1].into_iter().fold(0, |bits, at| bits | combine(a[at].into(), b[at].into())))
         }
         4..8 => ends(a, b, half),
         8..=16 => ends(a, b, long),
@@ -138,7 +138,7 @@ fn ends<const N: usize>(a: &[u8], b: &[u8], combine: impl Fn(&[u8; N], &[u8; N])
 #[inline(never)]
 fn fold_long(a: &[u8], b: &[u8], combine: impl Fn(&[u8; 8], &[u8; 8]) -> u64) -> u64 {
     let last = ends(a, b, &combine).unwrap_or(u64::MAX);
-    a.as_chunks().0.iter().zip(b.as_chunks().0).fold(last, |all, (a, b)| all | combine(a, b))
+    a.as_chunks().0.iter().zip(b.as_chunks().0).fold(last, |bits, (a, b)| bits | combine(a, b))
 }
 
 #[cfg(test)]

@@ -145,7 +145,7 @@ impl From<f32> for Value<'_> {
     }
 }
 
-macro_rules! whole {
+macro_rules! from_integer {
     ($($number:ty),*) => {
         $(impl From<$number> for Value<'_> {
             fn from(number: $number) -> Self {
@@ -155,7 +155,7 @@ macro_rules! whole {
     };
 }
 
-whole!(i64, i32, i16, i8, u32, u16, u8);
+from_integer!(i64, i32, i16, i8, u32, u16, u8);
 
 /// Saturates at the largest `i64`.
 impl From<u64> for Value<'_> {

@@ -303,13 +303,13 @@ impl<'a> Iterator for Messages<'a> {
 
 /// The next frame; iteration ends after one that overruns the datagram.
 #[inline(always)]
-fn next_frame<'a>(left: &mut &'a [u8]) -> Option<Result<&'a [u8], Refusal>> {
-    if left.is_empty() {
+fn next_frame<'a>(rest: &mut &'a [u8]) -> Option<Result<&'a [u8], Refusal>> {
+    if rest.is_empty() {
         return None;
     }
-    let mut reader = Reader::new(left);
+    let mut reader = Reader::new(rest);
     let body = reader.frame();
-    *left = if body.is_ok() { reader.rest } else { &[] };
+    *rest = if body.is_ok() { reader.rest } else { &[] };
     Some(body)
 }
 
@@ -372,16 +372,16 @@ fn read_message<'a>(body: &'a [u8], header: &Header<'a>) -> Result<MessageView<'
     })
 }
 
-/// Reads a count, then `count * each` strings; also returns whether all the strings are UTF-8.
+/// Reads a count, then `count * texts_per_item` strings; also returns whether all the strings are UTF-8.
 #[inline(always)]
-fn read_texts<'a>(reader: &mut Reader<'a>, each: u64) -> Result<(Texts<'a>, bool), Refusal> {
+fn read_texts<'a>(reader: &mut Reader<'a>, texts_per_item: u64) -> Result<(Texts<'a>, bool), Refusal> {
     let count = reader.varint()?;
     let start = reader.rest;
-    let mut valid = true;
-    for _ in 0..count.saturating_mul(each) {
-        valid &= short::utf8(reader.text()?).is_ok();
+    let mut is_utf8 = true;
+    for _ in 0..count.saturating_mul(texts_per_item) {
+        is_utf8 &= short::utf8(reader.text()?).is_ok();
     }
-    Ok((Texts { rest: reader.taken_since(start) }, valid))
+    Ok((Texts { rest: reader.taken_since(start) }, is_utf8))
 }
 
 fn unzigzag(value: u64) -> i64 {

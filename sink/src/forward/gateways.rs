@@ -156,19 +156,21 @@ impl Gateways {
         Ok(Gateways { client, token, urls, name: name.to_owned(), timeout: config.timeout, first, patience })
     }
 
-    fn request(&self, method: Method, at: usize, path: &str) -> RequestBuilder {
-        let url = format!("{}{PATH}/{}{path}", self.urls[at], self.name);
+    fn request(&self, method: Method, gateway: usize, path: &str) -> RequestBuilder {
+        let url = format!("{}{PATH}/{}{path}", self.urls[gateway], self.name);
         self.client.request(method, url).header(AUTHORIZATION, self.token.value())
     }
 
     /// Fails if no gateway accepts the token, or if the gateways do not all have the same warehouse.
     pub(super) async fn check(&self) -> Result<(), Refused> {
         let checked = self.check_each().await;
-        let is_split = checked.iter().any(|(_, checked)| matches!(checked, Checked::OtherWarehouse(_)));
+        let has_several_warehouses = checked.iter().any(|(_, checked)| matches!(checked, Checked::OtherWarehouse(_)));
         let faults = checked.iter().filter(|(_, checked)| checked.is_fault());
         let faults: Vec<_> = faults.map(|(url, checked)| format!("{url}: {checked}")).collect();
-        if !is_split && faults.len() < checked.len() {
-            faults.iter().for_each(|fault| tracing::warn!("{}: {fault}", super::NAME));
+        if !has_several_warehouses && faults.len() < checked.len() {
+            for fault in &faults {
+                tracing::warn!("{}: {fault}", super::NAME);
+            }
             return Ok(());
         }
         Err(Refused { kinds: vec![Kind::Other], message: faults.join("; ") })
@@ -177,7 +179,7 @@ impl Gateways {
     /// Asks each gateway whether it accepts the token, and which warehouse it has.
     pub(super) async fn check_each(&self) -> Vec<(String, Checked)> {
         let ask_all = || {
-            let ask = |at| exchange(self.request(Method::GET, at, "").timeout(REMOTE_TIMEOUT), 0);
+            let ask = |gateway| exchange(self.request(Method::GET, gateway, "").timeout(REMOTE_TIMEOUT), 0);
             join_all((0..self.urls.len()).map(ask))
         };
         let mut checked = self.compare(ask_all().await);
@@ -191,39 +193,43 @@ impl Gateways {
 
     fn compare(&self, responses: Vec<Result<Done, Failure>>) -> Vec<(String, Checked)> {
         let mut first: Option<(&String, Vec<String>)> = None;
-        let mut all = Vec::new();
+        let mut results = Vec::new();
         for (url, response) in self.urls.iter().zip(responses) {
             let checked = match response {
                 Err(failure) => Checked::Unusable(printable(&failure.message)),
                 Ok(done) if done.warehouse.is_empty() => Checked::UnknownWarehouse,
                 Ok(done) => {
                     let (first_url, ids) = first.get_or_insert_with(|| (url, done.warehouse.clone()));
-                    match done.warehouse.iter().any(|id| ids.contains(id)) {
-                        true => Checked::Usable,
-                        false => Checked::OtherWarehouse((*first_url).clone()),
+                    if done.warehouse.iter().any(|id| ids.contains(id)) {
+                        Checked::Usable
+                    } else {
+                        Checked::OtherWarehouse((*first_url).clone())
                     }
                 }
             };
-            all.push((url.clone(), checked));
+            results.push((url.clone(), checked));
         }
-        all
+        results
     }
 
     /// Posts a segment to one gateway after another, until one confirms that it has stored `messages` messages.
     pub(super) async fn store(&self, id: &str, body: Bytes, messages: u64) -> Result<(), Refused> {
         let path = format!("/{id}/segment");
         let has_stalled = &AtomicBool::new(false);
-        let attempt = |at| {
-            let request = self.request(Method::POST, at, &path);
+        let attempt = |gateway| {
+            let request = self.request(Method::POST, gateway, &path);
             let sent = self.patience.send(request, body.clone(), move |request| exchange(request, messages));
             async move {
-                sent.await.unwrap_or_else(|stalled| {
-                    has_stalled.store(true, Ordering::Relaxed);
-                    Err(Failure { kind: Kind::Other, message: stalled.to_string() })
-                })
+                match sent.await {
+                    Ok(response) => response,
+                    Err(stalled) => {
+                        has_stalled.store(true, Ordering::Relaxed);
+                        Err(Failure { kind: Kind::Other, message: stalled.to_string() })
+                    }
+                }
             }
         };
-        let stored = self.in_turn(attempt).await;
+        let stored = self.try_each_gateway(attempt).await;
         // Raise the time limit only if all gateways have failed. If another gateway succeeded, the link is not slow.
         if stored.is_err() && has_stalled.load(Ordering::Relaxed) {
             self.patience.grow(body.len());
@@ -241,33 +247,36 @@ impl Gateways {
     ) -> Result<Done, Refused> {
         let path = format!("/{id}/{action}");
         let body = json!(body).to_string();
-        self.in_turn(|at| exchange(self.request(Method::POST, at, &path).body(body.clone()).timeout(limit), 0)).await
+        self.try_each_gateway(|gateway| {
+            exchange(self.request(Method::POST, gateway, &path).body(body.clone()).timeout(limit), 0)
+        })
+        .await
     }
 
-    async fn in_turn<F>(&self, attempt: impl Fn(usize) -> F) -> Result<Done, Refused>
+    async fn try_each_gateway<F>(&self, attempt: impl Fn(usize) -> F) -> Result<Done, Refused>
     where
         F: Future<Output = Result<Done, Failure>>,
     {
         let first = self.first.load(Ordering::Relaxed);
         let mut kinds = Vec::new();
         let mut messages = Vec::new();
-        for nth in 0..self.urls.len() {
-            let at = (first + nth) % self.urls.len();
+        for offset in 0..self.urls.len() {
+            let gateway = (first + offset) % self.urls.len();
             // If the caller cancels this attempt, its next request starts at the next gateway.
-            self.first.store(at + 1, Ordering::Relaxed);
-            let Failure { kind, message } = match attempt(at).await {
+            self.first.store(gateway + 1, Ordering::Relaxed);
+            let Failure { kind, message } = match attempt(gateway).await {
                 Ok(done) => {
-                    self.first.store(at, Ordering::Relaxed);
+                    self.first.store(gateway, Ordering::Relaxed);
                     return Ok(done);
                 }
                 Err(failure) => failure,
             };
             kinds.push(kind);
-            messages.push(format!("{}: {message}", self.urls[at]));
+            messages.push(format!("{}: {message}", self.urls[gateway]));
             // The segment's number is already used for other rows. Do not try the next gateway, which may run an older
             // release that would overwrite those rows.
             if kind == Kind::Reused {
-                self.first.store(at, Ordering::Relaxed);
+                self.first.store(gateway, Ordering::Relaxed);
                 break;
             }
         }
@@ -292,7 +301,7 @@ async fn exchange(request: RequestBuilder, stored: u64) -> Result<Done, Failure>
     let status = response.status();
     let response: Value = serde_json::from_slice(&body).unwrap_or_default();
     let error = &response["error"];
-    let (kind, why) = match Done::deserialize(&response) {
+    let (kind, reason) = match Done::deserialize(&response) {
         Ok(done) if status == StatusCode::OK && done.stored == stored => return Ok(done),
         _ if status == StatusCode::NOT_FOUND => (Kind::Other, NO_GATEWAY),
         _ => (
@@ -300,7 +309,7 @@ async fn exchange(request: RequestBuilder, stored: u64) -> Result<Done, Failure>
             error["message"].as_str().unwrap_or("this is not a gateway's response"),
         ),
     };
-    Err(Failure { kind, message: format!("{status}: {why}") })
+    Err(Failure { kind, message: format!("{status}: {reason}") })
 }
 
 impl Registry for Gateways {

@@ -31,16 +31,16 @@ pub enum Rule {
 /// Combines the points that carbon would store under the same path. All points must have the same time.
 pub fn merge(points: Vec<(Point, Rule)>) -> Vec<Point> {
     // For each input point, the index of its merged point in the result.
-    let mut places = Vec::with_capacity(points.len());
+    let mut merged_indices = Vec::with_capacity(points.len());
     let mut by_path = HashMap::with_capacity(points.len());
     for (point, _) in &points {
         let next = by_path.len();
-        places.push(*by_path.entry(stored_path(&point.path)).or_insert(next));
+        merged_indices.push(*by_path.entry(stored_path(&point.path)).or_insert(next));
     }
     let mut merged: Vec<(Point, Rule)> = Vec::with_capacity(by_path.len());
     drop(by_path);
-    for ((point, rule), place) in points.into_iter().zip(places) {
-        let Some((first, first_rule)) = merged.get_mut(place) else {
+    for ((point, rule), index) in points.into_iter().zip(merged_indices) {
+        let Some((first, first_rule)) = merged.get_mut(index) else {
             merged.push((point, rule));
             continue;
         };
@@ -54,14 +54,17 @@ fn combine((a, rule_a): (f64, Rule), (b, rule_b): (f64, Rule)) -> (f64, Rule) {
     match (rule_a, rule_b) {
         (Rule::Largest, Rule::Largest) => (a.max(b), Rule::Largest),
         (Rule::Smallest, Rule::Smallest) => (a.min(b), Rule::Smallest),
-        (Rule::Mean { samples: in_a }, Rule::Mean { samples: in_b }) => {
-            let samples = in_a + in_b;
-            ((a * in_a + b * in_b) / samples, Rule::Mean { samples })
+        (Rule::Mean { samples: samples_a }, Rule::Mean { samples: samples_b }) => {
+            let samples = samples_a + samples_b;
+            ((a * samples_a + b * samples_b) / samples, Rule::Mean { samples })
         }
-        (Rule::Deviation { samples: in_a, mean: mean_a }, Rule::Deviation { samples: in_b, mean: mean_b }) => {
-            let samples = in_a + in_b;
-            let mean = (mean_a * in_a + mean_b * in_b) / samples;
-            let squares = in_a * (a * a + (mean_a - mean).powi(2)) + in_b * (b * b + (mean_b - mean).powi(2));
+        (
+            Rule::Deviation { samples: samples_a, mean: mean_a },
+            Rule::Deviation { samples: samples_b, mean: mean_b },
+        ) => {
+            let samples = samples_a + samples_b;
+            let mean = (mean_a * samples_a + mean_b * samples_b) / samples;
+            let squares = samples_a * (a * a + (mean_a - mean).powi(2)) + samples_b * (b * b + (mean_b - mean).powi(2));
             ((squares / samples).sqrt(), Rule::Deviation { samples, mean })
         }
         _ => (a + b, Rule::Sum),

@@ -47,7 +47,7 @@ const STALL_MAX: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub struct Graphite {
     config: Config,
-    last: Flush,
+    last_flush: Flush,
     /// The flush interval, in µs. At least one second, which is carbon's resolution.
     interval: i64,
     confirm_after: Duration,
@@ -56,16 +56,16 @@ pub struct Graphite {
     queue: Option<Arc<Queue>>,
     /// The sender that is used if the sink has no queue. The caller is waiting, so this sender skips the pause that
     /// `confirm_after` puts before each write.
-    direct: Sender,
+    direct_sender: Sender,
 }
 
 impl Graphite {
     /// Creates the sink, which connects on the first write.
     pub fn new(config: Config) -> Graphite {
         Graphite {
-            direct: Sender::new(config.clone(), Duration::ZERO, false),
+            direct_sender: Sender::new(config.clone(), Duration::ZERO, false),
             config,
-            last: Flush::default(),
+            last_flush: Flush::default(),
             interval: 10 * SECOND,
             confirm_after: CONFIRM_AFTER,
             has_running_totals: true,
@@ -114,17 +114,20 @@ impl Graphite {
         Sender::new(Config { write_timeout, ..self.config.clone() }, self.confirm_after, !self.has_running_totals)
     }
 
-    /// Queues or sends the points that `make` returns, and returns their size in bytes. `values` is the number of
-    /// statsd values that the points were made from.
-    async fn send(&mut self, segment: u64, values: u64, make: impl MakePoints) -> Result<usize, SinkError> {
+    /// Queues or sends the points that `make_points` returns, and returns their size in bytes. `values` is the number
+    /// of statsd values that the points were made from.
+    async fn send(&mut self, segment: u64, values: u64, make_points: impl MakePoints) -> Result<usize, SinkError> {
         if let Some(queue) = &self.queue {
-            self.last.failed_at = queue.failed_at.load(Ordering::Relaxed);
-            return queue.add(segment, values, make).await;
+            self.last_flush.failed_at = queue.failed_at.load(Ordering::Relaxed);
+            return queue.add(segment, values, make_points).await;
         }
         let mut bytes = 0;
-        for points in make(&mut Totals::default()).points.chunks(PART_POINTS_MAX) {
+        for points in make_points(&mut Totals::default()).points.chunks(PART_POINTS_MAX) {
             let batch = encode(points, self.config.protocol);
-            self.direct.send(&batch).await.inspect_err(|_| self.last.failed_at = seconds_now())?;
+            if let Err(error) = self.direct_sender.send(&batch).await {
+                self.last_flush.failed_at = seconds_now();
+                return Err(error);
+            }
             bytes += batch.len();
         }
         Ok(bytes)
@@ -135,13 +138,14 @@ impl Graphite {
         // One window at a time: after an outage there are many, and their combined points would be large.
         for window in &batch.windows {
             let started = Instant::now();
-            let points = window_points(window, Some(&self.last), &self.config);
-            self.last.calculation_ms = whole_ms(started);
+            let points = window_points(window, Some(&self.last_flush), &self.config);
+            self.last_flush.calculation_ms = elapsed_ms(started);
             let started = Instant::now();
             let bytes = self
                 .send(segment, window.values, move |totals: &mut Totals| totals.add_window(segment, points))
                 .await?;
-            self.last = Flush { write_ms: whole_ms(started), bytes, ended_at: seconds_now(), ..self.last };
+            self.last_flush =
+                Flush { write_ms: elapsed_ms(started), bytes, ended_at: seconds_now(), ..self.last_flush };
         }
         let values: Vec<_> = batch.rows[Table::Metrics].iter().filter_map(timestamped::values).flatten().collect();
         let count = values.len() as u64;
@@ -157,7 +161,7 @@ impl Graphite {
     }
 }
 
-fn whole_ms(since: Instant) -> f64 {
+fn elapsed_ms(since: Instant) -> f64 {
     since.elapsed().as_millis() as f64
 }
 

@@ -44,18 +44,18 @@ pub struct WindowPoints {
 }
 
 /// Converts a window to points, stamped with the window's end in whole seconds. Of several windows within one second,
-/// Graphite keeps the last. If `last` is `None`, statsd's statistics about itself are left out.
-pub fn window_points(window: &Window, last: Option<&Flush>, config: &Config) -> WindowPoints {
+/// Graphite keeps the last. If `last_flush` is `None`, statsd's statistics about itself are left out.
+pub fn window_points(window: &Window, last_flush: Option<&Flush>, config: &Config) -> WindowPoints {
     let mut points = Points::new(&window.hostname, window.end, window.length, config);
     // Leave out metlog's counters of lost data, because Graphite should get only what statsd would send.
     let rows = || window.rows.iter().filter(|row| !LOSS_COUNTERS.contains(&&*row.name));
     for row in rows() {
         points.metric(row);
     }
-    if let Some(last) = last {
-        points.own_statistics(window, rows().count(), last);
+    if let Some(last_flush) = last_flush {
+        points.add_statsd_statistics(window, rows().count(), last_flush);
     }
-    WindowPoints { points: merge(points.made), at: points.at, counters: points.counters }
+    WindowPoints { points: merge(points.unmerged), at: points.at, counters: points.counters }
 }
 
 /// The contribution of one statsd value with its own timestamp to one of carbon's points.
@@ -86,7 +86,11 @@ pub fn shares(values: &[Timestamped], interval: i64, config: &Config) -> Vec<Sha
             Some(id) => Series::Counter(*id),
             None => Series::Gauge(serde_json::json!([metric.name, metric.tags]).to_string()),
         };
-        shares.extend(points.made.into_iter().map(|(point, _)| Share { point, time: *time, series: series.clone() }));
+        shares.extend(points.unmerged.into_iter().map(|(point, _)| Share {
+            point,
+            time: *time,
+            series: series.clone(),
+        }));
     }
     shares
 }
@@ -99,7 +103,7 @@ fn counter_id(name: &str, tags: &str) -> u64 {
 }
 
 struct Points {
-    made: Vec<(Point, Rule)>,
+    unmerged: Vec<(Point, Rule)>,
     counters: Vec<u64>,
     protocol: Protocol,
     naming: Naming,
@@ -114,10 +118,10 @@ impl Points {
         let prefix = naming.prefix_of(hostname);
         let seconds = length as f64 / SECOND as f64;
         let at = time.div_euclid(SECOND);
-        Points { made: Vec::new(), counters: Vec::new(), protocol: config.protocol, naming, prefix, at, seconds }
+        Points { unmerged: Vec::new(), counters: Vec::new(), protocol: config.protocol, naming, prefix, at, seconds }
     }
 
-    fn own_statistics(&mut self, window: &Window, series: usize, last: &Flush) {
+    fn add_statsd_statistics(&mut self, window: &Window, series_count: usize, last_flush: &Flush) {
         let counters = [
             ("statsd.bad_lines_seen", window.bad_lines),
             ("statsd.packets_received", window.packets),
@@ -127,13 +131,13 @@ impl Points {
             self.counter(name, "", count as f64);
         }
         let namespace = if self.naming.legacy_namespace { "" } else { "stats." };
-        self.add(namespace, "statsd", ".numStats", "", (series + counters.len()) as f64, Rule::Sum);
+        self.add(namespace, "statsd", ".numStats", "", (series_count + counters.len()) as f64, Rule::Sum);
         for (name, value) in [
-            (".graphiteStats.calculationtime", last.calculation_ms),
-            (".graphiteStats.last_exception", last.failed_at as f64),
-            (".graphiteStats.last_flush", last.ended_at as f64),
-            (".graphiteStats.flush_time", last.write_ms),
-            (".graphiteStats.flush_length", last.bytes as f64),
+            (".graphiteStats.calculationtime", last_flush.calculation_ms),
+            (".graphiteStats.last_exception", last_flush.failed_at as f64),
+            (".graphiteStats.last_flush", last_flush.ended_at as f64),
+            (".graphiteStats.flush_time", last_flush.write_ms),
+            (".graphiteStats.flush_length", last_flush.bytes as f64),
         ] {
             self.add("stats.", "statsd", name, "", value, Rule::Sum);
         }
@@ -145,7 +149,7 @@ impl Points {
             tracing::warn!("graphite: a path of {} bytes is too long for carbon: {path:.80}…", path.len());
             return;
         }
-        self.made.push((Point { path, value, at: self.at }, rule));
+        self.unmerged.push((Point { path, value, at: self.at }, rule));
     }
 
     fn metric(&mut self, row: &Metric) {
@@ -177,10 +181,10 @@ impl Points {
     }
 
     fn timer(&mut self, name: &str, tags: &str, timer: &Timer) {
-        for (nth, part) in timer.percentiles.iter().enumerate() {
+        for (index, percentile) in timer.percentiles.iter().enumerate() {
             // A percentile that is configured twice must not be added to itself.
-            if timer.percentiles[..nth].iter().all(|earlier| earlier.percent != part.percent) {
-                self.percentile(name, tags, part);
+            if timer.percentiles[..index].iter().all(|earlier| earlier.percent != percentile.percent) {
+                self.percentile(name, tags, percentile);
             }
         }
         let samples = timer.samples as f64;
@@ -235,12 +239,14 @@ pub fn plaintext(points: &[Point]) -> Vec<u8> {
 
 /// Parses the lines that [`plaintext`] wrote.
 pub fn from_plaintext(lines: &[u8]) -> Vec<Point> {
-    let point = |line: &str| {
-        let (rest, at) = line.rsplit_once(' ')?;
-        let (path, value) = rest.rsplit_once(' ')?;
-        Some(Point { path: path.to_owned(), value: value.parse().ok()?, at: at.parse().ok()? })
-    };
-    String::from_utf8_lossy(lines).lines().filter_map(point).collect()
+    String::from_utf8_lossy(lines).lines().filter_map(parse_line).collect()
+}
+
+/// Parses one line of the plaintext protocol: `PATH VALUE TIME`.
+fn parse_line(line: &str) -> Option<Point> {
+    let (path_and_value, at) = line.rsplit_once(' ')?;
+    let (path, value) = path_and_value.rsplit_once(' ')?;
+    Some(Point { path: path.to_owned(), value: value.parse().ok()?, at: at.parse().ok()? })
 }
 
 /// The size in bytes above which a new pickle starts; carbon closes the connection above 1 MiB.

@@ -98,9 +98,14 @@ impl Resend {
     /// point for the same counter, if there is one.
     async fn end_interval(&mut self) -> Result<(), SinkError> {
         let mut totals = Totals::default();
-        let mut timestamped = totals.add_values(0, take(&mut self.shares), self.interval).points;
-        let windows = take(&mut self.windows).into_iter();
-        let mut points: Vec<Point> = windows.flat_map(|window| totals.add_window(1, window).points).collect();
+        // `Totals` needs segment numbers. The values count as older than the windows.
+        let values_segment = 0;
+        let windows_segment = 1;
+        let mut timestamped = totals.add_values(values_segment, take(&mut self.shares), self.interval).points;
+        let mut points: Vec<Point> = Vec::new();
+        for window in take(&mut self.windows) {
+            points.extend(totals.add_window(windows_segment, window).points);
+        }
         if !timestamped.is_empty() {
             let in_windows: HashSet<_> = points.iter().map(|point| stored_path(&point.path)).collect();
             timestamped.retain(|point| !in_windows.contains(&stored_path(&point.path)));

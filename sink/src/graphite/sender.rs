@@ -99,8 +99,8 @@ impl Sender {
         let extra_time = std::mem::take(&mut self.extra_time);
         let mut connection = Connection::open(&self.config).await?;
         if timeout(self.confirm_after + extra_time, connection.closed()).await.is_ok() {
-            let why = "closed before the write: a proxy cannot reach carbon, or has a timeout below `confirm_after`";
-            return Err(connection.error(why));
+            let reason = "closed before the write: a proxy cannot reach carbon, or has a timeout below `confirm_after`";
+            return Err(connection.error(reason));
         }
         connection.extra_time = extra_time;
         Ok(connection)
@@ -110,12 +110,12 @@ impl Sender {
     /// connection open, and has never confirmed a batch.
     pub async fn confirm(&mut self, connection: &mut Connection) -> Result<bool, SinkError> {
         let reading_time = Duration::from_secs_f64(connection.bytes as f64 / SLOWEST_BYTES_PER_SECOND);
-        let usual = (PROMPT + reading_time).min(DELAY_MAX);
-        let allowed = usual + connection.extra_time;
-        let patience =
-            allowed.max(if self.closing == Closing::Unknown { SILENT_AFTER } else { self.config.write_timeout });
+        let usual_delay = (PROMPT + reading_time).min(DELAY_MAX);
+        let allowed_delay = usual_delay + connection.extra_time;
+        let wait_max =
+            allowed_delay.max(if self.closing == Closing::Unknown { SILENT_AFTER } else { self.config.write_timeout });
         let ended_at = Instant::now();
-        let closed = timeout(patience, connection.end()).await;
+        let closed = timeout(wait_max, connection.end()).await;
         let delay = connection.writing_time + ended_at.elapsed();
         match closed {
             Ok(closed) => closed?,
@@ -123,21 +123,23 @@ impl Sender {
                 self.closing = Closing::Unknown;
                 return Ok(false);
             }
+            // This receiver has closed connections before, so the timeout is judged as a delay below.
             Err(_) => (),
         }
-        if delay > usual {
+        if delay > usual_delay {
             self.batch_bytes = (self.batch_bytes / 2).max(BATCH_BYTES_MIN);
             // A single very late close is most likely a proxy's, and a longer wait would only delay the next batch.
-            if delay < patience && (delay < DELAY_MAX || self.was_slow) {
+            if delay < wait_max && (delay < DELAY_MAX || self.was_slow) {
                 self.extra_time = delay * 3 / 2;
             }
         } else if 2 * connection.bytes > self.batch_bytes && 3 * delay < DELAY_MAX {
             self.batch_bytes = (self.batch_bytes * 3 / 2).min(BATCH_BYTES_MAX);
         }
-        self.was_slow = delay > usual;
-        if delay > allowed {
-            let why = format!("no confirmation within {allowed:.1?}: carbon is slow, or a proxy cannot reach it");
-            return Err(connection.error(why));
+        self.was_slow = delay > usual_delay;
+        if delay > allowed_delay {
+            let reason =
+                format!("no confirmation within {allowed_delay:.1?}: carbon is slow, or a proxy cannot reach it");
+            return Err(connection.error(reason));
         }
         connection.check_for_reset().await?;
         self.closing = Closing::Seen;
@@ -184,11 +186,11 @@ impl Connection {
 
     /// Writes all the bytes. A large write may take long, but must make progress within `write_timeout`.
     pub async fn write(&mut self, mut bytes: &[u8]) -> Result<(), SinkError> {
-        let patience = self.config.write_timeout;
+        let write_timeout = self.config.write_timeout;
         let started = Instant::now();
         while !bytes.is_empty() {
-            let written = timeout(patience, self.stream.write(bytes)).await;
-            let written = written.map_err(|_| self.error(format!("no progress within {patience:?}")))?;
+            let written = timeout(write_timeout, self.stream.write(bytes)).await;
+            let written = written.map_err(|_| self.error(format!("no progress within {write_timeout:?}")))?;
             let count = written.map_err(|error| self.error(error))?;
             self.bytes += count as u64;
             bytes = &bytes[count..];
@@ -233,7 +235,7 @@ impl Connection {
         !found.any(|address| address.ip() == peer.ip() || address.ip().is_unspecified())
     }
 
-    pub fn error(&self, why: impl Display) -> SinkError {
-        SinkError::retry(format!("write to {}: {why}", self.config.address))
+    pub fn error(&self, reason: impl Display) -> SinkError {
+        SinkError::retry(format!("write to {}: {reason}", self.config.address))
     }
 }

@@ -23,6 +23,7 @@ use super::merge::{Point, stored_path};
 use super::points::{Series, Share, WindowPoints};
 use metlog_model::time::SECOND;
 use serde::{Deserialize, Serialize};
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem::take;
 use std::ops::RangeInclusive;
@@ -99,6 +100,7 @@ impl Total {
         let gauge = Gauge { series, time: share.time, value: Exact::new(share.point.value) };
         match self.gauges.iter_mut().find(|known| known.series == gauge.series) {
             Some(known) if known.time <= gauge.time => *known = gauge,
+            // The gauge already has a later value.
             Some(_) => (),
             None => self.gauges.push(gauge),
         }
@@ -144,12 +146,15 @@ impl Totals {
                 self.held.entry(path).or_default().add(share.point.value);
                 continue;
             }
-            let total = self.intervals.entry(start).or_default().entry(path.clone()).or_insert_with(|| {
-                if self.forgotten.as_ref().is_some_and(|forgotten| forgotten.contains(&start)) {
-                    added.doubtful.insert(share.point.at);
+            let total = match self.intervals.entry(start).or_default().entry(path.clone()) {
+                Entry::Occupied(entry) => entry.into_mut(),
+                Entry::Vacant(entry) => {
+                    if self.forgotten.as_ref().is_some_and(|forgotten| forgotten.contains(&start)) {
+                        added.doubtful.insert(share.point.at);
+                    }
+                    entry.insert(Total { at: share.point.at, first_segment: segment, ..Total::default() })
                 }
-                Total { at: share.point.at, first_segment: segment, ..Total::default() }
-            });
+            };
             total.add(segment, &share);
             changed.insert((start, path), Point { value: total.value(), at: total.at, ..share.point });
         }
@@ -162,11 +167,11 @@ impl Totals {
     pub fn add_window(&mut self, segment: u64, window: WindowPoints) -> Added {
         let WindowPoints { mut points, at, counters } = window;
         self.last_window = at;
-        let known = self.windowed.len();
+        let known_counters = self.windowed.len();
         for id in &counters {
             self.windowed.entry(*id).and_modify(|last| *last = at.max(*last)).or_insert(at);
         }
-        self.is_unsaved |= self.windowed.len() > known;
+        self.is_unsaved |= self.windowed.len() > known_counters;
         if self.windowed.len() > counters.len() + POINTS_MAX {
             self.windowed.retain(|_, last| *last >= at);
         }
@@ -174,8 +179,8 @@ impl Totals {
         // a crash, and is not sent again.
         let mut held = if Some(segment) > self.segment { take(&mut self.held) } else { BTreeMap::new() };
         self.is_unsaved |= !held.is_empty();
-        let ahead = self.intervals.get(&at);
-        if held.is_empty() && ahead.is_none() {
+        let interval_totals = self.intervals.get(&at);
+        if held.is_empty() && interval_totals.is_none() {
             return Added { points, ..Added::default() };
         }
         for point in &mut points {
@@ -183,7 +188,7 @@ impl Totals {
         }
         points.extend(held.into_iter().map(|(path, count)| Point { path, value: count.get(), at }));
         for point in &mut points {
-            let total = ahead.and_then(|totals| totals.get(&*stored_path(&point.path)));
+            let total = interval_totals.and_then(|totals| totals.get(&*stored_path(&point.path)));
             point.value += total.map_or(0.0, |total| total.count.get());
         }
         Added { points, ..Added::default() }
@@ -212,7 +217,8 @@ impl Totals {
             return;
         }
         let changed_in = |totals: &BTreeMap<String, Total>| totals.values().map(|total| total.last_segment).max();
-        let mut by_age: BTreeSet<_> = self.intervals.iter().map(|(start, it)| (changed_in(it), *start)).collect();
+        let mut by_age: BTreeSet<_> =
+            self.intervals.iter().map(|(start, totals)| (changed_in(totals), *start)).collect();
         while count > POINTS_MAX
             && let Some((_, start)) = by_age.pop_first()
         {

@@ -55,7 +55,7 @@ impl fmt::Debug for Config {
 }
 
 /// The stand-in for an empty value in a URL.
-const NONE: &str = "none";
+const EMPTY_VALUE: &str = "none";
 /// Escapes everything but RFC 3986 "unreserved" characters.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
@@ -72,7 +72,7 @@ impl fmt::Debug for UrlTemplate {
     }
 }
 
-const PLACES: [&str; 4] = ["{uuid}", "{logger}", "{type}", "{listener}"];
+const PLACEHOLDERS: [&str; 4] = ["{uuid}", "{logger}", "{type}", "{listener}"];
 
 impl UrlTemplate {
     /// Parses a template.
@@ -83,14 +83,15 @@ impl UrlTemplate {
     pub fn parse(text: &str) -> Result<UrlTemplate, String> {
         register_url(text);
         let shown = redact(text);
-        let rest = PLACES.iter().fold(text.to_owned(), |rest, place| rest.replace(place, "x"));
-        if rest.contains(['{', '}']) {
-            return Err(format!("`{shown}`: the placeholders are {}", PLACES.join(", ")));
+        let example =
+            PLACEHOLDERS.iter().fold(text.to_owned(), |example, placeholder| example.replace(placeholder, "x"));
+        if example.contains(['{', '}']) {
+            return Err(format!("`{shown}`: the placeholders are {}", PLACEHOLDERS.join(", ")));
         }
         if !text.contains("{uuid}") {
             return Err(format!("`{shown}`: {{uuid}} is required, to tell a retry from a new document"));
         }
-        match Url::parse(&rest) {
+        match Url::parse(&example) {
             Ok(url) if !matches!(url.scheme(), "http" | "https") => Err(format!("`{shown}` is not http or https")),
             Ok(url) if !text.contains(url.host_str().unwrap_or_default()) => {
                 Err(format!("`{shown}`: the host cannot contain a placeholder"))
@@ -121,16 +122,16 @@ impl UrlTemplate {
         // Fill in one pass, so that a value that looks like a placeholder is not expanded in turn.
         let mut url = String::with_capacity(self.0.len() + 64);
         let mut rest = self.0.as_str();
-        while let Some((before, behind)) = rest.split_once('{') {
+        while let Some((before, after)) = rest.split_once('{') {
             url.push_str(before);
-            let (place, behind) = behind.split_once('}').unwrap_or_default();
-            match place {
+            let (placeholder, after) = after.split_once('}').unwrap_or_default();
+            match placeholder {
                 "uuid" => url.push_str(&uuid.to_string()),
                 "logger" => url.push_str(&escaped(logger)),
                 "type" => url.push_str(&escaped(r#type)),
                 _ => url.push_str(&escaped(listener)),
             }
-            rest = behind;
+            rest = after;
         }
         url.push_str(rest);
         url
@@ -139,7 +140,7 @@ impl UrlTemplate {
 
 fn escaped(value: &str) -> String {
     if value.is_empty() {
-        NONE.to_owned()
+        EMPTY_VALUE.to_owned()
     } else if value.bytes().all(|byte| byte == b'.') {
         "_".repeat(value.len())
     } else {

@@ -36,18 +36,18 @@ impl Document {
 /// The documents of a batch, in the order of their first messages.
 pub fn documents(batch: &Batch, columns: &[Columns], config: &Config) -> Vec<Document> {
     let mut documents: Vec<Document> = Vec::new();
-    let mut open: HashMap<(&str, &str), usize> = HashMap::new();
+    let mut open_documents: HashMap<(&str, &str), usize> = HashMap::new();
     for (part, (rows, columns)) in batch.rows[Table::Messages].iter().zip(columns).enumerate() {
         for row in 0..rows.num_rows() {
             let logger = if config.url.has_logger() { columns.logger.value(row) } else { "" };
             let r#type = if config.url.has_type() { columns.r#type.value(row) } else { "" };
-            let new = documents.len();
-            let at = open.entry((logger, r#type)).or_insert(new);
-            if documents.get(*at).is_none_or(|document| document.rows.len() >= config.batch_messages) {
-                *at = new;
+            let next_index = documents.len();
+            let index = open_documents.entry((logger, r#type)).or_insert(next_index);
+            if documents.get(*index).is_none_or(|document| document.rows.len() >= config.batch_messages) {
+                *index = next_index;
                 documents.push(Document { logger: logger.to_owned(), r#type: r#type.to_owned(), rows: Vec::new() });
             }
-            documents[*at].rows.push((part, row));
+            documents[*index].rows.push((part, row));
         }
     }
     documents
@@ -57,8 +57,8 @@ pub fn documents(batch: &Batch, columns: &[Columns], config: &Config) -> Vec<Doc
 /// unique but stable across retries.
 pub fn uuid(batch: &Batch, document: &Document, body: &[u8]) -> Uuid {
     let (part, row) = document.rows.first().copied().unwrap_or_default();
-    let begin = batch.rows[Table::Messages].iter().take(part).map(RecordBatch::num_rows).sum::<usize>() + row;
-    let mut name = format!("{}\0{}\0{begin}\0", batch.listener, batch.segment).into_bytes();
+    let first_row = batch.rows[Table::Messages].iter().take(part).map(RecordBatch::num_rows).sum::<usize>() + row;
+    let mut name = format!("{}\0{}\0{first_row}\0", batch.listener, batch.segment).into_bytes();
     name.extend_from_slice(body);
     Uuid::new_v5(&Uuid::NAMESPACE_OID, &name)
 }
@@ -80,7 +80,7 @@ pub struct Columns {
 
 impl Columns {
     /// The columns of a `messages` batch; `None` if one is missing or has the wrong type, which would be a bug.
-    pub fn of(rows: &RecordBatch) -> Option<Columns> {
+    pub fn from_rows(rows: &RecordBatch) -> Option<Columns> {
         let text = |name| Some(rows.column_by_name(name)?.as_string_opt::<i32>()?.clone());
         Some(Columns {
             timestamp: rows.column_by_name("timestamp")?.as_primitive_opt::<TimestampMicrosecondType>()?.values()[..]
@@ -101,8 +101,8 @@ impl Columns {
 /// Encodes a document as a JSON array of Metlog 0.8 messages, with the extra key `tokens`.
 pub fn body(document: &Document, columns: &[Columns]) -> serde_json::Result<Vec<u8>> {
     let mut json = Vec::with_capacity(document.rows.len() * 512);
-    for (nth, (part, row)) in document.rows.iter().enumerate() {
-        json.push(if nth == 0 { b'[' } else { b',' });
+    for (index, (part, row)) in document.rows.iter().enumerate() {
+        json.push(if index == 0 { b'[' } else { b',' });
         message(&mut json, &columns[*part], *row)?;
     }
     json.push(b']');
@@ -110,32 +110,32 @@ pub fn body(document: &Document, columns: &[Columns]) -> serde_json::Result<Vec<
 }
 
 fn message(json: &mut Vec<u8>, columns: &Columns, row: usize) -> serde_json::Result<()> {
-    text(json, "{\"type\":", columns.r#type.value(row))?;
-    text(json, ",\"timestamp\":", &rfc3339(columns.timestamp[row]))?;
-    text(json, ",\"logger\":", columns.logger.value(row))?;
+    write_string(json, "{\"type\":", columns.r#type.value(row))?;
+    write_string(json, ",\"timestamp\":", &rfc3339(columns.timestamp[row]))?;
+    write_string(json, ",\"logger\":", columns.logger.value(row))?;
     let _ = write!(json, ",\"severity\":{}", columns.severity.value(row));
-    text(json, ",\"payload\":", columns.payload.value(row))?;
+    write_string(json, ",\"payload\":", columns.payload.value(row))?;
     json.extend_from_slice(b",\"fields\":{");
     let entries = columns.fields.value(row);
     let keys = entries.column(0).as_string::<i32>();
     let values = entries.column(1).as_string::<i32>();
-    for at in 0..entries.len() {
-        text(json, if at == 0 { "" } else { "," }, keys.value(at))?;
-        text(json, ":", values.value(at))?;
+    for index in 0..entries.len() {
+        write_string(json, if index == 0 { "" } else { "," }, keys.value(index))?;
+        write_string(json, ":", values.value(index))?;
     }
-    text(json, "},\"env_version\":", columns.env_version.value(row))?;
+    write_string(json, "},\"env_version\":", columns.env_version.value(row))?;
     let _ = write!(json, ",\"metlog_pid\":{}", columns.pid.value(row));
-    text(json, ",\"metlog_hostname\":", columns.hostname.value(row))?;
+    write_string(json, ",\"metlog_hostname\":", columns.hostname.value(row))?;
     json.extend_from_slice(b",\"tokens\":[");
     let tokens = columns.tokens.value(row);
-    for (at, token) in tokens.as_string::<i32>().iter().flatten().enumerate() {
-        text(json, if at == 0 { "" } else { "," }, token)?;
+    for (index, token) in tokens.as_string::<i32>().iter().flatten().enumerate() {
+        write_string(json, if index == 0 { "" } else { "," }, token)?;
     }
     json.extend_from_slice(b"]}");
     Ok(())
 }
 
-fn text(json: &mut Vec<u8>, before: &str, text: &str) -> serde_json::Result<()> {
+fn write_string(json: &mut Vec<u8>, before: &str, text: &str) -> serde_json::Result<()> {
     json.extend_from_slice(before.as_bytes());
     serde_json::to_writer(json, text)
 }

@@ -41,7 +41,7 @@ use documents::{Columns, Document, body, documents, uuid};
 use futures::future::{BoxFuture, join_all};
 use metlog_model::table::Table;
 use metlog_store::secret::redact;
-use post::{Parcel, PostOutcome, Poster};
+use post::{EncodedDocument, PostOutcome, Poster};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use uuid::Uuid;
@@ -59,11 +59,11 @@ pub struct Http {
 #[derive(Debug, Default)]
 struct Progress {
     batch: Option<(Arc<str>, u64)>,
-    fates: HashMap<Uuid, Fate>,
+    outcomes: HashMap<Uuid, Outcome>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum Outcome {
     Written,
     SetAside,
     TooLarge,
@@ -82,28 +82,31 @@ impl Http {
     async fn write_all(&mut self, batch: &Batch) -> Result<Receipt, SinkError> {
         let id = Some((batch.listener.clone(), batch.segment));
         if self.progress.batch != id {
-            self.progress = Progress { batch: id, fates: HashMap::new() };
+            self.progress = Progress { batch: id, outcomes: HashMap::new() };
         }
-        let columns: Option<Vec<Columns>> = batch.rows[Table::Messages].iter().map(Columns::of).collect();
+        let columns: Option<Vec<Columns>> = batch.rows[Table::Messages].iter().map(Columns::from_rows).collect();
         let columns: Arc<[Columns]> = columns.ok_or_else(|| SinkError::set_aside("a column is missing"))?.into();
         let mut waiting = VecDeque::from(documents(batch, &columns, &self.config));
         let mut receipt = Receipt::default();
         while !waiting.is_empty() {
             let next: Vec<Document> = waiting.drain(..waiting.len().min(self.config.in_flight.max(1))).collect();
-            let parcels = self.parcels(batch, &columns, next).await?;
-            let fates = join_all(parcels.iter().map(|parcel| self.deliver(parcel))).await;
-            for (parcel, fate) in parcels.iter().zip(&fates) {
-                if let Ok(fate) = fate {
-                    self.progress.fates.insert(parcel.uuid, *fate);
+            let encoded_documents = self.encode(batch, &columns, next).await?;
+            let outcomes = join_all(encoded_documents.iter().map(|encoded| self.deliver(encoded))).await;
+            for (encoded, outcome) in encoded_documents.iter().zip(&outcomes) {
+                if let Ok(outcome) = outcome {
+                    self.progress.outcomes.insert(encoded.uuid, *outcome);
                 }
             }
             // Iterate in reverse, so that the halves of split documents end up at the front of the queue in order.
-            for (parcel, fate) in parcels.into_iter().zip(fates).rev() {
-                match fate? {
-                    Fate::Written => receipt.written += parcel.document.rows.len() as u64,
-                    Fate::SetAside => receipt.set_aside += parcel.document.rows.len() as u64,
-                    Fate::TooLarge => {
-                        parcel.document.halves().into_iter().flatten().rev().for_each(|half| waiting.push_front(half))
+            for (encoded, outcome) in encoded_documents.into_iter().zip(outcomes).rev() {
+                match outcome? {
+                    Outcome::Written => receipt.written += encoded.document.rows.len() as u64,
+                    Outcome::SetAside => receipt.set_aside += encoded.document.rows.len() as u64,
+                    Outcome::TooLarge => {
+                        if let Some([first, second]) = encoded.document.halves() {
+                            waiting.push_front(second);
+                            waiting.push_front(first);
+                        }
                     }
                 }
             }
@@ -113,49 +116,52 @@ impl Http {
     }
 
     /// Encodes documents and computes their UUIDs and URLs, on a blocking thread.
-    async fn parcels(
+    async fn encode(
         &self,
         batch: &Batch,
         columns: &Arc<[Columns]>,
         documents: Vec<Document>,
-    ) -> Result<Vec<Parcel>, SinkError> {
+    ) -> Result<Vec<EncodedDocument>, SinkError> {
         let batch = batch.clone();
         let columns = columns.clone();
         let poster = self.poster.clone();
         let template = self.config.url.clone();
-        let parcel = move |document: Document| {
-            let body = body(&document, &columns)?;
-            let uuid = uuid(&batch, &document, &body);
-            let url = template.fill(uuid, &document.logger, &document.r#type, &batch.listener);
-            let packed = poster.pack(body.clone())?.into();
-            Ok(Parcel { uuid, url, document, body: body.into(), packed })
+        let encode_all = move || -> std::io::Result<Vec<EncodedDocument>> {
+            let mut encoded = Vec::new();
+            for document in documents {
+                let body = body(&document, &columns)?;
+                let uuid = uuid(&batch, &document, &body);
+                let url = template.fill(uuid, &document.logger, &document.r#type, &batch.listener);
+                let packed = poster.pack(body.clone())?.into();
+                encoded.push(EncodedDocument { uuid, url, document, body: body.into(), packed });
+            }
+            Ok(encoded)
         };
-        let parcels = move || documents.into_iter().map(parcel).collect::<std::io::Result<_>>();
-        tokio::task::spawn_blocking(parcels).await.map_err(SinkError::retry)?.map_err(SinkError::set_aside)
+        tokio::task::spawn_blocking(encode_all).await.map_err(SinkError::retry)?.map_err(SinkError::set_aside)
     }
 
-    async fn deliver(&self, parcel: &Parcel) -> Result<Fate, SinkError> {
-        if let Some(fate) = self.progress.fates.get(&parcel.uuid) {
-            return Ok(*fate);
+    async fn deliver(&self, encoded: &EncodedDocument) -> Result<Outcome, SinkError> {
+        if let Some(outcome) = self.progress.outcomes.get(&encoded.uuid) {
+            return Ok(*outcome);
         }
-        let can_be_halved = parcel.document.rows.len() > 1;
-        if can_be_halved && parcel.body.len() > self.config.batch_bytes {
-            return Ok(Fate::TooLarge);
+        let can_be_halved = encoded.document.rows.len() > 1;
+        if can_be_halved && encoded.body.len() > self.config.batch_bytes {
+            return Ok(Outcome::TooLarge);
         }
-        let reason = match self.poster.post(&parcel.url, parcel.packed.clone()).await? {
-            PostOutcome::Taken => return Ok(Fate::Written),
-            PostOutcome::TooLarge if can_be_halved => return Ok(Fate::TooLarge),
-            PostOutcome::TooLarge => format!("{}: 413: a single message is too large", redact(&parcel.url)),
+        let reason = match self.poster.post(&encoded.url, encoded.packed.clone()).await? {
+            PostOutcome::Taken => return Ok(Outcome::Written),
+            PostOutcome::TooLarge if can_be_halved => return Ok(Outcome::TooLarge),
+            PostOutcome::TooLarge => format!("{}: 413: a single message is too large", redact(&encoded.url)),
             PostOutcome::Refused(reason) => reason,
         };
-        tracing::warn!(uuid = %parcel.uuid, reason, "http: a document was permanently refused and is set aside");
+        tracing::warn!(uuid = %encoded.uuid, reason, "http: a document was permanently refused and is set aside");
         let folder = self.config.set_aside.clone();
-        let uuid = parcel.uuid;
-        let body = parcel.body.clone();
-        let keep = move || set_aside(&folder, &uuid.to_string(), "json", &body, &reason);
-        let kept = tokio::task::spawn_blocking(keep).await.map_err(SinkError::retry)?;
-        kept.map_err(|error| SinkError::retry(format!("{}: {error}", self.config.set_aside.display())))?;
-        Ok(Fate::SetAside)
+        let uuid = encoded.uuid;
+        let body = encoded.body.clone();
+        let write = move || set_aside(&folder, &uuid.to_string(), "json", &body, &reason);
+        let written = tokio::task::spawn_blocking(write).await.map_err(SinkError::retry)?;
+        written.map_err(|error| SinkError::retry(format!("{}: {error}", self.config.set_aside.display())))?;
+        Ok(Outcome::SetAside)
     }
 }
 

@@ -78,7 +78,9 @@ impl Poster {
     pub(super) fn new(config: &Config) -> Result<Poster, PosterError> {
         let mut headers = HeaderMap::new();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        config.bearer_token.iter().for_each(|token| register(token));
+        if let Some(token) = &config.bearer_token {
+            register(token);
+        }
         let token = config.bearer_token.iter().map(|token| ("authorization".to_owned(), format!("Bearer {token}")));
         for (name, value) in config.headers.iter().cloned().chain(token) {
             let (name, value) = secret_header(&name, &value)?;
@@ -103,7 +105,7 @@ impl Poster {
         }
         let failed = |error: reqwest::Error| SinkError::retry(format!("{url}: {}", with_causes(&error.without_url())));
         let response = request.send().await.map_err(failed)?;
-        judge(url, response).await
+        classify_response(url, response).await
     }
 
     /// Checks the server with an OPTIONS request, which has no side effects. Most servers do not support OPTIONS, but
@@ -118,7 +120,7 @@ impl Poster {
             | StatusCode::PROXY_AUTHENTICATION_REQUIRED
             | StatusCode::BAD_GATEWAY
             | StatusCode::SERVICE_UNAVAILABLE
-            | StatusCode::GATEWAY_TIMEOUT => Err(later(url, &response)),
+            | StatusCode::GATEWAY_TIMEOUT => Err(retry_error(url, &response)),
             _ => Ok(()),
         }
     }
@@ -136,7 +138,7 @@ impl Poster {
 
 /// Classifies a response. Only statuses that blame the document are permanent. API gateways also send 403, 404, 405 and
 /// others for an expired token or during a deployment, so those statuses are retried.
-async fn judge(url: &str, response: Response) -> Result<PostOutcome, SinkError> {
+async fn classify_response(url: &str, response: Response) -> Result<PostOutcome, SinkError> {
     let status = response.status();
     match status {
         _ if status.is_success() => Ok(PostOutcome::Taken),
@@ -148,15 +150,15 @@ async fn judge(url: &str, response: Response) -> Result<PostOutcome, SinkError> 
         | StatusCode::UNPROCESSABLE_ENTITY
         | StatusCode::UNAVAILABLE_FOR_LEGAL_REASONS => {
             // Redact before truncating, because truncating first could leave part of a credential.
-            let said = redact(&response.text().await.unwrap_or_default());
-            let said: String = said.chars().take(REFUSAL_CHARS_MAX).collect();
-            Ok(PostOutcome::Refused(format!("{}: {status}: {said}", redact(url))))
+            let response_text = redact(&response.text().await.unwrap_or_default());
+            let response_text: String = response_text.chars().take(REFUSAL_CHARS_MAX).collect();
+            Ok(PostOutcome::Refused(format!("{}: {status}: {response_text}", redact(url))))
         }
-        _ => Err(later(url, &response)),
+        _ => Err(retry_error(url, &response)),
     }
 }
 
-fn later(url: &str, response: &Response) -> SinkError {
+fn retry_error(url: &str, response: &Response) -> SinkError {
     let after = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
     let after = after.and_then(|text| retry_after(text, SystemTime::now()));
     SinkError { next: Next::Retry(after), ..SinkError::retry(format!("{url}: {}", response.status())) }
@@ -176,7 +178,7 @@ pub fn retry_after(text: &str, now: SystemTime) -> Option<Duration> {
 
 /// A document that is encoded and ready to send.
 #[derive(Debug, Clone)]
-pub struct Parcel {
+pub struct EncodedDocument {
     /// The document's UUID.
     pub uuid: Uuid,
     /// The URL to post the document to.

@@ -112,30 +112,30 @@ pub(super) async fn admit(writer: &ObjectWriter, batch: &Batch, origin: &Origin)
     let Some(entries) = register.around(batch.segment).await? else {
         // The credentials do not allow listing the register, so only check the objects at the segment's keys. The
         // start-up check reports the missing permission.
-        let has_others = at_keys(register, batch, Match::Row).await?.has_others;
-        return if has_others { Err(Unstored::Reused) } else { Ok(Admitted::Whole) };
+        let has_other_rows = inspect_existing(register, batch, Match::Row).await?.has_other_rows;
+        return if has_other_rows { Err(Unstored::Reused) } else { Ok(Admitted::Whole) };
     };
-    let own = Entry { segment: batch.segment, fingerprint: origin.fingerprint, is_elsewhere: false };
+    let this_entry = Entry { segment: batch.segment, fingerprint: origin.fingerprint, is_elsewhere: false };
     if origin.history == History::SetAside {
-        return if may_replace(register, &own, &entries, batch).await? {
+        return if may_replace(register, &this_entry, &entries, batch).await? {
             Ok(Admitted::Whole)
         } else {
             Err(Unstored::Reused)
         };
     }
     if origin.history == History::Recovered {
-        let rest = stored_rows::rest(writer, batch, Match::Row).await?;
-        let has_others = at_keys(register, &rest, Match::Row).await?.has_others;
-        return if has_others { Err(Unstored::Reused) } else { Ok(Admitted::Recovered(rest.into())) };
+        let unstored = stored_rows::unstored_rows(writer, batch, Match::Row).await?;
+        let has_other_rows = inspect_existing(register, &unstored, Match::Row).await?.has_other_rows;
+        return if has_other_rows { Err(Unstored::Reused) } else { Ok(Admitted::Recovered(unstored.into())) };
     }
-    let mut entries = reserve(register, &own, entries, batch).await?;
-    let mut may_be_shared = copies(&own, &entries).any(|entry| entry.is_elsewhere);
+    let mut entries = reserve(register, &this_entry, entries, batch).await?;
+    let mut may_be_shared = copies(&this_entry, &entries).any(|entry| entry.is_elsewhere);
     if let History::Inherited(former) = &origin.history {
         let former = Register { writer, name: former };
         entries = former.around(batch.segment).await?.unwrap_or_default();
-        may_be_shared |= !is_other_file(&own, &entries);
+        may_be_shared |= !is_other_file(&this_entry, &entries);
         // Leave a note in the old register for any twin that has yet to store its copy of the segment.
-        former.enter(&Entry { is_elsewhere: true, ..own }).await?;
+        former.enter(&Entry { is_elsewhere: true, ..this_entry }).await?;
     }
     if !may_be_shared {
         return Ok(Admitted::Whole);
@@ -143,33 +143,34 @@ pub(super) async fn admit(writer: &ObjectWriter, batch: &Batch, origin: &Origin)
     // If this copy of the segment ends within a statsd window, a twin's longer copy has the whole window with other
     // values, so match the window's rows by series. If a twin stored a shorter copy, that copy has only a part of the
     // window, so match whole rows.
-    let is_longer = copies(&own, &entries).any(|entry| entry.fingerprint.bytes < own.fingerprint.bytes);
-    let by = if origin.is_cut && !is_longer { Match::Series } else { Match::Row };
-    Ok(Admitted::Rest(stored_rows::rest(writer, batch, by).await?.into()))
+    let has_shorter_copy =
+        copies(&this_entry, &entries).any(|entry| entry.fingerprint.bytes < this_entry.fingerprint.bytes);
+    let matching = if origin.is_cut && !has_shorter_copy { Match::Series } else { Match::Row };
+    Ok(Admitted::Rest(stored_rows::unstored_rows(writer, batch, matching).await?.into()))
 }
 
 /// Adds the segment's entry to the register, unless a twin has used the number. Returns the register's nearby entries.
 async fn reserve(
     register: Register<'_>,
-    own: &Entry,
+    this_entry: &Entry,
     mut entries: Vec<Entry>,
     batch: &Batch,
 ) -> Result<Vec<Entry>, Unstored> {
     let has_rival = |entries: &[Entry]| {
-        entries.iter().any(|entry| entry.segment == own.segment && !entry.is_elsewhere && entry != own)
+        entries.iter().any(|entry| entry.segment == this_entry.segment && !entry.is_elsewhere && entry != this_entry)
     };
-    let is_used = |entries: &[Entry]| has_rival(entries) || highest(entries) > Some(own.segment);
+    let is_used = |entries: &[Entry]| has_rival(entries) || highest(entries) > Some(this_entry.segment);
     // Finding the segment's own entry proves a retry only if the entry is recent. Far below the highest number, a
     // twin's entry for the same number may have been pruned.
-    let is_retry = entries.contains(own) && highest(&entries) <= Some(own.segment.saturating_add(KEPT));
+    let is_retry = entries.contains(this_entry) && highest(&entries) <= Some(this_entry.segment.saturating_add(KEPT));
     if is_retry {
         return if has_rival(&entries) { Err(Unstored::Reused) } else { Ok(entries) };
     }
     if is_used(&entries) || is_used_without_entry(register, &entries, batch).await? {
         return Err(Unstored::Reused);
     }
-    register.enter(own).await?;
-    entries = register.around(own.segment).await?.unwrap_or_default();
+    register.enter(this_entry).await?;
+    entries = register.around(this_entry.segment).await?.unwrap_or_default();
     if is_used(&entries) {
         return Err(Unstored::Reused);
     }
@@ -184,36 +185,46 @@ async fn is_used_without_entry(register: Register<'_>, entries: &[Entry], batch:
         match register.writer.in_time(register.finds_objects_above(batch.segment)).await? {
             Ok(true) => return Ok(true),
             Err(error) if !is_denied(&error) => return Err(SinkError::retry(error)),
+            // Nothing was found, or the credentials do not allow the search.
             _ => (),
         }
     }
-    Ok(at_keys(register, batch, Match::Row).await?.has_others)
+    Ok(inspect_existing(register, batch, Match::Row).await?.has_other_rows)
 }
 
 /// Whether a set-aside segment can be stored under its usual keys without overwriting other rows, and without being
 /// hidden by a merged object.
-async fn may_replace(register: Register<'_>, own: &Entry, entries: &[Entry], batch: &Batch) -> Result<bool, SinkError> {
-    if is_other_file(own, entries) {
+async fn may_replace(
+    register: Register<'_>,
+    this_entry: &Entry,
+    entries: &[Entry],
+    batch: &Batch,
+) -> Result<bool, SinkError> {
+    if is_other_file(this_entry, entries) {
         return Ok(false);
     }
-    let is_entered = copies(own, entries).next().is_some();
-    let is_unused = !is_entered && highest(entries) <= Some(own.segment.saturating_add(KEPT));
+    let is_entered = copies(this_entry, entries).next().is_some();
+    let is_unused = !is_entered && highest(entries) <= Some(this_entry.segment.saturating_add(KEPT));
     // Match by series, because windows that were built from the readable part lack the damaged part's values.
-    let found = at_keys(register, batch, if is_entered { Match::Series } else { Match::Row }).await?;
-    Ok(!found.has_others && (is_unused || !found.has_gaps))
+    let found = inspect_existing(register, batch, if is_entered { Match::Series } else { Match::Row }).await?;
+    Ok(!found.has_other_rows && (is_unused || !found.has_gaps))
 }
 
 /// What the warehouse already holds under the keys that a batch would write.
 #[derive(Default)]
-struct AtKeys {
+struct ExistingObjects {
     /// True if some of the objects have rows that the batch does not.
-    has_others: bool,
+    has_other_rows: bool,
     /// True if some of the keys have no object.
     has_gaps: bool,
 }
 
-async fn at_keys(register: Register<'_>, batch: &Batch, by: Match) -> Result<AtKeys, SinkError> {
-    let mut found = AtKeys::default();
+async fn inspect_existing(
+    register: Register<'_>,
+    batch: &Batch,
+    matching: Match,
+) -> Result<ExistingObjects, SinkError> {
+    let mut found = ExistingObjects::default();
     for (table, rows) in batch.rows.iter() {
         let mut existing = Vec::new();
         for partition in stored_rows::likely_partitions(table, rows)? {
@@ -222,18 +233,20 @@ async fn at_keys(register: Register<'_>, batch: &Batch, by: Match) -> Result<AtK
             found.has_gaps |= object.is_none();
             existing.extend(object);
         }
-        found.has_others |= !stored_rows::includes(register.writer, table, rows, by, &existing).await?;
+        found.has_other_rows |= !stored_rows::includes(register.writer, table, rows, matching, &existing).await?;
     }
     Ok(found)
 }
 
-/// The entries for copies of the same journal file as `own`.
-fn copies<'e>(own: &'e Entry, entries: &'e [Entry]) -> impl Iterator<Item = &'e Entry> {
-    entries.iter().filter(|entry| entry.segment == own.segment && entry.fingerprint.salt == own.fingerprint.salt)
+/// The entries for copies of the same journal file as `this_entry`.
+fn copies<'e>(this_entry: &'e Entry, entries: &'e [Entry]) -> impl Iterator<Item = &'e Entry> {
+    entries
+        .iter()
+        .filter(|entry| entry.segment == this_entry.segment && entry.fingerprint.salt == this_entry.fingerprint.salt)
 }
 
-/// Whether the segment's number is used, and only by journal files that are not copies of `own`.
-fn is_other_file(own: &Entry, entries: &[Entry]) -> bool {
-    let is_used = entries.iter().any(|entry| entry.segment == own.segment && !entry.is_elsewhere);
-    is_used && copies(own, entries).next().is_none()
+/// Whether the segment's number is used, and only by journal files that are not copies of `this_entry`.
+fn is_other_file(this_entry: &Entry, entries: &[Entry]) -> bool {
+    let is_used = entries.iter().any(|entry| entry.segment == this_entry.segment && !entry.is_elsewhere);
+    is_used && copies(this_entry, entries).next().is_none()
 }

@@ -66,7 +66,8 @@ pub async fn newest(writer: &ObjectWriter, name: &str) -> Result<Vec<String>, Si
 /// Whether the warehouse has the object `key`, or a merged object that may have replaced it. If not, the checkpoint is
 /// ahead of the warehouse, and resuming from it would skip lines.
 async fn has_rows_of(writer: &ObjectWriter, key: Option<&str>) -> Result<bool, SinkError> {
-    let Some((key, (directory, _))) = key.and_then(|key| Some((key, key.rsplit_once('/')?))) else { return Ok(true) };
+    let Some(key) = key else { return Ok(true) };
+    let Some((directory, _)) = key.rsplit_once('/') else { return Ok(true) };
     if writer.head(key).await?.is_some() {
         return Ok(true);
     }

@@ -35,8 +35,8 @@ pub(super) async fn try_to_mark_if_new(writer: &ObjectWriter) {
 async fn mark_if_new(writer: &ObjectWriter) -> Result<(), SinkError> {
     let store = writer.store();
     let listing = metlog_store::timeout(LISTING_TIMEOUT, store.objects.list_with_delimiter(Some(&store.prefix))).await;
-    let top = listing.map_err(SinkError::retry)?.map_err(SinkError::retry)?;
-    let has_tables = top.common_prefixes.iter().any(|path| path.filename().and_then(Table::from_name).is_some());
+    let top_level = listing.map_err(SinkError::retry)?.map_err(SinkError::retry)?;
+    let has_tables = top_level.common_prefixes.iter().any(|path| path.filename().and_then(Table::from_name).is_some());
     if has_tables {
         return Ok(());
     }
@@ -69,10 +69,11 @@ pub(super) async fn announce(writer: &ObjectWriter, path: &ObjectPath) -> Result
 /// Writes the markers that list the objects of one segment. A failure is only logged, and the segment stays stored.
 pub(super) async fn note_objects(writer: &ObjectWriter, paths: &[ObjectPath]) {
     let Some(first) = paths.first() else { return };
-    let places: Vec<_> = paths.iter().map(|path| (path.table, path.partition)).collect();
-    for note in metlog_store::stored::keys(&first.listener, first.segment, &places) {
+    let partitions: Vec<_> = paths.iter().map(|path| (path.table, path.partition)).collect();
+    for note in metlog_store::stored::keys(&first.listener, first.segment, &partitions) {
         if let Err(error) = writer.put(&note, Bytes::new()).await {
-            return tracing::debug!("parquet: cannot write {note}: {error}");
+            tracing::debug!("parquet: cannot write {note}: {error}");
+            return;
         }
     }
 }

@@ -59,8 +59,8 @@ pub struct Parquet {
     owner: Option<Owner>,
     probe: Probe,
     index: traces::Merger,
-    has_introduced: bool,
-    marks_new: bool,
+    has_written_schemas: bool,
+    marks_new_warehouse: bool,
     has_reported_missing: bool,
 }
 
@@ -73,8 +73,8 @@ impl Parquet {
             owner: None,
             probe: Probe::new(&format!("{:016x}", rand::random::<u64>())),
             index: traces::Merger::default(),
-            has_introduced: false,
-            marks_new: false,
+            has_written_schemas: false,
+            marks_new_warehouse: false,
             has_reported_missing: false,
         }
     }
@@ -90,7 +90,7 @@ impl Parquet {
     /// default.
     #[must_use]
     pub fn marking_new_warehouse(self) -> Parquet {
-        Parquet { marks_new: true, ..self }
+        Parquet { marks_new_warehouse: true, ..self }
     }
 
     /// Limits merges of the trace index to inputs of this total size. A merge takes twice that much memory.
@@ -141,7 +141,7 @@ impl Parquet {
     pub async fn checkpoints(&self) -> Result<Vec<String>, SinkError> {
         let Some(owner) = &self.owner else { return Ok(Vec::new()) };
         let mut checkpoints = checkpoint::newest(&self.writer, owner.wanted()).await?;
-        if let Some(former) = owner.left_name().filter(|_| self.is_local()) {
+        if let Some(former) = owner.abandoned_name().filter(|_| self.is_local()) {
             checkpoints.extend(checkpoint::in_last_object(&self.writer, former).await?);
         }
         Ok(checkpoints)
@@ -209,28 +209,28 @@ impl Parquet {
         existing: Existing,
         checkpoint: Option<&str>,
     ) -> Result<Vec<ObjectPath>, SinkError> {
-        if has_rows(batch) && self.marks_new && !self.has_introduced {
+        if has_rows(batch) && self.marks_new_warehouse && !self.has_written_schemas {
             marker::try_to_mark_if_new(&self.writer).await;
         }
-        let shared = Arc::new(batch.clone());
+        let shared_batch = Arc::new(batch.clone());
         let ordered = in_background({
-            let batch = shared.clone();
+            let batch = shared_batch.clone();
             move || objects::rows_of(&batch).map_err(SinkError::set_aside)
         });
-        let mut first = None;
+        let mut first_partition = None;
         let mut paths = Vec::new();
         for rows in ordered.await?.into_iter().map(Arc::new) {
-            first = first.or(rows.first_partition());
+            first_partition = first_partition.or(rows.first_partition());
             // Put the checkpoint into a footer only if one object has all the segment's messages. A backup might have
             // just one of several objects, and the checkpoint would then skip the lines of the others.
             let checkpoint = checkpoint.filter(|_| rows.len() == 1 && rows.table() == Table::Messages);
             // Sequentially, so that only one encoded object is in memory at a time.
-            for at in 0..rows.len() {
+            for index in 0..rows.len() {
                 let rows = rows.clone();
-                let batch = shared.clone();
+                let batch = shared_batch.clone();
                 let config = self.config.clone();
                 let checkpoint = checkpoint.map(str::to_owned);
-                let encoded = in_background(move || encode(&rows, at, &batch, &config, checkpoint.as_deref()));
+                let encoded = in_background(move || encode(&rows, index, &batch, &config, checkpoint.as_deref()));
                 if let Some((path, bytes)) = encoded.await? {
                     let key = path.key();
                     if existing == Existing::Overwrite || self.writer.head(&key).await?.is_none() {
@@ -241,17 +241,17 @@ impl Parquet {
                 }
             }
             // Write the trace index after the objects, so that every object that the index refers to exists.
-            let batch = shared.clone();
+            let batch = shared_batch.clone();
             let config = self.config.clone();
-            if let Some((path, bytes)) = in_background(move || traces::of_batch(&rows, &batch, &config)).await? {
+            if let Some((path, bytes)) = in_background(move || traces::encode_index(&rows, &batch, &config)).await? {
                 let size = bytes.len() as u64;
                 self.writer.put(&path.key(), bytes).await?;
                 self.index.merge_after(path, size, &self.writer, &self.config).await;
             }
         }
-        self.put_summaries(shared).await?;
-        if let Some(partition) = first {
-            self.introduce(partition, batch).await;
+        self.put_summaries(shared_batch).await?;
+        if let Some(partition) = first_partition {
+            self.write_missing_schemas(partition, batch).await;
         }
         Ok(paths)
     }
@@ -261,7 +261,7 @@ impl Parquet {
             return Ok(());
         }
         let config = self.config.clone();
-        let objects = in_background(move || summaries::of_batch(&batch, &config).map_err(SinkError::set_aside));
+        let objects = in_background(move || summaries::encode(&batch, &config).map_err(SinkError::set_aside));
         for (key, bytes) in objects.await? {
             self.writer.put(&key, bytes).await?;
         }
@@ -270,27 +270,31 @@ impl Parquet {
 
     /// Writes an empty object for each table that has no stored objects, once per process. A failure loses no rows, so
     /// it is only logged.
-    async fn introduce(&mut self, partition: Partition, batch: &Batch) {
-        if std::mem::replace(&mut self.has_introduced, true) {
+    async fn write_missing_schemas(&mut self, partition: Partition, batch: &Batch) {
+        if self.has_written_schemas {
             return;
         }
+        self.has_written_schemas = true;
         for table in Table::ALL.into_iter().filter(|table| batch.row_count(*table) == 0) {
-            let none = || encode(&OrderedRows::none(table, partition), 0, batch, &self.config, None);
-            let introduced = match self.writer.has_any(table.name()).await {
-                Ok(true) => Ok(()),
-                Ok(false) => match none() {
-                    Ok(Some((path, bytes))) => self.writer.put(&path.key(), bytes).await,
-                    other => other.map(drop),
-                },
-                Err(error) => Err(error),
-            };
-            if let Err(error) = introduced {
+            if let Err(error) = self.write_schema(table, partition, batch).await {
                 tracing::warn!(
                     "parquet: cannot write an empty object with the columns of {} yet: {error}",
                     table.name()
                 );
             }
         }
+    }
+
+    /// Writes an object without rows for `table`, unless the table already has an object.
+    async fn write_schema(&mut self, table: Table, partition: Partition, batch: &Batch) -> Result<(), SinkError> {
+        if self.writer.has_any(table.name()).await? {
+            return Ok(());
+        }
+        let encoded = encode(&OrderedRows::empty(table, partition), 0, batch, &self.config, None)?;
+        if let Some((path, bytes)) = encoded {
+            self.writer.put(&path.key(), bytes).await?;
+        }
+        Ok(())
     }
 }
 
@@ -311,13 +315,13 @@ fn receipt(batch: &Batch) -> Receipt {
 
 fn encode(
     rows: &OrderedRows,
-    at: usize,
+    index: usize,
     batch: &Batch,
     config: &Config,
     checkpoint: Option<&str>,
 ) -> Result<Option<(ObjectPath, Bytes)>, SinkError> {
     let key_value = checkpoint.and_then(checkpoint::key_value);
-    rows.encode(at, batch, config, key_value.as_slice()).transpose().map_err(SinkError::set_aside)
+    rows.encode(index, batch, config, key_value.as_slice()).transpose().map_err(SinkError::set_aside)
 }
 
 /// Encodes a batch, discards the bytes and returns their count, for the benchmark.
@@ -328,8 +332,8 @@ fn encode(
 pub fn encode_only(batch: &Batch, config: &Config) -> Result<usize, SinkError> {
     let mut bytes = 0;
     for rows in objects::rows_of(batch).map_err(SinkError::set_aside)? {
-        for at in 0..rows.len() {
-            bytes += encode(&rows, at, batch, config, None)?.map_or(0, |(_, bytes)| bytes.len());
+        for index in 0..rows.len() {
+            bytes += encode(&rows, index, batch, config, None)?.map_or(0, |(_, bytes)| bytes.len());
         }
     }
     Ok(bytes)
@@ -366,6 +370,6 @@ impl Sink for Parquet {
     }
 
     fn relay(&self) -> Option<Relay> {
-        Some(Relay::new(self.config.clone(), self.writer.store().clone(), self.marks_new))
+        Some(Relay::new(self.config.clone(), self.writer.store().clone(), self.marks_new_warehouse))
     }
 }

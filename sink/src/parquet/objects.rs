@@ -64,13 +64,12 @@ impl OrderedRows {
         batches: Vec<RecordBatch>,
     ) -> Result<OrderedRows, ArrowError> {
         let runs = by_time(&batches, definition.time)?;
-        let separate_hours = SeparateHours::of(&runs);
+        let separate_hours = SeparateHours::from_runs(&runs);
         let mut parts: BTreeMap<Partition, Vec<Run>> = BTreeMap::new();
-        for of_hour in runs.chunk_by(|a, b| a.0 == b.0) {
-            parts
-                .entry(separate_hours.partition(of_hour[0].0))
-                .or_default()
-                .extend(of_hour.iter().map(|(_, run)| run.clone()));
+        for hour_runs in runs.chunk_by(|(a, _), (b, _)| a == b) {
+            let (hour, _) = hour_runs[0];
+            let part = parts.entry(separate_hours.partition(hour)).or_default();
+            part.extend(hour_runs.iter().map(|(_, run)| run.clone()));
         }
         if definition.order != [definition.time] {
             let ranks = Ranks::new(&batches, definition.order, definition.time)?;
@@ -91,7 +90,7 @@ impl OrderedRows {
     }
 
     /// An object without rows, so that a reader finds a table's columns before its first row is stored.
-    pub fn none(table: Table, partition: Partition) -> OrderedRows {
+    pub fn empty(table: Table, partition: Partition) -> OrderedRows {
         OrderedRows {
             table,
             definition: table.definition(),
@@ -132,18 +131,19 @@ impl OrderedRows {
         self.parts.len()
     }
 
-    /// The warehouse-relative key and the bytes of object `at`, with `key_values` in its footer; `None` past the last.
+    /// The warehouse-relative key and the bytes of object `index`, with `key_values` in its footer; `None` past the
+    /// last.
     ///
     /// # Errors
     /// Only if Parquet refuses the columns, which would be a bug, or the compression level is out of range.
     pub fn encode(
         &self,
-        at: usize,
+        index: usize,
         batch: &Batch,
         config: &Config,
         key_values: &[(&str, &str)],
     ) -> Option<Result<(ObjectPath, Bytes), ParquetError>> {
-        let (partition, runs) = self.parts.get(at)?;
+        let (partition, runs) = self.parts.get(index)?;
         let table = self.table;
         let partition = *partition;
         let listener = batch.listener.to_string();
@@ -162,11 +162,10 @@ impl OrderedRows {
             && self.may_be_indexed
             && partition != Partition::Unknown
             && runs.iter().map(|run| run.rows.len()).sum::<usize>() >= INDEXED_ROWS_MIN;
-        let mut writer = match is_indexed {
-            true => Writer::indexing(self.table, config)?,
-            false => {
-                Writer::new(self.definition.schema(), object_properties(self.definition, partition, config)?, false)?
-            }
+        let mut writer = if is_indexed {
+            Writer::indexing(self.table, config)?
+        } else {
+            Writer::new(self.definition.schema(), object_properties(self.definition, partition, config)?, false)?
         };
         writer.write_runs(&self.batches, runs)?;
         writer.finish(key_values)
@@ -178,24 +177,30 @@ impl OrderedRows {
 struct SeparateHours(Option<HashMap<Hour, usize>>);
 
 impl SeparateHours {
-    fn of(runs: &[(Hour, Run)]) -> SeparateHours {
+    fn from_runs(runs: &[(Hour, Run)]) -> SeparateHours {
         let mut rows: HashMap<Hour, usize> = HashMap::new();
-        for of_hour in runs.chunk_by(|a, b| a.0 == b.0) {
-            *rows.entry(of_hour[0].0).or_default() += of_hour.iter().map(|(_, run)| run.rows.len()).sum::<usize>();
+        for hour_runs in runs.chunk_by(|(a, _), (b, _)| a == b) {
+            let (hour, _) = hour_runs[0];
+            *rows.entry(hour).or_default() += hour_runs.iter().map(|(_, run)| run.rows.len()).sum::<usize>();
         }
         if rows.len() <= HOURS_MAX {
             return SeparateHours(None);
         }
-        let mut most: Vec<(usize, Hour)> = rows.iter().map(|(hour, rows)| (*rows, *hour)).collect();
+        let mut by_size: Vec<(usize, Hour)> = rows.iter().map(|(hour, rows)| (*rows, *hour)).collect();
         // Ties go to the earlier hour, so that the same batch always produces the same objects.
-        most.sort_by_key(|(rows, hour)| (std::cmp::Reverse(*rows), *hour));
-        let own = most.into_iter().enumerate().filter(|(at, (rows, _))| *at < HOURS_MAX || *rows >= OWN_ROWS_MIN);
-        SeparateHours(Some(own.map(|(_, (rows, hour))| (hour, rows)).collect()))
+        by_size.sort_by_key(|(rows, hour)| (std::cmp::Reverse(*rows), *hour));
+        let mut separate = HashMap::new();
+        for (rank, (rows, hour)) in by_size.into_iter().enumerate() {
+            if rank < HOURS_MAX || rows >= OWN_ROWS_MIN {
+                separate.insert(hour, rows);
+            }
+        }
+        SeparateHours(Some(separate))
     }
 
     fn partition(&self, hour: Hour) -> Partition {
         match &self.0 {
-            Some(own) if !own.contains_key(&hour) => Partition::Unknown,
+            Some(separate) if !separate.contains_key(&hour) => Partition::Unknown,
             _ => Partition::Hour(hour),
         }
     }

@@ -23,13 +23,13 @@ pub struct Probe {
     name: String,
     /// The folder in which the last check passed except for the delete. The next check only retries the delete there,
     /// because writing again would add a version in a versioned bucket.
-    left_over: Option<&'static str>,
+    undeleted_in: Option<&'static str>,
 }
 
 impl Probe {
     /// Creates a check. No two sinks that run at the same time may have the same `name`.
     pub fn new(name: &str) -> Probe {
-        Probe { name: name.to_owned(), left_over: None }
+        Probe { name: name.to_owned(), undeleted_in: None }
     }
 
     /// Puts an object, lists and reads it, and deletes it.
@@ -53,40 +53,42 @@ impl Probe {
         let store = writer.store();
         let key = format!("{folder}/{}", self.name);
         let path = store.path(&key);
-        let mut found = Ok(());
-        if self.left_over != Some(folder) {
+        let mut checked = Ok(());
+        if self.undeleted_in != Some(folder) {
             let written = writer.put(&key, Bytes::from_static(CONTENT)).await;
-            written.map_err(|error| refused("written", error.message))?;
-            found = find(&*store.objects, &store.path(folder), &path).await;
+            written.map_err(|error| step_error("written", error.message))?;
+            checked = check_listed_and_readable(&*store.objects, &store.path(folder), &path).await;
         }
         // Delete the object even if it could not be read, so that nothing is left behind.
-        self.left_over = found.is_ok().then_some(folder);
-        let deleted = writer.delete(&key).await.map_err(|error| refused("deleted", error));
-        self.left_over.take_if(|_| deleted.is_ok());
+        self.undeleted_in = checked.is_ok().then_some(folder);
+        let deleted = writer.delete(&key).await.map_err(|error| step_error("deleted", error));
+        if deleted.is_ok() {
+            self.undeleted_in = None;
+        }
         if let Some(warehouse) = &store.folder {
             let folder = warehouse.join(folder);
             // Removing the folder fails harmlessly if another listener has an object in it.
             let _ = tokio::task::spawn_blocking(move || std::fs::remove_dir(folder)).await;
         }
-        found.and(deleted)
+        checked.and(deleted)
     }
 }
 
-async fn find(objects: &dyn ObjectStore, folder: &Path, path: &Path) -> Result<(), SinkError> {
+async fn check_listed_and_readable(objects: &dyn ObjectStore, folder: &Path, path: &Path) -> Result<(), SinkError> {
     let mut listing = objects.list(Some(folder));
     let mut is_listed = false;
-    while let Some(object) = listing.try_next().await.map_err(|error| refused("listed", error))? {
+    while let Some(object) = listing.try_next().await.map_err(|error| step_error("listed", error))? {
         is_listed |= object.location == *path;
     }
     if !is_listed {
-        return Err(refused("listed", "the object just written is not in the listing"));
+        return Err(step_error("listed", "the object just written is not in the listing"));
     }
-    let object = objects.get(path).await.map_err(|error| refused("read", error))?;
-    let content = object.bytes().await.map_err(|error| refused("read", error))?;
-    if content == CONTENT { Ok(()) } else { Err(refused("read", "the content differs from what was written")) }
+    let object = objects.get(path).await.map_err(|error| step_error("read", error))?;
+    let content = object.bytes().await.map_err(|error| step_error("read", error))?;
+    if content == CONTENT { Ok(()) } else { Err(step_error("read", "the content differs from what was written")) }
 }
 
-/// An error that names the operation that failed; `done` is a word such as "written".
-fn refused(done: &str, why: impl std::fmt::Display) -> SinkError {
-    SinkError::retry(format!("objects cannot be {done}: {why}"))
+/// An error that names the operation that failed; `step` is a word such as "written".
+fn step_error(step: &str, reason: impl std::fmt::Display) -> SinkError {
+    SinkError::retry(format!("objects cannot be {step}: {reason}"))
 }

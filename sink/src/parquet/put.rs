@@ -71,8 +71,8 @@ impl ObjectWriter {
 
     /// Runs a request with the time limit for one object.
     pub async fn in_time<T>(&self, request: impl Future<Output = T>) -> Result<T, SinkError> {
-        let late = |_| SinkError::retry(format!("the store did not respond within {:?}", self.timeout));
-        metlog_store::timeout(self.timeout, request).await.map_err(late)
+        let timed_out = |_| SinkError::retry(format!("the store did not respond within {:?}", self.timeout));
+        metlog_store::timeout(self.timeout, request).await.map_err(timed_out)
     }
 
     /// A listed object's key in the warehouse.
@@ -107,8 +107,8 @@ impl ObjectWriter {
                 None => put_object(self.store.objects.as_ref(), &self.store.path(key), bytes).await.map_err(sink_error),
             }
         };
-        let late = |_| SinkError::retry(format!("not written within {limit:?}"));
-        let error = match metlog_store::timeout(limit, put).await.map_err(late) {
+        let timed_out = |_| SinkError::retry(format!("not written within {limit:?}"));
+        let error = match metlog_store::timeout(limit, put).await.map_err(timed_out) {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) | Err(error) => error,
         };
@@ -155,7 +155,7 @@ async fn put_object(store: &dyn ObjectStore, path: &Path, bytes: Bytes) -> Resul
     if bytes.len() <= PART_BYTES {
         return store.put(path, bytes.into()).await.map(|_| ());
     }
-    let mut unfinished = Unfinished(None);
+    let mut unfinished = AbortOnDrop(None);
     let upload = unfinished.0.insert(store.put_multipart(path).await?);
     let part = |start: usize| bytes.slice(start..bytes.len().min(start + PART_BYTES));
     try_join_all((0..bytes.len()).step_by(PART_BYTES).map(|start| upload.put_part(part(start).into()))).await?;
@@ -166,9 +166,9 @@ async fn put_object(store: &dyn ObjectStore, path: &Path, bytes: Bytes) -> Resul
 
 /// A guard that aborts a multipart upload which failed, timed out or was cancelled. The store would otherwise keep the
 /// parts and charge for them.
-struct Unfinished(Option<Box<dyn MultipartUpload>>);
+struct AbortOnDrop(Option<Box<dyn MultipartUpload>>);
 
-impl Drop for Unfinished {
+impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         if let (Some(mut upload), Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current()) {
             runtime.spawn(async move {
@@ -220,10 +220,10 @@ fn make_folder(folder: &std::path::Path) -> io::Result<()> {
     if folder.is_dir() {
         return Ok(());
     }
-    let Some(above) = folder.parent() else { return Ok(()) };
-    make_folder(above)?;
+    let Some(parent) = folder.parent() else { return Ok(()) };
+    make_folder(parent)?;
     match std::fs::create_dir(folder) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
-        _ => File::open(above)?.sync_all(),
+        _ => File::open(parent)?.sync_all(),
     }
 }

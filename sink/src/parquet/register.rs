@@ -49,8 +49,8 @@ pub struct Entry {
 impl Entry {
     fn file_name(&self) -> String {
         let Fingerprint { salt, bytes, checksum } = self.fingerprint;
-        let end = if self.is_elsewhere { ELSEWHERE } else { "" };
-        format!("{:020}-{salt:016x}-{bytes}-{checksum:08x}{end}", self.segment)
+        let suffix = if self.is_elsewhere { ELSEWHERE } else { "" };
+        format!("{:020}-{salt:016x}-{bytes}-{checksum:08x}{suffix}", self.segment)
     }
 
     fn parse(name: &str) -> Option<Entry> {

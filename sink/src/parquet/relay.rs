@@ -45,8 +45,14 @@ impl Host {
     /// Whether the host needs a claim in order to store as `listener`. The configured name needs one, and a name that
     /// ends in the host's ID does not. Returns `None` if the host may never store under that name.
     pub fn needs_claim(&self, listener: &str) -> Option<bool> {
-        let is_of = |name: &str| listener == name || listener == recovered_name(name);
-        if is_of(&unique_name(&self.wanted, &self.id)) { Some(false) } else { is_of(&self.wanted).then_some(true) }
+        let is_stored_as = |name: &str| listener == name || listener == recovered_name(name);
+        if is_stored_as(&unique_name(&self.wanted, &self.id)) {
+            Some(false)
+        } else if is_stored_as(&self.wanted) {
+            Some(true)
+        } else {
+            None
+        }
     }
 
     /// Whether `listener` is a name that some data directory with this host's configured name can have.
@@ -107,13 +113,13 @@ impl Default for Unreachable {
 pub struct Relay {
     config: Config,
     store: Store,
-    marks_new: bool,
-    has_introduced: AtomicBool,
+    marks_new_warehouse: bool,
+    has_written_schemas: AtomicBool,
 }
 
 impl Relay {
-    pub(super) fn new(config: Config, store: Store, marks_new: bool) -> Relay {
-        Relay { config, store, marks_new, has_introduced: AtomicBool::new(false) }
+    pub(super) fn new(config: Config, store: Store, marks_new_warehouse: bool) -> Relay {
+        Relay { config, store, marks_new_warehouse, has_written_schemas: AtomicBool::new(false) }
     }
 
     fn writer(&self) -> ObjectWriter {
@@ -153,12 +159,12 @@ impl Relay {
         // Use a new sink each time: a sink that cached the host's trace index would miss what other gateways add.
         let mut sink = Parquet {
             writer: self.writer(),
-            has_introduced: self.has_introduced.load(Ordering::Relaxed),
-            marks_new: self.marks_new,
+            has_written_schemas: self.has_written_schemas.load(Ordering::Relaxed),
+            marks_new_warehouse: self.marks_new_warehouse,
             ..Parquet::new(self.config.clone(), self.store.clone())
         };
         sink.store(batch, origin).await?;
-        self.has_introduced.fetch_or(sink.has_introduced, Ordering::Relaxed);
+        self.has_written_schemas.fetch_or(sink.has_written_schemas, Ordering::Relaxed);
         Ok(())
     }
 
@@ -188,7 +194,8 @@ impl Relay {
     pub async fn warehouse_ids(&self) -> Result<Vec<String>, SinkError> {
         let listing = self.store.objects.list(Some(&self.store.path(WAREHOUSE_IDS)));
         let objects: Vec<_> = listing.try_collect().await.map_err(SinkError::retry)?;
-        let mut ids: Vec<_> = objects.iter().filter_map(|it| it.location.filename()).map(str::to_owned).collect();
+        let mut ids: Vec<_> =
+            objects.iter().filter_map(|object| object.location.filename()).map(str::to_owned).collect();
         if ids.is_empty() {
             let id = format!("{:016x}", rand::random::<u64>());
             self.writer().put(&format!("{WAREHOUSE_IDS}/{id}"), Bytes::new()).await?;

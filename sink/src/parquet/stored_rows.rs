@@ -25,7 +25,7 @@ use object_store::{ObjectMeta, ObjectStore};
 use parquet::DecodeResult;
 use parquet::arrow::push_decoder::ParquetPushDecoderBuilder;
 use parquet::errors::ParquetError;
-use parquet::file::metadata::{PageIndexPolicy, ParquetMetaDataPushDecoder, RowGroupMetaData};
+use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, ParquetMetaDataPushDecoder, RowGroupMetaData};
 use parquet::file::statistics::Statistics;
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -45,27 +45,32 @@ pub enum Match {
 }
 
 /// The batch without the rows that are already stored, in merged objects or under other names for the same segment.
-pub async fn rest(writer: &ObjectWriter, batch: &Batch, by: Match) -> Result<Batch, SinkError> {
+pub async fn unstored_rows(writer: &ObjectWriter, batch: &Batch, matching: Match) -> Result<Batch, SinkError> {
     // A statsd window that is open when a segment is sealed is stored with the next segment, so look there too.
-    let segments = batch.segment..=batch.segment.saturating_add(u64::from(by == Match::Series));
-    let mut rest = batch.clone();
+    let last_segment = match matching {
+        Match::Series => batch.segment.saturating_add(1),
+        Match::Row => batch.segment,
+    };
+    let segments = batch.segment..=last_segment;
+    let mut unstored = batch.clone();
     for (table, rows) in batch.rows.iter().filter(|(table, _)| batch.row_count(*table) > 0) {
         let hours = hours(table, rows)?;
         // Skip the objects of this listener's own earlier attempt, so that their rows stay in the batch and get
         // indexed. The exception is a batch with more than `HOURS_MAX` hours, whose remaining rows might be split
         // differently among objects than in the earlier attempt.
         let is_candidate = |path: &ObjectPath| {
-            let counts = path.listener != *batch.listener || hours.len() > HOURS_MAX;
-            [MERGED, MOVED].contains(&path.listener.as_str()) || (counts && segments.contains(&path.segment))
+            let is_compacted = [MERGED, MOVED].contains(&path.listener.as_str());
+            let is_skipped = path.listener == *batch.listener && hours.len() <= HOURS_MAX;
+            is_compacted || (!is_skipped && segments.contains(&path.segment))
         };
         let objects = candidates(writer, table, &hours, &is_candidate).await?;
         if !objects.is_empty() {
-            let tally = compare(writer, table, rows, by, &objects).await?;
+            let tally = match_objects(writer, table, rows, matching, &objects).await?;
             let rows = rows.clone();
-            rest.rows[table] = in_background(move || tally.unmatched(&rows).map_err(SinkError::retry)).await?;
+            unstored.rows[table] = in_background(move || tally.unmatched(&rows).map_err(SinkError::retry)).await?;
         }
     }
-    Ok(rest)
+    Ok(unstored)
 }
 
 /// True if all rows of these objects are among `rows`, so that overwriting them loses nothing.
@@ -73,10 +78,10 @@ pub async fn includes(
     writer: &ObjectWriter,
     table: Table,
     rows: &[RecordBatch],
-    by: Match,
+    matching: Match,
     objects: &[ObjectMeta],
 ) -> Result<bool, SinkError> {
-    Ok(objects.is_empty() || !compare(writer, table, rows, by, objects).await?.has_others)
+    Ok(objects.is_empty() || !match_objects(writer, table, rows, matching, objects).await?.has_other_rows)
 }
 
 /// The partitions that the rows would be stored in. If there are very many, only some are returned.
@@ -104,11 +109,12 @@ async fn candidates(
 ) -> Result<Vec<ObjectMeta>, SinkError> {
     let store = writer.store();
     let directory = |partition: Partition| format!("{}/{}", table.name(), partition.folder());
-    let mut directories: Vec<String> = match hours.len() > HOURS_MAX {
-        true => vec![table.name().to_owned()],
-        false => hours.iter().copied().map(Partition::Hour).chain([Partition::Unknown]).map(directory).collect(),
+    let mut directories: Vec<String> = if hours.len() > HOURS_MAX {
+        vec![table.name().to_owned()]
+    } else {
+        hours.iter().copied().map(Partition::Hour).chain([Partition::Unknown]).map(directory).collect()
     };
-    let mut replacing = BTreeSet::new();
+    let mut guarded_partitions = BTreeSet::new();
     let mut objects = Vec::new();
     while let Some(listed) = directories.pop() {
         let mut listing = store.objects.list(Some(&store.path(&listed)));
@@ -122,7 +128,7 @@ async fn candidates(
             let is_guard = GUARDS.contains(&path.listener.as_str());
             // A *guard* is a marker that the partition's objects are being replaced. The listing may then miss both the
             // old and the new objects, so also list the partition's directory under `COPIES`.
-            if is_guard && replacing.insert(path.partition) {
+            if is_guard && guarded_partitions.insert(path.partition) {
                 directories.push(format!("{COPIES}/{}", directory(path.partition)));
             } else if !is_guard && is_candidate(&path) {
                 objects.push(object);
@@ -132,22 +138,23 @@ async fn candidates(
     Ok(objects)
 }
 
-async fn compare(
+async fn match_objects(
     writer: &ObjectWriter,
     table: Table,
     rows: &[RecordBatch],
-    by: Match,
+    matching: Match,
     objects: &[ObjectMeta],
 ) -> Result<Tally, SinkError> {
     let rows = rows.to_vec();
-    let mut tally = in_background(move || Tally::new(table.definition(), &rows, by).map_err(SinkError::retry)).await?;
+    let mut tally =
+        in_background(move || Tally::new(table.definition(), &rows, matching).map_err(SinkError::retry)).await?;
     for object in objects {
-        match read(writer, object, &mut tally).await {
+        match match_object(writer, object, &mut tally).await {
             Ok(()) => (),
-            Err(Unread::Store(error)) => return Err(error),
-            Err(Unread::Damaged(error)) => {
+            Err(ReadError::Store(error)) => return Err(error),
+            Err(ReadError::Damaged(error)) => {
                 tracing::warn!("parquet: {} is unreadable, so its rows count as missing: {error}", object.location);
-                tally.has_others = true;
+                tally.has_other_rows = true;
             }
         }
     }
@@ -155,49 +162,41 @@ async fn compare(
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Unread {
+enum ReadError {
     #[error(transparent)]
     Store(#[from] SinkError),
     #[error(transparent)]
     Damaged(#[from] ParquetError),
 }
 
-impl From<Damage> for Unread {
-    fn from(damage: Damage) -> Unread {
-        Unread::Damaged(damage.into())
+impl From<Damage> for ReadError {
+    fn from(damage: Damage) -> ReadError {
+        ReadError::Damaged(damage.into())
     }
 }
 
 /// Matches the rows of an object against the tally.
-async fn read(writer: &ObjectWriter, object: &ObjectMeta, tally: &mut Tally) -> Result<(), Unread> {
+async fn match_object(writer: &ObjectWriter, object: &ObjectMeta, tally: &mut Tally) -> Result<(), ReadError> {
     let checksums = checksums(writer, object).await?;
-    let mut footer = ParquetMetaDataPushDecoder::try_new(object.size)?.with_page_index_policy(PageIndexPolicy::Skip);
-    let metadata = loop {
-        match footer.try_decode()? {
-            DecodeResult::NeedsData(ranges) => {
-                footer.push_ranges(ranges.clone(), get(writer, object, &checksums, &ranges).await?)?
-            }
-            DecodeResult::Data(metadata) => break Arc::new(metadata),
-            DecodeResult::Finished => return Err(ParquetError::General("it has no footer".to_owned()).into()),
-        }
-    };
+    let metadata = Arc::new(read_footer(writer, object, &checksums).await?);
     let groups: Vec<usize> =
         (0..metadata.num_row_groups()).filter(|at| tally.overlaps(metadata.row_group(*at))).collect();
-    tally.has_others |= groups.len() < metadata.num_row_groups();
+    tally.has_other_rows |= groups.len() < metadata.num_row_groups();
     let mut decoder = ParquetPushDecoderBuilder::try_new_decoder(metadata)?.with_row_groups(groups).build()?;
     loop {
         match decoder.try_next_reader()? {
             DecodeResult::NeedsData(ranges) => {
-                decoder.push_ranges(ranges.clone(), get(writer, object, &checksums, &ranges).await?)?;
+                decoder.push_ranges(ranges.clone(), read_ranges(writer, object, &checksums, &ranges).await?)?;
             }
             DecodeResult::Data(mut reader) => {
-                let mut taken = std::mem::take(tally);
-                let matching = move || {
-                    let outcome = reader.try_for_each(|rows| taken.match_with(&rows?));
-                    Ok((taken, outcome))
+                // The tally moves to a blocking thread, and comes back even if the rows cannot be decoded.
+                let mut moved = std::mem::take(tally);
+                let match_rows = move || {
+                    let outcome = reader.try_for_each(|rows| moved.match_with(&rows?));
+                    Ok((moved, outcome))
                 };
-                let (taken, outcome) = in_background(matching).await?;
-                *tally = taken;
+                let (returned, outcome) = in_background(match_rows).await?;
+                *tally = returned;
                 outcome.map_err(ParquetError::from)?;
             }
             DecodeResult::Finished => return Ok(()),
@@ -205,11 +204,28 @@ async fn read(writer: &ObjectWriter, object: &ObjectMeta, tally: &mut Tally) -> 
     }
 }
 
-async fn checksums(writer: &ObjectWriter, object: &ObjectMeta) -> Result<Checksums, Unread> {
+async fn read_footer(
+    writer: &ObjectWriter,
+    object: &ObjectMeta,
+    checksums: &Checksums,
+) -> Result<ParquetMetaData, ReadError> {
+    let mut footer = ParquetMetaDataPushDecoder::try_new(object.size)?.with_page_index_policy(PageIndexPolicy::Skip);
+    loop {
+        match footer.try_decode()? {
+            DecodeResult::NeedsData(ranges) => {
+                footer.push_ranges(ranges.clone(), read_ranges(writer, object, checksums, &ranges).await?)?;
+            }
+            DecodeResult::Data(metadata) => return Ok(metadata),
+            DecodeResult::Finished => return Err(ParquetError::General("it has no footer".to_owned()).into()),
+        }
+    }
+}
+
+async fn checksums(writer: &ObjectWriter, object: &ObjectMeta) -> Result<Checksums, ReadError> {
     let mut start = tail_start(object.size, 0);
     loop {
         let range = start..object.size;
-        let tail = get(writer, object, &Checksums::default(), &[range]).await?.concat();
+        let tail = read_ranges(writer, object, &Checksums::default(), &[range]).await?.concat();
         match Checksums::of_tail(&tail, object.size)? {
             Tail::Checked(checksums) => return Ok(checksums),
             Tail::StartsAt(earlier) => start = earlier,
@@ -217,12 +233,13 @@ async fn checksums(writer: &ObjectWriter, object: &ObjectMeta) -> Result<Checksu
     }
 }
 
-async fn get(
+/// Reads byte ranges of an object, and verifies the checksums that cover them.
+async fn read_ranges(
     writer: &ObjectWriter,
     object: &ObjectMeta,
     checksums: &Checksums,
     ranges: &[Range<u64>],
-) -> Result<Vec<Bytes>, Unread> {
+) -> Result<Vec<Bytes>, ReadError> {
     if ranges.iter().any(|range| range.is_empty() || range.end > object.size) {
         return Err(ParquetError::General("its footer points outside it".to_owned()).into());
     }
@@ -255,13 +272,13 @@ struct Tally {
     /// How many unmatched rows have each key.
     rows: HashMap<Key, usize>,
     /// True once a stored row has matched no row of the batch.
-    has_others: bool,
+    has_other_rows: bool,
 }
 
 impl Tally {
-    fn new(definition: &'static Definition, batches: &[RecordBatch], by: Match) -> Result<Tally, ArrowError> {
+    fn new(definition: &'static Definition, batches: &[RecordBatch], matching: Match) -> Result<Tally, ArrowError> {
         let mut columns: Vec<String> = definition.schema().fields().iter().map(|field| field.name().clone()).collect();
-        if by == Match::Series && !definition.rows_are_facts {
+        if matching == Match::Series && !definition.rows_are_facts {
             columns.retain(|name| name == TAGS || definition.key.contains(&name.as_str()));
         }
         let mut tally = Tally { time: definition.time, columns, ..Tally::default() };
@@ -285,30 +302,45 @@ impl Tally {
                 columns.push((name, column, ArrayFormatter::try_new(column.as_ref(), &options)?));
             }
         }
-        let hash = |row: usize| {
-            let mut hasher = DefaultHasher::new();
-            for (name, _, formatter) in columns.iter().filter(|(_, column, _)| column.is_valid(row)) {
-                (name, formatter.value(row).to_string()).hash(&mut hasher);
+        let times = times(rows, self.time)?;
+        let mut keys = Vec::with_capacity(times.len());
+        for (row, &time) in times.iter().enumerate() {
+            if !self.times.contains(&time) {
+                keys.push(None);
+                continue;
             }
-            hasher.finish()
-        };
-        let times = times(rows, self.time)?.iter().enumerate();
-        Ok(times.map(|(row, time)| self.times.contains(time).then(|| Key { time: *time, hash: hash(row) })).collect())
+            let mut hasher = DefaultHasher::new();
+            for (name, column, formatter) in &columns {
+                if column.is_valid(row) {
+                    (name, formatter.value(row).to_string()).hash(&mut hasher);
+                }
+            }
+            keys.push(Some(Key { time, hash: hasher.finish() }));
+        }
+        Ok(keys)
     }
 
     /// Removes one unmatched row with this key. Returns false if there is none.
     fn take(&mut self, key: Option<Key>) -> bool {
-        let count = key.and_then(|key| self.rows.get_mut(&key)).filter(|count| **count > 0);
-        count.map(|count| *count -= 1).is_some()
+        match key.and_then(|key| self.rows.get_mut(&key)) {
+            Some(count) if *count > 0 => {
+                *count -= 1;
+                true
+            }
+            _ => false,
+        }
     }
 
     fn match_with(&mut self, stored: &RecordBatch) -> Result<(), ArrowError> {
         for key in self.keys(stored)? {
-            self.has_others |= !self.take(key);
+            if !self.take(key) {
+                self.has_other_rows = true;
+            }
         }
         Ok(())
     }
 
+    /// Whether a row group may have a row with one of the batch's times. True if the group lacks statistics.
     fn overlaps(&self, group: &RowGroupMetaData) -> bool {
         let column = group.columns().iter().find(|column| column.column_path().parts() == [self.time]);
         let Some(Statistics::Int64(bounds)) = column.and_then(|column| column.statistics()) else { return true };
@@ -316,13 +348,17 @@ impl Tally {
         self.times.range(first..).next().is_some_and(|time| time <= last)
     }
 
+    /// The rows of `batches` that no stored row has matched.
     fn unmatched(mut self, batches: &[RecordBatch]) -> Result<Vec<RecordBatch>, ArrowError> {
-        let mut rest = Vec::new();
+        let mut unstored = Vec::new();
         for rows in batches {
-            let is_left: Vec<bool> = self.keys(rows)?.into_iter().map(|key| self.take(key)).collect();
-            rest.push(filter_record_batch(rows, &BooleanArray::from(is_left))?);
+            let mut is_unmatched = Vec::new();
+            for key in self.keys(rows)? {
+                is_unmatched.push(self.take(key));
+            }
+            unstored.push(filter_record_batch(rows, &BooleanArray::from(is_unmatched))?);
         }
-        rest.retain(|rows| rows.num_rows() > 0);
-        Ok(rest)
+        unstored.retain(|rows| rows.num_rows() > 0);
+        Ok(unstored)
     }
 }

@@ -20,20 +20,23 @@ use std::collections::HashSet;
 const SPANS_PER_TRACE_MIN: usize = 3;
 
 /// Keys and bytes of the summary objects of a batch.
-pub(super) fn of_batch(batch: &Batch, config: &Config) -> Result<Vec<(String, Bytes)>, ParquetError> {
+pub(super) fn encode(batch: &Batch, config: &Config) -> Result<Vec<(String, Bytes)>, ParquetError> {
     let spans = &batch.rows[Table::Spans];
     let mut objects = Vec::new();
     if has_short_traces(spans) {
         return Ok(objects);
     }
-    for of_hour in summarize(spans)?.chunk_by(|(a, _), (b, _)| a == b) {
+    for hour_summaries in summarize(spans)?.chunk_by(|(a, _), (b, _)| a == b) {
         // Only an hour with this many spans is sure to have its own object. Smaller hours are quick to read anyway.
-        if of_hour.iter().map(|(_, rows)| span_count(rows)).sum::<usize>() < OWN_ROWS_MIN {
+        if hour_summaries.iter().map(|(_, rows)| span_count(rows)).sum::<usize>() < OWN_ROWS_MIN {
             continue;
         }
         let mut writer = ArrowWriter::try_new(Vec::new(), schema().clone(), Some(summary_properties(config)?))?;
-        of_hour.iter().try_for_each(|(_, rows)| writer.write(rows))?;
-        let partition = of_hour[0].0.into();
+        for (_, rows) in hour_summaries {
+            writer.write(rows)?;
+        }
+        let (hour, _) = hour_summaries[0];
+        let partition = hour.into();
         let listener = batch.listener.to_string();
         let path = ObjectPath { table: Table::Spans, partition, listener, segment: batch.segment };
         objects.push((key(&path), finish_parquet(writer)?));

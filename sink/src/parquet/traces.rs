@@ -66,14 +66,14 @@ struct Id {
 }
 
 impl Id {
-    fn of(text: &str) -> Id {
+    fn from_hex(text: &str) -> Id {
         let half = |characters: Option<&[u8; 16]>| u128::from_be_bytes(*characters.unwrap_or(&[b'0'; 16]));
         Id { high: half(text.as_bytes().first_chunk()), low: half(text.as_bytes().last_chunk()) }
     }
 }
 
 /// The index object of a batch, if it has spans.
-pub(super) fn of_batch(
+pub(super) fn encode_index(
     rows: &OrderedRows,
     batch: &Batch,
     config: &Config,
@@ -83,23 +83,28 @@ pub(super) fn of_batch(
     }
     let segment = batch.segment.cast_signed();
     let path = IndexPath { listener: batch.listener.to_string(), level: 0, first: batch.segment, last: batch.segment };
-    let written = || {
-        let mut found = Vec::with_capacity(batch.row_count(Table::Spans) as usize);
-        rows.each_string(TRACE_ID, |partition, id| {
-            let entry = (Id::of(id), partition.hour().map_or(UNKNOWN_HOUR, |hour| hour.0));
-            if found.last() != Some(&entry) {
-                found.push(entry);
-            }
-        })?;
-        found.sort_unstable();
-        found.dedup();
-        object(found.into_iter().map(|(id, hour)| Ok(Entry { id, segment, hour })), 0, Vec::new(), config)
-    };
-    Ok(Some((path, written().map_err(SinkError::set_aside)?)))
+    let found = distinct_ids(rows, batch).map_err(|error| SinkError::set_aside(ParquetError::from(error)))?;
+    let entries = found.into_iter().map(|(id, hour)| Ok(Entry { id, segment, hour }));
+    let bytes = encode_entries(entries, path.level, Vec::new(), config).map_err(SinkError::set_aside)?;
+    Ok(Some((path, bytes)))
+}
+
+/// The distinct pairs of a trace ID and an hour among the spans, sorted.
+fn distinct_ids(rows: &OrderedRows, batch: &Batch) -> Result<Vec<(Id, i64)>, ArrowError> {
+    let mut found = Vec::with_capacity(batch.row_count(Table::Spans) as usize);
+    rows.each_string(TRACE_ID, |partition, id| {
+        let entry = (Id::from_hex(id), partition.hour().map_or(UNKNOWN_HOUR, |hour| hour.0));
+        if found.last() != Some(&entry) {
+            found.push(entry);
+        }
+    })?;
+    found.sort_unstable();
+    found.dedup();
+    Ok(found)
 }
 
 /// Encodes sorted entries as an index object, using `buffer` for the output.
-fn object(
+fn encode_entries(
     mut entries: impl Iterator<Item = Result<Entry, ParquetError>>,
     level: u32,
     buffer: Vec<u8>,
@@ -107,15 +112,15 @@ fn object(
 ) -> Result<Bytes, ParquetError> {
     let mut writer = writer(level, buffer, config)?;
     loop {
-        let some: Vec<_> = entries.by_ref().take(WRITTEN_ROWS).collect::<Result<_, _>>()?;
-        if some.is_empty() {
+        let chunk: Vec<_> = entries.by_ref().take(WRITTEN_ROWS).collect::<Result<_, _>>()?;
+        if chunk.is_empty() {
             return finish_parquet(writer);
         }
-        writer.write(&batch_of(&some)?)?;
+        writer.write(&to_record_batch(&chunk)?)?;
     }
 }
 
-fn batch_of(entries: &[Entry]) -> Result<RecordBatch, ArrowError> {
+fn to_record_batch(entries: &[Entry]) -> Result<RecordBatch, ArrowError> {
     let digits: Vec<_> = entries.iter().map(|Entry { id, .. }| [id.high.to_be_bytes(), id.low.to_be_bytes()]).collect();
     let offsets = OffsetBuffer::from_repeated_length(size_of::<Id>(), entries.len());
     let columns: Vec<ArrayRef> = vec![
@@ -163,9 +168,9 @@ impl Merger {
     /// Runs the merges that are due now that the object `written` exists. A failure loses nothing, so it is only
     /// logged.
     pub async fn merge_after(&mut self, written: IndexPath, size: u64, destination: &ObjectWriter, config: &Config) {
-        let late = |_| SinkError::retry(format!("not merged within {:?}", config.put_timeout));
+        let timed_out = |_| SinkError::retry(format!("not merged within {:?}", config.put_timeout));
         let merging = timeout(config.put_timeout, self.merge(written, size, destination, config));
-        if let Err(error) = merging.await.map_err(late).flatten() {
+        if let Err(error) = merging.await.map_err(timed_out).flatten() {
             tracing::warn!("parquet: cannot merge trace index objects yet: {error}");
             self.current.clear();
         }
@@ -187,7 +192,7 @@ impl Merger {
         objects.retain(|(path, _)| *path != written);
         objects.push((written, size));
         if !is_known || (self.obsolete.is_empty() && self.next_merge(&objects).is_some()) {
-            objects = list_own(store, &listener).await.map_err(SinkError::retry)?;
+            objects = list_index_objects(store, &listener).await.map_err(SinkError::retry)?;
             self.obsolete.clear();
         }
         loop {
@@ -233,7 +238,8 @@ impl Merger {
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => format!("no response within {DELETE_TIMEOUT:?}"),
             };
-            if !std::mem::replace(&mut self.has_warned, true) {
+            if !self.has_warned {
+                self.has_warned = true;
                 tracing::warn!("parquet: cannot delete merged index objects, so trace lookups will slow down: {error}");
             }
             self.obsolete.push_back(path);
@@ -244,10 +250,10 @@ impl Merger {
 
 /// Lists a listener's index objects with their sizes. In a store that lists keys in order, one request is enough,
 /// however many listeners there are.
-async fn list_own(store: &Store, listener: &str) -> object_store::Result<Vec<(IndexPath, u64)>> {
+async fn list_index_objects(store: &Store, listener: &str) -> object_store::Result<Vec<(IndexPath, u64)>> {
     let mut previous = store.path(&format!("{FOLDER}/{listener}-"));
     let mut listing = store.objects.list_with_offset(Some(&store.path(FOLDER)), &previous);
-    let mut own = Vec::new();
+    let mut objects = Vec::new();
     let mut others = 0;
     // Read an unsorted listing to its end. A merged object hides all objects in its range of segments, including any
     // that the listing missed.
@@ -256,14 +262,14 @@ async fn list_own(store: &Store, listener: &str) -> object_store::Result<Vec<(In
         && let Some(meta) = listing.try_next().await?
     {
         match meta.location.filename().and_then(|name| IndexPath::parse(&format!("{FOLDER}/{name}"))) {
-            Some(path) if path.listener == listener => own.push((path, meta.size)),
+            Some(path) if path.listener == listener => objects.push((path, meta.size)),
             Some(_) => others += 1,
             None => (),
         }
         is_sorted = is_sorted && previous < meta.location;
         previous = meta.location;
     }
-    Ok(own)
+    Ok(objects)
 }
 
 /// A cursor over an object's sorted entries.
@@ -291,11 +297,12 @@ impl Input {
 }
 
 fn entries_of(rows: &RecordBatch) -> Option<Vec<Entry>> {
-    let numbers = |at: usize| rows.columns().get(at)?.as_primitive_opt::<Int64Type>();
+    let numbers = |index: usize| rows.columns().get(index)?.as_primitive_opt::<Int64Type>();
     let ids = rows.columns().first()?.as_string_opt::<i32>()?;
     let segments = numbers(1)?;
     let hours = numbers(2)?;
-    let entry = |row: usize| Entry { id: Id::of(ids.value(row)), segment: segments.value(row), hour: hours.value(row) };
+    let entry =
+        |row: usize| Entry { id: Id::from_hex(ids.value(row)), segment: segments.value(row), hour: hours.value(row) };
     Some((0..rows.num_rows()).map(entry).collect())
 }
 
@@ -307,13 +314,17 @@ fn merged_bytes(objects: Vec<(String, Bytes)>, level: u32, config: &Config) -> R
     let buffer = Vec::with_capacity(bytes + bytes / 8);
     let mut inputs = objects.into_iter().map(|(key, bytes)| Input::new(&key, bytes)).collect::<Result<Vec<_>, _>>()?;
     let mut heads = BinaryHeap::new();
-    for (at, input) in inputs.iter_mut().enumerate() {
-        heads.extend(input.next()?.map(|entry| Reverse((entry, at))));
+    for (index, input) in inputs.iter_mut().enumerate() {
+        if let Some(entry) = input.next()? {
+            heads.push(Reverse((entry, index)));
+        }
     }
-    let mut least = || {
-        let Some(Reverse((entry, at))) = heads.pop() else { return Ok(None) };
-        heads.extend(inputs[at].next()?.map(|next| Reverse((next, at))));
+    let mut next_smallest = || {
+        let Some(Reverse((entry, index))) = heads.pop() else { return Ok(None) };
+        if let Some(next) = inputs[index].next()? {
+            heads.push(Reverse((next, index)));
+        }
         Ok(Some(entry))
     };
-    object(std::iter::from_fn(|| least().transpose()), level, buffer, config)
+    encode_entries(std::iter::from_fn(|| next_smallest().transpose()), level, buffer, config)
 }

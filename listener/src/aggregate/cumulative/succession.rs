@@ -66,9 +66,10 @@ impl History {
         }
         // A single point gives no rate to compare with, and may be all that a short job sends.
         let Some(known_rate) = self.peak_rate else { return false };
-        let all = count(&total.numbers);
-        let more = all - count(&last.numbers);
-        rate(all, total.start, total.time) > IMPLAUSIBLE_FACTOR * known_rate.max(rate(more, last.time, total.time))
+        let total_count = count(&total.numbers);
+        let increase = total_count - count(&last.numbers);
+        rate(total_count, total.start, total.time)
+            > IMPLAUSIBLE_FACTOR * known_rate.max(rate(increase, last.time, total.time))
     }
 }
 

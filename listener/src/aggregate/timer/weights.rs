@@ -41,7 +41,7 @@ impl Weights {
     /// Lists one sample whose weight is not the usual one. Returns the growth in bytes.
     pub fn add_exception(&mut self, value: f64, weight: f64) -> usize {
         let before = self.exceptions.len();
-        self.add_exceptions(value, 1, limited(weight));
+        self.add_exceptions(value, 1, clamp_weight(weight));
         (self.exceptions.len() - before) * EXCEPTION_BYTES
     }
 
@@ -67,12 +67,12 @@ impl Weights {
     /// The total weight of a run, which is all `samples` samples that have this value.
     pub fn total(&self, value: f64, samples: u64) -> f64 {
         let exception = self.exceptions.get(&key(value)).copied().unwrap_or_default();
-        samples.saturating_sub(exception.samples) as f64 * limited(self.usual) + exception.total_weight
+        samples.saturating_sub(exception.samples) as f64 * clamp_weight(self.usual) + exception.total_weight
     }
 }
 
 /// Clamps a weight to between 1 and `WEIGHT_MAX`. A sample stands for at least one call, even if its rate is above 1.
-fn limited(weight: f64) -> f64 {
+fn clamp_weight(weight: f64) -> f64 {
     weight.clamp(1.0, WEIGHT_MAX)
 }
 

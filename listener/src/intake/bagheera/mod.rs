@@ -94,7 +94,7 @@ impl Intake {
     async fn take(&self, request: Request) -> Response {
         let (logger, id) = match address(request.uri().path()) {
             Ok(found) => found,
-            Err(why) => return refusal(StatusCode::NOT_FOUND, why),
+            Err(reason) => return refusal(StatusCode::NOT_FOUND, reason),
         };
         if let Err(denied) = self.config.allow(&logger, request.headers(), wall_seconds()) {
             return refused(denied);
@@ -211,6 +211,7 @@ fn with_ending(mut item: Vec<u8>, ending: &[u8]) -> Vec<u8> {
 /// A random UUID, version 4.
 fn new_id() -> String {
     let random = u128::from_be_bytes(rand::random::<[u8; 16]>());
+    // Set the bits that mark a UUID of version 4 and the standard variant.
     let uuid = random & !(0xf000 << 64) & !(0xc000 << 48) | 0x4000 << 64 | 0x8000 << 48;
     let hex = format!("{uuid:032x}");
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")

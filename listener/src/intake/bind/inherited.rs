@@ -53,10 +53,12 @@ impl Inherited {
 
     /// True if the socket is bound to `wanted`. For a port without an address, systemd makes one IPv6 socket that
     /// accepts IPv4 too.
-    fn has(&self, wanted: SocketAddr) -> bool {
-        self.address.as_socket().is_some_and(|own| {
-            let is_everywhere = own.ip().is_unspecified() && own.is_ipv6() && !self.socket.only_v6().unwrap_or(true);
-            own.port() == wanted.port() && (own.ip() == wanted.ip() || (is_everywhere && wanted.ip().is_unspecified()))
+    fn is_bound_to(&self, wanted: SocketAddr) -> bool {
+        self.address.as_socket().is_some_and(|bound| {
+            let is_dual_stack =
+                bound.ip().is_unspecified() && bound.is_ipv6() && !self.socket.only_v6().unwrap_or(true);
+            bound.port() == wanted.port()
+                && (bound.ip() == wanted.ip() || (is_dual_stack && wanted.ip().is_unspecified()))
         })
     }
 
@@ -82,13 +84,13 @@ fn take(kind: Type, matches: impl Fn(&Inherited) -> bool) -> impl Iterator<Item 
 
 /// The inherited sockets with this address. With `ReusePort=`, there can be several.
 pub(super) fn at(kind: Type, address: SocketAddr) -> impl Iterator<Item = io::Result<Socket>> {
-    take(kind, move |inherited| inherited.has(address))
+    take(kind, move |inherited| inherited.is_bound_to(address))
 }
 
 /// If `address` is a wildcard address, the inherited UDP sockets that have its port on a single interface.
 pub(super) fn within(address: SocketAddr) -> impl Iterator<Item = io::Result<Socket>> {
-    let covers = move |own: SocketAddr| {
-        address.ip().is_unspecified() && own.port() == address.port() && own.is_ipv4() == address.is_ipv4()
+    let covers = move |bound: SocketAddr| {
+        address.ip().is_unspecified() && bound.port() == address.port() && bound.is_ipv4() == address.is_ipv4()
     };
     take(Type::DGRAM, move |inherited| inherited.address.as_socket().is_some_and(covers))
 }
@@ -96,14 +98,14 @@ pub(super) fn within(address: SocketAddr) -> impl Iterator<Item = io::Result<Soc
 /// The inherited socket at this path, after resolving symbolic links: `/var/run` is `/run`.
 pub(super) fn at_path(kind: Type, path: &Path) -> io::Result<Option<Socket>> {
     let Ok(path) = path.canonicalize() else { return Ok(None) };
-    let is_there = |own: &Path| own.canonicalize().is_ok_and(|own| own == path);
-    take(kind, |inherited| inherited.address.as_pathname().is_some_and(is_there)).next().transpose()
+    let is_same_path = |bound: &Path| bound.canonicalize().is_ok_and(|bound| bound == path);
+    take(kind, |inherited| inherited.address.as_pathname().is_some_and(is_same_path)).next().transpose()
 }
 
 /// True if the TCP socket at this address is inherited, so connections that this process does not accept wait for the
 /// next process.
 pub fn outlives_process(address: SocketAddr) -> bool {
-    all().any(|inherited| inherited.kind == Type::STREAM && inherited.has(address))
+    all().any(|inherited| inherited.kind == Type::STREAM && inherited.is_bound_to(address))
 }
 
 /// After an "address in use" error, logs the inherited sockets with the same port. The error alone would mislead, since
@@ -113,7 +115,7 @@ pub(super) fn explain(error: &io::Error, address: SocketAddr) {
         return;
     }
     for inherited in all() {
-        if inherited.address.as_socket().is_some_and(|own| own.port() == address.port()) {
+        if inherited.address.as_socket().is_some_and(|bound| bound.port() == address.port()) {
             let name = inherited.describe();
             tracing::error!("systemd passes {name}, not {address}: the socket unit needs the configured address");
         }

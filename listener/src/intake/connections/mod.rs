@@ -116,7 +116,8 @@ pub async fn serve(
             // Without TLS, gRPC uses HTTP/2 from the first byte.
             let Some(tls) = tls else { return http1_or_2(stream, &peer, router, limits).await };
             let Some(stream) = handshake(&tls, stream, &peer, name, limits).await else { return };
-            if stream.get_ref().1.alpn_protocol() == Some(HTTP2_ALPN) {
+            let (_, session) = stream.get_ref();
+            if session.alpn_protocol() == Some(HTTP2_ALPN) {
                 http2_from_start(stream, &peer, router, limits).await
             } else {
                 http1(stream, &peer, router, limits).await
@@ -220,10 +221,11 @@ fn service(
         let is_http1 = request.version() < Version::HTTP_2;
         let is_sending = !request.headers().contains_key(header::EXPECT);
         let until = Box::pin(sleep(limits.body));
-        let limit = BodyLimit { time: limits.body, is_for_stalling: Arc::default() };
+        let limit = BodyLimit { time: limits.body, restarts_on_data: Arc::default() };
         request.extensions_mut().insert(limit.clone());
-        let request = request
-            .map(|body| Body::new(TimedBody { body: Some(body), until, limit, is_read: false, is_http1, is_sending }));
+        let request = request.map(|body| {
+            Body::new(TimedBody { body: Some(body), until, limit, has_started: false, is_http1, is_sending })
+        });
         // Move the `busy` guard into the response's body, so that the request counts as in progress until that body is
         // dropped.
         let hold = move |error: axum::Error| {
@@ -257,7 +259,7 @@ where
 /// preface.
 async fn http1_or_2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits: Limits) {
     let mut first = [0u8; 3];
-    let begins = async {
+    let read_preface = async {
         while stream.peek(&mut first).await? < first.len() {
             sleep(Duration::from_millis(20)).await;
             if stream.peek(&mut first[..1]).await? == 0 {
@@ -266,7 +268,7 @@ async fn http1_or_2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits:
         }
         Ok::<bool, std::io::Error>(first == *b"PRI")
     };
-    match tokio::time::timeout(limits.head, begins).await {
+    match tokio::time::timeout(limits.head, read_preface).await {
         Ok(Ok(true)) => http2(stream, peer, router, limits).await,
         Ok(Ok(false)) => http1(stream, peer, router, limits).await,
         _ => (),
@@ -277,7 +279,7 @@ async fn http1_or_2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits:
 /// may idle as long as it answers pings, and is disconnected otherwise.
 async fn http2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits: Limits) {
     let mut first = [0u8; HTTP2_PREFACE_BYTES];
-    let begins = async {
+    let read_preface = async {
         // Sleep between attempts, because `peek` does not consume bytes and so would return at once on a partial
         // preface.
         while stream.peek(&mut first).await? < HTTP2_PREFACE_BYTES {
@@ -288,7 +290,7 @@ async fn http2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits: Limi
         }
         Ok::<(), std::io::Error>(())
     };
-    if !matches!(tokio::time::timeout(limits.head, begins).await, Ok(Ok(()))) {
+    if !matches!(tokio::time::timeout(limits.head, read_preface).await, Ok(Ok(()))) {
         return;
     }
     http2_from_start(stream, peer, router, limits).await;
@@ -320,14 +322,14 @@ where
 #[derive(Debug, Clone)]
 pub(crate) struct BodyLimit {
     time: Duration,
-    is_for_stalling: Arc<AtomicBool>,
+    restarts_on_data: Arc<AtomicBool>,
 }
 
 impl BodyLimit {
     /// Applies the timeout only to stalls, so the body may take any time as long as it keeps arriving. Use this only
     /// for an authenticated client.
     pub(crate) fn only_stalling(&self) {
-        self.is_for_stalling.store(true, Ordering::Relaxed);
+        self.restarts_on_data.store(true, Ordering::Relaxed);
     }
 }
 
@@ -339,7 +341,7 @@ struct TimedBody {
     limit: BodyLimit,
     /// False until the handler first reads the body. The timeout restarts then, since waiting in a queue is not the
     /// client's fault.
-    is_read: bool,
+    has_started: bool,
     is_http1: bool,
     /// False while the client waits for `100 Continue`, which is sent when the handler first reads the body.
     is_sending: bool,
@@ -360,7 +362,8 @@ impl HttpBody for TimedBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<bytes::Bytes>, Self::Error>>> {
         self.is_sending = true;
-        if !std::mem::replace(&mut self.is_read, true) {
+        if !self.has_started {
+            self.has_started = true;
             self.restart();
         }
         let Some(body) = &mut self.body else { return Poll::Ready(None) };
@@ -372,7 +375,7 @@ impl HttpBody for TimedBody {
         };
         if matches!(polled, Poll::Ready(None | Some(Err(_)))) {
             self.body = None;
-        } else if polled.is_ready() && self.limit.is_for_stalling.load(Ordering::Relaxed) {
+        } else if polled.is_ready() && self.limit.restarts_on_data.load(Ordering::Relaxed) {
             self.restart();
         }
         polled

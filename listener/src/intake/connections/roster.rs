@@ -107,14 +107,18 @@ impl Roster {
         for peer in &open {
             *counts.entry(peer.address.ip()).or_default() += 1_usize;
         }
-        let candidates = open.into_iter().filter_map(|peer| {
+        let mut candidates = Vec::new();
+        for peer in open {
             let count = counts[&peer.address.ip()];
             let activity = *crate::lock(&peer.activity);
             let is_busy = activity.requests > 0;
-            let must_yield = count >= counts[&newcomer] + usize::from(is_busy);
-            must_yield.then_some(((Reverse(count), is_busy, activity.idle_since), peer))
-        });
-        candidates.min_by_key(|(rank, _)| *rank).map(|(_, peer)| peer)
+            let may_be_evicted = if is_busy { count > counts[&newcomer] } else { count >= counts[&newcomer] };
+            if may_be_evicted {
+                let rank = (Reverse(count), is_busy, activity.idle_since);
+                candidates.push((rank, peer));
+            }
+        }
+        candidates.into_iter().min_by_key(|(rank, _)| *rank).map(|(_, peer)| peer)
     }
 }
 

@@ -21,7 +21,8 @@ pub static GRPC: Server = Server {
 
 fn router(submit: Submit) -> Router {
     let service = |service: &str| format!("/opentelemetry.proto.collector.{service}/Export");
-    let handler = |signal| post(move |state, peer, request| async move { answer(state, peer, request, signal).await });
+    let handler =
+        |signal| post(move |state, peer, request| async move { handle_export(state, peer, request, signal).await });
     Router::new()
         .route(&service("trace.v1.TraceService"), handler(Signal::Traces))
         .route(&service("logs.v1.LogsService"), handler(Signal::Logs))
@@ -30,7 +31,7 @@ fn router(submit: Submit) -> Router {
         .with_state(submit)
 }
 
-async fn answer(
+async fn handle_export(
     State(submit): State<Submit>,
     peer: Option<Extension<ConnectInfo<SocketAddr>>>,
     request: Request,
@@ -43,7 +44,7 @@ async fn answer(
     };
     let received = Received { signal, form: Form::Protobuf, encoding, bytes: message };
     match export(&submit, received, source, room).await {
-        Ok(whole) => respond(&response(&whole)),
+        Ok(outcome) => respond(&response(&outcome)),
         Err(failure) => Status::from(failure).into_response(),
     }
 }

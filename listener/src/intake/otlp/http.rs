@@ -33,8 +33,8 @@ const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// The handlers of one signal's path.
 fn methods(signal: Signal) -> MethodRouter<Submit> {
-    let answered = move |state, peer, request| async move { answer(state, peer, request, signal).await };
-    post(answered).fallback(|headers: HeaderMap| async move {
+    let handler = move |state, peer, request| async move { handle_export(state, peer, request, signal).await };
+    post(handler).fallback(|headers: HeaderMap| async move {
         let form = form_of(&headers).unwrap_or(Form::Json);
         let mut refused = refusal(form, StatusCode::METHOD_NOT_ALLOWED, Code::Unimplemented, "POST an OTLP request");
         refused.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
@@ -68,7 +68,7 @@ fn form_of(headers: &HeaderMap) -> Option<Form> {
     }
 }
 
-async fn answer(
+async fn handle_export(
     State(submit): State<Submit>,
     peer: Option<Extension<ConnectInfo<SocketAddr>>>,
     request: Request,
@@ -85,30 +85,35 @@ async fn answer(
     };
     let (bytes, room) = match body::read(&submit, &head, body, REQUEST_BYTES_MAX).await {
         Ok(read) => read,
-        Err(failure) => return failed(form, failure),
+        Err(failure) => return failure_response(form, failure),
     };
     match export(&submit, Received { signal, form, encoding, bytes }, source, room).await {
-        Err(failure) => failed(form, failure),
-        Ok(whole) if form == Form::Protobuf => ([(header::CONTENT_TYPE, PROTOBUF)], response(&whole)).into_response(),
-        Ok(whole) => {
-            let partial = partial(&whole).map(|PartialSuccess { rejected, message }| {
-                json!({"partialSuccess": {rejected_name(signal): rejected.to_string(), "errorMessage": message}})
-            });
-            ([(header::CONTENT_TYPE, JSON)], partial.unwrap_or_else(|| json!({})).to_string()).into_response()
+        Err(failure) => failure_response(form, failure),
+        Ok(outcome) if form == Form::Protobuf => {
+            ([(header::CONTENT_TYPE, PROTOBUF)], response(&outcome)).into_response()
+        }
+        Ok(outcome) => {
+            let body = match partial(&outcome) {
+                Some(PartialSuccess { rejected, message }) => {
+                    json!({"partialSuccess": {rejected_name(signal): rejected.to_string(), "errorMessage": message}})
+                }
+                None => json!({}),
+            };
+            ([(header::CONTENT_TYPE, JSON)], body.to_string()).into_response()
         }
     }
 }
 
-fn failed(form: Form, failure: Failure) -> Response {
-    write(form, failure.status(), &failure.into())
+fn failure_response(form: Form, failure: Failure) -> Response {
+    status_response(form, failure.status(), &failure.into())
 }
 
 fn refusal(form: Form, status: StatusCode, code: Code, message: &str) -> Response {
-    write(form, status, &Status::new(code, message))
+    status_response(form, status, &Status::new(code, message))
 }
 
 /// An error as `google.rpc.Status`.
-fn write(form: Form, http: StatusCode, status: &Status) -> Response {
+fn status_response(form: Form, http: StatusCode, status: &Status) -> Response {
     let mut response = match form {
         Form::Protobuf => (http, [(header::CONTENT_TYPE, PROTOBUF)], status.to_protobuf()).into_response(),
         Form::Json => {

@@ -46,14 +46,14 @@ async fn export(submit: &Submit, received: Received, source: Source, room: Room)
     let signal = received.signal;
     let is_unique = move |request: &[u8]| unique::is_unique(signal, request);
     let metrics_submit = (signal == Signal::Metrics).then(|| submit.clone());
-    let make = move |room: &mut Room| {
+    let prepare = move |room: &mut Room| {
         let request = to_journal(received, room)?;
         if let Some(submit) = &metrics_submit {
             submit.former_fields.end_series(&submit.ingest, submit.inlet(), &request);
         }
         Ok(request)
     };
-    let exported = submit.submit_request(signal.code(), source, room, is_unique, make).await;
+    let exported = submit.submit_request(signal.code(), source, room, is_unique, prepare).await;
     match &exported {
         Err(Failure::TooLong(_)) => submit.refuse("otlp_too_long", source, b""),
         Err(Failure::Invalid(_)) => submit.refuse(UNREADABLE, source, b""),
@@ -83,17 +83,17 @@ struct PartialSuccess {
 }
 
 /// The refusals to report in a response; `None` if there were none.
-fn partial(whole: &Whole) -> Option<PartialSuccess> {
-    let rejected = whole.rejected.iter().map(|(_, count)| count).sum();
-    let listed = whole.rejected.iter().take(REASONS_MAX).map(|(reason, count)| format!("{count} {reason}"));
+fn partial(outcome: &Whole) -> Option<PartialSuccess> {
+    let rejected = outcome.rejected.iter().map(|(_, count)| count).sum();
+    let listed = outcome.rejected.iter().take(REASONS_MAX).map(|(reason, count)| format!("{count} {reason}"));
     let listed = listed.collect::<Vec<_>>().join(", ");
     (rejected > 0).then(|| PartialSuccess { rejected, message: format!("permanently rejected: {listed}") })
 }
 
 /// A response in protobuf.
-fn response(whole: &Whole) -> Vec<u8> {
+fn response(outcome: &Whole) -> Vec<u8> {
     let mut response = Vec::new();
-    if let Some(PartialSuccess { rejected, message }) = partial(whole) {
+    if let Some(PartialSuccess { rejected, message }) = partial(outcome) {
         let mut partial = Vec::new();
         put_number(1, rejected, &mut partial);
         put_bytes(2, message.as_bytes(), &mut partial);

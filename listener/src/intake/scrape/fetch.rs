@@ -35,7 +35,7 @@ pub enum Error {
     #[error("the target answered {0}")]
     Status(StatusCode),
     #[error("the page did not arrive within `timeout`")]
-    Late,
+    Timeout,
     #[error("the page exceeds `page_max`, {0} bytes")]
     TooLong(usize),
     #[error(transparent)]
@@ -70,7 +70,7 @@ pub struct Fetcher {
 
 #[derive(Debug, Clone)]
 struct Clients {
-    usual: Client,
+    pooled: Client,
     /// A client without a connection pool, for a second attempt, which must not get another idle connection.
     without_pool: Client,
 }
@@ -87,7 +87,9 @@ pub struct Fetched {
 /// # Errors
 /// If a file cannot be read, or is invalid.
 pub fn check_files(job: &ScrapeJob) -> std::io::Result<()> {
-    job.token_file.as_deref().map(read).transpose().map_err(std::io::Error::other)?;
+    if let Some(token_file) = &job.token_file {
+        read(token_file).map_err(std::io::Error::other)?;
+    }
     let files = tls_files(job).map_err(std::io::Error::other)?;
     files.configure(Client::builder()).map(drop).map_err(std::io::Error::other)
 }
@@ -108,9 +110,11 @@ impl Fetcher {
         if let Some((_, clients)) = built.as_ref().filter(|(known, _)| *known == files) {
             return Ok(clients.clone());
         }
-        let usual = self.builder(&files)?.build()?;
+        let pooled = self.builder(&files)?.build()?;
         let without_pool = self.builder(&files)?.pool_max_idle_per_host(0).build()?;
-        Ok(built.insert((files, Clients { usual, without_pool })).1.clone())
+        let clients = Clients { pooled, without_pool };
+        *built = Some((files, clients.clone()));
+        Ok(clients)
     }
 
     fn builder(&self, files: &tls::Files) -> Result<ClientBuilder, Error> {
@@ -131,7 +135,7 @@ impl Fetcher {
     }
 
     pub async fn fetch(&self, url: &Url, submit: &Submit) -> Result<Fetched, Error> {
-        tokio::time::timeout(self.job.timeout, self.get(url, submit)).await.map_err(|_| Error::Late)?
+        tokio::time::timeout(self.job.timeout, self.get(url, submit)).await.map_err(|_| Error::Timeout)?
     }
 
     fn request(&self, client: &Client, url: &Url, token: Option<&str>) -> RequestBuilder {
@@ -148,10 +152,10 @@ impl Fetcher {
     }
 
     async fn send(&self, url: &Url) -> Result<Response, Error> {
-        let Clients { usual, without_pool } = self.clients().await?;
+        let Clients { pooled, without_pool } = self.clients().await?;
         let token = self.job.token_file.as_deref().map(read).transpose()?;
         let send = |client: &Client| self.request(client, url, token.as_deref()).send();
-        let first = send(&usual).await;
+        let first = send(&pooled).await;
         // A server may close an idle connection just as it is used again (RFC 9112, 9.3.1), some with the status 408.
         let was_closed = match &first {
             Ok(response) => response.status() == StatusCode::REQUEST_TIMEOUT,
@@ -166,8 +170,8 @@ impl Fetcher {
             return Err(Error::Status(response.status()));
         }
         let kind = response.headers().get(header::CONTENT_TYPE).map(|kind| kind.as_bytes().to_ascii_lowercase());
-        let is_open = kind.is_some_and(|kind| kind.starts_with(b"application/openmetrics-text"));
-        let syntax = if is_open { Syntax::OpenMetrics } else { Syntax::Text };
+        let is_open_metrics = kind.is_some_and(|kind| kind.starts_with(b"application/openmetrics-text"));
+        let syntax = if is_open_metrics { Syntax::OpenMetrics } else { Syntax::Text };
         let is_gzip = Encoding::from_headers(response.headers()) == Some(Encoding::Gzip);
         let mut room = submit.begin(0).map_err(Failure::from)?;
         let mut text = Vec::new();

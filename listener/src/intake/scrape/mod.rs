@@ -72,18 +72,21 @@ impl Scrapers {
         let Some(tasks) = tasks.as_mut() else { return };
         while tasks.try_join_next().is_some() {}
         let mut running = lock(&self.targets.running);
-        let mut before = std::mem::take(&mut *running);
+        let mut previous = std::mem::take(&mut *running);
         for fetcher in jobs.into_iter().map(|job| Arc::new(Fetcher::new(job))) {
             for (url, target) in &fetcher.job.targets {
                 let plan = Plan { fetcher: Arc::clone(&fetcher), url: url.clone(), target: target.clone() };
                 let order = Order::Scrape(Arc::new(plan));
-                let known = before.remove(&target.labels).or_else(|| running.remove(&target.labels));
-                let known = known.unwrap_or_else(|| self.start(&target.labels, order.clone(), tasks));
+                let known = previous.remove(&target.labels).or_else(|| running.remove(&target.labels));
+                let known = match known {
+                    Some(known) => known,
+                    None => self.start(&target.labels, order.clone(), tasks),
+                };
                 known.orders.send_replace(order);
                 running.insert(target.labels.clone(), known);
             }
         }
-        for removed in before.into_values() {
+        for removed in previous.into_values() {
             removed.orders.send_replace(Order::End(target::now()));
         }
         self.targets.publish(&running);

@@ -134,7 +134,9 @@ impl Scraper {
         }
         let started = Instant::now();
         let (time, failure) = loop {
-            let time = Some(now()).filter(|now| (now - due).abs() > plan.interval() / PUNCTUAL_FRACTION).unwrap_or(due);
+            let actual = now();
+            let is_punctual = (actual - due).abs() <= plan.interval() / PUNCTUAL_FRACTION;
+            let time = if is_punctual { due } else { actual };
             self.last = Some(time);
             let has_time = || started.elapsed() + 2 * BUSY_WAIT < plan.fetcher.job.timeout;
             match self.attempt(plan, time).await {
@@ -160,9 +162,9 @@ impl Scraper {
     async fn attempt(&mut self, plan: &Arc<Plan>, time: i64) -> Result<Findings, Error> {
         let started = Instant::now();
         let fetched = plan.fetcher.fetch(&plan.url, &self.submit).await?;
-        let own = Arc::clone(plan);
-        let read = tokio::task::spawn_blocking(move || own.parse(fetched)).await;
-        let (page, room, leaves_nothing) = read.map_err(|_| Failure::from(Unavailable::Stopping))??;
+        let shared_plan = Arc::clone(plan);
+        let parsed = tokio::task::spawn_blocking(move || shared_plan.parse(fetched)).await;
+        let (page, room, leaves_nothing) = parsed.map_err(|_| Failure::from(Unavailable::Stopping))??;
         let report = Report { is_up: true, seconds: started.elapsed().as_secs_f64() };
         let mut findings = self.store_page(plan, page, report, time, room).await?;
         if leaves_nothing {
@@ -210,12 +212,8 @@ impl Scraper {
             journal_metadata(submit, &prepared, admission, None)?;
             let record = std::mem::take(&mut prepared.samples);
             let _ = sender.send((prepared, page));
-            submit.journal(
-                CODE,
-                Some(record.as_slice()).filter(|record| !record.is_empty()).into_iter(),
-                None,
-                Trust::Authorised,
-            )
+            let records = (!record.is_empty()).then_some(record.as_slice());
+            submit.journal(CODE, records.into_iter(), None, Trust::Authorised)
         };
         self.submit.sync_with(room, journal).await?;
         let (prepared, page) = outcome.await.map_err(|_| Unavailable::Stopping)?;

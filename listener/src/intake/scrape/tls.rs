@@ -47,12 +47,12 @@ impl Files {
     pub fn configure(&self, client: ClientBuilder) -> Result<ClientBuilder, Error> {
         let provider = Arc::new(ring::default_provider());
         let key = self.key.as_deref().unwrap_or_default();
-        let mut own = None;
+        let mut client_identity = None;
         if let Some(certificate) = &self.certificate {
             let chain = certificates("cert_file", certificate)?;
             let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| Error::NoKey)?;
             CertifiedKey::from_der(chain.clone(), key.clone_key(), &provider).map_err(|_| Error::NoKey)?;
-            own = Some((chain, key));
+            client_identity = Some((chain, key));
         }
         let Some(authorities) = &self.authorities else {
             let Some(certificate) = &self.certificate else { return Ok(client) };
@@ -62,11 +62,11 @@ impl Files {
         let trusted = certificates("ca_file", authorities)?;
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
-        let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build();
-        let verifier = Verifier { usual: usual.map_err(|_| Error::NoCertificate("ca_file"))?, trusted };
+        let standard = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build();
+        let verifier = Verifier { standard: standard.map_err(|_| Error::NoCertificate("ca_file"))?, trusted };
         let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
         let config = config.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
-        Ok(client.use_preconfigured_tls(match own {
+        Ok(client.use_preconfigured_tls(match client_identity {
             Some((chain, key)) => config.with_client_auth_cert(chain, key)?,
             None => config.with_no_client_auth(),
         }))
@@ -74,15 +74,15 @@ impl Files {
 }
 
 fn certificates(setting: &'static str, pem: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let all = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
-    all.ok().filter(|all| !all.is_empty()).ok_or(Error::NoCertificate(setting))
+    let parsed = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
+    parsed.ok().filter(|parsed| !parsed.is_empty()).ok_or(Error::NoCertificate(setting))
 }
 
 /// Verifies as usual, but also accepts a server certificate that is itself in `ca_file`, as Prometheus does. `openssl
 /// req -x509` marks a self-signed certificate as a CA, and `rustls` refuses a CA as a server's certificate.
 #[derive(Debug)]
 struct Verifier {
-    usual: Arc<WebPkiServerVerifier>,
+    standard: Arc<WebPkiServerVerifier>,
     trusted: Vec<CertificateDer<'static>>,
 }
 
@@ -95,7 +95,7 @@ impl ServerCertVerifier for Verifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let outcome = self.usual.verify_server_cert(certificate, intermediates, name, ocsp_response, now);
+        let outcome = self.standard.verify_server_cert(certificate, intermediates, name, ocsp_response, now);
         let Err(rustls::Error::InvalidCertificate(refusal)) = &outcome else { return outcome };
         // `rustls` checks the period of validity first, so neither of these errors hides an expired certificate.
         let lacks_only_an_issuer = match refusal {
@@ -115,7 +115,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.usual.verify_tls12_signature(message, certificate, signature)
+        self.standard.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -124,11 +124,11 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.usual.verify_tls13_signature(message, certificate, signature)
+        self.standard.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.usual.supported_verify_schemes()
+        self.standard.supported_verify_schemes()
     }
 }
 
@@ -149,8 +149,8 @@ mod tests {
         let trusted = vec![valid.clone(), expired.clone()];
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.clone());
-        let usual = WebPkiServerVerifier::builder_with_provider(roots.into(), ring::default_provider().into());
-        let verifier = Verifier { usual: usual.build().unwrap(), trusted };
+        let standard = WebPkiServerVerifier::builder_with_provider(roots.into(), ring::default_provider().into());
+        let verifier = Verifier { standard: standard.build().unwrap(), trusted };
         let accepts = |certificate, name: &str| {
             verifier.verify_server_cert(certificate, &[], &name.try_into().unwrap(), &[], UnixTime::now()).is_ok()
         };

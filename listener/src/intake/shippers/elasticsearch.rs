@@ -16,17 +16,23 @@ const UNREADABLE: &str = "bulk_unreadable";
 const UNSUPPORTED: &str = "this is metlog, which only takes documents here, at _bulk or INDEX/_doc; query it with SQL";
 
 pub(super) async fn respond(State(intake): State<Intake>, request: Request) -> Response {
-    let mut response = serve(&intake, request).await.unwrap_or_else(|failure| {
-        let kind = match failure {
-            Failure::Forbidden(_) => "security_exception",
-            Failure::Unavailable(_) | Failure::NotStoring => "es_rejected_execution_exception",
-            _ => "illegal_argument_exception",
-        };
-        failure.respond_with(Json(error(failure.status().as_u16(), kind, &failure.to_string())).into_response())
-    });
+    let mut response = match serve(&intake, request).await {
+        Ok(response) => response,
+        Err(failure) => error_response(&failure),
+    };
     // The official clients and Logstash refuse a response without this header.
     response.headers_mut().insert("x-elastic-product", HeaderValue::from_static("Elasticsearch"));
     response
+}
+
+/// Words a failure as Elasticsearch would.
+fn error_response(failure: &Failure) -> Response {
+    let kind = match failure {
+        Failure::Forbidden(_) => "security_exception",
+        Failure::Unavailable(_) | Failure::NotStoring => "es_rejected_execution_exception",
+        _ => "illegal_argument_exception",
+    };
+    failure.respond_with(Json(error(failure.status().as_u16(), kind, &failure.to_string())).into_response())
 }
 
 async fn serve(intake: &Intake, request: Request) -> Result<Response, Failure> {

@@ -56,7 +56,7 @@ pub async fn respond(submit: &Submit, request: Request, options: (Options, Keys)
     let source = peer_of(&request);
     let ingest = submit.ingest.clone();
     let decode = move |body: Vec<u8>, batch: &mut Batch<'_>| read(body, options, &ingest.privacy_rules(), batch);
-    let Journaled { response: Read { parser, mut errors }, rejected, counts } =
+    let Journaled { response: ParsedBody { parser, mut errors }, rejected, counts } =
         journal(submit, request, Trust::Signature, Body::into_text, decode).await?;
     submit.ingest.undated.add(Protocol::Http, source, parser.undated());
     if parser.counts.truncated > 0 {
@@ -70,7 +70,7 @@ pub async fn respond(submit: &Submit, request: Request, options: (Options, Keys)
 }
 
 /// The result of parsing a body.
-struct Read {
+struct ParsedBody {
     /// The parser, which holds the counts and warnings about the lines.
     parser: Parser,
     /// The index and reason of the first messages that privacy rules reject.
@@ -83,7 +83,7 @@ fn read(
     (options, keys): (Options, Keys),
     rules: &Rules,
     batch: &mut Batch<'_>,
-) -> Result<Read, Error> {
+) -> Result<ParsedBody, Error> {
     if COMPRESSED.iter().any(|start| body.starts_with(start)) {
         return Err(Error::Unreadable("it is compressed: name its encoding in Content-Encoding".to_owned()));
     }
@@ -115,7 +115,7 @@ fn read(
         has_more = stream.step(&mut parser, now, &mut add).map_err(unreadable)?;
         added?;
     }
-    Ok(Read { parser, errors })
+    Ok(ParsedBody { parser, errors })
 }
 
 /// The reason why privacy rules will reject a message, if they will. This is checked here because the pipeline applies
@@ -177,7 +177,8 @@ fn concatenated(text: &[u8], items_max: usize) -> Option<Vec<&[u8]>> {
     let mut start = 0;
     while let Some(value) = values.next().filter(|_| items.len() <= items_max) {
         let end = values.byte_offset();
-        if value.is_err() || end == first_line.len() && start == 0 {
+        let fills_first_line = start == 0 && end == first_line.len();
+        if value.is_err() || fills_first_line {
             return None;
         }
         items.push(text[start..end].trim_ascii_start());

@@ -15,10 +15,14 @@ pub(super) async fn push(State(intake): State<Intake>, request: Request) -> Resu
     // Without a content type, the body is protobuf. Any unrelated type counts as JSON: senders of protobuf never
     // declare such a type, but curl does when it sends JSON.
     let is_json = kind.is_some_and(|kind| !kind.contains("proto") && !kind.contains("octet-stream"));
-    let unpack = move |body: Body, room: &mut Room| match is_json {
-        true => body.into_text(room),
-        false if body.is_snappy() => body.into_bytes(room),
-        false => Body::from_snappy(body.into_bytes(room)?, BODY_BYTES_MAX).into_bytes(room),
+    let unpack = move |body: Body, room: &mut Room| {
+        if is_json {
+            body.into_text(room)
+        } else if body.is_snappy() {
+            body.into_bytes(room)
+        } else {
+            Body::from_snappy(body.into_bytes(room)?, BODY_BYTES_MAX).into_bytes(room)
+        }
     };
     let decode = if is_json { loki::read_json } else { loki::read_protobuf };
     let journaled = intake.take(request, "loki_unreadable", unpack, decode).await?;

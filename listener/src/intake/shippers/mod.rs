@@ -59,10 +59,11 @@ impl From<Error> for Failure {
 
 /// Checks a shipper's token. A request that is not allowed counts as one rejected message.
 pub(super) fn allow(submit: &Submit, config: &SubmitConfig, request: &Request) -> Result<(), Failure> {
-    submit.denials.check(config, request).map_err(|denied| {
+    if let Err(denied) = submit.denials.check(config, request) {
         submit.refuse(denials::reason(denied), peer_of(request), request.uri().path().as_bytes());
-        Failure::Forbidden(denied.message())
-    })
+        return Err(Failure::Forbidden(denied.message()));
+    }
+    Ok(())
 }
 
 impl Intake {
@@ -79,11 +80,13 @@ impl Intake {
         // No shipper can sign messages, so a token replaces the signature, as it does at `/submit`.
         let trust = if self.config.tokens.is_empty() { Trust::Signature } else { Trust::Authorised };
         let decode = |body: Vec<u8>, batch: &mut Batch<'_>| decode(&body, batch);
-        let journaled = journal(&self.submit, request, trust, unpack, decode).await.inspect_err(|failure| {
-            if let Some(reason) = failure.reason(TOO_LONG, unreadable) {
-                self.submit.refuse(reason, source, failure.to_string().as_bytes());
-            }
-        })?;
+        let journaled = journal(&self.submit, request, trust, unpack, decode).await;
+        if let Err(failure) = &journaled
+            && let Some(reason) = failure.reason(TOO_LONG, unreadable)
+        {
+            self.submit.refuse(reason, source, failure.to_string().as_bytes());
+        }
+        let journaled = journaled?;
         if journaled.counts.rejected.contains_key("unsigned") {
             Err(Failure::Forbidden(UNSIGNED))
         } else {
@@ -137,9 +140,15 @@ fn decode_and_append<T>(
     trust: Trust,
     decode: impl FnOnce(Vec<u8>, &mut Batch<'_>) -> Result<T, Error>,
 ) -> Result<Unsynced<Journaled<T>>, Failure> {
-    let held = body.len();
+    let body_bytes = body.len();
     let refusal = Cell::new(None);
-    let mut reserve = |bytes: usize| room.grow(held + COPIES * bytes).map_err(|why| refusal.set(Some(why))).is_ok();
+    let mut reserve = |bytes: usize| match room.grow(body_bytes + COPIES * bytes) {
+        Ok(()) => true,
+        Err(failure) => {
+            refusal.set(Some(failure));
+            false
+        }
+    };
     let mut batch = Batch::new(crate::clock::wall(), &mut reserve);
     let response = decode(body, &mut batch).map_err(|error| refusal.take().unwrap_or_else(|| error.into()))?;
     let Decoded { datagrams, rejected, undated, truncated } = batch.finish();

@@ -18,15 +18,15 @@ pub struct Denials(Mutex<HashMap<&'static str, Instant>>);
 impl Denials {
     /// Checks that a request may post to all loggers, and logs a denial at a limited rate.
     pub fn check(&self, config: &SubmitConfig, request: &Request) -> Result<(), Denied> {
-        config.allow_any(request.headers(), wall_seconds()).inspect_err(|denied| {
-            let mut logged = crate::lock(&self.0);
-            if logged.get(reason(*denied)).is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
-                logged.insert(reason(*denied), Instant::now());
-                let sender = peer_of(request).map(|peer| format!(" from {}", peer.ip())).unwrap_or_default();
-                let path: String = request.uri().path().chars().take(100).collect();
-                tracing::warn!("listener.http: refused a request{sender} to {path:?}: {}", denied.message());
-            }
-        })
+        let Err(denied) = config.allow_any(request.headers(), wall_seconds()) else { return Ok(()) };
+        let mut logged_at = crate::lock(&self.0);
+        if logged_at.get(reason(denied)).is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            logged_at.insert(reason(denied), Instant::now());
+            let sender = peer_of(request).map(|peer| format!(" from {}", peer.ip())).unwrap_or_default();
+            let path: String = request.uri().path().chars().take(100).collect();
+            tracing::warn!("listener.http: refused a request{sender} to {path:?}: {}", denied.message());
+        }
+        Err(denied)
     }
 }
 

@@ -125,14 +125,14 @@ impl Room {
     /// Like [`Room::reach`], but the error distinguishes a request that can never fit from one that must wait.
     pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Failure> {
         let budget = self.submit.ingest.budget();
-        let all = self.submit.bytes_max();
-        if is_small(budget) && bytes > all {
+        let bytes_max = self.submit.bytes_max();
+        if is_small(budget) && bytes > bytes_max {
             return Err(Failure::OverBudget);
         }
-        let counted = if is_small(budget) { bytes } else { bytes.min(ONE_REQUEST_BYTES_MAX) };
-        let more = counted.saturating_sub(self.permit.num_permits());
-        if more > 0 {
-            self.permit.merge(self.submit.permit(more)?);
+        let permits = if is_small(budget) { bytes } else { bytes.min(ONE_REQUEST_BYTES_MAX) };
+        let missing_permits = permits.saturating_sub(self.permit.num_permits());
+        if missing_permits > 0 {
+            self.permit.merge(self.submit.permit(missing_permits)?);
         }
         if !self.reservation.grow(bytes as u64) {
             return Err(Unavailable::Busy(BUSY_WAIT).into());
@@ -268,15 +268,16 @@ impl Submit {
         source: Source,
         trust: Trust,
     ) -> Result<Unsynced<Submitted>, Unavailable> {
-        let (too_long, fitting): (Vec<_>, Vec<_>) = (0..items.len()).partition(|at| items[*at].len() > ITEM_BYTES_MAX);
-        let mut unsynced = self.journal(code, fitting.iter().map(|at| items[*at].as_slice()), source, trust)?;
+        let (too_long, fitting): (Vec<_>, Vec<_>) =
+            (0..items.len()).partition(|index| items[*index].len() > ITEM_BYTES_MAX);
+        let mut unsynced = self.journal(code, fitting.iter().map(|index| items[*index].as_slice()), source, trust)?;
         let rejected = &mut unsynced.outcome.rejected;
-        for (at, _) in rejected.iter_mut() {
-            *at = fitting[*at];
+        for (index, _) in rejected.iter_mut() {
+            *index = fitting[*index];
         }
-        for at in too_long {
-            self.refuse(TOO_LONG, source, &items[at]);
-            rejected.push((at, TOO_LONG));
+        for index in too_long {
+            self.refuse(TOO_LONG, source, &items[index]);
+            rejected.push((index, TOO_LONG));
         }
         rejected.sort_unstable();
         Ok(unsynced)
@@ -354,7 +355,8 @@ impl Submit {
         E: From<Unavailable> + Send + 'static,
     {
         let journal = move |this: &Submit, room: &mut Room| {
-            this.journal_whole(code, make(room)?.as_ref(), source, false).map_err(E::from)
+            let is_unique = false;
+            this.journal_whole(code, make(room)?.as_ref(), source, is_unique).map_err(E::from)
         };
         self.sync_with(room, journal).await
     }

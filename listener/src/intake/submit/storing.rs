@@ -33,7 +33,7 @@ impl Storing {
     /// retry would add another copy of the rows.
     pub fn is_stalled(&self) -> bool {
         let oldest = *lock(&self.oldest);
-        oldest.is_some_and(|wait| wait.since.elapsed() >= STALLED_AFTER && !self.has_passed(wait.segment))
+        oldest.is_some_and(|wait| wait.since.elapsed() >= STALLED_AFTER && !self.is_stored(wait.segment))
     }
 
     /// Waits until the store has the rows of a request. The request's record ends at `position` in the journal, and may
@@ -50,8 +50,8 @@ impl Storing {
         let mut progress = outbox.watch();
         let wait = Wait { segment: outbox.await_active(), since: Instant::now() };
         counters.activity.note();
-        while !self.has_passed(wait.segment) {
-            self.note(wait);
+        while !self.is_stored(wait.segment) {
+            self.record_if_oldest(wait);
             if progress.changed().await.is_err() {
                 return false;
             }
@@ -59,7 +59,7 @@ impl Storing {
         !outbox.may_have_refused(position)
     }
 
-    fn note(&self, wait: Wait) {
+    fn record_if_oldest(&self, wait: Wait) {
         let last_stored = self.pipeline.outbox.last_stored();
         let mut oldest = lock(&self.oldest);
         if oldest.is_none_or(|oldest| Some(oldest.segment) <= last_stored) {
@@ -67,7 +67,7 @@ impl Storing {
         }
     }
 
-    fn has_passed(&self, segment: u64) -> bool {
+    fn is_stored(&self, segment: u64) -> bool {
         self.pipeline.outbox.last_stored() >= Some(segment)
     }
 }

@@ -10,7 +10,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The bodies in progress may total this fraction (1/n) of the memory for requests, since each body is in memory
 /// several times.
-const SHARE_NTH: usize = 8;
+const MEMORY_FRACTION: usize = 8;
 /// The approximate factor by which a body of log lines grows when it is decompressed.
 const COMPRESSION_RATIO: usize = 20;
 /// After waiting this long, a request proceeds without a permit.
@@ -28,7 +28,7 @@ pub struct Turns {
 
 impl Turns {
     pub fn new(requests_bytes: usize) -> Turns {
-        let bytes_max = requests_bytes / SHARE_NTH;
+        let bytes_max = requests_bytes / MEMORY_FRACTION;
         Turns { bytes: Semaphore::new(bytes_max), bytes_max }
     }
 

@@ -15,7 +15,7 @@ pub struct Uploads {
 #[derive(Debug)]
 pub struct Upload<'u> {
     uploads: &'u Uploads,
-    from: Option<IpAddr>,
+    address: Option<IpAddr>,
     bytes: usize,
 }
 
@@ -25,20 +25,24 @@ impl Uploads {
         Uploads { bytes: Mutex::default(), address_bytes_max: requests_bytes / 2 }
     }
 
-    pub fn begin(&self, from: Option<IpAddr>) -> Upload<'_> {
-        Upload { uploads: self, from, bytes: 0 }
+    pub fn begin(&self, address: Option<IpAddr>) -> Upload<'_> {
+        Upload { uploads: self, address, bytes: 0 }
     }
 }
 
 impl Upload<'_> {
     /// Sets the body's size. Returns false, and changes nothing, if the address would exceed its limit.
     pub fn resize(&mut self, bytes: usize) -> bool {
-        let mut all = crate::lock(&self.uploads.bytes);
-        match all.get(&self.from).copied().unwrap_or(0) - self.bytes + bytes {
-            0 => all.remove(&self.from),
-            total if total <= self.uploads.address_bytes_max => all.insert(self.from, total),
-            _ => return false,
-        };
+        let mut by_address = crate::lock(&self.uploads.bytes);
+        let total = by_address.get(&self.address).copied().unwrap_or(0) - self.bytes + bytes;
+        if total > self.uploads.address_bytes_max {
+            return false;
+        }
+        if total == 0 {
+            by_address.remove(&self.address);
+        } else {
+            by_address.insert(self.address, total);
+        }
         self.bytes = bytes;
         true
     }

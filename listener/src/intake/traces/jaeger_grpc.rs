@@ -44,8 +44,8 @@ async fn post_spans(State(submit): State<Submit>, request: Request) -> Response 
         return respond(b"");
     }
     match take(&submit, POST_SPANS, encoding, message, source, room).await {
-        Ok(whole) if whole.accepted == 0 && !whole.rejected.is_empty() => {
-            Status::new(Code::InvalidArgument, refused(&whole)).into_response()
+        Ok(outcome) if outcome.accepted == 0 && !outcome.rejected.is_empty() => {
+            Status::new(Code::InvalidArgument, refused(&outcome)).into_response()
         }
         Ok(_) => respond(b""),
         Err(failure) => Status::from(failure).into_response(),

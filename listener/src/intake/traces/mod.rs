@@ -59,27 +59,27 @@ pub(super) struct RequestFormat {
 /// rejected message.
 async fn take(
     submit: &Submit,
-    kind: RequestFormat,
+    format: RequestFormat,
     encoding: Encoding,
     bytes: Vec<u8>,
     source: Source,
     room: Room,
 ) -> Result<Whole, Failure> {
-    let make = move |room: &mut Room| {
+    let prepare = move |room: &mut Room| {
         let bytes = inflate(encoding, bytes, REQUEST_BYTES_MAX, room)?;
         room.grow(2 * bytes.len())?;
-        (kind.to_journal)(bytes).map_err(|error| Failure::Invalid(error.to_string()))
+        (format.to_journal)(bytes).map_err(|error| Failure::Invalid(error.to_string()))
     };
-    let taken = submit.submit_request(kind.code, source, room, kind.has_spans, make).await;
+    let taken = submit.submit_request(format.code, source, room, format.has_spans, prepare).await;
     if matches!(taken, Err(Failure::TooLong(_) | Failure::Invalid(_))) {
-        submit.refuse(kind.unreadable, source, b"");
+        submit.refuse(format.unreadable, source, b"");
     }
     taken
 }
 
 /// Reads and accepts an HTTP request: 202 once it is on disk, 400 if none of it is acceptable, 429 and 503 with a retry
 /// delay.
-async fn take_http(submit: &Submit, request: Request, kind: RequestFormat) -> Response {
+async fn take_http(submit: &Submit, request: Request, format: RequestFormat) -> Response {
     let source = peer_of(&request);
     let (head, body) = request.into_parts();
     let Some(encoding) = Encoding::from_headers(&head.headers) else {
@@ -89,27 +89,29 @@ async fn take_http(submit: &Submit, request: Request, kind: RequestFormat) -> Re
         Ok(read) => read,
         Err(failure) => {
             if matches!(failure, Failure::TooLong(_)) {
-                submit.refuse(kind.unreadable, source, b"");
+                submit.refuse(format.unreadable, source, b"");
             }
-            return failed(&failure);
+            return failure_response(&failure);
         }
     };
-    match take(submit, kind, encoding, bytes, source, room).await {
-        Err(failure) => failed(&failure),
-        Ok(whole) if whole.accepted == 0 && !whole.rejected.is_empty() => failed(&Failure::Invalid(refused(&whole))),
+    match take(submit, format, encoding, bytes, source, room).await {
+        Err(failure) => failure_response(&failure),
+        Ok(outcome) if outcome.accepted == 0 && !outcome.rejected.is_empty() => {
+            failure_response(&Failure::Invalid(refused(&outcome)))
+        }
         Ok(_) => StatusCode::ACCEPTED.into_response(),
     }
 }
 
 /// Describes what was rejected.
-fn refused(whole: &Whole) -> String {
-    let each = whole.rejected.iter().map(|(reason, count)| format!("{count} {reason}"));
-    format!("no span was accepted: {}", each.collect::<Vec<_>>().join(", "))
+fn refused(outcome: &Whole) -> String {
+    let reasons = outcome.rejected.iter().map(|(reason, count)| format!("{count} {reason}"));
+    format!("no span was accepted: {}", reasons.collect::<Vec<_>>().join(", "))
 }
 
-fn failed(failure: &Failure) -> Response {
-    let start = if matches!(failure, Failure::Invalid(_)) { "Unable to process request body: " } else { "" };
-    failure.respond_with(format!("{start}{failure}\n").into_response())
+fn failure_response(failure: &Failure) -> Response {
+    let prefix = if matches!(failure, Failure::Invalid(_)) { "Unable to process request body: " } else { "" };
+    failure.respond_with(format!("{prefix}{failure}\n").into_response())
 }
 
 /// The body's content type, in lower case and without parameters.

@@ -80,7 +80,7 @@ async fn serve(mut stream: Stream, peer: SocketAddr, submit: Submit) -> std::io:
         let upload = submit.uploads.begin(Some(peer.ip()));
         let frame = timeout(CALL_TIMEOUT, read(&mut stream, length, &mut room, upload)).await??;
         let Some(frame) = frame else { return Err(std::io::Error::other("not enough memory for the call")) };
-        let (reply_with, head) = match method(&frame) {
+        let (response, head) = match method(&frame) {
             Err(error) => {
                 submit.refuse(LOG.unreadable, Some(peer), &frame[..frame.len().min(256)]);
                 return Err(std::io::Error::other(error.reason()));
@@ -88,7 +88,7 @@ async fn serve(mut stream: Stream, peer: SocketAddr, submit: Submit) -> std::io:
             Ok(Method::Unknown) => (Reply::Exception(UNKNOWN_METHOD, "unknown method".to_owned()), frame),
             Ok(Method::Log { start, end }) => {
                 let list = frame[start..end].to_vec();
-                let with = match take(&submit, LOG, Encoding::Identity, list, Some(peer), room).await {
+                let response = match take(&submit, LOG, Encoding::Identity, list, Some(peer), room).await {
                     // Reply OK even if some entries were rejected: those are counted, and a retry would be rejected
                     // too.
                     Ok(_) => Reply::Result(OK),
@@ -96,10 +96,10 @@ async fn serve(mut stream: Stream, peer: SocketAddr, submit: Submit) -> std::io:
                     Err(failure @ Failure::OverBudget) => Reply::Exception(PROTOCOL_ERROR, failure.to_string()),
                     Err(_) => Reply::Exception(PROTOCOL_ERROR, "bad arguments".to_owned()),
                 };
-                (with, frame)
+                (response, frame)
             }
         };
-        reply(&mut stream, &head, reply_with).await?;
+        reply(&mut stream, &head, response).await?;
     }
 }
 
@@ -110,11 +110,11 @@ const HEAD_BYTES: usize = 256;
 async fn skip_frame(stream: &mut Stream, length: usize) -> std::io::Result<Vec<u8>> {
     let mut head = vec![0; length.min(HEAD_BYTES)];
     stream.read_exact(&mut head).await?;
-    let mut left = length - head.len();
-    let mut some = [0; 4096];
-    while left > 0 {
-        let wanted = left.min(some.len());
-        left -= stream.read_exact(&mut some[..wanted]).await?;
+    let mut remaining = length - head.len();
+    let mut discarded = [0; 4096];
+    while remaining > 0 {
+        let wanted = remaining.min(discarded.len());
+        remaining -= stream.read_exact(&mut discarded[..wanted]).await?;
     }
     Ok(head)
 }
@@ -149,16 +149,16 @@ enum Method {
 }
 
 fn method(frame: &[u8]) -> Result<Method, Error> {
-    let mut from = Binary::new(frame);
-    if from.call()?.name != b"Log" {
+    let mut reader = Binary::new(frame);
+    if reader.call()?.name != b"Log" {
         return Ok(Method::Unknown);
     }
-    let mut last = 0;
-    while let Some((id, kind)) = from.field(&mut last)? {
-        let start = frame.len() - from.rest().len();
-        from.skip(kind)?;
+    let mut last_field_id = 0;
+    while let Some((id, kind)) = reader.field(&mut last_field_id)? {
+        let start = frame.len() - reader.rest().len();
+        reader.skip(kind)?;
         if (id, kind) == (1, FieldType::List) {
-            return Ok(Method::Log { start, end: frame.len() - from.rest().len() });
+            return Ok(Method::Log { start, end: frame.len() - reader.rest().len() });
         }
     }
     Err(Error::Malformed)
@@ -170,14 +170,15 @@ enum Reply {
 }
 
 /// Replies to the call that `frame` begins with, using the same kind of header (strict or not).
-async fn reply(stream: &mut Stream, frame: &[u8], with: Reply) -> std::io::Result<()> {
+async fn reply(stream: &mut Stream, frame: &[u8], response: Reply) -> std::io::Result<()> {
     let Ok(Call { name, sequence, .. }) = Binary::new(frame).call() else {
         return Err(std::io::Error::other("the call has no header"));
     };
     let is_strict = frame.first().is_some_and(|first| first & 0x80 != 0);
     let mut writer = Writer::default();
+    // A placeholder for the frame's length, which is filled in below.
     writer.i32(0);
-    match with {
+    match response {
         Reply::Result(result) => {
             writer.call(name, call::REPLY, sequence, is_strict).field(code::I32, 0).i32(result);
         }

@@ -45,11 +45,12 @@ const PROTO: RequestFormat = RequestFormat {
     code: zipkin::CODE,
     unreadable: UNREADABLE,
     has_spans: |_| true,
-    to_journal: |bytes| match request::is_proto(&bytes) {
+    to_journal: |bytes| {
+        if !request::is_proto(&bytes) {
+            return Err(Unreadable::ZipkinProto);
+        }
         // An empty span list encodes to no bytes; use the JSON equivalent.
-        true if bytes.is_empty() => Ok(b"[]".to_vec()),
-        true => Ok(bytes),
-        false => Err(Unreadable::ZipkinProto),
+        if bytes.is_empty() { Ok(b"[]".to_vec()) } else { Ok(bytes) }
     },
 };
 
@@ -72,18 +73,18 @@ async fn read(State(submit): State<Submit>, request: Request) -> Response {
 }
 
 async fn v1(State(submit): State<Submit>, request: Request) -> Response {
-    let kind = match content_type(&request).as_deref() {
+    let format = match content_type(&request).as_deref() {
         Some("application/x-thrift" | "application/vnd.apache.thrift.binary") => THRIFT,
         _ => JSON,
     };
-    take_http(&submit, request, kind).await
+    take_http(&submit, request, format).await
 }
 
 async fn v2(State(submit): State<Submit>, request: Request) -> Response {
-    let kind = match content_type(&request).as_deref() {
+    let format = match content_type(&request).as_deref() {
         Some("application/x-protobuf" | "application/protobuf") => PROTO,
         Some("application/x-thrift") => THRIFT,
         _ => JSON,
     };
-    take_http(&submit, request, kind).await
+    take_http(&submit, request, format).await
 }

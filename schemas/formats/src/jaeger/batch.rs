@@ -17,14 +17,14 @@ pub(super) struct Parts<P> {
 }
 
 /// Finds the process and the spans in a batch.
-pub(super) fn parts<'a, P: Protocol<'a>>(from: &mut P) -> Result<Parts<P>> {
+pub(super) fn parts<'a, P: Protocol<'a>>(reader: &mut P) -> Result<Parts<P>> {
     let mut parts = Parts { process: None, spans: None };
-    let mut last = 0;
-    while let Some((id, kind)) = from.field(&mut last)? {
+    let mut last_field_id = 0;
+    while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
-            (1, FieldType::Struct) => parts.process = Some(from.clone()),
+            (1, FieldType::Struct) => parts.process = Some(reader.clone()),
             (2, FieldType::List) => {
-                parts.spans = Some(from.clone());
+                parts.spans = Some(reader.clone());
                 // Once the process is known, nothing after the spans matters here.
                 if parts.process.is_some() {
                     return Ok(parts);
@@ -32,35 +32,27 @@ pub(super) fn parts<'a, P: Protocol<'a>>(from: &mut P) -> Result<Parts<P>> {
             }
             _ => (),
         }
-        from.skip(kind)?;
+        reader.skip(kind)?;
     }
     Ok(parts)
 }
 
 /// The number of spans that a batch claims to have.
-pub(super) fn count<'a, P: Protocol<'a>>(from: &mut P) -> Result<u64> {
-    match parts(from)?.spans {
-        Some(mut spans) => Ok(spans.list()?.1 as u64),
+pub(super) fn count<'a, P: Protocol<'a>>(reader: &mut P) -> Result<u64> {
+    match parts(reader)?.spans {
+        Some(mut spans) => {
+            let (_, len) = spans.list()?;
+            Ok(len as u64)
+        }
         None => Ok(0),
     }
 }
 
 /// Decodes a batch into rows. After a Thrift error the rest of the batch is unreadable, so the remaining spans are
 /// counted as refused, using the span count that the batch claims.
-pub(super) fn decode<'a, P: Protocol<'a>>(mut from: P, at: Entry, out: &mut Decoded) {
-    let bytes = from.rest();
-    let found = parts(&mut from).and_then(|parts| {
-        let resource = rows(out);
-        let Some(spans) = parts.spans else { return Ok(None) };
-        match parts.process {
-            Some(process) => read_process(process, resource)?,
-            None => {
-                resource.resource("jaeger").attribute("service.name", Value::Str(""));
-            }
-        }
-        Ok(Some(spans))
-    });
-    let mut spans = match found {
+pub(super) fn decode<'a, P: Protocol<'a>>(mut reader: P, at: Entry, out: &mut Decoded) {
+    let bytes = reader.rest();
+    let mut spans = match begin_batch(&mut reader, out) {
         Ok(Some(spans)) => spans,
         Ok(None) => return,
         Err(error) => return out.reject(at, error.reason(), 1, bytes),
@@ -71,7 +63,7 @@ pub(super) fn decode<'a, P: Protocol<'a>>(mut from: P, at: Entry, out: &mut Deco
         Ok(_) => return out.reject(at, Error::Malformed.reason(), 1, bytes),
         Err(error) => return out.reject(at, error.reason(), 1, bytes),
     };
-    for nth in 0..len {
+    for index in 0..len {
         let start = spans.rest();
         let mut row = rows(out).begin();
         match read_span(&mut spans, &mut row) {
@@ -80,24 +72,38 @@ pub(super) fn decode<'a, P: Protocol<'a>>(mut from: P, at: Entry, out: &mut Deco
                 Err(refusal) => out.reject(at, refusal.reason(), 1, start),
             },
             Ok(false) => out.reject(at, Refusal::Timestamp.reason(), 1, start),
-            Err(error) => return out.reject(at, error.reason(), (len - nth) as u64, start),
+            Err(error) => return out.reject(at, error.reason(), (len - index) as u64, start),
         }
     }
 }
 
+/// Sets the batch's process as the resource of the rows that follow, and returns a reader at the batch's spans.
+fn begin_batch<'a, P: Protocol<'a>>(reader: &mut P, out: &mut Decoded) -> Result<Option<P>> {
+    let parts = parts(reader)?;
+    let rows = rows(out);
+    let Some(spans) = parts.spans else { return Ok(None) };
+    match parts.process {
+        Some(process) => read_process(process, rows)?,
+        None => {
+            rows.resource("jaeger").attribute("service.name", Value::Str(""));
+        }
+    }
+    Ok(Some(spans))
+}
+
 /// Reads a `Process` as the resource of the following spans.
-fn read_process<'a, P: Protocol<'a>>(mut from: P, rows: &mut SpanRows) -> Result<()> {
+fn read_process<'a, P: Protocol<'a>>(mut reader: P, rows: &mut SpanRows) -> Result<()> {
     let mut tags = None;
     let mut service = "".into();
-    let mut last = 0;
-    while let Some((id, kind)) = from.field(&mut last)? {
+    let mut last_field_id = 0;
+    while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
-            (1, FieldType::Bytes) => service = String::from_utf8_lossy(from.bytes()?),
+            (1, FieldType::Bytes) => service = String::from_utf8_lossy(reader.bytes()?),
             (2, FieldType::List) => {
-                tags = Some(from.clone());
-                from.skip(kind)?;
+                tags = Some(reader.clone());
+                reader.skip(kind)?;
             }
-            _ => from.skip(kind)?,
+            _ => reader.skip(kind)?,
         }
     }
     let mut resource = rows.resource("jaeger");
@@ -111,7 +117,7 @@ fn read_process<'a, P: Protocol<'a>>(mut from: P, rows: &mut SpanRows) -> Result
 }
 
 /// Reads a span. Returns false if the span's start time is out of range for a row.
-fn read_span<'a, P: Protocol<'a>>(from: &mut P, row: &mut SpanRow<'_>) -> Result<bool> {
+fn read_span<'a, P: Protocol<'a>>(reader: &mut P, row: &mut SpanRow<'_>) -> Result<bool> {
     let mut low = 0;
     let mut high = 0;
     let mut parent = 0;
@@ -120,31 +126,31 @@ fn read_span<'a, P: Protocol<'a>>(from: &mut P, row: &mut SpanRow<'_>) -> Result
     let mut flags = 0;
     let mut references = None;
     let mut derived = DerivedColumns::default();
-    let mut last = 0;
-    while let Some((id, kind)) = from.field(&mut last)? {
+    let mut last_field_id = 0;
+    while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
-            (1, FieldType::I64) => low = from.i64()?,
-            (2, FieldType::I64) => high = from.i64()?,
+            (1, FieldType::I64) => low = reader.i64()?,
+            (2, FieldType::I64) => high = reader.i64()?,
             (3, FieldType::I64) => {
-                row.span_id(from.i64()?.to_be_bytes());
+                row.span_id(reader.i64()?.to_be_bytes());
             }
-            (4, FieldType::I64) => parent = from.i64()?,
+            (4, FieldType::I64) => parent = reader.i64()?,
             (5, FieldType::Bytes) => {
-                row.name(&String::from_utf8_lossy(from.bytes()?));
+                row.name(&String::from_utf8_lossy(reader.bytes()?));
             }
             (6, FieldType::List) => {
-                references = Some(from.clone());
-                from.skip(kind)?;
+                references = Some(reader.clone());
+                reader.skip(kind)?;
             }
-            (7, FieldType::I32) => flags = from.i32()?,
-            (8, FieldType::I64) => start = from.i64()?,
-            (9, FieldType::I64) => duration = from.i64()?,
-            (10, FieldType::List) => each_tag(from, |key, value| {
+            (7, FieldType::I32) => flags = reader.i32()?,
+            (8, FieldType::I64) => start = reader.i64()?,
+            (9, FieldType::I64) => duration = reader.i64()?,
+            (10, FieldType::List) => each_tag(reader, |key, value| {
                 row.attribute(key, value);
                 derived.observe(key, value);
             })?,
-            (11, FieldType::List) => read_logs(from, row)?,
-            _ => from.skip(kind)?,
+            (11, FieldType::List) => read_logs(reader, row)?,
+            _ => reader.skip(kind)?,
         }
     }
     let trace = trace_id(high, low);
@@ -180,15 +186,15 @@ fn nanos(micros: i64) -> Option<u64> {
 /// Reads a span's references. If the span names no parent, the parent is the first `CHILD_OF` reference in the same
 /// trace, or else the first `FOLLOWS_FROM`. Every reference except a `CHILD_OF` to the parent becomes a link.
 fn read_references<'a, P: Protocol<'a>>(
-    from: &mut P,
+    reader: &mut P,
     trace: [u8; 16],
     parent: &mut i64,
     row: &mut SpanRow<'_>,
 ) -> Result<()> {
     if *parent == 0 {
-        *parent = parent_of(&mut from.clone(), trace)?;
+        *parent = parent_of(&mut reader.clone(), trace)?;
     }
-    each_reference(from, |kind, other_trace, span| {
+    each_reference(reader, |kind, other_trace, span| {
         let is_parent = kind == Reference::ChildOf && other_trace == trace && span == *parent;
         if !is_parent {
             write_link(kind, &other_trace, &span.to_be_bytes(), row);
@@ -209,10 +215,10 @@ pub(super) enum Reference {
     FollowsFrom,
 }
 
-fn parent_of<'a, P: Protocol<'a>>(from: &mut P, trace: [u8; 16]) -> Result<i64> {
+fn parent_of<'a, P: Protocol<'a>>(reader: &mut P, trace: [u8; 16]) -> Result<i64> {
     let mut child_of = None;
     let mut follows_from = None;
-    each_reference(from, |kind, other_trace, span| {
+    each_reference(reader, |kind, other_trace, span| {
         if other_trace == trace {
             let found = if kind == Reference::ChildOf { &mut child_of } else { &mut follows_from };
             found.get_or_insert(span);
@@ -222,26 +228,26 @@ fn parent_of<'a, P: Protocol<'a>>(from: &mut P, trace: [u8; 16]) -> Result<i64> 
 }
 
 /// Visits each reference in a list, with its kind, trace id and span id.
-fn each_reference<'a, P: Protocol<'a>>(from: &mut P, mut visit: impl FnMut(Reference, [u8; 16], i64)) -> Result<()> {
-    let (kind, len) = from.list()?;
+fn each_reference<'a, P: Protocol<'a>>(reader: &mut P, mut visit: impl FnMut(Reference, [u8; 16], i64)) -> Result<()> {
+    let (kind, len) = reader.list()?;
     for _ in 0..len {
         if kind != FieldType::Struct {
-            from.skip_element(kind)?;
+            reader.skip_element(kind)?;
             continue;
         }
         let mut reference = Reference::ChildOf;
         let mut low = 0;
         let mut high = 0;
         let mut span = 0;
-        let mut last = 0;
-        while let Some((id, kind)) = from.field(&mut last)? {
+        let mut last_field_id = 0;
+        while let Some((id, kind)) = reader.field(&mut last_field_id)? {
             match (id, kind) {
-                (1, FieldType::I32) if from.i32()? == 1 => reference = Reference::FollowsFrom,
+                (1, FieldType::I32) if reader.i32()? == 1 => reference = Reference::FollowsFrom,
                 (1, FieldType::I32) => (),
-                (2, FieldType::I64) => low = from.i64()?,
-                (3, FieldType::I64) => high = from.i64()?,
-                (4, FieldType::I64) => span = from.i64()?,
-                _ => from.skip(kind)?,
+                (2, FieldType::I64) => low = reader.i64()?,
+                (3, FieldType::I64) => high = reader.i64()?,
+                (4, FieldType::I64) => span = reader.i64()?,
+                _ => reader.skip(kind)?,
             }
         }
         visit(reference, trace_id(high, low), span);
@@ -250,31 +256,33 @@ fn each_reference<'a, P: Protocol<'a>>(from: &mut P, mut visit: impl FnMut(Refer
 }
 
 /// Reads a span's logs as events.
-fn read_logs<'a, P: Protocol<'a>>(from: &mut P, row: &mut SpanRow<'_>) -> Result<()> {
-    let (kind, len) = from.list()?;
+fn read_logs<'a, P: Protocol<'a>>(reader: &mut P, row: &mut SpanRow<'_>) -> Result<()> {
+    let (kind, len) = reader.list()?;
     for _ in 0..len {
         if kind != FieldType::Struct {
-            from.skip_element(kind)?;
+            reader.skip_element(kind)?;
             continue;
         }
         let mut timestamp = 0;
         let mut fields = None;
-        let mut last = 0;
-        while let Some((id, kind)) = from.field(&mut last)? {
+        let mut last_field_id = 0;
+        while let Some((id, kind)) = reader.field(&mut last_field_id)? {
             match (id, kind) {
-                (1, FieldType::I64) => timestamp = from.i64()?,
+                (1, FieldType::I64) => timestamp = reader.i64()?,
                 (2, FieldType::List) => {
-                    fields = Some(from.clone());
-                    from.skip(kind)?;
+                    fields = Some(reader.clone());
+                    reader.skip(kind)?;
                 }
-                _ => from.skip(kind)?,
+                _ => reader.skip(kind)?,
             }
         }
         // The row needs the event's name before its attributes, but Jaeger sends the name as the field `event`.
         let mut name = Cow::Borrowed("");
         if let Some(fields) = &fields {
             each_tag(&mut fields.clone(), |key, value| {
-                if let ("event", Value::Str(event), true) = (key, value, name.is_empty()) {
+                if let ("event", Value::Str(event)) = (key, value)
+                    && name.is_empty()
+                {
                     name = event.into();
                 }
             })?;
@@ -290,27 +298,27 @@ fn read_logs<'a, P: Protocol<'a>>(from: &mut P, row: &mut SpanRow<'_>) -> Result
 }
 
 /// Visits each tag in a list, with its value as sent. A tag of an unknown type gets a placeholder text as its value.
-pub(super) fn each_tag<'a, P: Protocol<'a>>(from: &mut P, mut visit: impl FnMut(&str, Value<'a>)) -> Result<()> {
-    let (kind, len) = from.list()?;
+pub(super) fn each_tag<'a, P: Protocol<'a>>(reader: &mut P, mut visit: impl FnMut(&str, Value<'a>)) -> Result<()> {
+    let (kind, len) = reader.list()?;
     for _ in 0..len {
         if kind != FieldType::Struct {
-            from.skip_element(kind)?;
+            reader.skip_element(kind)?;
             continue;
         }
         let mut key = &b""[..];
         let mut r#type = 0;
         let mut values = [const { None }; 5];
-        let mut last = 0;
-        while let Some((id, kind)) = from.field(&mut last)? {
+        let mut last_field_id = 0;
+        while let Some((id, kind)) = reader.field(&mut last_field_id)? {
             match (id, kind) {
-                (1, FieldType::Bytes) => key = from.bytes()?,
-                (2, FieldType::I32) => r#type = from.i32()?,
-                (3, FieldType::Bytes) => values[0] = Some(tags::text(from.bytes()?)),
-                (4, FieldType::Double) => values[1] = Some(Value::Double(from.double()?)),
-                (5, FieldType::Bool) => values[2] = Some(Value::Bool(from.bool()?)),
-                (6, FieldType::I64) => values[3] = Some(Value::Int(from.i64()?)),
-                (7, FieldType::Bytes) => values[4] = Some(Value::Bytes(from.bytes()?)),
-                _ => from.skip(kind)?,
+                (1, FieldType::Bytes) => key = reader.bytes()?,
+                (2, FieldType::I32) => r#type = reader.i32()?,
+                (3, FieldType::Bytes) => values[0] = Some(tags::text(reader.bytes()?)),
+                (4, FieldType::Double) => values[1] = Some(Value::Double(reader.double()?)),
+                (5, FieldType::Bool) => values[2] = Some(Value::Bool(reader.bool()?)),
+                (6, FieldType::I64) => values[3] = Some(Value::Int(reader.i64()?)),
+                (7, FieldType::Bytes) => values[4] = Some(Value::Bytes(reader.bytes()?)),
+                _ => reader.skip(kind)?,
             }
         }
         let value = usize::try_from(r#type).ok().and_then(|at| values.get(at).copied());

@@ -58,19 +58,19 @@ impl Format for Jaeger {
         Redacted { datagram: stub, ..crate::spans::redact::<Jaeger>(datagram, rules) }
     }
 
-    fn enter(datagram: &[u8], at: Entry, _: &mut crate::Scratch, state: &mut impl InOrder, _: &mut Decoded) {
+    fn enter(datagram: &[u8], entry: Entry, _: &mut crate::Scratch, state: &mut impl InOrder, _: &mut Decoded) {
         match datagram.first() {
-            Some(&COMPACT) => sender::note::<Compact<'_>>(datagram, at, state),
+            Some(&COMPACT) => sender::note::<Compact<'_>>(datagram, entry, state),
             Some(&PROTO) => (),
-            _ => sender::note::<Binary<'_>>(datagram, at, state),
+            _ => sender::note::<Binary<'_>>(datagram, entry, state),
         }
     }
 
-    fn decode(datagram: &[u8], at: Entry, _: &mut crate::Scratch, out: &mut Decoded) {
+    fn decode(datagram: &[u8], entry: Entry, _: &mut crate::Scratch, out: &mut Decoded) {
         match datagram.first() {
-            Some(&COMPACT) => decode::<Compact<'_>>(datagram, at, out),
-            Some(&PROTO) => proto::decode(datagram, at, out),
-            _ => decode::<Binary<'_>>(datagram, at, out),
+            Some(&COMPACT) => decode::<Compact<'_>>(datagram, entry, out),
+            Some(&PROTO) => proto::decode(datagram, entry, out),
+            _ => decode::<Binary<'_>>(datagram, entry, out),
         }
     }
 
@@ -79,44 +79,51 @@ impl Format for Jaeger {
     }
 }
 
-/// The Thrift method that a datagram calls: `emitBatch` or `emitZipkinBatch`.
+/// The Thrift method that a datagram calls: `emitBatch`, `emitZipkinBatch` or any other.
 enum Method {
     Batch,
     Zipkin,
+    Unknown,
 }
 
 /// Reads the field header of a call's only argument, which must have the `expected` type.
-fn argument<'a, P: Protocol<'a>>(from: &mut P, expected: FieldType) -> Result<(), Error> {
-    match from.field(&mut 0)? {
+fn argument<'a, P: Protocol<'a>>(reader: &mut P, expected: FieldType) -> Result<(), Error> {
+    match reader.field(&mut 0)? {
         Some((1, kind)) if kind == expected => Ok(()),
         _ => Err(Error::Malformed),
     }
 }
 
-/// Reads a Thrift call's header, and leaves the input at the call's argument. `Err(None)` means an unknown method.
-fn call<'a, P: Protocol<'a>>(from: &mut P) -> Result<Method, Option<Error>> {
-    let Call { name, .. } = from.call().map_err(Some)?;
-    match name {
-        b"emitBatch" => argument(from, FieldType::Struct).map(|()| Method::Batch).map_err(Some),
-        b"emitZipkinBatch" => argument(from, FieldType::List).map(|()| Method::Zipkin).map_err(Some),
-        _ => Err(None),
-    }
+/// Reads a Thrift call's header, and leaves the input at the call's argument.
+fn call<'a, P: Protocol<'a>>(reader: &mut P) -> Result<Method, Error> {
+    let Call { name, .. } = reader.call()?;
+    let (method, argument_type) = match name {
+        b"emitBatch" => (Method::Batch, FieldType::Struct),
+        b"emitZipkinBatch" => (Method::Zipkin, FieldType::List),
+        _ => return Ok(Method::Unknown),
+    };
+    argument(reader, argument_type)?;
+    Ok(method)
 }
 
 fn count<'a, P: Protocol<'a>>(datagram: &'a [u8]) -> Result<u64, Error> {
-    let mut from = P::new(datagram);
-    match call(&mut from).map_err(|error| error.unwrap_or(Error::Malformed))? {
-        Method::Batch => batch::count(&mut from),
-        Method::Zipkin => Ok(from.list()?.1 as u64),
+    let mut reader = P::new(datagram);
+    match call(&mut reader)? {
+        Method::Unknown => Err(Error::Malformed),
+        Method::Batch => batch::count(&mut reader),
+        Method::Zipkin => {
+            let (_, len) = reader.list()?;
+            Ok(len as u64)
+        }
     }
 }
 
-fn decode<'a, P: Protocol<'a>>(datagram: &'a [u8], at: Entry, out: &mut Decoded) {
-    let mut from = P::new(datagram);
-    match call(&mut from) {
-        Ok(Method::Batch) => batch::decode(from, at, out),
-        Ok(Method::Zipkin) => zipkin::thrift::decode_list(from, at, out),
-        Err(None) => out.reject(at, "jaeger_unknown_method", 1, datagram),
-        Err(Some(error)) => out.reject(at, error.reason(), 1, datagram),
+fn decode<'a, P: Protocol<'a>>(datagram: &'a [u8], entry: Entry, out: &mut Decoded) {
+    let mut reader = P::new(datagram);
+    match call(&mut reader) {
+        Ok(Method::Batch) => batch::decode(reader, entry, out),
+        Ok(Method::Zipkin) => zipkin::thrift::decode_list(reader, entry, out),
+        Ok(Method::Unknown) => out.reject(entry, "jaeger_unknown_method", 1, datagram),
+        Err(error) => out.reject(entry, error.reason(), 1, datagram),
     }
 }

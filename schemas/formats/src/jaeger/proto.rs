@@ -54,13 +54,13 @@ fn decode_batch(batch: &[u8], at: Entry, out: &mut Decoded) {
             Err(Malformed) => return out.reject(at, REASON, 1, batch),
         };
         // A span may have its own process, which applies only to that span.
-        let own = each(span, 10).last();
-        let is_readable = match own {
-            Some(own) => read_process(own, rows(out)),
+        let span_process = each(span, 10).last();
+        let is_readable = match span_process {
+            Some(span_process) => read_process(span_process, rows(out)),
             None if !uses_batch_process => read_process(process, rows(out)),
             None => Ok(()),
         };
-        uses_batch_process = own.is_none() && is_readable.is_ok();
+        uses_batch_process = span_process.is_none() && is_readable.is_ok();
         let mut row = rows(out).begin();
         match is_readable.and_then(|()| read_span(span, &mut row)) {
             Ok(true) => match row.commit(at.received_at) {
@@ -151,7 +151,7 @@ fn nanos(message: &[u8]) -> Result<i64, Malformed> {
             _ => (),
         }
     }
-    Ok(i64::checked_mul(seconds, NANOS_PER_SECOND).and_then(|all| all.checked_add(nanos)).unwrap_or(i64::MIN))
+    Ok(i64::checked_mul(seconds, NANOS_PER_SECOND).and_then(|total| total.checked_add(nanos)).unwrap_or(i64::MIN))
 }
 
 /// Reads a span's references. The parent is the first `CHILD_OF` reference in the same trace, or else the first
@@ -178,21 +178,23 @@ fn read_references(span: &[u8], trace: [u8; 16], row: &mut SpanRow<'_>) -> Resul
 }
 
 fn read_reference(message: &[u8]) -> Result<(Reference, [u8; 16], [u8; 8]), Malformed> {
-    let mut reference = (Reference::ChildOf, [0; 16], [0; 8]);
+    let mut kind = Reference::ChildOf;
+    let mut trace_id = [0; 16];
+    let mut span_id = [0; 8];
     let mut cursor = Cursor::new(message);
     while let Some((field, value)) = cursor.next()? {
         match field {
-            1 => reference.1 = id(value)?,
-            2 => reference.2 = id(value)?,
-            3 if value.varint()? == 1 => reference.0 = Reference::FollowsFrom,
+            1 => trace_id = id(value)?,
+            2 => span_id = id(value)?,
+            3 if value.varint()? == 1 => kind = Reference::FollowsFrom,
             _ => (),
         }
     }
-    Ok(reference)
+    Ok((kind, trace_id, span_id))
 }
 
 fn read_log(log: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
-    let at = each(log, 1).last().map_or(Ok(0), nanos)?;
+    let time = each(log, 1).last().map_or(Ok(0), nanos)?;
     // The row needs the event's name before its attributes, but Jaeger sends the name as the field `event`.
     let mut name = "";
     for field in each(log, 2) {
@@ -203,7 +205,7 @@ fn read_log(log: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
             break;
         }
     }
-    row.event(u64::try_from(at).unwrap_or(0), name, 0);
+    row.event(u64::try_from(time).unwrap_or(0), name, 0);
     for field in each(log, 2) {
         let (key, value) = read_tag(field)?;
         row.event_attribute(&key, value);

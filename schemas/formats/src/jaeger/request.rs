@@ -10,9 +10,9 @@ use crate::thrift::{Binary, Error, FieldType, Protocol, Result};
 /// # Errors
 /// If the bytes are not exactly one complete struct.
 pub fn batch(bytes: &[u8]) -> Result<Vec<u8>> {
-    let mut whole = Binary::new(bytes);
-    whole.skip(FieldType::Struct)?;
-    if !whole.rest().is_empty() {
+    let mut reader = Binary::new(bytes);
+    reader.skip(FieldType::Struct)?;
+    if !reader.rest().is_empty() {
         return Err(Error::Malformed);
     }
     let mut writer = Writer::default();

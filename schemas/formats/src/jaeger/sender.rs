@@ -21,85 +21,85 @@ struct BatchFields<'a> {
 }
 
 /// Reports a batch's sender and sequence number to `state`, if the batch has a number.
-pub(super) fn note<'a, P: Protocol<'a>>(datagram: &'a [u8], at: Entry, state: &mut impl InOrder) {
-    let Ok(Some(found)) = find(P::new(datagram)) else { return };
+pub(super) fn note<'a, P: Protocol<'a>>(datagram: &'a [u8], entry: Entry, state: &mut impl InOrder) {
+    let Ok(Some(fields)) = read_batch_fields(P::new(datagram)) else { return };
     // Jaeger numbers batches from 1, but the listener expects sequence numbers from 0.
-    let Some(sequence) = found.number.and_then(|number| u64::try_from(number).ok()?.checked_sub(1)) else { return };
+    let Some(sequence) = fields.number.and_then(|number| u64::try_from(number).ok()?.checked_sub(1)) else { return };
     let header = Header {
-        sender: identity(found.service, found.uuid),
+        sender: identity(fields.service, fields.uuid),
         sequence,
-        opened_at: at.received_at,
-        dropped: found.dropped,
+        opened_at: entry.received_at,
+        dropped: fields.dropped,
         pid: 0,
-        hostname: found.hostname,
-        logger: found.service,
+        hostname: fields.hostname,
+        logger: fields.service,
         key_id: None,
     };
-    state.sender(&header, at.received_at);
+    state.sender(&header, entry.received_at);
 }
 
 /// Writes a batch with the datagram's sender and sequence number, but no spans; `None` if the datagram has no number.
 pub(super) fn stub<'a, P: Protocol<'a>>(datagram: &'a [u8]) -> Option<Vec<u8>> {
-    let found = find(P::new(datagram)).ok()??;
-    let number = found.number?;
-    let tags = [("client-uuid", found.uuid), ("hostname", found.hostname)];
+    let fields = read_batch_fields(P::new(datagram)).ok()??;
+    let number = fields.number?;
+    let tags = [("client-uuid", fields.uuid), ("hostname", fields.hostname)];
     let mut writer = Writer::default();
     writer.call(b"emitBatch", call::ONE_WAY, 0, true).field(code::STRUCT, 1).field(code::STRUCT, 1);
-    writer.field(code::BYTES, 1).string(found.service.as_bytes()).field(code::LIST, 2).list(code::STRUCT, tags.len());
+    writer.field(code::BYTES, 1).string(fields.service.as_bytes()).field(code::LIST, 2).list(code::STRUCT, tags.len());
     for (key, value) in tags {
         writer.field(code::BYTES, 1).string(key.as_bytes()).field(code::I32, 2).i32(0);
         writer.field(code::BYTES, 3).string(value.as_bytes()).stop();
     }
     writer.stop().field(code::LIST, 2).list(code::STRUCT, 0).field(code::I64, 3).i64(number);
-    writer.field(code::STRUCT, 4).field(code::I64, 1).i64(found.dropped.cast_signed()).stop().stop().stop();
+    writer.field(code::STRUCT, 4).field(code::I64, 1).i64(fields.dropped.cast_signed()).stop().stop().stop();
     Some(writer.bytes)
 }
 
 /// Reads the sender's fields from an `emitBatch` call; `None` for another call, or a process without `client-uuid`.
-fn find<'a, P: Protocol<'a>>(mut from: P) -> Result<Option<BatchFields<'a>>> {
-    let mut found = BatchFields::default();
-    if from.call()?.name != b"emitBatch" || !matches!(from.field(&mut 0)?, Some((1, FieldType::Struct))) {
+fn read_batch_fields<'a, P: Protocol<'a>>(mut reader: P) -> Result<Option<BatchFields<'a>>> {
+    let mut fields = BatchFields::default();
+    if reader.call()?.name != b"emitBatch" || !matches!(reader.field(&mut 0)?, Some((1, FieldType::Struct))) {
         return Ok(None);
     }
-    let mut last = 0;
-    while let Some((id, kind)) = from.field(&mut last)? {
+    let mut last_field_id = 0;
+    while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
             (1, FieldType::Struct) => {
-                find_in_process(&mut from, &mut found)?;
+                read_process_fields(&mut reader, &mut fields)?;
                 // Skipping over the spans takes time, and a client without a UUID sends no sequence number after them.
-                if found.uuid.is_empty() {
+                if fields.uuid.is_empty() {
                     return Ok(None);
                 }
             }
-            (3, FieldType::I64) => found.number = Some(from.i64()?),
+            (3, FieldType::I64) => fields.number = Some(reader.i64()?),
             (4, FieldType::Struct) => {
-                let mut last = 0;
-                while let Some((_, kind)) = from.field(&mut last)? {
+                let mut last_field_id = 0;
+                while let Some((_, kind)) = reader.field(&mut last_field_id)? {
                     match kind {
                         FieldType::I64 => {
-                            found.dropped = found.dropped.saturating_add(u64::try_from(from.i64()?).unwrap_or(0));
+                            fields.dropped = fields.dropped.saturating_add(u64::try_from(reader.i64()?).unwrap_or(0));
                         }
-                        _ => from.skip(kind)?,
+                        _ => reader.skip(kind)?,
                     }
                 }
             }
-            _ => from.skip(kind)?,
+            _ => reader.skip(kind)?,
         }
     }
-    Ok(Some(found))
+    Ok(Some(fields))
 }
 
-fn find_in_process<'a, P: Protocol<'a>>(from: &mut P, found: &mut BatchFields<'a>) -> Result<()> {
-    let mut last = 0;
-    while let Some((id, kind)) = from.field(&mut last)? {
+fn read_process_fields<'a, P: Protocol<'a>>(reader: &mut P, fields: &mut BatchFields<'a>) -> Result<()> {
+    let mut last_field_id = 0;
+    while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
-            (1, FieldType::Bytes) => found.service = std::str::from_utf8(from.bytes()?).unwrap_or_default(),
-            (2, FieldType::List) => each_tag(from, |key, value| match (key, value) {
-                ("client-uuid", Value::Str(uuid)) => found.uuid = uuid,
-                ("hostname" | "host.name", Value::Str(name)) => found.hostname = name,
+            (1, FieldType::Bytes) => fields.service = std::str::from_utf8(reader.bytes()?).unwrap_or_default(),
+            (2, FieldType::List) => each_tag(reader, |key, value| match (key, value) {
+                ("client-uuid", Value::Str(uuid)) => fields.uuid = uuid,
+                ("hostname" | "host.name", Value::Str(name)) => fields.hostname = name,
                 _ => (),
             })?,
-            _ => from.skip(kind)?,
+            _ => reader.skip(kind)?,
         }
     }
     Ok(())

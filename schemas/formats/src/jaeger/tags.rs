@@ -28,7 +28,7 @@ impl<'a> DerivedColumns<'a> {
     fn record(&mut self, key: &str, value: Value<'a>) {
         match (key, value) {
             ("span.kind", Value::Str(word)) => self.kind = SpanKind::of_word(word).unwrap_or_default(),
-            ("error", Value::Bool(is)) => self.error = Some(is),
+            ("error", Value::Bool(is_error)) => self.error = Some(is_error),
             ("error", Value::Str(word)) => self.error = Some(word.eq_ignore_ascii_case("true")),
             ("otel.status_code", Value::Str(word)) => self.status = Status::of_word(&word.to_ascii_lowercase()),
             ("otel.status_code", Value::Int(number)) => {
@@ -53,11 +53,11 @@ impl<'a> DerivedColumns<'a> {
     /// span.
     pub(super) fn write(&self, row: &mut SpanRow<'_>) {
         row.kind(self.kind);
-        let http_fails = if self.kind == SpanKind::Server { 500 } else { 400 };
+        let first_error_status = if self.kind == SpanKind::Server { 500 } else { 400 };
         let status = match (self.error, self.status, self.http_status) {
             (Some(true), ..) => Status::Error,
             (_, Some(status), _) => status,
-            (_, None, Some(code)) if (http_fails..600).contains(&code) => Status::Error,
+            (_, None, Some(code)) if (first_error_status..600).contains(&code) => Status::Error,
             _ => Status::Unset,
         };
         let message = if status == Status::Error { self.description.or(self.http_message) } else { self.description };

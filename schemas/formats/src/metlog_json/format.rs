@@ -47,21 +47,21 @@ impl Format for MetlogJson {
 
     fn enter(_: &[u8], _: Entry, _: &mut crate::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
-    fn decode(datagram: &[u8], at: Entry, scratch: &mut crate::Scratch, out: &mut Decoded) {
+    fn decode(datagram: &[u8], entry: Entry, scratch: &mut crate::Scratch, out: &mut Decoded) {
         for object in objects(datagram) {
             let row = match scratch.metlog_json.decoder.decode(object, out.rows.of::<MessageRows>()) {
                 Ok(row) => row,
                 Err(refusal) => {
-                    out.reject(at, refusal.reason(), 1, object);
+                    out.reject(entry, refusal.reason(), 1, object);
                     continue;
                 }
             };
             match statistic(&row) {
                 None => {
-                    row.commit(at.received_at);
+                    row.commit(entry.received_at);
                     out.counts.fact();
                 }
-                Some(Err(refusal)) => out.reject(at, refusal.reason(), 1, object),
+                Some(Err(refusal)) => out.reject(entry, refusal.reason(), 1, object),
                 Some(Ok(found)) => {
                     let super::Statistic { kind, name, value, rate } = found;
                     let tags = tags(&row, &scratch.options);

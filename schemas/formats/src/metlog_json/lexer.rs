@@ -19,27 +19,27 @@ impl From<JiterError> for Invalid {
 /// value.
 pub struct Lexer<'t> {
     text: &'t str,
-    at: usize,
+    position: usize,
     /// The contents of the last string that had escapes.
     unescaped: String,
 }
 
 impl<'t> Lexer<'t> {
     pub fn new(text: &'t str) -> Lexer<'t> {
-        Lexer { text, at: 0, unescaped: String::new() }
+        Lexer { text, position: 0, unescaped: String::new() }
     }
 
     pub fn current_index(&self) -> usize {
-        self.at
+        self.position
     }
 
     /// Skips white space and returns the next byte, without consuming it.
     #[inline(always)]
     fn byte(&mut self) -> Result<u8, Invalid> {
         loop {
-            match *self.text.as_bytes().get(self.at).ok_or(Invalid)? {
+            match *self.text.as_bytes().get(self.position).ok_or(Invalid)? {
                 byte if byte > b' ' => return Ok(byte),
-                b' ' | b'\t' | b'\n' | b'\r' => self.at += 1,
+                b' ' | b'\t' | b'\n' | b'\r' => self.position += 1,
                 byte => return Ok(byte),
             }
         }
@@ -47,17 +47,17 @@ impl<'t> Lexer<'t> {
 
     /// Consumes the next byte if it equals `byte`. Returns true if the byte was consumed.
     #[inline(always)]
-    fn eat(&mut self, byte: u8) -> Result<bool, Invalid> {
+    fn consume_if(&mut self, byte: u8) -> Result<bool, Invalid> {
         let is_next = self.byte()? == byte;
         if is_next {
-            self.at += 1;
+            self.position += 1;
         }
         Ok(is_next)
     }
 
     #[inline(always)]
     fn expect(&mut self, byte: u8) -> Result<(), Invalid> {
-        if self.eat(byte)? { Ok(()) } else { Err(Invalid) }
+        if self.consume_if(byte)? { Ok(()) } else { Err(Invalid) }
     }
 
     /// The kind of the next value.
@@ -74,14 +74,14 @@ impl<'t> Lexer<'t> {
     /// Enters an object and returns its first key.
     #[inline(always)]
     pub fn known_object(&mut self) -> Result<Option<&str>, Invalid> {
-        self.at += 1;
-        if self.eat(b'}')? { Ok(None) } else { self.key().map(Some) }
+        self.position += 1;
+        if self.consume_if(b'}')? { Ok(None) } else { self.key().map(Some) }
     }
 
     /// Moves to an object's next member, and returns that member's key; `None` at the end of the object.
     #[inline(always)]
     pub fn next_key(&mut self) -> Result<Option<&str>, Invalid> {
-        if self.eat(b',')? { self.key().map(Some) } else { self.expect(b'}').map(|()| None) }
+        if self.consume_if(b',')? { self.key().map(Some) } else { self.expect(b'}').map(|()| None) }
     }
 
     #[inline(always)]
@@ -96,13 +96,13 @@ impl<'t> Lexer<'t> {
 
     /// Enters an array and returns the kind of its first item.
     pub fn known_array(&mut self) -> Result<Option<Peek>, Invalid> {
-        self.at += 1;
-        if self.eat(b']')? { Ok(None) } else { self.peek().map(Some) }
+        self.position += 1;
+        if self.consume_if(b']')? { Ok(None) } else { self.peek().map(Some) }
     }
 
     /// The kind of the next item; `None` at the end of the array.
     pub fn array_step(&mut self) -> Result<Option<Peek>, Invalid> {
-        if self.eat(b',')? { self.peek().map(Some) } else { self.expect(b']').map(|()| None) }
+        if self.consume_if(b',')? { self.peek().map(Some) } else { self.expect(b']').map(|()| None) }
     }
 
     #[inline(always)]
@@ -114,36 +114,36 @@ impl<'t> Lexer<'t> {
     /// `self.unescaped`.
     #[inline(always)]
     fn string(&mut self) -> Result<Option<&'t str>, Invalid> {
-        let start = self.at + 1;
+        let start = self.position + 1;
         let bytes = self.text.as_bytes();
         let special = |word| is_byte(word, b'"') | is_byte(word, b'\\') | is_below(word, b' ');
         let end = start + find(&bytes[start..], special).ok_or(Invalid)?;
         if bytes[end] != b'"' {
             return self.unescape().map(|()| None);
         }
-        self.at = end + 1;
+        self.position = end + 1;
         Ok(Some(&self.text[start..end]))
     }
 
     #[cold]
     fn unescape(&mut self) -> Result<(), Invalid> {
-        let mut jiter = Jiter::new(&self.text.as_bytes()[self.at..]);
+        let mut jiter = Jiter::new(&self.text.as_bytes()[self.position..]);
         jiter.known_str()?.clone_into(&mut self.unescaped);
-        self.at += jiter.current_index();
+        self.position += jiter.current_index();
         Ok(())
     }
 
     /// Consumes a number, and returns the number's text as it was written.
     #[inline]
     pub fn known_number_bytes(&mut self, peek: Peek) -> Result<&'t [u8], Invalid> {
-        let start = self.at;
-        let rest = &self.text.as_bytes()[self.at..];
+        let start = self.position;
+        let rest = &self.text.as_bytes()[self.position..];
         let digits = rest.iter().take(18).take_while(|byte| byte.is_ascii_digit()).count();
         match rest.split_at(digits) {
-            ([_] | [b'1'..=b'9', ..], [b',' | b'}' | b']', ..]) => self.at += digits,
+            ([_] | [b'1'..=b'9', ..], [b',' | b'}' | b']', ..]) => self.position += digits,
             _ => self.delegate(|jiter| jiter.known_number_bytes(peek).map(drop))?,
         }
-        Ok(&rest[..self.at - start])
+        Ok(&rest[..self.position - start])
     }
 
     pub fn known_null(&mut self) -> Result<(), Invalid> {
@@ -157,9 +157,9 @@ impl<'t> Lexer<'t> {
     /// Reads the next value with `jiter`, and advances past the value.
     #[inline(never)]
     fn delegate<T>(&mut self, read: impl FnOnce(&mut Jiter<'t>) -> Result<T, JiterError>) -> Result<T, Invalid> {
-        let mut jiter = Jiter::new(&self.text.as_bytes()[self.at..]).with_allow_inf_nan();
+        let mut jiter = Jiter::new(&self.text.as_bytes()[self.position..]).with_allow_inf_nan();
         let value = read(&mut jiter)?;
-        self.at += jiter.current_index();
+        self.position += jiter.current_index();
         Ok(value)
     }
 }

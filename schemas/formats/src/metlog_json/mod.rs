@@ -225,7 +225,7 @@ impl Decoder {
         let open = &mut self.open;
         let rest = &mut self.rest;
         let mut reading =
-            Reading { text, lexer, path, open, row: &mut row, rest, budget, bytes_max: 0, is_over: false };
+            Reading { text, lexer, path, open, row: &mut row, rest, budget, bytes_max: 0, is_over_budget: false };
         reading.message().map(|()| row)
     }
 }

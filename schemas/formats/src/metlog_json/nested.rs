@@ -91,7 +91,7 @@ struct Rewriter<'t> {
 
 /// The current value's position.
 #[derive(Clone, Copy)]
-struct At {
+struct Position {
     depth: usize,
     /// The length in bytes of the field's own key, with which every path starts.
     root: usize,
@@ -103,17 +103,17 @@ impl Rewriter<'_> {
     /// Rewrites the whole text. `root` is the length of the field's key at the start of the path.
     fn document(&mut self, root: usize) -> Result<(), Stop> {
         let peek = self.jiter.peek()?;
-        self.value(peek, At { depth: 1, root, is_redacted: false })?;
+        self.value(peek, Position { depth: 1, root, is_redacted: false })?;
         Ok(self.jiter.finish()?)
     }
 
-    fn value(&mut self, peek: Peek, at: At) -> Result<(), Stop> {
-        if at.depth > NESTED_DEPTH_MAX || self.path.len() > NESTED_PATH_BYTES_MAX {
+    fn value(&mut self, peek: Peek, position: Position) -> Result<(), Stop> {
+        if position.depth > NESTED_DEPTH_MAX || self.path.len() > NESTED_PATH_BYTES_MAX {
             return Err(Stop::Unreadable);
         }
         match peek {
-            Peek::Object => self.object(at)?,
-            Peek::Array => self.array(at)?,
+            Peek::Object => self.object(position)?,
+            Peek::Array => self.array(position)?,
             Peek::String => {
                 let string = self.jiter.known_str()?;
                 self.taken.inspect(string);
@@ -134,17 +134,17 @@ impl Rewriter<'_> {
         Ok(())
     }
 
-    fn object(&mut self, at: At) -> Result<(), Stop> {
+    fn object(&mut self, position: Position) -> Result<(), Stop> {
         let length = self.path.len();
         self.out.push('{');
         let mut key = self.jiter.known_object()?.map(str::to_owned);
         while let Some(name) = key {
             self.taken.inspect(&name);
             self.path.push('.');
-            let name_at = self.path.len();
+            let name_start = self.path.len();
             self.path.push_str(&name);
-            let before = format!("{}:", Value::from(name));
-            self.child(&before, name_at, at)?;
+            let prefix = format!("{}:", Value::from(name));
+            self.child(&prefix, name_start, position)?;
             self.path.truncate(length);
             key = self.jiter.next_key()?.map(str::to_owned);
         }
@@ -152,14 +152,14 @@ impl Rewriter<'_> {
         Ok(())
     }
 
-    fn array(&mut self, at: At) -> Result<(), Stop> {
+    fn array(&mut self, position: Position) -> Result<(), Stop> {
         let length = self.path.len();
         self.out.push('[');
         let mut next = self.jiter.known_array()?;
         let mut index = 0usize;
         while next.is_some() {
             self.path.push_str(&format!("[{index}]"));
-            self.child("", self.path.len(), at)?;
+            self.child("", self.path.len(), position)?;
             self.path.truncate(length);
             next = self.jiter.array_step()?;
             index += 1;
@@ -168,28 +168,31 @@ impl Rewriter<'_> {
         Ok(())
     }
 
-    /// Rewrites an object's member or an array's item. `before` is the text that precedes the value, such as `"key":`,
-    /// and `name_at` is the offset of the member's name in the path.
-    fn child(&mut self, before: &str, name_at: usize, at: At) -> Result<(), Stop> {
+    /// Rewrites an object's member or an array's item. `prefix` is the text that precedes the value, such as `"key":`,
+    /// and `name_start` is the offset of the member's name in the path.
+    fn child(&mut self, prefix: &str, name_start: usize, position: Position) -> Result<(), Stop> {
         let peek = self.jiter.peek()?;
         let start = self.jiter.current_index();
-        let written = self.out.len();
+        let length_before = self.out.len();
         if !self.out.ends_with(['{', '[']) {
             self.out.push(',');
         }
-        self.out.push_str(before);
+        self.out.push_str(prefix);
         let path = self.path.as_str();
-        let within = self.path[at.root..].trim_start_matches('.');
-        let is_covered = !at.is_redacted && self.taken.covers(path, within, &path[name_at..]);
-        let value_at = self.out.len();
-        self.value(peek, At { depth: at.depth + 1, is_redacted: at.is_redacted || is_covered, ..at })?;
+        let within = self.path[position.root..].trim_start_matches('.');
+        let is_covered = !position.is_redacted && self.taken.covers(path, within, &path[name_start..]);
+        let value_start = self.out.len();
+        self.value(
+            peek,
+            Position { depth: position.depth + 1, is_redacted: position.is_redacted || is_covered, ..position },
+        )?;
         if is_covered {
             self.is_changed = true;
             let raw = self.text.get(start..self.jiter.current_index()).ok_or(Stop::NotJson)?;
             let string = serde_json::from_str::<String>(raw).ok().filter(|_| peek == Peek::String);
             match self.taken.put(string.as_deref().unwrap_or(raw)) {
-                Some(put) => self.out.replace_range(value_at.., &Value::from(put).to_string()),
-                None => self.out.truncate(written),
+                Some(put) => self.out.replace_range(value_start.., &Value::from(put).to_string()),
+                None => self.out.truncate(length_before),
             }
         }
         Ok(())

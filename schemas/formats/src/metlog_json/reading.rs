@@ -26,7 +26,7 @@ pub(super) struct Reading<'t, 'b, 'r> {
     /// The limit on [`Row::field_bytes`] for the current member.
     pub bytes_max: usize,
     /// True if the current member is too large to flatten. The member is then read to its end and kept as text.
-    pub is_over: bool,
+    pub is_over_budget: bool,
 }
 
 /// The top-level keys of a message that map to columns. `Other` is any other key.
@@ -117,15 +117,15 @@ impl Reading<'_, '_, '_> {
         }
     }
 
-    /// Reads a string or null into a column. Any other value is refused with `otherwise`.
-    fn string(&mut self, column: Text, peek: Peek, otherwise: Refusal) -> Result<(), Refusal> {
+    /// Reads a string or null into a column. Any other value is refused with `refusal`.
+    fn string(&mut self, column: Text, peek: Peek, refusal: Refusal) -> Result<(), Refusal> {
         match peek {
             Peek::String => self.row.text(column, self.lexer.known_str()?),
             Peek::Null => {
                 self.lexer.known_null()?;
                 self.row.text(column, "");
             }
-            _ => return Err(otherwise),
+            _ => return Err(refusal),
         }
         Ok(())
     }
@@ -218,18 +218,21 @@ impl Reading<'_, '_, '_> {
         match peek {
             Peek::Null => Ok(self.lexer.known_null()?),
             Peek::Object => {
-                let mut more = self.lexer.known_object()?.map(|key| self.path.push_str(key)).is_some();
-                while more {
+                let mut next = self.lexer.known_object()?;
+                while let Some(key) = next {
+                    self.path.push_str(key);
                     let peek = self.lexer.peek()?;
-                    self.member(peek, false)?;
+                    let is_fields_itself = false;
+                    self.member(peek, is_fields_itself)?;
                     self.path.clear();
-                    more = self.lexer.next_key()?.map(|key| self.path.push_str(key)).is_some();
+                    next = self.lexer.next_key()?;
                 }
                 Ok(())
             }
             _ => {
                 self.path.push_str("fields");
-                self.member(peek, true)
+                let is_fields_itself = true;
+                self.member(peek, is_fields_itself)
             }
         }
     }
@@ -252,14 +255,14 @@ impl Reading<'_, '_, '_> {
         let key_bytes = self.path.len();
         let bytes = self.row.field_bytes();
         self.bytes_max = bytes + self.budget;
-        self.is_over = false;
+        self.is_over_budget = false;
         if is_fields_itself && peek == Peek::Array {
             let first = self.lexer.known_array()?;
             self.elements(first, 1)?;
         } else {
             self.flatten(peek, 1)?;
         }
-        if self.is_over() {
+        if self.is_over_budget() {
             self.row.truncate_fields(fields);
             self.path.truncate(key_bytes);
             let text = self.text.get(start..self.lexer.current_index()).ok_or(Refusal::NotJson)?;
@@ -271,14 +274,14 @@ impl Reading<'_, '_, '_> {
     }
 
     /// True if the current member has produced too many bytes or fields.
-    fn is_over(&mut self) -> bool {
-        self.is_over |= self.row.field_bytes() > self.bytes_max || self.row.field_count() > FIELDS_MAX;
-        self.is_over
+    fn is_over_budget(&mut self) -> bool {
+        self.is_over_budget |= self.row.field_bytes() > self.bytes_max || self.row.field_count() > FIELDS_MAX;
+        self.is_over_budget
     }
 
     /// Like [`Reading::flatten`], for a value inside a member. Once the member is too large, the value is only skipped.
     fn inner(&mut self, peek: Peek, depth: usize) -> Result<(), Refusal> {
-        if self.is_over() { self.skip(peek) } else { self.flatten(peek, depth) }
+        if self.is_over_budget() { self.skip(peek) } else { self.flatten(peek, depth) }
     }
 
     /// Adds the current value, flattened, under the key in `path`. `depth` is the value's nesting depth.
@@ -294,7 +297,7 @@ impl Reading<'_, '_, '_> {
                 };
                 self.path.push('.');
                 self.path.push_str(key);
-                self.members(true, length + 1, depth + 1)?;
+                self.members(length + 1, depth + 1)?;
                 self.path.truncate(length);
             }
             Peek::Array if is_short => match self.lexer.known_array()? {
@@ -315,15 +318,15 @@ impl Reading<'_, '_, '_> {
         Ok(())
     }
 
-    /// Flattens the members of an object. The first member's key must already be in `path`, starting at `key_at`.
-    fn members(&mut self, mut more: bool, key_at: usize, depth: usize) -> Result<(), Refusal> {
-        while more {
+    /// Flattens the members of an object. The first member's key must already be in `path`, starting at `key_start`.
+    fn members(&mut self, key_start: usize, depth: usize) -> Result<(), Refusal> {
+        loop {
             let peek = self.lexer.peek()?;
             self.inner(peek, depth)?;
-            self.path.truncate(key_at);
-            more = self.lexer.next_key()?.map(|key| self.path.push_str(key)).is_some();
+            self.path.truncate(key_start);
+            let Some(key) = self.lexer.next_key()? else { return Ok(()) };
+            self.path.push_str(key);
         }
-        Ok(())
     }
 
     /// Flattens the elements of an array, under the keys `path[0]`, `path[1]` and so on.
@@ -350,13 +353,14 @@ impl Reading<'_, '_, '_> {
         let mut value = Some(peek);
         loop {
             value = match value {
-                Some(Peek::Object) => match self.lexer.known_object()?.is_some() {
-                    true => {
+                Some(Peek::Object) => {
+                    if self.lexer.known_object()?.is_some() {
                         self.open.push(true);
                         Some(self.lexer.peek()?)
+                    } else {
+                        None
                     }
-                    false => None,
-                },
+                }
                 Some(Peek::Array) => {
                     let first = self.lexer.known_array()?;
                     if first.is_some() {

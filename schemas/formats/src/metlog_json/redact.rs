@@ -40,16 +40,16 @@ fn own_fields_first(row: &Row<'_>, message: &mut Message) {
     if kind_of(row).is_none() {
         return;
     }
-    let own: Vec<String> = message.fields[row.own_fields.clone()].iter().map(|(key, _)| key.clone()).collect();
-    for second in own {
-        let Some(name) = second.strip_suffix("#2") else { continue };
-        let Some(own) = row.field_value(name) else { continue };
-        let at = |wanted: &str| message.fields.iter().position(|(key, _)| key == wanted);
-        if let (Some(first), Some(second)) = (at(name), at(&second))
-            && let Ok([first, second]) = message.fields.get_disjoint_mut([first, second])
-            && first.1 != own
+    let own_keys: Vec<String> = message.fields[row.own_fields.clone()].iter().map(|(key, _)| key.clone()).collect();
+    for numbered_key in own_keys {
+        let Some(name) = numbered_key.strip_suffix("#2") else { continue };
+        let Some(own_value) = row.field_value(name) else { continue };
+        let index_of = |wanted: &str| message.fields.iter().position(|(key, _)| key == wanted);
+        if let (Some(first), Some(second)) = (index_of(name), index_of(&numbered_key))
+            && let Ok([(_, first_value), (_, second_value)]) = message.fields.get_disjoint_mut([first, second])
+            && *first_value != own_value
         {
-            std::mem::swap(&mut first.1, &mut second.1);
+            std::mem::swap(first_value, second_value);
         }
     }
 }
@@ -57,12 +57,12 @@ fn own_fields_first(row: &Row<'_>, message: &mut Message) {
 /// Serialises a message as Metlog JSON. `timestamp` is `None` if the message has no time of its own.
 pub fn as_json(message: &Message, timestamp: Option<i64>) -> Vec<u8> {
     let mut fields = serde_json::Map::new();
-    for (at, (key, value)) in message.fields.iter().enumerate() {
+    for (index, (key, value)) in message.fields.iter().enumerate() {
         // A repeated key gets a suffix. After `#9`, the search jumps ahead by the field's position, which keeps the
         // search short when one key is repeated many times.
-        let numbered = (2..10).chain(at + 10..).map(|number| format!("{key}#{number}"));
-        let free = std::iter::once(key.clone()).chain(numbered).find(|key| !fields.contains_key(key));
-        fields.insert(free.unwrap_or_default(), value.as_str().into());
+        let numbered = (2..10).chain(index + 10..).map(|number| format!("{key}#{number}"));
+        let unused_key = std::iter::once(key.clone()).chain(numbered).find(|key| !fields.contains_key(key));
+        fields.insert(unused_key.unwrap_or_default(), value.as_str().into());
     }
     let mut object = serde_json::json!({
         "type": message.r#type, "logger": message.logger, "severity": message.severity.number(),

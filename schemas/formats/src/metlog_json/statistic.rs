@@ -35,14 +35,14 @@ pub fn kind_of(row: &Row<'_>) -> Option<MetricKind> {
 }
 
 fn read(row: &Row<'_>, kind: MetricKind) -> Result<Statistic, Refusal> {
-    let own = row.field_value("name").filter(|name| !name.is_empty()).ok_or(Refusal::NoName)?;
+    let short_name = row.field_value("name").filter(|name| !name.is_empty()).ok_or(Refusal::NoName)?;
     let logger = row.get(Text::Logger);
-    let mut name = String::with_capacity(logger.len() + 1 + own.len());
+    let mut name = String::with_capacity(logger.len() + 1 + short_name.len());
     if !logger.is_empty() {
         name.push_str(logger);
         name.push('.');
     }
-    name.push_str(own);
+    name.push_str(short_name);
     if name.contains([':', '|', '@']) {
         name = name.replace("::", ".").replace([':', '|', '@'], "_");
     }

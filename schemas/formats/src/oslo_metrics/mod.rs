@@ -76,9 +76,9 @@ impl Format for OsloMetrics {
 
     fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
-    fn decode(datagram: &[u8], at: Entry, _: &mut super::Scratch, out: &mut Decoded) {
+    fn decode(datagram: &[u8], entry: Entry, _: &mut super::Scratch, out: &mut Decoded) {
         match Reading::parse(datagram) {
-            Err(reason) => out.reject(at, reason, 1, datagram),
+            Err(reason) => out.reject(entry, reason, 1, datagram),
             Ok(reading) => out.samples.push(OwnedSample {
                 kind: reading.kind,
                 value: reading.value,

@@ -19,7 +19,7 @@ use metlog_model::span::{unbase64, unhex};
 use std::ops::RangeInclusive;
 
 /// Bytes that are neither a protobuf message nor UTF-8, written to make the decoder reject a spoilt part.
-const SPOILT: &[u8] = b"\xff";
+const INVALID_BYTES: &[u8] = b"\xff";
 /// The field number of `stringValue`.
 const STRING_FIELD: u32 = 1;
 /// The field number of `doubleValue` and of `asDouble`.
@@ -44,7 +44,8 @@ impl std::fmt::Display for Invalid {
 pub fn to_protobuf(message: &'static Message, json: &[u8]) -> Result<Vec<u8>, Invalid> {
     let repaired = replace_surrogates(json);
     let text = repaired.as_deref().unwrap_or(json);
-    let mut reader = Reader { text, offset: 0, json: parser(text), first_error: None, spoilt: 0, valid_items: 0 };
+    let mut reader =
+        Reader { text, offset: 0, json: parser(text), first_error: None, invalid_count: 0, valid_items: 0 };
     let mut bytes = Vec::with_capacity(json.len() / 2);
     let read = reader.message(message, 0, &mut bytes);
     let read = read.and_then(|()| reader.json.finish().map_err(|error| reader.error(&error)));
@@ -74,7 +75,7 @@ struct Reader<'j> {
     first_error: Option<Error>,
     /// The number of invalid values found inside the innermost item, metric, scope or resource that is being read. If
     /// the number is above 0 when that part ends, the part is written as spoilt.
-    spoilt: usize,
+    invalid_count: usize,
     valid_items: usize,
 }
 
@@ -87,7 +88,7 @@ impl Reader<'_> {
         Error { message: error.error_type.to_string(), index: self.offset + error.index, is_fatal: false }
     }
 
-    fn wrong(&self, field: &Field, expected: &str) -> Error {
+    fn type_error(&self, field: &Field, expected: &str) -> Error {
         Error { message: format!("`{}` must be {expected}", field.name), index: self.index(), is_fatal: false }
     }
 
@@ -134,7 +135,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Reads a value with `read`. An invalid value is skipped and counted in `spoilt`, and nothing is written.
+    /// Reads a value with `read`. An invalid value is skipped and counted in `invalid_count`, and nothing is written.
     fn recovering(
         &mut self,
         to: &mut Vec<u8>,
@@ -146,7 +147,7 @@ impl Reader<'_> {
             Err(error) if !error.is_fatal => {
                 self.skip(start)?;
                 to.truncate(written);
-                self.spoilt += 1;
+                self.invalid_count += 1;
                 self.first_error.get_or_insert(error);
                 Ok(())
             }
@@ -168,12 +169,13 @@ impl Reader<'_> {
             return self.message(message, depth, to);
         }
         let start = to.len();
-        let outside = std::mem::take(&mut self.spoilt);
+        let outer_invalid_count = std::mem::take(&mut self.invalid_count);
         self.recovering(to, |reader, to| reader.message(message, depth, to))?;
-        match std::mem::replace(&mut self.spoilt, outside) {
-            0 => self.valid_items += usize::from(field.is_item()),
-            _ if is(&METRIC) => spoil_metric(start, to),
-            _ => to.extend_from_slice(SPOILT),
+        match std::mem::replace(&mut self.invalid_count, outer_invalid_count) {
+            0 if field.is_item() => self.valid_items += 1,
+            0 => (),
+            _ if is(&METRIC) => invalidate_metric(start, to),
+            _ => to.extend_from_slice(INVALID_BYTES),
         }
         Ok(())
     }
@@ -190,7 +192,7 @@ impl Reader<'_> {
         let mut item = self.json.next_array();
         while let Some(peek) = item.map_err(|error| self.error(&error))? {
             if peek == Peek::Null && !field.is_item() {
-                return Err(self.wrong(field, "a list without null"));
+                return Err(self.type_error(field, "a list without null"));
             }
             self.value(field, peek, depth, to)?;
             item = self.json.array_step();
@@ -200,7 +202,7 @@ impl Reader<'_> {
 
     fn text(&mut self, field: &Field, peek: Peek) -> Result<&str, Error> {
         if peek != Peek::String {
-            return Err(self.wrong(field, "a string"));
+            return Err(self.type_error(field, "a string"));
         }
         let offset = self.offset;
         let invalid = |error: JiterError| Error {
@@ -217,11 +219,11 @@ impl Reader<'_> {
             ProtoType::Text => put_bytes(number, self.text(field, peek)?.as_bytes(), to),
             ProtoType::Bytes => {
                 let bytes = unbase64(self.text(field, peek)?);
-                put_bytes(number, &bytes.ok_or_else(|| self.wrong(field, "base64"))?, to);
+                put_bytes(number, &bytes.ok_or_else(|| self.type_error(field, "base64"))?, to);
             }
             ProtoType::Id => {
                 let bytes = unhex(self.text(field, peek)?);
-                put_bytes(number, &bytes.ok_or_else(|| self.wrong(field, "hexadecimal digits"))?, to);
+                put_bytes(number, &bytes.ok_or_else(|| self.type_error(field, "hexadecimal digits"))?, to);
             }
             ProtoType::Bool => {
                 let value = self.json.next_bool();
@@ -237,7 +239,7 @@ impl Reader<'_> {
             ProtoType::Fixed32 => put_fixed32(number, self.integer(field, peek, 0..=u32::MAX.into())? as u32, to),
             ProtoType::Double => {
                 let value = double(&self.literal(field, peek)?);
-                put_fixed64(number, value.ok_or_else(|| self.wrong(field, "a number"))?.to_bits(), to);
+                put_fixed64(number, value.ok_or_else(|| self.type_error(field, "a number"))?.to_bits(), to);
             }
             ProtoType::Enum(prefix, names) => {
                 let value = self.enum_value(field, peek, prefix, names)?;
@@ -254,7 +256,7 @@ impl Reader<'_> {
             return self.text(field, peek).map(str::to_owned);
         }
         if !peek.is_num() {
-            return Err(self.wrong(field, "a number"));
+            return Err(self.type_error(field, "a number"));
         }
         let literal = self.json.known_number_bytes(peek).map(|bytes| String::from_utf8_lossy(bytes).into_owned());
         literal.map_err(|error| self.error(&error))
@@ -262,7 +264,7 @@ impl Reader<'_> {
 
     fn integer(&mut self, field: &Field, peek: Peek, range: RangeInclusive<i128>) -> Result<i128, Error> {
         parse_integer(&self.literal(field, peek)?).filter(|value| range.contains(value)).ok_or_else(|| {
-            self.wrong(field, &format!("an integer from {} to {}, optionally quoted,", range.start(), range.end()))
+            self.type_error(field, &format!("an integer from {} to {}, optionally quoted,", range.start(), range.end()))
         })
     }
 
@@ -275,7 +277,7 @@ impl Reader<'_> {
         match parse_integer(&literal).and_then(|value| i64::try_from(value).ok()) {
             Some(value) if is_attribute => put_number(field.number, value.cast_unsigned(), to),
             Some(value) => put_fixed64(field.number, value.cast_unsigned(), to),
-            None => match double(&literal).ok_or_else(|| self.wrong(field, "a number"))? {
+            None => match double(&literal).ok_or_else(|| self.type_error(field, "a number"))? {
                 _ if is_attribute && literal.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-') => {
                     put_bytes(STRING_FIELD, literal.as_bytes(), to);
                 }
@@ -291,7 +293,7 @@ impl Reader<'_> {
             let name = self.text(field, peek)?;
             let named = name.strip_prefix(prefix).and_then(|name| names.iter().position(|known| *known == name));
             let value = named.and_then(|at| i32::try_from(at).ok()).or_else(|| name.parse().ok());
-            return value.ok_or_else(|| self.wrong(field, "a known name or a number"));
+            return value.ok_or_else(|| self.type_error(field, "a known name or a number"));
         }
         self.integer(field, peek, i32::MIN.into()..=i32::MAX.into()).map(|value| value as i32)
     }
@@ -304,12 +306,12 @@ fn has_points(message: &Message) -> bool {
 
 /// Marks the metric at `to[start..]` as invalid, so that the decoder rejects its points. If no point could be read, an
 /// empty point is added, so that the loss is counted.
-fn spoil_metric(start: usize, to: &mut Vec<u8>) {
+fn invalidate_metric(start: usize, to: &mut Vec<u8>) {
     const GAUGE_WITH_EMPTY_POINT: &[u8] = b"\x2a\x02\x0a\x00";
     if super::points(&to[start..]) == Ok(0) {
         to.extend_from_slice(GAUGE_WITH_EMPTY_POINT);
     }
-    put_bytes(NAME_FIELD, SPOILT, to);
+    put_bytes(NAME_FIELD, INVALID_BYTES, to);
 }
 
 /// The length of the array or object at the start of `json`, found by matching brackets, with no limit on depth.

@@ -89,12 +89,12 @@ fn count_in_scope(signal: Signal, scope: &[u8]) -> Result<u64, Malformed> {
 pub fn each<'a>(
     message: &'a [u8],
     field: u32,
-    mut with: impl FnMut(&'a [u8]) -> Result<(), Malformed>,
+    mut visit: impl FnMut(&'a [u8]) -> Result<(), Malformed>,
 ) -> Result<(), Malformed> {
     let mut cursor = Cursor::new(message);
     while let Some((number, value)) = cursor.next()? {
         match value {
-            Value::Bytes(bytes) if number == field => with(bytes)?,
+            Value::Bytes(bytes) if number == field => visit(bytes)?,
             _ if number == field => return Err(Malformed),
             _ => (),
         }

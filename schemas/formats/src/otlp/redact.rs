@@ -139,19 +139,19 @@ impl Writer<'_> {
             return self.body(number, bytes, context, to);
         }
         let start = to.len();
-        let refused = self.rejected.len();
+        let rejected_before = self.rejected.len();
         let written = put_message(number, to, |to| {
-            let mut own = own_context(schema, bytes, context)?;
+            let mut inner_context = context_for(schema, bytes, context)?;
             if is(schema, &LOG_RECORD) {
-                own.redacted = Some(Rc::new(self.record(bytes, &own)?));
+                inner_context.redacted = Some(Rc::new(self.record(bytes, &inner_context)?));
             } else if is(schema, &SPAN) {
-                let redacted = self.span(bytes, &own)?;
-                own.copies = Rc::new(Copies::of(
+                let redacted = self.span(bytes, &inner_context)?;
+                inner_context.copies = Rc::new(Copies::of(
                     redacted.values().map(|(text, redacted)| (text.as_str(), redacted.as_deref())),
                 )?);
-                own.redacted = Some(Rc::new(redacted));
+                inner_context.redacted = Some(Rc::new(redacted));
             }
-            self.message(schema, bytes, &own, to)
+            self.message(schema, bytes, &inner_context, to)
         });
         let Err(reason) = written else { return Ok(()) };
         // Redaction failed. Count the items that are lost with this message, or pass the error up if the message is
@@ -160,16 +160,16 @@ impl Writer<'_> {
             1
         } else if is(schema, &METRIC) {
             points(bytes)?
-        } else if [&SCOPE_SPANS, &SCOPE_LOGS, &SCOPE_METRICS].into_iter().any(|one| is(schema, one)) {
+        } else if [&SCOPE_SPANS, &SCOPE_LOGS, &SCOPE_METRICS].into_iter().any(|other| is(schema, other)) {
             count_in_scope(self.signal, bytes)?
-        } else if [&RESOURCE_SPANS, &RESOURCE_LOGS, &RESOURCE_METRICS].into_iter().any(|one| is(schema, one)) {
+        } else if [&RESOURCE_SPANS, &RESOURCE_LOGS, &RESOURCE_METRICS].into_iter().any(|other| is(schema, other)) {
             count_in(self.signal, bytes)?
         } else {
             return Err(reason);
         };
         to.truncate(start);
         // The whole message is refused, so forget the refusals inside it, which would otherwise be counted twice.
-        self.rejected.truncate(refused);
+        self.rejected.truncate(rejected_before);
         if items > 0 {
             self.rejected.push((reason, items));
         }
@@ -257,7 +257,10 @@ impl Writer<'_> {
     /// rules must see these values together, because one value may be the text from which the others were parsed.
     fn span(&self, bytes: &[u8], context: &Context) -> Result<RedactedTexts, Reason> {
         let mut fields = Vec::new();
-        let mut add = |pair| value::attribute(pair).map(|field| fields.push((pair, field)));
+        let mut add = |pair| {
+            fields.push((pair, value::attribute(pair)?));
+            Ok(())
+        };
         each(bytes, 9, &mut add)?;
         each(bytes, 11, |event| each(event, 3, &mut add))?;
         each(bytes, 13, |link| each(link, 4, &mut add))?;
@@ -314,24 +317,25 @@ fn is_free_text(schema: &'static Schema, field: &Field) -> bool {
 
 /// Derives the context inside a nested message from the `outer` context. A span's name (protobuf field 5) or a log
 /// record's event name (field 12) becomes the type, and a resource's `service.name` becomes the logger.
-fn own_context(schema: &'static Schema, bytes: &[u8], outer: &Context) -> Result<Context, Malformed> {
-    let mut own = outer.clone();
-    own.is_resource = is(schema, &RESOURCE);
+fn context_for(schema: &'static Schema, bytes: &[u8], outer: &Context) -> Result<Context, Malformed> {
+    let mut inner_context = outer.clone();
+    inner_context.is_resource = is(schema, &RESOURCE);
     if is(schema, &SPAN) {
-        own.r#type = string_field(bytes, 5)?;
+        inner_context.r#type = string_field(bytes, 5)?;
     } else if is(schema, &LOG_RECORD) {
-        own.r#type = Some(string_field(bytes, 12)?).filter(|name| !name.is_empty()).unwrap_or_else(|| LOG.to_owned());
+        inner_context.r#type =
+            Some(string_field(bytes, 12)?).filter(|name| !name.is_empty()).unwrap_or_else(|| LOG.to_owned());
     } else if is(schema, &RESOURCE_SPANS) || is(schema, &RESOURCE_LOGS) || is(schema, &RESOURCE_METRICS) {
         each(bytes, 1, |resource| {
             each(resource, 1, |pair| {
                 if let ("service.name", metlog_model::span::Value::Str(name)) = value::attribute(pair)? {
-                    name.clone_into(&mut own.logger);
+                    name.clone_into(&mut inner_context.logger);
                 }
                 Ok(())
             })
         })?;
     }
-    Ok(own)
+    Ok(inner_context)
 }
 
 /// The last value of a string field in a message; empty if the field is missing.

@@ -22,17 +22,17 @@ const SHARED_BYTES_MAX: usize = 64 << 20;
 const NANOS_PER_MICRO: u64 = 1_000;
 
 /// Appends a row for each log record of a request, and counts the records that are refused.
-pub(super) fn decode(request: &[u8], at: Entry, out: &mut Decoded) {
+pub(super) fn decode(request: &[u8], entry: Entry, out: &mut Decoded) {
     let mut shared_bytes = 0;
-    let ended = each(request, 1, |resource_logs| {
-        if resource(resource_logs, at, out, &mut shared_bytes).is_err() {
+    let walked = each(request, 1, |resource_logs| {
+        if resource(resource_logs, entry, out, &mut shared_bytes).is_err() {
             let records = otlp::count_in(otlp::Signal::Logs, resource_logs).unwrap_or(1);
-            out.reject(at, MALFORMED, records, resource_logs);
+            out.reject(entry, MALFORMED, records, resource_logs);
         }
         Ok(())
     });
-    if ended.is_err() {
-        out.reject(at, MALFORMED, 1, request);
+    if walked.is_err() {
+        out.reject(entry, MALFORMED, 1, request);
     }
 }
 
@@ -72,7 +72,9 @@ impl Shared {
                     self.fields.push((key.clone(), text));
                     // Only maps are flattened. A list, such as a process's arguments, would add a field per item to
                     // every record.
-                    if let (Value::Nested(any), true) = (value, is_map) {
+                    if let Value::Nested(any) = value
+                        && is_map
+                    {
                         flatten(&key, any, &mut |key, text| self.fields.push((key.to_owned(), text.to_owned())))?;
                     }
                 }
@@ -83,38 +85,45 @@ impl Shared {
 }
 
 /// Adds the records of a `ResourceLogs`. `shared_bytes` is the request's running total for [`SHARED_BYTES_MAX`].
-fn resource(resource_logs: &[u8], at: Entry, out: &mut Decoded, shared_bytes: &mut usize) -> Result<(), Malformed> {
+fn resource(resource_logs: &[u8], entry: Entry, out: &mut Decoded, shared_bytes: &mut usize) -> Result<(), Malformed> {
     let mut shared = Shared::default();
     each(resource_logs, 1, |resource| shared.add("resource.", resource, 1))?;
-    each(resource_logs, 2, |scope_logs| {
-        let mut scoped = shared.clone();
-        if scope(scope_logs, &mut scoped).is_err() {
-            let mut records = 0;
-            let _ = each(scope_logs, 2, |_| {
-                records += 1;
-                Ok(())
-            });
-            out.reject(at, MALFORMED, records, scope_logs);
+    each(resource_logs, 2, |scope_logs| decode_scope(scope_logs, shared.clone(), entry, out, shared_bytes))
+}
+
+/// Decodes the records of one scope. `scoped` starts with what the records share from their resource.
+fn decode_scope(
+    scope_logs: &[u8],
+    mut scoped: Shared,
+    entry: Entry,
+    out: &mut Decoded,
+    shared_bytes: &mut usize,
+) -> Result<(), Malformed> {
+    if scope(scope_logs, &mut scoped).is_err() {
+        let mut records = 0;
+        let _ = each(scope_logs, 2, |_| {
+            records += 1;
+            Ok(())
+        });
+        out.reject(entry, MALFORMED, records, scope_logs);
+        return Ok(());
+    }
+    let scope_bytes = scoped.bytes();
+    let mut stream = None;
+    each(scope_logs, 2, |bytes| {
+        *shared_bytes += scope_bytes;
+        if *shared_bytes > SHARED_BYTES_MAX {
+            out.reject(entry, "resource_too_large", 1, bytes);
             return Ok(());
         }
-        let scope_bytes = scoped.bytes();
-        let mut stream = None;
-        each(scope_logs, 2, |bytes| {
-            *shared_bytes += scope_bytes;
-            let result = if *shared_bytes <= SHARED_BYTES_MAX {
-                let rows = out.rows.of::<MessageRows>();
-                let fields = scoped.fields.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-                let stream = *stream.get_or_insert_with(|| rows.stream(fields));
-                record(bytes, &scoped, stream, at.received_at, rows)
-            } else {
-                Err("resource_too_large")
-            };
-            match result {
-                Ok(()) => out.counts.fact(),
-                Err(reason) => out.reject(at, reason, 1, bytes),
-            }
-            Ok(())
-        })
+        let rows = out.rows.of::<MessageRows>();
+        let fields = scoped.fields.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+        let stream = *stream.get_or_insert_with(|| rows.stream(fields));
+        match record(bytes, &scoped, stream, entry.received_at, rows) {
+            Ok(()) => out.counts.fact(),
+            Err(reason) => out.reject(entry, reason, 1, bytes),
+        }
+        Ok(())
     })
 }
 
@@ -162,16 +171,16 @@ fn record(
 fn fill(bytes: &[u8], row: &mut Row<'_>) -> Result<(), Malformed> {
     let mut time = 0;
     let mut observed = 0;
-    let mut number = 0;
+    let mut severity_number = 0;
     let mut severity_text = "";
     let mut event = "";
     let mut name_attribute = None;
     let mut nested = Vec::new();
     let mut cursor = Cursor::new(bytes);
-    while let Some((at, field)) = cursor.next()? {
-        match at {
+    while let Some((field_number, field)) = cursor.next()? {
+        match field_number {
             1 => time = field.fixed64()?,
-            2 => number = field.varint()? as i32,
+            2 => severity_number = field.varint()? as i32,
             3 => severity_text = field.text()?,
             5 => row.text(Text::Payload, &text(value::value(field.bytes()?)?)?),
             6 => {
@@ -198,7 +207,7 @@ fn fill(bytes: &[u8], row: &mut Row<'_>) -> Result<(), Malformed> {
     let nanos = if time == 0 { observed } else { time };
     row.timestamp = (nanos != 0).then_some((nanos / NANOS_PER_MICRO).cast_signed());
     let from_text = || Severity::find(severity_text).filter(|_| !severity_text.is_empty());
-    row.severity = severity(number).or_else(from_text).unwrap_or_default();
+    row.severity = severity(severity_number).or_else(from_text).unwrap_or_default();
     if !severity_text.is_empty() {
         row.field("severity_text", severity_text);
     }
@@ -260,11 +269,11 @@ pub(super) fn describe(request: &[u8]) -> Result<Vec<Json>, String> {
     read.map(|()| values).ok_or_else(|| MALFORMED.to_owned())
 }
 
-/// Calls `with` for each log record: with the message and its own time, or with the record's bytes if they are
-/// malformed. Returns `None` if the request is malformed, or as soon as `with` returns `None`.
+/// Calls `visit` for each log record: with the message and its own time, or with the record's bytes if they are
+/// malformed. Returns `None` if the request is malformed, or as soon as `visit` returns `None`.
 pub fn for_each_message(
     request: &[u8],
-    mut with: impl FnMut(Result<(Message, Option<i64>), &[u8]>) -> Option<()>,
+    mut visit: impl FnMut(Result<(Message, Option<i64>), &[u8]>) -> Option<()>,
 ) -> Option<()> {
     let mut rows = MessageRows::default();
     each(request, 1, |resource_logs| {
@@ -274,22 +283,23 @@ pub fn for_each_message(
             let mut scoped = shared.clone();
             scope(scope_logs, &mut scoped)?;
             each(scope_logs, 2, |bytes| {
-                let mut row = rows.begin();
-                row.text(Text::Logger, &scoped.logger);
-                row.text(Text::Hostname, &scoped.hostname);
-                row.pid = scoped.pid;
-                let message = match fill(bytes, &mut row) {
-                    Ok(()) => {
-                        for (key, value) in &scoped.fields {
-                            row.field(key, value);
-                        }
-                        Ok((row.to_message(0), row.timestamp))
-                    }
-                    Err(Malformed) => Err(bytes),
-                };
-                with(message).ok_or(Malformed)
+                let message = to_message(bytes, &scoped, &mut rows).map_err(|Malformed| bytes);
+                visit(message).ok_or(Malformed)
             })
         })
     })
     .ok()
+}
+
+/// Reads one record as a message with its timestamp, using `rows` as scratch space.
+fn to_message(bytes: &[u8], shared: &Shared, rows: &mut MessageRows) -> Result<(Message, Option<i64>), Malformed> {
+    let mut row = rows.begin();
+    row.text(Text::Logger, &shared.logger);
+    row.text(Text::Hostname, &shared.hostname);
+    row.pid = shared.pid;
+    fill(bytes, &mut row)?;
+    for (key, value) in &shared.fields {
+        row.field(key, value);
+    }
+    Ok((row.to_message(0), row.timestamp))
 }

@@ -60,8 +60,8 @@ impl Format for OtlpLogs {
 
     fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
-    fn decode(request: &[u8], at: Entry, _: &mut super::Scratch, out: &mut Decoded) {
-        decode::decode(request, at, out);
+    fn decode(request: &[u8], entry: Entry, _: &mut super::Scratch, out: &mut Decoded) {
+        decode::decode(request, entry, out);
     }
 
     fn describe(request: &[u8]) -> Result<Vec<Value>, String> {

@@ -53,8 +53,8 @@ impl Flattener<'_> {
             self.open(any)?;
         } else {
             let text = text(value)?;
-            if let Some(left) = self.bytes_left.checked_sub(self.path.len() + text.len()) {
-                self.bytes_left = left;
+            if let Some(remaining) = self.bytes_left.checked_sub(self.path.len() + text.len()) {
+                self.bytes_left = remaining;
                 (self.add)(&self.path, &text);
             }
         }

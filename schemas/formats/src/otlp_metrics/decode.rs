@@ -86,26 +86,34 @@ fn walk(
             refuse(MALFORMED, otlp::count_in(otlp::Signal::Metrics, resource_metrics)?, resource_metrics);
             return Ok(());
         };
-        each(resource_metrics, 2, |scope_metrics| {
-            let mut scoped = shared.clone();
-            let mut scope_result = scoped.add_scope_name(scope_metrics);
-            if revision != Revision::First {
-                scope_result = scope_result.and_then(|()| scoped.add_scope_details(scope_metrics));
+        each(resource_metrics, 2, |scope_metrics| walk_scope(scope_metrics, shared.clone(), revision, refuse, point))
+    })
+}
+
+/// Like [`walk`], for one scope. `scoped` starts with what the points share from their resource.
+fn walk_scope(
+    scope_metrics: &[u8],
+    mut scoped: Shared,
+    revision: Revision,
+    refuse: &mut dyn FnMut(&'static str, u64, &[u8]),
+    point: &mut TakePoint<'_>,
+) -> Result<(), Malformed> {
+    let mut scope_result = scoped.add_scope_name(scope_metrics);
+    if scope_result.is_ok() && revision != Revision::First {
+        scope_result = scoped.add_scope_details(scope_metrics);
+    }
+    each(scope_metrics, 2, |bytes| match scope_result.and_then(|()| metric(bytes)) {
+        Err(Malformed) => {
+            refuse(MALFORMED, otlp::points(bytes)?, bytes);
+            Ok(())
+        }
+        Ok(None) => Ok(()),
+        Ok(Some((metric, data))) => each(data, 1, |bytes| {
+            if let Err(reason) = point(&metric, &scoped, bytes) {
+                refuse(reason, 1, bytes);
             }
-            each(scope_metrics, 2, |bytes| match scope_result.and_then(|()| metric(bytes)) {
-                Err(Malformed) => {
-                    refuse(MALFORMED, otlp::points(bytes)?, bytes);
-                    Ok(())
-                }
-                Ok(None) => Ok(()),
-                Ok(Some((metric, data))) => each(data, 1, |bytes| {
-                    if let Err(reason) = point(&metric, &scoped, bytes) {
-                        refuse(reason, 1, bytes);
-                    }
-                    Ok(())
-                }),
-            })
-        })
+            Ok(())
+        }),
     })
 }
 
@@ -143,7 +151,7 @@ fn metric(bytes: &[u8]) -> Result<Option<(Metric<'_>, &[u8])>, Malformed> {
         match (number, field) {
             (2, Field::Varint(1)) => metric.temporality = Temporality::Delta,
             (2, Field::Varint(2)) => metric.temporality = Temporality::Cumulative,
-            (3, Field::Varint(is)) => metric.is_monotonic = is != 0,
+            (3, Field::Varint(flag)) => metric.is_monotonic = flag != 0,
             _ => (),
         }
     }
@@ -151,7 +159,7 @@ fn metric(bytes: &[u8]) -> Result<Option<(Metric<'_>, &[u8])>, Malformed> {
 }
 
 /// Appends a row for each data point of a request, and counts the points that are refused.
-pub(super) fn enter(request: &[u8], at: Entry, revision: Revision, state: &mut impl InOrder, out: &mut Decoded) {
+pub(super) fn enter(request: &[u8], entry: Entry, revision: Revision, state: &mut impl InOrder, out: &mut Decoded) {
     let mut shared_bytes = 0;
     let mut refused: Vec<(&'static str, u64, Vec<u8>)> = Vec::new();
     let mut accepted = 0;
@@ -170,18 +178,19 @@ pub(super) fn enter(request: &[u8], at: Entry, revision: Revision, state: &mut i
             }
             let (mut point, series) = metric.point(shared, bytes)?;
             point.check(metric.kind).map_err(|Malformed| "otlp_bad_histogram")?;
-            let mut converted = convert_total(metric, &series, &mut point, at, revision, state)?;
-            let row = row(metric, shared, &series, &point, converted.is_whole, at)?;
-            let sent = (revision >= Revision::Third).then(|| {
+            let mut converted = convert_total(metric, &series, &mut point, entry, revision, state)?;
+            let row = row(metric, shared, &series, &point, converted.is_whole, entry)?;
+            let mut sent = None;
+            if revision >= Revision::Third {
                 converted.sent.buckets = keeper.buckets(&point, metric.kind, row.sketch.as_deref());
-                SentPoint {
+                sent = Some(SentPoint {
                     metric_type: metric.metric_type(),
                     is_cumulative: converted.is_cumulative,
                     tags: &series.sources,
                     numbers: keeper.numbers(&point, metric.kind),
                     sent: &converted.sent,
-                }
-            });
+                });
+            }
             rows.push_point(&row, if point.has_value { &point.quantiles } else { &[] }, sent);
             accepted += 1;
             Ok(())
@@ -190,16 +199,16 @@ pub(super) fn enter(request: &[u8], at: Entry, revision: Revision, state: &mut i
     out.counts.received += accepted;
     out.counts.facts += accepted;
     for (reason, count, bytes) in refused {
-        out.reject(at, reason, count, &bytes);
+        out.reject(entry, reason, count, &bytes);
     }
     if walked.is_err() {
-        out.reject(at, MALFORMED, 1, request);
+        out.reject(entry, MALFORMED, 1, request);
     }
 }
 
 /// A point's time in ns, or the time of receipt if the point has no time.
-fn time_of(point: &Point<'_>, at: Entry) -> u64 {
-    if point.time == 0 { at.received_at.cast_unsigned() * NANOS_PER_MICRO } else { point.time }
+fn time_of(point: &Point<'_>, entry: Entry) -> u64 {
+    if point.time == 0 { entry.received_at.cast_unsigned() * NANOS_PER_MICRO } else { point.time }
 }
 
 /// The result of [`convert_total`].
@@ -217,7 +226,7 @@ fn convert_total(
     metric: &Metric<'_>,
     series: &Series,
     point: &mut Point<'_>,
-    at: Entry,
+    entry: Entry,
     revision: Revision,
     state: &mut impl InOrder,
 ) -> Result<Converted, &'static str> {
@@ -234,11 +243,11 @@ fn convert_total(
         return Ok(Converted { is_cumulative, is_whole: true, sent });
     }
     let total = point.total(metric.kind);
-    let time = time_of(point, at);
+    let time = time_of(point, entry);
     let (increase, adds_up) = match revision {
-        Revision::First => (state.grown(series.id().first_revision, total, at.received_at)?, false),
-        Revision::Second => (state.increase(series.id(), Total { time, ..total }, at.received_at)?, false),
-        _ => state.advance(series.id(), Total { time, ..total }, at.received_at)?,
+        Revision::First => (state.grown(series.id().first_revision, total, entry.received_at)?, false),
+        Revision::Second => (state.increase(series.id(), Total { time, ..total }, entry.received_at)?, false),
+        _ => state.advance(series.id(), Total { time, ..total }, entry.received_at)?,
     };
     let sent = if increase.is_whole {
         Sent { link: Link::Restart, ..Sent::default() }
@@ -259,9 +268,9 @@ fn row<'a>(
     series: &'a Series,
     point: &Point<'_>,
     is_whole: bool,
-    at: Entry,
+    entry: Entry,
 ) -> Result<Row<'a>, &'static str> {
-    let time = (time_of(point, at) / NANOS_PER_MICRO).cast_signed();
+    let time = (time_of(point, entry) / NANOS_PER_MICRO).cast_signed();
     let has_interval = point.start > 0 && !metric.is_level();
     let start = if has_interval { time.min((point.start / NANOS_PER_MICRO).cast_signed()) } else { time };
     if !in_range(time) || !in_range(start) {
@@ -279,7 +288,10 @@ fn row<'a>(
     match metric.kind {
         _ if !point.has_value => (),
         _ if metric.is_level() => row.value = point.value,
-        PointKind::Sum => (row.count, row.sum) = (point.value, point.value),
+        PointKind::Sum => {
+            row.count = point.value;
+            row.sum = point.value;
+        }
         _ => {
             row.count = Some(point.count as f64);
             row.sum = point.sum;
@@ -295,11 +307,11 @@ fn row<'a>(
 /// Describes each point as JSON, as it was sent, for an operator.
 pub(super) fn describe(request: &[u8]) -> Result<Vec<Json>, String> {
     let mut values = Vec::new();
-    let mut unread = Vec::new();
+    let mut refusals = Vec::new();
     let walked = walk(
         request,
         Revision::default(),
-        &mut |reason, _, bytes| unread.push(super::super::describe::refused(reason, bytes)),
+        &mut |reason, _, bytes| refusals.push(super::super::describe::refused(reason, bytes)),
         &mut |metric, shared, bytes| {
             let (point, series) = metric.point(shared, bytes)?;
             let tags: serde_json::Map<_, _> = series.tags.into_iter().map(|(key, value)| (key, value.into())).collect();
@@ -313,6 +325,6 @@ pub(super) fn describe(request: &[u8]) -> Result<Vec<Json>, String> {
             Ok(())
         },
     );
-    values.extend(unread);
+    values.extend(refusals);
     walked.map(|()| values).map_err(|Malformed| MALFORMED.to_owned())
 }

@@ -72,8 +72,8 @@ impl Keeper {
             _ => Layout::Scale(point.scale.min(SCALE_MAX)),
         };
         let buckets = downscaled(&point.buckets, point.scale, point.scale);
-        let found = sketch.and_then(|sketch| self.bins.read(sketch)).map(|()| layout.buckets_of(&self.bins));
-        if found.as_ref() == Some(&buckets) { Buckets::new() } else { buckets }
+        let from_sketch = sketch.and_then(|sketch| self.bins.read(sketch)).map(|()| layout.buckets_of(&self.bins));
+        if from_sketch.as_ref() == Some(&buckets) { Buckets::new() } else { buckets }
     }
 
     /// The numbers that all points of a series share, as text for the series' `Description`: a histogram's bounds, an

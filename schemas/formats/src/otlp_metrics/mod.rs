@@ -61,8 +61,8 @@ impl Format for OtlpMetrics {
 
     /// Does all of the decoding in the ordered phase, because a cumulative point's increase depends on the previous
     /// point.
-    fn enter(request: &[u8], at: Entry, scratch: &mut super::Scratch, state: &mut impl InOrder, out: &mut Decoded) {
-        decode::enter(request, at, scratch.revision, state, out);
+    fn enter(request: &[u8], entry: Entry, scratch: &mut super::Scratch, state: &mut impl InOrder, out: &mut Decoded) {
+        decode::enter(request, entry, scratch.revision, state, out);
     }
 
     fn decode(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut Decoded) {}

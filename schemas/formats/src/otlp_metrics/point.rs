@@ -95,8 +95,9 @@ impl<'a> Point<'a> {
             6 => {
                 let mut counts = Vec::new();
                 field.fixed64s(&mut counts)?;
-                let from = self.buckets.last().map_or(0, |((_, index), _)| index + 1);
-                self.add(false, from, &counts)?;
+                let first_index = self.buckets.last().map_or(0, |((_, index), _)| index + 1);
+                let is_negative = false;
+                self.add(is_negative, first_index, &counts)?;
             }
             7 => {
                 let mut bounds = Vec::new();
@@ -130,7 +131,8 @@ impl<'a> Point<'a> {
                         _ => (),
                     }
                 }
-                self.add(number == 9, offset, &counts)?;
+                let is_negative = number == 9;
+                self.add(is_negative, offset, &counts)?;
             }
             10 => self.flags(field)?,
             12 => self.min = Some(field.double()?),
@@ -171,12 +173,12 @@ impl<'a> Point<'a> {
     }
 
     /// Adds the counts of consecutive buckets.
-    fn add(&mut self, is_negative: bool, from: i32, counts: &[u64]) -> Result<(), Malformed> {
+    fn add(&mut self, is_negative: bool, first_index: i32, counts: &[u64]) -> Result<(), Malformed> {
         if counts.len() > BUCKETS_MAX || self.buckets.len() + counts.len() > 2 * BUCKETS_MAX {
             return Err(Malformed);
         }
         for (at, count) in counts.iter().enumerate() {
-            let index = i32::try_from(at).ok().and_then(|at| from.checked_add(at)).ok_or(Malformed)?;
+            let index = i32::try_from(at).ok().and_then(|at| first_index.checked_add(at)).ok_or(Malformed)?;
             self.buckets.push(((is_negative, index), *count));
         }
         Ok(())
@@ -189,10 +191,10 @@ impl<'a> Point<'a> {
     pub fn check(&mut self, kind: PointKind) -> Result<(), Malformed> {
         let total = self.buckets.iter().try_fold(self.zeros, |sum, (_, count)| sum.checked_add(*count));
         let is_sorted = self.bounds.is_sorted_by(|a, b| a < b) && self.bounds.iter().all(|bound| !bound.is_nan());
-        let fits =
+        let matches_bounds =
             kind != PointKind::Histogram || self.buckets.is_empty() || self.buckets.len() == self.bounds.len() + 1;
-        let agrees = (self.buckets.is_empty() && self.zeros == 0) || total == Some(self.count);
-        if !is_sorted || !fits || !agrees || self.count > COUNT_MAX {
+        let matches_count = (self.buckets.is_empty() && self.zeros == 0) || total == Some(self.count);
+        if !is_sorted || !matches_bounds || !matches_count || self.count > COUNT_MAX {
             return Err(Malformed);
         }
         let finite = |number: Option<f64>| number.filter(|number| number.is_finite());

@@ -60,7 +60,7 @@ impl Shared {
                     ("host.name", Value::Str(name)) if shared.hostname.is_empty() => shared.hostname = name.to_owned(),
                     (key, value) => {
                         shared.details.push(detail(Level::Resource, key, value));
-                        let tag = shared.counted(key.to_owned(), text(value)?);
+                        let tag = shared.count_tag_bytes(key.to_owned(), text(value)?);
                         shared.tags.push(sourced(tag, Origin::Resource));
                     }
                 }
@@ -95,7 +95,7 @@ impl Shared {
             each(scope, 3, |pair| {
                 let (key, value) = value::attribute(pair)?;
                 self.details.push(detail(Level::Scope, key, value));
-                let tag = self.counted(format!("otel.scope.{key}"), text(value)?);
+                let tag = self.count_tag_bytes(format!("otel.scope.{key}"), text(value)?);
                 self.scope_tags.push(sourced(tag, Origin::Scope));
                 Ok(())
             })
@@ -111,12 +111,12 @@ impl Shared {
         if value.is_empty() {
             return Ok(None);
         }
-        let tag = self.counted(format!("otel.scope.{key}"), value.to_owned());
+        let tag = self.count_tag_bytes(format!("otel.scope.{key}"), value.to_owned());
         Ok(Some(sourced(tag, Origin::Scope)))
     }
 
     /// Makes a tag, and adds the tag's size to `bytes`.
-    fn counted(&mut self, key: String, value: String) -> (String, String) {
+    fn count_tag_bytes(&mut self, key: String, value: String) -> (String, String) {
         self.bytes += key.len() + value.len();
         (key, value)
     }
@@ -155,10 +155,10 @@ impl Series {
         point: &Point<'_>,
     ) -> Result<Series, Malformed> {
         let mut tags = Vec::with_capacity(point.attributes.len() + shared.tags.len() + shared.scope_tags.len() + 1);
-        let mut own_details = Vec::new();
+        let mut point_details = Vec::new();
         for pair in &point.attributes {
             let (key, value) = value::attribute(pair)?;
-            own_details.push(detail(Level::Point, key, value));
+            point_details.push(detail(Level::Point, key, value));
             let origin = if matches!(value, Value::Str(_)) { Origin::Point } else { Origin::TypedPoint };
             tags.push(sourced((key.to_owned(), text(value)?), origin));
         }
@@ -185,8 +185,8 @@ impl Series {
         }
         // A detail starts with its level, so appending the point's details after the shared ones keeps all of them
         // sorted.
-        own_details.sort_unstable();
-        for detail in shared.details.iter().chain(&own_details) {
+        point_details.sort_unstable();
+        for detail in shared.details.iter().chain(&point_details) {
             put_bytes(9, detail, &mut identity);
         }
         let (tags, sources) = tags.into_iter().unzip();
@@ -243,9 +243,9 @@ fn number_duplicates(tags: &mut [Sourced]) {
         let number = numbers.entry(key.clone()).or_insert(1_u64);
         *key = loop {
             *number += 1;
-            let free = format!("{key}#{number}");
-            if seen.insert(free.clone()) {
-                break free;
+            let candidate = format!("{key}#{number}");
+            if seen.insert(candidate.clone()) {
+                break candidate;
             }
         };
     }

@@ -15,22 +15,22 @@ const MALFORMED: &str = "otlp_malformed";
 type Refused = &'static str;
 
 /// Adds the spans of a request.
-pub(super) fn decode(request: &[u8], at: Entry, out: &mut Decoded) {
-    let ended = each(request, 1, |resource_spans| {
-        if let Err(Malformed) = resource(resource_spans, at, out) {
+pub(super) fn decode(request: &[u8], entry: Entry, out: &mut Decoded) {
+    let walked = each(request, 1, |resource_spans| {
+        if let Err(Malformed) = resource(resource_spans, entry, out) {
             // An error means that none of this resource's spans was accepted, so all of them are rejected.
             let spans = otlp::count_in(otlp::Signal::Traces, resource_spans).unwrap_or(1);
-            out.reject(at, MALFORMED, spans, resource_spans);
+            out.reject(entry, MALFORMED, spans, resource_spans);
         }
         Ok(())
     });
-    if ended.is_err() {
-        out.reject(at, MALFORMED, 1, request);
+    if walked.is_err() {
+        out.reject(entry, MALFORMED, 1, request);
     }
 }
 
 /// Adds the spans of a `ResourceSpans`.
-fn resource(resource_spans: &[u8], at: Entry, out: &mut Decoded) -> Result<(), Malformed> {
+fn resource(resource_spans: &[u8], entry: Entry, out: &mut Decoded) -> Result<(), Malformed> {
     let mut encoded = None;
     let mut schema_url = "";
     let mut cursor = Cursor::new(resource_spans);
@@ -54,14 +54,14 @@ fn resource(resource_spans: &[u8], at: Entry, out: &mut Decoded) -> Result<(), M
     let mut scopes = Cursor::new(resource_spans);
     while let Some((number, field)) = scopes.next()? {
         if let (2, Field::Bytes(scope_spans)) = (number, field)
-            && let Err(Malformed) = scope(scope_spans, at, out)
+            && let Err(Malformed) = scope(scope_spans, entry, out)
         {
             let mut spans = 0;
             let _ = each(scope_spans, 2, |_| {
                 spans += 1;
                 Ok(())
             });
-            out.reject(at, MALFORMED, spans, scope_spans);
+            out.reject(entry, MALFORMED, spans, scope_spans);
         }
     }
     Ok(())
@@ -87,7 +87,7 @@ fn read_resource(resource: &[u8], set: &mut Set<'_>) -> Result<(), Malformed> {
 }
 
 /// Adds the spans of a `ScopeSpans`.
-fn scope(scope_spans: &[u8], at: Entry, out: &mut Decoded) -> Result<(), Malformed> {
+fn scope(scope_spans: &[u8], entry: Entry, out: &mut Decoded) -> Result<(), Malformed> {
     let mut encoded = None;
     let mut schema_url = "";
     let mut cursor = Cursor::new(scope_spans);
@@ -110,7 +110,7 @@ fn scope(scope_spans: &[u8], at: Entry, out: &mut Decoded) -> Result<(), Malform
     let mut refused = Vec::new();
     while let Some((number, field)) = spans.next()? {
         if let (2, Field::Bytes(bytes)) = (number, field) {
-            match span(bytes, at.received_at, rows) {
+            match span(bytes, entry.received_at, rows) {
                 Ok(()) => accepted += 1,
                 Err(reason) => refused.push((reason, bytes)),
             }
@@ -119,7 +119,7 @@ fn scope(scope_spans: &[u8], at: Entry, out: &mut Decoded) -> Result<(), Malform
     out.counts.received += accepted;
     out.counts.facts += accepted;
     for (reason, bytes) in refused {
-        out.reject(at, reason, 1, bytes);
+        out.reject(entry, reason, 1, bytes);
     }
     Ok(())
 }

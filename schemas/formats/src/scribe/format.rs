@@ -28,15 +28,15 @@ pub fn entries<'a>(entries: impl ExactSizeIterator<Item = (&'a [u8], &'a [u8])>)
 }
 
 /// Reads the category and the message of the next entry.
-fn read<'a>(from: &mut Binary<'a>) -> ThriftResult<(&'a [u8], &'a [u8])> {
+fn read<'a>(reader: &mut Binary<'a>) -> ThriftResult<(&'a [u8], &'a [u8])> {
     let mut category = &b""[..];
     let mut message = &b""[..];
-    let mut last = 0;
-    while let Some((id, kind)) = from.field(&mut last)? {
+    let mut last_field_id = 0;
+    while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
-            (1, FieldType::Bytes) => category = from.bytes()?,
-            (2, FieldType::Bytes) => message = from.bytes()?,
-            _ => from.skip(kind)?,
+            (1, FieldType::Bytes) => category = reader.bytes()?,
+            (2, FieldType::Bytes) => message = reader.bytes()?,
+            _ => reader.skip(kind)?,
         }
     }
     Ok((category, message))
@@ -44,18 +44,21 @@ fn read<'a>(from: &mut Binary<'a>) -> ThriftResult<(&'a [u8], &'a [u8])> {
 
 /// The entries in a list, up to the first error.
 fn each(list: &[u8]) -> impl Iterator<Item = ThriftResult<(&[u8], &[u8])>> {
-    let mut from = Binary::new(list);
-    let (mut left, mut error) = match from.list() {
+    let mut reader = Binary::new(list);
+    let (mut remaining, mut error) = match reader.list() {
         Ok((FieldType::Struct, len)) => (len, None),
         Ok((_, 0)) => (0, None),
         Ok(_) => (1, Some(Error::Malformed)),
         Err(error) => (1, Some(error)),
     };
     std::iter::from_fn(move || {
-        left = left.checked_sub(1)?;
-        let entry = error.take().map_or_else(|| read(&mut from), Err);
+        remaining = remaining.checked_sub(1)?;
+        let entry = match error.take() {
+            Some(error) => Err(error),
+            None => read(&mut reader),
+        };
         if entry.is_err() {
-            left = 0;
+            remaining = 0;
         }
         Some(entry)
     })

@@ -26,8 +26,8 @@ pub fn frames(message: &[u8]) -> impl Iterator<Item = &[u8]> {
         if rest.is_empty() {
             return None;
         }
-        let whole = span_of(rest).map_or(rest.len(), |span| HEAD_BYTES + span.len());
-        let (frame, after) = rest.split_at(whole);
+        let frame_bytes = span_of(rest).map_or(rest.len(), |span| HEAD_BYTES + span.len());
+        let (frame, after) = rest.split_at(frame_bytes);
         rest = after;
         Some(frame)
     })
@@ -41,19 +41,19 @@ fn span_of(frame: &[u8]) -> Option<&[u8]> {
 }
 
 /// Decodes a Scribe message. Each frame becomes a row or is refused individually; invalid framing ends the message.
-pub(super) fn decode(message: &[u8], at: Entry, out: &mut Decoded) {
+pub(super) fn decode(message: &[u8], entry: Entry, out: &mut Decoded) {
     if message.is_empty() {
-        out.reject(at, "empty", 1, message);
+        out.reject(entry, "empty", 1, message);
     }
     let calls = calls_by_parent(message);
     for frame in frames(message) {
         let Some(span) = span_of(frame) else {
-            out.reject(at, "milo_bad_frame", 1, frame);
+            out.reject(entry, "milo_bad_frame", 1, frame);
             continue;
         };
         match read_span(Binary::new(span)) {
-            Ok(span) => span.write(span.times(&calls), at, out, frame),
-            Err(error) => out.reject(at, error.reason(), 1, frame),
+            Ok(span) => span.write(span.times(&calls), entry, out, frame),
+            Err(error) => out.reject(entry, error.reason(), 1, frame),
         }
     }
 }
@@ -97,7 +97,8 @@ fn calls_by_parent(message: &[u8]) -> HashMap<Children, Bounds> {
 const CLIENT_EVENTS: [usize; 2] = [1, 2];
 /// The indexes in [`EVENTS`] of the events that a server records.
 const SERVER_EVENTS: [usize; 2] = [3, 4];
-const OTHER_EVENTS: [usize; 2] = [0, 5];
+const OTHER_EVENTS: [usize; 2] = [0, CUSTOM_EVENT];
+const CUSTOM_EVENT: usize = 5;
 
 /// Event names, indexed by number.
 const EVENTS: [&str; 6] = ["UNKNOWN", "CLIENT_SEND", "CLIENT_RECV", "SERVER_SEND", "SERVER_RECV", "CUSTOM"];
@@ -122,67 +123,68 @@ struct Span<'a> {
     counters: Vec<(Cow<'a, str>, i64)>,
 }
 
-fn text<'a>(from: &mut Binary<'a>) -> Result<Cow<'a, str>> {
-    from.bytes().map(String::from_utf8_lossy)
+fn text<'a>(reader: &mut Binary<'a>) -> Result<Cow<'a, str>> {
+    reader.bytes().map(String::from_utf8_lossy)
 }
 
-fn read_span(mut from: Binary<'_>) -> Result<Span<'_>> {
+fn read_span(mut reader: Binary<'_>) -> Result<Span<'_>> {
     let mut span = Span::default();
-    let mut last = 0;
-    while let Some((id, kind)) = from.field(&mut last)? {
+    let mut last_field_id = 0;
+    while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
-            (1, FieldType::I64) => span.trace_id = from.i64()?,
-            (2, FieldType::Bytes) => span.name = text(&mut from)?,
-            (3, FieldType::I64) => span.id = from.i64()?,
-            (4, FieldType::I64) => span.parent_id = from.i64()?,
-            (5, FieldType::Bytes) => span.client_host = text(&mut from)?,
-            (6, FieldType::Bytes) => span.server_host = text(&mut from)?,
-            (7, FieldType::List) => read_events(&mut from, &mut span)?,
+            (1, FieldType::I64) => span.trace_id = reader.i64()?,
+            (2, FieldType::Bytes) => span.name = text(&mut reader)?,
+            (3, FieldType::I64) => span.id = reader.i64()?,
+            (4, FieldType::I64) => span.parent_id = reader.i64()?,
+            (5, FieldType::Bytes) => span.client_host = text(&mut reader)?,
+            (6, FieldType::Bytes) => span.server_host = text(&mut reader)?,
+            (7, FieldType::List) => read_events(&mut reader, &mut span)?,
             (8, FieldType::Map) => {
-                let (key, value, len) = from.map()?;
+                let (key, value, len) = reader.map()?;
                 for _ in 0..len {
                     if (key, value) != (FieldType::Bytes, FieldType::Bytes) {
-                        from.skip_element(key)?;
-                        from.skip_element(value)?;
+                        reader.skip_element(key)?;
+                        reader.skip_element(value)?;
                         continue;
                     }
-                    span.annotations.push((text(&mut from)?, text(&mut from)?));
+                    span.annotations.push((text(&mut reader)?, text(&mut reader)?));
                 }
             }
             (9, FieldType::Map) => {
-                let (key, value, len) = from.map()?;
+                let (key, value, len) = reader.map()?;
                 for _ in 0..len {
                     if (key, value) != (FieldType::Bytes, FieldType::I64) {
-                        from.skip_element(key)?;
-                        from.skip_element(value)?;
+                        reader.skip_element(key)?;
+                        reader.skip_element(value)?;
                         continue;
                     }
-                    span.counters.push((text(&mut from)?, from.i64()?));
+                    span.counters.push((text(&mut reader)?, reader.i64()?));
                 }
             }
-            _ => from.skip(kind)?,
+            _ => reader.skip(kind)?,
         }
     }
     Ok(span)
 }
 
-fn read_events<'a>(from: &mut Binary<'a>, span: &mut Span<'a>) -> Result<()> {
-    let (kind, len) = from.list()?;
+fn read_events<'a>(reader: &mut Binary<'a>, span: &mut Span<'a>) -> Result<()> {
+    let (kind, len) = reader.list()?;
     for _ in 0..len {
         if kind != FieldType::Struct {
-            from.skip_element(kind)?;
+            reader.skip_element(kind)?;
             continue;
         }
         let mut event = Event { timestamp: 0, r#type: 0, value: Cow::Borrowed("") };
-        let mut last = 0;
-        while let Some((id, kind)) = from.field(&mut last)? {
+        let mut last_field_id = 0;
+        while let Some((id, kind)) = reader.field(&mut last_field_id)? {
             match (id, kind) {
-                (1, FieldType::I64) => event.timestamp = u64::try_from(from.i64()?).unwrap_or(0),
+                (1, FieldType::I64) => event.timestamp = u64::try_from(reader.i64()?).unwrap_or(0),
                 (2, FieldType::I32) => {
-                    event.r#type = usize::try_from(from.i32()?).ok().filter(|index| *index < EVENTS.len()).unwrap_or(0);
+                    event.r#type =
+                        usize::try_from(reader.i32()?).ok().filter(|index| *index < EVENTS.len()).unwrap_or(0);
                 }
-                (3, FieldType::Bytes) => event.value = text(from)?,
-                _ => from.skip(kind)?,
+                (3, FieldType::Bytes) => event.value = text(reader)?,
+                _ => reader.skip(kind)?,
             }
         }
         span.events.push(event);
@@ -228,11 +230,11 @@ impl Span<'_> {
     /// name of its program.
     fn service(&self) -> &str {
         let is_root = self.parent_id == 0 || self.parent_id == self.id;
-        let otherwise = if is_root { &*self.name } else { "" };
-        self.name.split_once('.').map_or(otherwise, |(service, _)| service)
+        let fallback = if is_root { &*self.name } else { "" };
+        self.name.split_once('.').map_or(fallback, |(service, _)| service)
     }
 
-    fn write(&self, times: Option<Bounds>, at: Entry, out: &mut Decoded, bytes: &[u8]) {
+    fn write(&self, times: Option<Bounds>, entry: Entry, out: &mut Decoded, bytes: &[u8]) {
         let rows = out.rows.of::<SpanRows>();
         let kind = self.kind();
         let host = if kind == SpanKind::Client { &self.client_host } else { &self.server_host };
@@ -247,7 +249,7 @@ impl Span<'_> {
         if self.parent_id != self.id {
             row.parent_span_id(self.parent_id.to_be_bytes());
         }
-        self.write_times(&mut row, times, at);
+        self.write_times(&mut row, times, entry);
         for (key, value) in &self.annotations {
             row.attribute(key, Value::Str(value));
         }
@@ -259,13 +261,13 @@ impl Span<'_> {
                 row.extra(key, host);
             }
         }
-        match row.commit(at.received_at) {
+        match row.commit(entry.received_at) {
             Ok(()) => out.counts.fact(),
-            Err(refusal) => out.reject(at, refusal.reason(), 1, bytes),
+            Err(refusal) => out.reject(entry, refusal.reason(), 1, bytes),
         }
     }
 
-    fn write_times(&self, row: &mut SpanRow<'_>, times: Option<Bounds>, at: Entry) {
+    fn write_times(&self, row: &mut SpanRow<'_>, times: Option<Bounds>, entry: Entry) {
         let nanos = |micros: u64| micros.checked_mul(NANOS_PER_MICRO).unwrap_or(0);
         match times {
             Some(Bounds { first, last }) => {
@@ -275,12 +277,12 @@ impl Span<'_> {
                 }
             }
             None => {
-                row.start(nanos(at.received_at.cast_unsigned())).extra("milo.timestamp", "absent");
+                row.start(nanos(entry.received_at.cast_unsigned())).extra("milo.timestamp", "absent");
             }
         }
         for event in &self.events {
             // Custom events are named by their text, all others by their type.
-            let is_custom = event.r#type == 5 && !event.value.is_empty();
+            let is_custom = event.r#type == CUSTOM_EVENT && !event.value.is_empty();
             let name = if is_custom { &*event.value } else { EVENTS[event.r#type] };
             row.event(nanos(event.timestamp), name, 0);
             if is_custom {

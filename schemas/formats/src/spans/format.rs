@@ -43,12 +43,12 @@ impl Format for Spans {
 
     fn enter(_: &[u8], _: Entry, _: &mut crate::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
-    fn decode(datagram: &[u8], at: Entry, _: &mut crate::Scratch, out: &mut Decoded) {
-        let Ok(item) = Item::decode(datagram) else { return out.reject(at, "spans_bad_protobuf", 1, datagram) };
+    fn decode(datagram: &[u8], entry: Entry, _: &mut crate::Scratch, out: &mut Decoded) {
+        let Ok(item) = Item::decode(datagram) else { return out.reject(entry, "spans_bad_protobuf", 1, datagram) };
         for span in &item.spans {
-            match write(span, at, out.rows.of::<SpanRows>()) {
+            match write(span, entry, out.rows.of::<SpanRows>()) {
                 Ok(()) => out.counts.fact(),
-                Err(reason) => out.reject(at, reason, 1, b""),
+                Err(reason) => out.reject(entry, reason, 1, b""),
             }
         }
     }
@@ -59,7 +59,7 @@ impl Format for Spans {
 }
 
 /// Appends a journaled span as a row.
-fn write(journaled: &Span, at: Entry, rows: &mut SpanRows) -> Result<(), &'static str> {
+fn write(journaled: &Span, entry: Entry, rows: &mut SpanRows) -> Result<(), &'static str> {
     let resource_spans =
         journaled.traces.iter().flat_map(|data| &data.resource_spans).next().ok_or("spans_bad_protobuf")?;
     let scope_spans = resource_spans.scope_spans.first().ok_or("spans_bad_protobuf")?;
@@ -76,7 +76,7 @@ fn write(journaled: &Span, at: Entry, rows: &mut SpanRows) -> Result<(), &'stati
     let is_absent = |extra: &super::Extra| matches!(extra.key.as_str(), "zipkin.timestamp" | "milo.timestamp");
     if journaled.extras.iter().any(is_absent) {
         // The sender gave no start time, so the span starts at its arrival time, which was unknown during redaction.
-        row.start(at.received_at.cast_unsigned().saturating_mul(1_000));
+        row.start(entry.received_at.cast_unsigned().saturating_mul(1_000));
     }
     for extra in &journaled.extras {
         row.extra(&extra.key, &extra.value);
@@ -84,7 +84,7 @@ fn write(journaled: &Span, at: Entry, rows: &mut SpanRows) -> Result<(), &'stati
     if let Some(probability) = journaled.sampling_probability {
         row.sampling_probability(probability);
     }
-    row.commit(at.received_at).map_err(|refusal| refusal.reason())
+    row.commit(entry.received_at).map_err(|refusal| refusal.reason())
 }
 
 fn write_span(span: &proto::Span, row: &mut SpanRow<'_>) {
@@ -131,7 +131,7 @@ fn with_value(pair: &KeyValue, visit: impl FnOnce(&str, Value<'_>)) {
         Some(value) => match &value.value {
             None => visit(&pair.key, Value::Empty),
             Some(Any::StringValue(text)) => visit(&pair.key, Value::Str(text)),
-            Some(Any::BoolValue(is)) => visit(&pair.key, Value::Bool(*is)),
+            Some(Any::BoolValue(flag)) => visit(&pair.key, Value::Bool(*flag)),
             Some(Any::IntValue(number)) => visit(&pair.key, Value::Int(*number)),
             Some(Any::DoubleValue(number)) => visit(&pair.key, Value::Double(*number)),
             Some(Any::BytesValue(bytes)) => visit(&pair.key, Value::Bytes(bytes)),

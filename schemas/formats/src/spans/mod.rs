@@ -66,8 +66,8 @@ pub(crate) fn edit(datagram: &[u8], judge: Judge<'_>) -> Redacted {
     }
     let Ok(mut item) = Item::decode(datagram) else { return Redacted::refused("spans_bad_protobuf") };
     item.spans.retain_mut(|span| {
-        let Some(before) = span.traces.as_ref().and_then(first) else { return true };
-        let data = match judge(&before.span_id) {
+        let Some(original) = span.traces.as_ref().and_then(first) else { return true };
+        let data = match judge(&original.span_id) {
             Fate::Keep => return true,
             Fate::Drop => return false,
             Fate::Replace(data) => data,

@@ -150,13 +150,13 @@ impl Event<'_> {
         row.text(Text::Hostname, self.hostname);
         row.text(Text::Payload, &line_breaks(self.text));
         row.field("title", &line_breaks(self.title));
-        let given = [
+        let optional_fields = [
             ("aggregation_key", self.aggregation_key),
             ("priority", self.priority),
             ("source_type_name", self.source_type_name),
             ("alert_type", self.alert_type),
         ];
-        for (key, value) in given.into_iter().filter(|(_, value)| !value.is_empty()) {
+        for (key, value) in optional_fields.into_iter().filter(|(_, value)| !value.is_empty()) {
             row.field(key, value);
         }
         write_tags(self.tags, row);

@@ -86,12 +86,15 @@ impl Format for Statsd {
     }
 
     /// Does all of the decoding in the ordered phase, because the order of values matters, for example for gauges.
-    fn enter(datagram: &[u8], at: Entry, scratch: &mut crate::Scratch, state: &mut impl InOrder, out: &mut Decoded) {
-        let count =
-            parse_in(scratch.revision, datagram, &mut Taken { state, out, at, deltas: scratch.options.gauge_deltas });
+    fn enter(datagram: &[u8], entry: Entry, scratch: &mut crate::Scratch, state: &mut impl InOrder, out: &mut Decoded) {
+        let count = parse_in(
+            scratch.revision,
+            datagram,
+            &mut LineSink { state, out, entry, deltas: scratch.options.gauge_deltas },
+        );
         state.packet(count);
         if count == 0 {
-            out.reject(at, "empty", 1, datagram);
+            out.reject(entry, "empty", 1, datagram);
         }
     }
 
@@ -104,9 +107,10 @@ impl Format for Statsd {
             lines.line = line.strip_suffix(b"\r").unwrap_or(line);
             parse(line, &mut lines);
         }
-        match lines.readable {
-            true => Ok(lines.values),
-            false => Err(lines.why.map_or("empty", Reason::reason).to_owned()),
+        if lines.has_readable_line {
+            Ok(lines.values)
+        } else {
+            Err(lines.first_refusal.map_or("empty", Reason::reason).to_owned())
         }
     }
 }
@@ -127,14 +131,14 @@ impl Lines for Count {
     }
 }
 
-struct Taken<'a, S> {
+struct LineSink<'a, S> {
     state: &'a mut S,
     out: &'a mut Decoded,
-    at: Entry,
+    entry: Entry,
     deltas: GaugeDeltas,
 }
 
-impl<S: InOrder> Taken<'_, S> {
+impl<S: InOrder> LineSink<'_, S> {
     /// Appends the row of a counter or gauge with its own time.
     fn push_row(&mut self, sample: &Sample<'_>, number: f64, time: i64) -> Result<(), &'static str> {
         if !decoded::in_range(time) {
@@ -147,21 +151,24 @@ impl<S: InOrder> Taken<'_, S> {
         row.samples = Some(1);
         match sample.kind {
             MetricKind::Gauge => row.value = Some(number),
-            _ => (row.count, row.sum) = (Some(number / sample.rate), Some(number / sample.rate)),
+            _ => {
+                row.count = Some(number / sample.rate);
+                row.sum = row.count;
+            }
         }
         self.out.rows.of::<MetricRows>().push_row(&row);
         Ok(())
     }
 }
 
-impl<S: InOrder> Lines for Taken<'_, S> {
+impl<S: InOrder> Lines for LineSink<'_, S> {
     fn sample(&mut self, sample: Sample<'_>) {
         self.typed_sample(sample, TimerTypes::UNKNOWN);
     }
 
     #[inline(always)]
     fn typed_sample(&mut self, sample: Sample<'_>, types: TimerTypes) {
-        self.out.add_typed(&self.deltas.apply(sample), types, self.state, self.at);
+        self.out.add_typed(&self.deltas.apply(sample), types, self.state, self.entry);
     }
 
     fn sample_at(&mut self, sample: Sample<'_>, timestamp: i64) {
@@ -171,7 +178,7 @@ impl<S: InOrder> Lines for Taken<'_, S> {
         match self.push_row(&sample, number, timestamp) {
             Ok(()) => self.out.counts.fact(),
             Err(reason) => {
-                self.out.reject(self.at, reason, 1, sample.name);
+                self.out.reject(self.entry, reason, 1, sample.name);
                 self.state.bad_line();
             }
         }
@@ -181,15 +188,15 @@ impl<S: InOrder> Lines for Taken<'_, S> {
         let mut row = self.out.rows.of::<MessageRows>().begin();
         annotation.write(&mut row);
         if row.timestamp.is_none_or(decoded::in_range) {
-            row.commit(self.at.received_at);
+            row.commit(self.entry.received_at);
             self.out.counts.fact();
         } else {
-            self.out.reject(self.at, "timestamp_out_of_range", 1, &[]);
+            self.out.reject(self.entry, "timestamp_out_of_range", 1, &[]);
         }
     }
 
     fn bad(&mut self, line: &[u8], reason: Reason) {
-        self.out.reject(self.at, reason.reason(), 1, line);
+        self.out.reject(self.entry, reason.reason(), 1, line);
         self.state.bad_line();
     }
 }
@@ -200,8 +207,8 @@ struct Described<'l> {
     line: &'l [u8],
     values: Vec<Json>,
     /// True if at least one line could be parsed.
-    readable: bool,
-    why: Option<Reason>,
+    has_readable_line: bool,
+    first_refusal: Option<Reason>,
 }
 
 impl Described<'_> {
@@ -211,14 +218,14 @@ impl Described<'_> {
     }
 
     fn refused(&mut self, reason: Reason) {
-        self.why = self.why.or(Some(reason));
+        self.first_refusal = self.first_refusal.or(Some(reason));
         self.push(describe::refused(reason.reason(), self.line));
     }
 }
 
 impl Lines for Described<'_> {
     fn sample(&mut self, sample: Sample<'_>) {
-        self.readable = true;
+        self.has_readable_line = true;
         let (name, tags) = match canonical(sample.name, sample.tags) {
             Ok(clean) => clean,
             Err(reason) => return self.refused(reason),
@@ -249,7 +256,7 @@ impl Lines for Described<'_> {
     }
 
     fn message(&mut self, annotation: &Annotation<'_>) {
-        self.readable = true;
+        self.has_readable_line = true;
         let mut rows = MessageRows::default();
         let mut row = rows.begin();
         annotation.write(&mut row);

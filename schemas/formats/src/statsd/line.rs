@@ -52,7 +52,10 @@ pub(super) fn read(revision: Revision, text: &[u8], lines: &mut impl Lines) {
     {
         return lines.bad(text, reason);
     }
-    std::iter::once(first).chain(groups).for_each(|group| line.report(&group, lines));
+    line.report(&first, lines);
+    for group in groups {
+        line.report(&group, lines);
+    }
 }
 
 /// Finds the `:` that ends the name; `None` if there is none before the `|#` tags. If `has_bracket_tags`, a colon
@@ -66,7 +69,7 @@ fn name_end(line: &[u8], has_bracket_tags: bool) -> Option<usize> {
         }
         let open = line[start..at].iter().rposition(|byte| matches!(byte, b'[' | b']')).map(|open| start + open);
         let is_in_brackets = open.is_some_and(|open| line[open] == b'[' && line[open..at].contains(&b'='));
-        let close = (has_bracket_tags && is_in_brackets).then(|| memchr2(b']', b'|', &line[at..])).flatten();
+        let close = if has_bracket_tags && is_in_brackets { memchr2(b']', b'|', &line[at..]) } else { None };
         start = match close.map(|close| at + close).filter(|close| line[*close] == b']') {
             Some(close) => close,
             None if line[at] == b':' => return Some(at),
@@ -193,10 +196,10 @@ impl<'a> Line<'a> {
             }
         }
         let mut found = FirstReason(Ok(()));
-        for (nth, group) in self.groups().enumerate() {
+        for (index, group) in self.groups().enumerate() {
             self.report(&group, &mut found);
             found.0?;
-            let is_ambiguous = nth == 0 && group.may_continue_tag() && series::ends_in_tags(self.name);
+            let is_ambiguous = index == 0 && group.may_continue_tag() && series::ends_in_tags(self.name);
             // Several values may not share one timestamp, because each would become a row with its own copy of the
             // tags. DogStatsD's clients never send such lines.
             if is_ambiguous || (group.own_time().is_some() && group.values.contains(&b':')) {
@@ -209,10 +212,10 @@ impl<'a> Line<'a> {
     /// Reports each of a group's values, as a sample or as invalid.
     fn report(&self, group: &Group<'a>, lines: &mut impl Lines) {
         let is_set = group.is_set();
-        let named = if self.name.is_empty() { Err(Reason::NoName) } else { group.r#type };
+        let checked_type = if self.name.is_empty() { Err(Reason::NoName) } else { group.r#type };
         // A set's member may contain colons.
         for text in group.values.split(|byte| *byte == b':' && !is_set) {
-            let sample = named.and_then(|r#type| {
+            let sample = checked_type.and_then(|r#type| {
                 let name = self.name;
                 let tags = self.tags.unwrap_or_default();
                 let is_dogstatsd = group.is_dogstatsd;
@@ -227,7 +230,9 @@ impl<'a> Line<'a> {
             });
             match (sample, group.own_time()) {
                 (Ok(sample), Some(timestamp)) => lines.sample_at(sample, timestamp),
-                (Ok(sample), None) => lines.typed_sample(sample, named.map(|it| it.timer).unwrap_or_default()),
+                (Ok(sample), None) => {
+                    lines.typed_sample(sample, checked_type.map(|r#type| r#type.timer).unwrap_or_default())
+                }
                 (Err(reason), _) => lines.bad(self.text, reason),
             }
         }

@@ -21,8 +21,8 @@ pub(super) fn plain(bytes: &[u8]) -> Option<(f64, usize)> {
         digits = digits.wrapping_mul(10).wrapping_add(digit);
         at += 1;
     }
-    let whole = at - start;
-    let mut fraction = 0;
+    let integer_digits = at - start;
+    let mut fraction_digits = 0;
     if bytes.get(at) == Some(&b'.') {
         at += 1;
         let point = at;
@@ -30,12 +30,13 @@ pub(super) fn plain(bytes: &[u8]) -> Option<(f64, usize)> {
             digits = digits.wrapping_mul(10).wrapping_add(digit);
             at += 1;
         }
-        fraction = at - point;
+        fraction_digits = at - point;
     }
-    if !(1..=DIGITS_EXACT).contains(&(whole + fraction)) {
+    if !(1..=DIGITS_EXACT).contains(&(integer_digits + fraction_digits)) {
         return None;
     }
-    let number = if fraction == 0 { digits as i64 as f64 } else { digits as i64 as f64 / POWERS[fraction] };
+    let number =
+        if fraction_digits == 0 { digits as i64 as f64 } else { digits as i64 as f64 / POWERS[fraction_digits] };
     Some((if negative { -number } else { number }, at))
 }
 

@@ -25,9 +25,9 @@ use std::collections::HashSet;
 
 /// Applies the rules to a datagram, and writes one line for each value that remains.
 pub(super) fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
-    let mut lines = Rewritten { rules, redacted: Redacted::default(), lines: Vec::new() };
+    let mut lines = LineWriter { rules, redacted: Redacted::default(), lines: Vec::new() };
     parse(datagram, &mut lines);
-    let Rewritten { mut redacted, lines, .. } = lines;
+    let LineWriter { mut redacted, lines, .. } = lines;
     if lines.is_empty() && redacted.moved.is_empty() && redacted.rejected.is_empty() {
         return Redacted::refused("empty");
     }
@@ -35,13 +35,13 @@ pub(super) fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
     redacted
 }
 
-struct Rewritten<'r> {
+struct LineWriter<'r> {
     rules: &'r dyn Redactor,
     redacted: Redacted,
     lines: Vec<u8>,
 }
 
-impl Rewritten<'_> {
+impl LineWriter<'_> {
     /// Writes a value's line; `timestamp` is in µs since 1970 UTC.
     fn write(&mut self, sample: Sample<'_>, types: TimerTypes, timestamp: Option<i64>) {
         let (name, mut tags) = match canonical(sample.name, sample.tags) {
@@ -51,10 +51,10 @@ impl Rewritten<'_> {
         if self.hides_a_tag(&sample) {
             return self.redacted.rejected.push((UNREADABLE, 1));
         }
-        let is_in_name = |(key, value): &(String, String)| [key, value].iter().any(|text| text.contains([',', '|']));
+        let needs_name = |(key, value): &(String, String)| [key, value].iter().any(|text| text.contains([',', '|']));
         // Decide which tags must go in the name before the rules run. A mask may contain any character, and must not
         // change where its tag is written.
-        let in_name: HashSet<String> = tags.iter().filter(|tag| is_in_name(tag)).map(|(key, _)| key.clone()).collect();
+        let in_name: HashSet<String> = tags.iter().filter(|tag| needs_name(tag)).map(|(key, _)| key.clone()).collect();
         self.rules.tags(&mut tags);
         let kind = match sample.kind {
             MetricKind::Counter => "c",
@@ -65,17 +65,17 @@ impl Rewritten<'_> {
             MetricKind::Set => "s",
         };
         let mut line = name.into_bytes();
-        let (before, behind): (Vec<_>, Vec<_>) =
+        let (in_series_name, after_value): (Vec<_>, Vec<_>) =
             tags.into_iter().partition(|(key, _)| !sample.is_dogstatsd || in_name.contains(key));
         let fits_brackets = |(key, value): &(String, String)| {
             let tag = format!("{key}{value}");
             (tag.contains(':') || sample.kind == MetricKind::Set) && !tag.contains([',', '|', '[', ']', '\n'])
         };
-        let (bracketed, before): (Vec<_>, Vec<_>) = before.into_iter().partition(fits_brackets);
+        let (bracketed, in_series_name): (Vec<_>, Vec<_>) = in_series_name.into_iter().partition(fits_brackets);
         for (key, value) in bracketed {
             line.extend_from_slice(format!("[{key}={value}]").as_bytes());
         }
-        for (key, value) in before {
+        for (key, value) in in_series_name {
             let key = key.replace(':', "_");
             let value = value.replace([':', ';', '\n'], "_");
             line.extend_from_slice(format!(";{key}={value}").as_bytes());
@@ -102,9 +102,9 @@ impl Rewritten<'_> {
         if sample.is_dogstatsd {
             line.extend_from_slice(b"|#");
         }
-        for (n, (key, value)) in behind.iter().enumerate() {
+        for (index, (key, value)) in after_value.iter().enumerate() {
             let value = value.replace([',', '|', '\n'], "_");
-            line.extend_from_slice(format!("{}{key}:{value}", if n == 0 { "" } else { "," }).as_bytes());
+            line.extend_from_slice(format!("{}{key}:{value}", if index == 0 { "" } else { "," }).as_bytes());
         }
         self.lines.extend_from_slice(&line);
         self.lines.push(b'\n');
@@ -131,7 +131,7 @@ impl Rewritten<'_> {
     }
 }
 
-impl Lines for Rewritten<'_> {
+impl Lines for LineWriter<'_> {
     fn sample(&mut self, sample: Sample<'_>) {
         self.typed_sample(sample, TimerTypes::UNKNOWN);
     }

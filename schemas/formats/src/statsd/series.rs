@@ -84,14 +84,14 @@ pub(super) fn parts<'a>(revision: Revision, name: &'a [u8], tags: &'a [u8]) -> R
 /// Finds the first SignalFx tags in a name, such as `[a=b]`, and returns the text before, inside and after the
 /// brackets. Returns `None` if there are none, or if tags in another syntax come first.
 fn bracket_tags(name: &str) -> Option<(&str, &str, &str)> {
-    let mut from = 0;
+    let mut search_start = 0;
     loop {
-        let open = from + name[from..].find(['[', ';', ',', '#'])?;
+        let open = search_start + name[search_start..].find(['[', ';', ',', '#'])?;
         let (inside, after) = name[open..].strip_prefix('[')?.split_once(']')?;
         if inside.contains('=') {
             return Some((&name[..open], inside, after));
         }
-        from = name.len() - after.len();
+        search_start = name.len() - after.len();
     }
 }
 
@@ -117,29 +117,29 @@ pub(super) fn tag_list(tags: &str) -> impl Iterator<Item = (&str, &str)> {
 fn numbered(mut tags: Vec<(String, String)>) -> Vec<(String, String)> {
     tags.sort_unstable();
     tags.dedup();
-    let repeats = |pair: &[(String, String)]| pair[0].0 == pair[1].0;
-    if !tags.windows(2).any(repeats) {
+    let has_distinct_keys = tags.is_sorted_by(|(a, _), (b, _)| a < b);
+    if has_distinct_keys {
         return tags;
     }
     let mut keys: HashSet<String> = tags.iter().map(|(key, _)| key.clone()).collect();
     let mut numbered: Vec<(String, String)> = Vec::with_capacity(tags.len());
-    let mut first = String::new();
+    let mut repeated_key = String::new();
     let mut number = 2u64;
     for (key, value) in tags {
-        if numbered.is_empty() || key != first {
-            first = key.clone();
+        if numbered.is_empty() || key != repeated_key {
+            repeated_key = key.clone();
             number = 2;
             numbered.push((key, value));
             continue;
         }
-        let free = loop {
-            let free = format!("{key}#{number}");
+        let candidate = loop {
+            let candidate = format!("{key}#{number}");
             number += 1;
-            if keys.insert(free.clone()) {
-                break free;
+            if keys.insert(candidate.clone()) {
+                break candidate;
             }
         };
-        numbered.push((free, value));
+        numbered.push((candidate, value));
     }
     numbered.sort_unstable();
     numbered
@@ -179,8 +179,8 @@ fn tag(key: &str, value: &str) -> Option<(String, String)> {
     (!key.is_empty()).then_some((key, value))
 }
 
-fn carbon_safe(text: &str, refused: impl Fn(char) -> bool) -> String {
-    let safe = |c: char| if refused(c) || c.is_whitespace() || c == '\u{feff}' { '_' } else { c };
+fn carbon_safe(text: &str, is_forbidden: impl Fn(char) -> bool) -> String {
+    let safe = |c: char| if is_forbidden(c) || c.is_whitespace() || c == '\u{feff}' { '_' } else { c };
     text.chars().filter(|c| c.is_whitespace() || !c.is_control()).map(safe).collect()
 }
 

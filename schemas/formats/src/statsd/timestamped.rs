@@ -43,7 +43,8 @@ pub fn values(metrics: &RecordBatch) -> Option<Vec<Timestamped>> {
     let tags = rows.column_by_name("tags")?.as_map_opt()?;
     let keys = tags.keys().as_string_opt::<i32>()?;
     let values = tags.values().as_string_opt::<i32>()?;
-    let value = |row: usize| {
+    let mut timestamped = Vec::with_capacity(rows.num_rows());
+    for row in 0..rows.num_rows() {
         let entries = tags.value_offsets()[row] as usize..tags.value_offsets()[row + 1] as usize;
         let tags = entries.map(|entry| (keys.value(entry).to_owned(), values.value(entry).to_owned())).collect();
         let data = if gauges.is_valid(row) {
@@ -52,7 +53,7 @@ pub fn values(metrics: &RecordBatch) -> Option<Vec<Timestamped>> {
             MetricData::Counter { count: counts.value(row) }
         };
         let metric = Metric { name: names.value(row).into(), tags, fresh: true, data };
-        Timestamped { time: times.value(row), hostname: hosts.value(row).to_owned(), metric }
-    };
-    Some((0..rows.num_rows()).map(value).collect())
+        timestamped.push(Timestamped { time: times.value(row), hostname: hosts.value(row).to_owned(), metric });
+    }
+    Some(timestamped)
 }

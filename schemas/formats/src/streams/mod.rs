@@ -92,14 +92,14 @@ impl Format for Streams {
     /// Does nothing, because these datagrams have no sender or sequence number.
     fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
-    fn decode(datagram: &[u8], at: Entry, scratch: &mut super::Scratch, out: &mut Decoded) {
+    fn decode(datagram: &[u8], entry: Entry, scratch: &mut super::Scratch, out: &mut Decoded) {
         let reader = match kind(datagram) {
             Kind::Streams => match Reader::new(datagram) {
                 Ok(reader) => reader,
-                Err(refusal) => return out.reject(at, refusal.reason(), 1, datagram),
+                Err(refusal) => return out.reject(entry, refusal.reason(), 1, datagram),
             },
-            Kind::Wire => return Wire::decode(datagram, at, scratch, out),
-            Kind::Json => return MetlogJson::decode(datagram, at, scratch, out),
+            Kind::Wire => return Wire::decode(datagram, entry, scratch, out),
+            Kind::Json => return MetlogJson::decode(datagram, entry, scratch, out),
         };
         let rows = out.rows.of::<MessageRows>();
         let streams = Vec::from_iter(reader.streams.iter().map(|fields| rows.stream(fields.iter().copied())));
@@ -108,11 +108,11 @@ impl Format for Streams {
                 Ok((message, stream)) if decoded::in_range(message.timestamp) => {
                     let mut row = out.rows.of::<MessageRows>().begin_view(&message);
                     row.share(streams[stream]);
-                    row.commit(at.received_at);
+                    row.commit(entry.received_at);
                     out.counts.fact();
                 }
-                Ok(_) => out.reject(at, "timestamp_out_of_range", 1, datagram),
-                Err(refusal) => out.reject(at, refusal.reason(), 1, datagram),
+                Ok(_) => out.reject(entry, "timestamp_out_of_range", 1, datagram),
+                Err(refusal) => out.reject(entry, refusal.reason(), 1, datagram),
             }
         }
     }

@@ -47,7 +47,7 @@ pub struct Framer {
     skip: Skip,
     /// True if the last message had a length prefix (RFC 6587's octet counting). A leading number is then read as a
     /// length even if no priority follows.
-    is_counting: bool,
+    uses_length_prefix: bool,
     /// The terminator of the last message that had a priority and no length prefix.
     ending: Option<Ending>,
 }
@@ -92,17 +92,21 @@ impl Framer {
 
     /// Takes the next frame off the front of `stream`; `None` if more bytes are needed.
     pub fn take<'a>(&mut self, stream: &mut &'a [u8], flow: Flow) -> Option<Frame<'a>> {
-        let bytes = Some(*stream).filter(|bytes| !bytes.is_empty())?;
-        let counted = counted(bytes).filter(|(start, _)| self.is_counting || has_priority(&bytes[*start..]));
-        let (frame, length) = match (self.skip, counted) {
-            (Skip::Bytes(left), _) => (Frame::Skipped, self.skip_bytes(left, bytes)),
+        let bytes = *stream;
+        if bytes.is_empty() {
+            return None;
+        }
+        let length_prefix =
+            length_prefix(bytes).filter(|(start, _)| self.uses_length_prefix || has_priority(&bytes[*start..]));
+        let (frame, length) = match (self.skip, length_prefix) {
+            (Skip::Bytes(remaining), _) => (Frame::Skipped, self.skip_bytes(remaining, bytes)),
             (Skip::Line | Skip::Lines, _) => (Frame::Skipped, self.skip_text(bytes, flow)?),
             (_, Some((start, length))) if length > MESSAGE_BYTES_MAX => {
-                self.is_counting = true;
+                self.uses_length_prefix = true;
                 (Frame::TooLong(&bytes[start..]), self.skip_bytes(start + length, bytes))
             }
             (_, Some((start, length))) => {
-                self.is_counting = true;
+                self.uses_length_prefix = true;
                 (Frame::Message(bytes.get(start..start + length)?), start + length)
             }
             (_, None) => self.text(bytes, flow)?,
@@ -117,14 +121,16 @@ impl Framer {
         let end = if has_priority { self.end_of_lines(bytes, flow)? } else { end_of_line(bytes, flow)? };
         if end > MESSAGE_BYTES_MAX {
             self.skip = if has_priority && self.ending == Some(Ending::Nul) { Skip::Lines } else { Skip::Line };
-            self.is_counting = false;
+            self.uses_length_prefix = false;
             return Some((Frame::TooLong(bytes), self.skip_text(bytes, flow)?));
         }
         if has_priority {
             self.ending = Some(if bytes.get(end) == Some(&0) { Ending::Nul } else { Ending::Newline });
         }
         let frame = if bytes[..end].trim_ascii().is_empty() { Frame::Skipped } else { Frame::Message(&bytes[..end]) };
-        self.is_counting &= frame == Frame::Skipped;
+        if frame != Frame::Skipped {
+            self.uses_length_prefix = false;
+        }
         Some((frame, bytes.len().min(end + 1)))
     }
 
@@ -145,15 +151,16 @@ impl Framer {
         }
     }
 
-    /// Skips up to `left` bytes, and returns the number skipped.
-    fn skip_bytes(&mut self, left: usize, bytes: &[u8]) -> usize {
-        self.skip = if left > bytes.len() { Skip::Bytes(left - bytes.len()) } else { Skip::Nothing };
-        left.min(bytes.len())
+    /// Skips up to `remaining` bytes, and returns the number skipped.
+    fn skip_bytes(&mut self, remaining: usize, bytes: &[u8]) -> usize {
+        self.skip = if remaining > bytes.len() { Skip::Bytes(remaining - bytes.len()) } else { Skip::Nothing };
+        remaining.min(bytes.len())
     }
 
     /// How many of the bytes belong to the message that is being skipped; `None` if more bytes are needed to tell.
     fn skip_text(&mut self, bytes: &[u8], flow: Flow) -> Option<usize> {
-        match if self.skip == Skip::Lines { boundary(bytes) } else { memchr2(b'\n', 0, bytes).ok_or(bytes.len()) } {
+        let end = if self.skip == Skip::Lines { boundary(bytes) } else { memchr2(b'\n', 0, bytes).ok_or(bytes.len()) };
+        match end {
             Ok(end) => {
                 self.skip = Skip::Nothing;
                 Some(end + 1)
@@ -174,7 +181,7 @@ fn end_of_line(bytes: &[u8], flow: Flow) -> Option<usize> {
 fn boundary(bytes: &[u8]) -> Result<usize, usize> {
     for at in memchr2_iter(b'\n', 0, bytes) {
         let next = &bytes[at + 1..];
-        let start = counted(next).map_or(next, |(start, _)| &next[start..]);
+        let start = length_prefix(next).map_or(next, |(start, _)| &next[start..]);
         if bytes[at] == 0 || has_priority(start) {
             return Ok(at);
         }
@@ -196,7 +203,7 @@ fn has_priority(bytes: &[u8]) -> bool {
 }
 
 /// Parses a length prefix, which is a number and a space. Returns the offset and the length of the message.
-fn counted(bytes: &[u8]) -> Option<(usize, usize)> {
+fn length_prefix(bytes: &[u8]) -> Option<(usize, usize)> {
     let digits = bytes.iter().take(DIGITS_MAX).take_while(|byte| byte.is_ascii_digit()).count();
     let (digits @ [b'1'..=b'9', ..], [b' ', ..]) = bytes.split_at(digits) else { return None };
     Some((digits.len() + 1, digits.iter().fold(0, |length, digit| 10 * length + usize::from(digit - b'0'))))
@@ -204,7 +211,7 @@ fn counted(bytes: &[u8]) -> Option<(usize, usize)> {
 
 /// Strips the length prefix that some senders put before a message even in a datagram.
 pub(super) fn without_length(datagram: &[u8]) -> &[u8] {
-    let Some((start, length)) = counted(datagram) else { return datagram };
+    let Some((start, length)) = length_prefix(datagram) else { return datagram };
     let Some(after) = datagram.get(start + length..) else { return datagram };
     let is_length = has_priority(&datagram[start..]) && after.iter().all(|byte| b"\r\n\0".contains(byte));
     if is_length { &datagram[start..] } else { datagram }

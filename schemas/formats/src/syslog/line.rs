@@ -54,8 +54,9 @@ pub fn has_time(message: &[u8]) -> bool {
     let start = message[..message.len().min(TIME_BYTES_MAX)].utf8_chunks().next().map_or("", |chunk| chunk.valid());
     let start = start.trim_end_matches(['\n', '\r', '\0']);
     let text = priority(start).map_or(start, |(_, rest)| rest.trim_start_matches(' '));
-    let modern = text.strip_prefix("1 ").filter(|_| text.len() < start.len()).unwrap_or(text);
-    time::rfc3164(text).is_some() || time::rfc3339(word(modern).0).is_some()
+    let after_version = text.strip_prefix("1 ").filter(|_| text.len() < start.len()).unwrap_or(text);
+    let (timestamp, _) = word(after_version);
+    time::rfc3164(text).is_some() || time::rfc3339(timestamp).is_some()
 }
 
 impl Line<'_> {
@@ -162,7 +163,7 @@ fn leading_time(text: &str, has_priority: bool) -> Option<(Option<Time>, &str)> 
     if let Some((time, rest)) = time::rfc3164(text) {
         return Some((Some(time), rest));
     }
-    let timestamp = word(text).0;
+    let (timestamp, _) = word(text);
     let time = time::rfc3339(timestamp);
     let is_time = time.is_some() || (has_priority && time::is_out_of_range(timestamp));
     is_time.then_some((time, &text[timestamp.len()..]))
@@ -188,11 +189,8 @@ fn tag(text: &str, follows_time: bool) -> Option<(&str, &str, &str)> {
     let (process, rest) = match rest.strip_prefix('[') {
         Some(rest) if !application.is_empty() => {
             let (process, rest) = rest.split_at(rest.bytes().take_while(is_allowed).count());
-            (
-                process,
-                rest.strip_prefix("]:")
-                    .or_else(|| rest.strip_prefix(']').filter(|rest| follows_time && rest.starts_with(' ')))?,
-            )
+            let without_colon = || rest.strip_prefix(']').filter(|rest| follows_time && rest.starts_with(' '));
+            (process, rest.strip_prefix("]:").or_else(without_colon)?)
         }
         _ => ("", rest.strip_prefix(':').filter(|rest| word(rest).0.is_empty() && is_name(application))?),
     };

@@ -87,13 +87,13 @@ impl Format for Syslog {
 
     fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
-    fn decode(datagram: &[u8], at: Entry, _: &mut super::Scratch, out: &mut Decoded) {
+    fn decode(datagram: &[u8], entry: Entry, _: &mut super::Scratch, out: &mut Decoded) {
         match row(datagram, out.rows.of::<MessageRows>()) {
             Ok(row) => {
-                row.commit(at.received_at);
+                row.commit(entry.received_at);
                 out.counts.fact();
             }
-            Err(reason) => out.reject(at, reason, 1, b""),
+            Err(reason) => out.reject(entry, reason, 1, b""),
         }
     }
 

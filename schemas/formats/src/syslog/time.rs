@@ -30,7 +30,7 @@ const LEAP_YEAR: i32 = 2000;
 pub struct Time {
     kind: Kind,
     /// The zone's offset in seconds east of UTC, if the text names an unambiguous zone abbreviation such as `EST`.
-    east: Option<i32>,
+    utc_offset: Option<i32>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,11 +57,12 @@ impl Time {
     /// which is in µs since 1970.
     pub fn local(self, latest: i64) -> Option<NaiveDateTime> {
         match self.kind {
-            _ if self.east.is_some() => None,
+            _ if self.utc_offset.is_some() => None,
             Kind::Utc(_) => None,
             Kind::Local(local) => Some(local),
             Kind::WithoutYear { month, day, time } => {
-                let year = i32::try_from(civil_from_days(Hour::of(latest).days()).0).ok()?;
+                let (year, _, _) = civil_from_days(Hour::of(latest).days());
+                let year = i32::try_from(year).ok()?;
                 // Search back eight years, because 29 February can be that long ago: 2100, for example, is not a leap
                 // year.
                 let dates = (year - 8..=year).rev().filter_map(|year| NaiveDate::from_ymd_opt(year, month, day));
@@ -81,9 +82,10 @@ impl Time {
         if let Some(timestamp) = self.utc() {
             return Some(timestamp);
         }
-        let local = Time { east: None, ..self }.local(near.checked_add(AHEAD_MAX)?)?;
-        if let Some(east) = self.east {
-            return Some(local.and_utc().timestamp_micros() - i64::from(east) * SECOND).filter(|time| in_range(*time));
+        let local = Time { utc_offset: None, ..self }.local(near.checked_add(AHEAD_MAX)?)?;
+        if let Some(utc_offset) = self.utc_offset {
+            return Some(local.and_utc().timestamp_micros() - i64::from(utc_offset) * SECOND)
+                .filter(|time| in_range(*time));
         }
         let to_utc =
             |offset: Z::Offset| local.and_utc().timestamp_micros() - i64::from(offset.fix().local_minus_utc()) * SECOND;
@@ -104,11 +106,12 @@ impl Time {
 pub(super) fn rfc3339(text: &str) -> Option<Time> {
     let timestamp = timestamp::parse(text.as_bytes()).ok()?;
     let has_zone = text.bytes().skip("2026-03-04T".len()).any(|byte| matches!(byte, b'Z' | b'z' | b'+' | b'-'));
-    let kind = match has_zone {
-        true => Kind::Utc(timestamp),
-        false => Kind::Local(DateTime::from_timestamp_micros(timestamp)?.naive_utc()),
+    let kind = if has_zone {
+        Kind::Utc(timestamp)
+    } else {
+        Kind::Local(DateTime::from_timestamp_micros(timestamp)?.naive_utc())
     };
-    Some(Time { kind, east: None })
+    Some(Time { kind, utc_offset: None })
 }
 
 /// True for a well-formed RFC 3339 timestamp before 1970 or after 9999, which no row can hold. A device whose clock was
@@ -138,7 +141,7 @@ pub(super) fn rfc3164(text: &str) -> Option<(Time, &str)> {
     let (zone, rest) = if zone.is_some() { (zone, rest) } else { zone_at(rest) };
     let date = NaiveDate::from_ymd_opt(year.unwrap_or(LEAP_YEAR), month, day)?;
     let kind = if year.is_some() { Kind::Local(date.and_time(time)) } else { Kind::WithoutYear { month, day, time } };
-    ends_word(rest).then_some((Time { kind, east: zone.and_then(zones::offset_of) }, rest))
+    ends_word(rest).then_some((Time { kind, utc_offset: zone.and_then(zones::offset_of) }, rest))
 }
 
 /// Parses a space and a zone abbreviation at the start of `text`. Returns the abbreviation, if there is one, and the

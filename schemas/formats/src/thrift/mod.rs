@@ -193,35 +193,35 @@ pub trait Protocol<'a>: Clone {
 
 /// Skips a value that may be nested at most `depth` levels. `is_element` is true inside a list or map, where the
 /// compact protocol encodes a `bool` differently.
-fn skip<'a, P: Protocol<'a>>(from: &mut P, kind: FieldType, is_element: bool, depth: u32) -> Result<()> {
-    let Some(below) = depth.checked_sub(1) else { return Err(Error::TooDeep) };
+fn skip<'a, P: Protocol<'a>>(reader: &mut P, kind: FieldType, is_element: bool, depth: u32) -> Result<()> {
+    let Some(depth_left) = depth.checked_sub(1) else { return Err(Error::TooDeep) };
     match kind {
-        FieldType::Bool if is_element => drop(from.bool_element()?),
-        FieldType::Bool => drop(from.bool()?),
-        FieldType::Byte => drop(from.byte()?),
-        FieldType::Double => drop(from.double()?),
-        FieldType::I16 => drop(from.i16()?),
-        FieldType::I32 => drop(from.i32()?),
-        FieldType::I64 => drop(from.i64()?),
-        FieldType::Bytes => drop(from.bytes()?),
-        FieldType::Uuid => drop(from.take(16)?),
+        FieldType::Bool if is_element => drop(reader.bool_element()?),
+        FieldType::Bool => drop(reader.bool()?),
+        FieldType::Byte => drop(reader.byte()?),
+        FieldType::Double => drop(reader.double()?),
+        FieldType::I16 => drop(reader.i16()?),
+        FieldType::I32 => drop(reader.i32()?),
+        FieldType::I64 => drop(reader.i64()?),
+        FieldType::Bytes => drop(reader.bytes()?),
+        FieldType::Uuid => drop(reader.take(16)?),
         FieldType::Struct => {
             let mut last = 0;
-            while let Some((_, kind)) = from.field(&mut last)? {
-                skip(from, kind, false, below)?;
+            while let Some((_, kind)) = reader.field(&mut last)? {
+                skip(reader, kind, false, depth_left)?;
             }
         }
         FieldType::List => {
-            let (kind, len) = from.list()?;
+            let (kind, len) = reader.list()?;
             for _ in 0..len {
-                skip(from, kind, true, below)?;
+                skip(reader, kind, true, depth_left)?;
             }
         }
         FieldType::Map => {
-            let (key, value, len) = from.map()?;
+            let (key, value, len) = reader.map()?;
             for _ in 0..len {
-                skip(from, key, true, below)?;
-                skip(from, value, true, below)?;
+                skip(reader, key, true, depth_left)?;
+                skip(reader, value, true, depth_left)?;
             }
         }
     }
@@ -230,15 +230,15 @@ fn skip<'a, P: Protocol<'a>>(from: &mut P, kind: FieldType, is_element: bool, de
 
 /// Takes bytes off the front.
 fn take<'a>(rest: &mut &'a [u8], len: usize) -> Result<&'a [u8]> {
-    let (taken, left) = rest.split_at_checked(len).ok_or(Error::Truncated)?;
-    *rest = left;
+    let (taken, after) = rest.split_at_checked(len).ok_or(Error::Truncated)?;
+    *rest = after;
     Ok(taken)
 }
 
 /// Takes a fixed number of bytes off the front.
 fn array<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N]> {
-    let (taken, left) = rest.split_first_chunk().ok_or(Error::Truncated)?;
-    *rest = left;
+    let (taken, after) = rest.split_first_chunk().ok_or(Error::Truncated)?;
+    *rest = after;
     Ok(*taken)
 }
 

@@ -85,56 +85,56 @@ impl Format for Wire {
         }
     }
 
-    fn enter(datagram: &[u8], at: Entry, scratch: &mut super::Scratch, state: &mut impl InOrder, _: &mut Decoded) {
+    fn enter(datagram: &[u8], entry: Entry, scratch: &mut super::Scratch, state: &mut impl InOrder, _: &mut Decoded) {
         let verdict = match Datagram::decode(datagram) {
             Ok(Datagram { header, heartbeat: Some(heartbeat), .. }) => {
-                state.heartbeat(&header, &heartbeat, at.received_at);
+                state.heartbeat(&header, &heartbeat, entry.received_at);
                 Verdict::New
             }
-            Ok(datagram) => state.sender(&datagram.header, at.received_at),
+            Ok(datagram) => state.sender(&datagram.header, entry.received_at),
             Err(_) => Verdict::New,
         };
         let verdicts = &mut scratch.wire.verdicts;
-        verdicts.resize(at.index, Verdict::New);
+        verdicts.resize(entry.index, Verdict::New);
         verdicts.push(verdict);
     }
 
-    fn decode(bytes: &[u8], at: Entry, scratch: &mut super::Scratch, out: &mut Decoded) {
+    fn decode(bytes: &[u8], entry: Entry, scratch: &mut super::Scratch, out: &mut Decoded) {
         let datagram = match Datagram::decode(bytes) {
             Ok(datagram) => datagram,
-            Err(refusal) => return out.reject(at, refusal.reason(), 1, bytes),
+            Err(refusal) => return out.reject(entry, refusal.reason(), 1, bytes),
         };
-        let refused = match scratch.wire.verdicts.get(at.index) {
+        let refused = match scratch.wire.verdicts.get(entry.index) {
             Some(Verdict::New | Verdict::Late) | None => None,
             Some(Verdict::Duplicate) => Some("duplicate"),
             Some(Verdict::Stale) => Some("replayed"),
             Some(Verdict::Implausible) => Some("implausible_sequence"),
         };
         if let Some(reason) = refused {
-            return out.reject(at, reason, datagram.frames().count() as u64, bytes);
+            return out.reject(entry, reason, datagram.frames().count() as u64, bytes);
         }
         for frame in datagram.frames() {
             match frame {
                 Ok(Frame::Message(message)) if decoded::in_range(message.timestamp) => {
-                    out.rows.of::<MessageRows>().push_view(&message, at.received_at);
+                    out.rows.of::<MessageRows>().push_view(&message, entry.received_at);
                     out.counts.fact();
                 }
-                Ok(Frame::Span(view)) => match span::push(&view, at.received_at, out.rows.of::<SpanRows>()) {
+                Ok(Frame::Span(view)) => match span::push(&view, entry.received_at, out.rows.of::<SpanRows>()) {
                     Ok(()) => out.counts.fact(),
-                    Err(refusal) => out.reject(at, refusal.reason(), 1, bytes),
+                    Err(refusal) => out.reject(entry, refusal.reason(), 1, bytes),
                 },
-                Ok(Frame::Ping(view)) => match ping::push(&view, at.received_at, out.rows.of::<pings::Rows>()) {
+                Ok(Frame::Ping(view)) => match ping::push(&view, entry.received_at, out.rows.of::<pings::Rows>()) {
                     Ok(()) => out.counts.fact(),
-                    Err(reason) => out.reject(at, reason, 1, bytes),
+                    Err(reason) => out.reject(entry, reason, 1, bytes),
                 },
                 Ok(Frame::Probe(view)) => {
-                    match ping::push_probe(&view, at.received_at, out.rows.of::<probes::Rows>()) {
+                    match ping::push_probe(&view, entry.received_at, out.rows.of::<probes::Rows>()) {
                         Ok(()) => out.counts.fact(),
-                        Err(reason) => out.reject(at, reason, 1, bytes),
+                        Err(reason) => out.reject(entry, reason, 1, bytes),
                     }
                 }
-                Ok(Frame::Message(_)) => out.reject(at, "timestamp_out_of_range", 1, bytes),
-                Err(refusal) => out.reject(at, refusal.reason(), 1, bytes),
+                Ok(Frame::Message(_)) => out.reject(entry, "timestamp_out_of_range", 1, bytes),
+                Err(refusal) => out.reject(entry, refusal.reason(), 1, bytes),
             }
         }
     }

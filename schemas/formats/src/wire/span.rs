@@ -108,9 +108,9 @@ impl Rewritten {
     /// Why the span must be refused.
     pub(super) fn new(view: &SpanView<'_>, rules: &mut SpanRules<'_>) -> Result<Rewritten, &'static str> {
         let in_events = view.events.flat_map(|event| event.attributes);
-        let all = view.attributes.chain(in_events).chain(view.links.flat_map(|link| link.attributes));
-        rules.begin(view.name, all.map(|(key, value)| (key, value.into())))?;
-        let mut to = Rewritten {
+        let all_attributes = view.attributes.chain(in_events).chain(view.links.flat_map(|link| link.attributes));
+        rules.begin(view.name, all_attributes.map(|(key, value)| (key, value.into())))?;
+        let mut rewritten = Rewritten {
             name: rules.text(view.name)?,
             status_message: rules.text(view.status_message)?,
             resource: attributes(view.resource, rules)?,
@@ -120,58 +120,63 @@ impl Rewritten {
         for event in view.events {
             let pairs = kept(event.attributes, rules)?;
             let after = event.unix_nanos.saturating_sub(view.start_unix_nanos);
-            to.events.event(after, &rules.text(event.name)?, pairs.iter().map(Kept::pair));
-            to.events.dropped_attributes(event.dropped_attributes);
+            rewritten.events.event(after, &rules.text(event.name)?, pairs.iter().map(Kept::pair));
+            rewritten.events.dropped_attributes(event.dropped_attributes);
         }
         for link in view.links {
             let pairs = kept(link.attributes, rules)?;
             let pairs = pairs.iter().map(Kept::pair);
-            to.links.link(link.trace_id, link.span_id, link.trace_state, link.flags, pairs);
-            to.links.dropped_attributes(link.dropped_attributes);
+            rewritten.links.link(link.trace_id, link.span_id, link.trace_state, link.flags, pairs);
+            rewritten.links.dropped_attributes(link.dropped_attributes);
         }
-        Ok(to)
+        Ok(rewritten)
     }
 
     /// Takes the texts and attributes from `data`, which is the span as OTLP after one of the listener's rules changed
     /// it.
     pub(super) fn from_otlp(view: &SpanView<'_>, data: &TracesData) -> Rewritten {
-        let mut to = Rewritten::default();
-        let Some(resource_spans) = data.resource_spans.first() else { return to };
+        let mut rewritten = Rewritten::default();
+        let Some(resource_spans) = data.resource_spans.first() else { return rewritten };
         // In OTLP these values are resource attributes, but a wire frame has separate fields for them. The first
         // attribute with each of these keys is therefore not copied to the frame's resource.
-        let mut outside = vec!["service.name", "process.pid"];
+        let mut frame_keys = vec!["service.name", "process.pid"];
         if !view.hostname.is_empty() {
-            outside.push("host.name");
+            frame_keys.push("host.name");
         }
         with_pairs(resource_spans.resource.as_ref().map_or(&[][..], |resource| &resource.attributes), |pairs| {
             for (key, value) in pairs {
-                match (outside.iter().position(|known| *known == key).map(|at| outside.remove(at)), value) {
-                    (Some("service.name"), metlog_wire::span::Value::Str(name)) => to.service = Some(name.to_owned()),
-                    (Some(_), _) => (),
-                    (None, value) => to.resource.attribute(key, value),
+                let Some(index) = frame_keys.iter().position(|known| *known == key) else {
+                    rewritten.resource.attribute(key, value);
+                    continue;
+                };
+                frame_keys.remove(index);
+                if let ("service.name", metlog_wire::span::Value::Str(name)) = (key, value) {
+                    rewritten.service = Some(name.to_owned());
                 }
             }
         });
-        let Some(span) = resource_spans.scope_spans.first().and_then(|scope| scope.spans.first()) else { return to };
-        to.name.clone_from(&span.name);
-        to.status_message = span.status.as_ref().map(|status| status.message.clone()).unwrap_or_default();
+        let Some(span) = resource_spans.scope_spans.first().and_then(|scope| scope.spans.first()) else {
+            return rewritten;
+        };
+        rewritten.name.clone_from(&span.name);
+        rewritten.status_message = span.status.as_ref().map(|status| status.message.clone()).unwrap_or_default();
         with_pairs(&span.attributes, |pairs| {
             for (key, value) in pairs {
-                to.attributes.attribute(key, value);
+                rewritten.attributes.attribute(key, value);
             }
         });
         for (event, sent) in span.events.iter().zip(view.events) {
             let after = sent.unix_nanos.saturating_sub(view.start_unix_nanos);
-            with_pairs(&event.attributes, |pairs| to.events.event(after, &event.name, pairs));
-            to.events.dropped_attributes(sent.dropped_attributes);
+            with_pairs(&event.attributes, |pairs| rewritten.events.event(after, &event.name, pairs));
+            rewritten.events.dropped_attributes(sent.dropped_attributes);
         }
         for (link, sent) in span.links.iter().zip(view.links) {
             with_pairs(&link.attributes, |pairs| {
-                to.links.link(sent.trace_id, sent.span_id, sent.trace_state, sent.flags, pairs);
+                rewritten.links.link(sent.trace_id, sent.span_id, sent.trace_state, sent.flags, pairs);
             });
-            to.links.dropped_attributes(sent.dropped_attributes);
+            rewritten.links.dropped_attributes(sent.dropped_attributes);
         }
-        to
+        rewritten
     }
 
     /// A draft for encoding the span again, with the unchanged parts taken from `view`.
@@ -209,7 +214,7 @@ fn with_pairs(list: &[KeyValue], visit: impl FnOnce(std::vec::IntoIter<(&str, me
     for (pair, encoded) in list.iter().zip(&encoded) {
         let value = match pair.value.as_ref().and_then(|value| value.value.as_ref()) {
             Some(Any::StringValue(text)) => Sent::Str(text),
-            Some(Any::BoolValue(is)) => Sent::Bool(*is),
+            Some(Any::BoolValue(flag)) => Sent::Bool(*flag),
             Some(Any::IntValue(number)) => Sent::Int(*number),
             Some(Any::DoubleValue(number)) => Sent::Double(*number),
             Some(Any::BytesValue(bytes)) => Sent::Bytes(bytes),

@@ -49,11 +49,11 @@ impl Format for Zipkin {
 
     fn enter(_: &[u8], _: Entry, _: &mut crate::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
-    fn decode(datagram: &[u8], at: Entry, _: &mut crate::Scratch, out: &mut Decoded) {
+    fn decode(datagram: &[u8], entry: Entry, _: &mut crate::Scratch, out: &mut Decoded) {
         match datagram.first() {
-            Some(b'[') => json::decode(datagram, at, out),
-            Some(&THRIFT) => thrift::decode_list(Binary::new(datagram), at, out),
-            _ => proto::decode(datagram, at, out),
+            Some(b'[') => json::decode(datagram, entry, out),
+            Some(&THRIFT) => thrift::decode_list(Binary::new(datagram), entry, out),
+            _ => proto::decode(datagram, entry, out),
         }
     }
 

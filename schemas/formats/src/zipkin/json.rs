@@ -35,12 +35,12 @@ type Ids = ([u8; 16], [u8; 8], [u8; 8]);
 /// Parses the ids that are present, refusing any that is not hexadecimal of the right length.
 fn ids(span: &JsonSpan<'_>) -> Result<Ids, &'static str> {
     let trace_id = id(&span.trace_id.0).ok_or("zipkin_bad_trace_id")?;
-    let own = id(&span.id.0).ok_or("zipkin_bad_span_id")?;
+    let span_id = id(&span.id.0).ok_or("zipkin_bad_span_id")?;
     let parent = match &*span.parent_id.0 {
         "" => [0; 8],
         digits => id(digits).ok_or("zipkin_bad_parent_id")?,
     };
-    Ok((trace_id, own, parent))
+    Ok((trace_id, span_id, parent))
 }
 
 /// Appends a span's rows, or returns the refusal reason for an invalid id. `item` is the span's JSON.
@@ -165,8 +165,8 @@ struct JsonBinary<'a> {
 }
 
 /// A nullable number; fractions are truncated.
-fn number<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
-    let number = Option::<serde_json::Number>::deserialize(from)?.unwrap_or_else(|| 0.into());
+fn number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    let number = Option::<serde_json::Number>::deserialize(deserializer)?.unwrap_or_else(|| 0.into());
     number
         .as_u64()
         .or_else(|| number.as_f64().filter(|number| (0.0..1e19).contains(number)).map(|number| number as u64))
@@ -174,13 +174,13 @@ fn number<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
 }
 
 /// `true`, `false` or null.
-fn flag<'de, D: Deserializer<'de>>(from: D) -> Result<bool, D::Error> {
-    Ok(Option::<bool>::deserialize(from)?.unwrap_or_default())
+fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+    Ok(Option::<bool>::deserialize(deserializer)?.unwrap_or_default())
 }
 
 /// A list that may be null.
-fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<T>, D::Error> {
-    Ok(Option::<Vec<T>>::deserialize(from)?.unwrap_or_default())
+fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
+    Ok(Option::<Vec<T>>::deserialize(deserializer)?.unwrap_or_default())
 }
 
 /// A string, borrowed if it has no escapes. Numbers, `true`, `false` and null are also read as strings.
@@ -188,7 +188,7 @@ fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<T
 struct Text<'a>(Cow<'a, str>);
 
 impl<'de: 'a, 'a> Deserialize<'de> for Text<'a> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Read;
         impl<'de> Visitor<'de> for Read {
             type Value = Text<'de>;
@@ -217,7 +217,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for Text<'a> {
                 Ok(Text::default())
             }
         }
-        from.deserialize_any(Read)
+        deserializer.deserialize_any(Read)
     }
 }
 
@@ -226,7 +226,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for Text<'a> {
 struct Pairs<'a>(Vec<(Cow<'a, str>, Cow<'a, str>)>);
 
 impl<'de: 'a, 'a> Deserialize<'de> for Pairs<'a> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Read;
         impl<'de> Visitor<'de> for Read {
             type Value = Pairs<'de>;
@@ -245,6 +245,6 @@ impl<'de: 'a, 'a> Deserialize<'de> for Pairs<'a> {
                 Ok(Pairs::default())
             }
         }
-        from.deserialize_any(Read)
+        deserializer.deserialize_any(Read)
     }
 }

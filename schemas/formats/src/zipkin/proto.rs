@@ -16,17 +16,17 @@ pub(super) fn count(list: &[u8]) -> usize {
 
 /// Decodes a `ListOfSpans`. Each span becomes a row or is refused individually; invalid protobuf between spans ends the
 /// list.
-pub(super) fn decode(list: &[u8], at: Entry, out: &mut Decoded) {
+pub(super) fn decode(list: &[u8], entry: Entry, out: &mut Decoded) {
     let mut cursor = Cursor::new(list);
     loop {
         match cursor.next() {
             Ok(Some((1, Value::Bytes(bytes)))) => match read_span(bytes) {
-                Ok(span) => span.write(at, out, bytes),
-                Err(Malformed) => out.reject(at, REASON, 1, bytes),
+                Ok(span) => span.write(entry, out, bytes),
+                Err(Malformed) => out.reject(entry, REASON, 1, bytes),
             },
             Ok(Some(_)) => (),
             Ok(None) => return,
-            Err(Malformed) => return out.reject(at, REASON, 1, list),
+            Err(Malformed) => return out.reject(entry, REASON, 1, list),
         }
     }
 }
@@ -99,14 +99,15 @@ fn read_annotation(bytes: &[u8]) -> Result<(u64, Cow<'_, str>), Malformed> {
 }
 
 fn read_tag(bytes: &[u8]) -> Result<(Cow<'_, str>, Cow<'_, str>), Malformed> {
-    let mut tag = (Cow::Borrowed(""), Cow::Borrowed(""));
+    let mut key = Cow::Borrowed("");
+    let mut tag_value = Cow::Borrowed("");
     let mut cursor = Cursor::new(bytes);
     while let Some((field, value)) = cursor.next()? {
         match field {
-            1 => tag.0 = text(value)?,
-            2 => tag.1 = text(value)?,
+            1 => key = text(value)?,
+            2 => tag_value = text(value)?,
             _ => (),
         }
     }
-    Ok(tag)
+    Ok((key, tag_value))
 }

@@ -13,11 +13,11 @@ pub fn check_json(bytes: &[u8]) -> Result<(), String> {
 
 /// True for a list of structs in Thrift's binary protocol.
 pub fn is_thrift(bytes: &[u8]) -> bool {
-    let mut from = Binary::new(bytes);
-    let Ok((kind, len)) = from.list() else { return false };
+    let mut reader = Binary::new(bytes);
+    let Ok((kind, len)) = reader.list() else { return false };
     (kind == FieldType::Struct || len == 0)
-        && (0..len).all(|_| from.skip_element(kind).is_ok())
-        && from.rest().is_empty()
+        && (0..len).all(|_| reader.skip_element(kind).is_ok())
+        && reader.rest().is_empty()
 }
 
 /// True for a `ListOfSpans` whose outer structure is intact.

@@ -61,35 +61,35 @@ impl<'a> V1Span<'a> {
             .and_then(|binary| binary.endpoint.as_ref())
     }
 
-    /// The v2 span for one side of a call; `None` if that side has no annotations. `is_only` is true if no other side
-    /// has any.
+    /// The v2 span for one side of a call; `None` if that side has no annotations. `is_only_side` is true if no other
+    /// side has any.
     ///
     /// The v1 span's own timestamp and duration take precedence over the annotations' times, except for the server of a
     /// span with several sides.
-    fn side(&self, (kind, begin, end, address): (SpanKind, &str, &str, &str), is_only: bool) -> Option<Span<'a>> {
+    fn side(&self, (kind, begin, end, address): (SpanKind, &str, &str, &str), is_only_side: bool) -> Option<Span<'a>> {
         let begins = self.first(begin);
         let ends = self.first(end);
-        let endpoint = begins.or(ends)?.2.clone().unwrap_or_default();
-        let mut span = self.bare(kind, endpoint);
+        let (_, _, endpoint) = begins.or(ends)?;
+        let mut span = self.base_span(kind, endpoint.clone().unwrap_or_default());
         if let Some((at, ..)) = begins {
             span.timestamp = *at;
             if let Some((end, ..)) = ends {
                 span.duration = end.saturating_sub(*at).max(1);
             }
         }
-        if is_only || kind != SpanKind::Server {
+        if is_only_side || kind != SpanKind::Server {
             span.timestamp = if self.timestamp != 0 { self.timestamp } else { span.timestamp };
             span.duration = if self.duration != 0 { self.duration } else { span.duration };
         }
         // In Zipkin, a *shared* span is a server span that continues a span that its client started. That is the case
         // if the v1 span also has another side, or has no start time of its own.
-        span.shared = kind == SpanKind::Server && (!is_only || self.timestamp == 0);
+        span.shared = kind == SpanKind::Server && (!is_only_side || self.timestamp == 0);
         span.remote = self.address(address).cloned().unwrap_or_default();
         Some(span)
     }
 
     /// A v2 span with this span's ids, name and debug flag, but no times.
-    fn bare(&self, kind: SpanKind, local: Endpoint<'a>) -> Span<'a> {
+    fn base_span(&self, kind: SpanKind, local: Endpoint<'a>) -> Span<'a> {
         Span {
             trace_id: self.trace_id,
             id: self.id,
@@ -113,7 +113,7 @@ impl<'a> V1Span<'a> {
             (Some(server), Some(_)) => (SpanKind::Unspecified, server.clone()),
             (None, None) => (SpanKind::Unspecified, Endpoint::default()),
         };
-        let mut span = self.bare(kind, local.unwrap_or_default());
+        let mut span = self.base_span(kind, local.unwrap_or_default());
         span.timestamp = self.timestamp;
         span.duration = self.duration;
         span.remote = remote;

@@ -29,7 +29,9 @@ impl std::fmt::Display for IcebergError {
                     engine.name()
                 )
             }
-            IcebergError::Unquotable(it) => write!(f, "Spark's SET cannot quote the character {it:?} in the URL"),
+            IcebergError::Unquotable(character) => {
+                write!(f, "Spark's SET cannot quote the character {character:?} in the URL")
+            }
         }
     }
 }
@@ -44,7 +46,9 @@ impl Engine {
     pub fn iceberg_statements(self, warehouse_url: &str) -> Result<String, IcebergError> {
         let url = warehouse_url.trim_end_matches('/');
         let each_table = |statement: fn(&str, &str) -> String| {
-            Table::ALL.map(|it| statement(it.name(), &format!("{url}/{ICEBERG_DIRECTORY}/{}", it.name()))).concat()
+            Table::ALL
+                .map(|table| statement(table.name(), &format!("{url}/{ICEBERG_DIRECTORY}/{}", table.name())))
+                .concat()
         };
         let (comment, statements) = match self {
             Engine::Hive4 => ("-- Hive 4: `beeline -f FILE`. These statements are untested.\n", each_table(hive)),
@@ -82,7 +86,7 @@ fn hive(table: &str, location: &str) -> String {
 /// because Spark would otherwise keep reading an old snapshot for as long as a table is in use.
 fn spark(warehouse_url: &str) -> Result<String, IcebergError> {
     let url = hadoop_url(warehouse_url);
-    if let Some(character) = url.chars().find(|it| it.is_control() || "`;$\\'\"".contains(*it)) {
+    if let Some(character) = url.chars().find(|character| character.is_control() || "`;$\\'\"".contains(*character)) {
         return Err(IcebergError::Unquotable(character));
     }
     Ok(format!(

@@ -125,8 +125,9 @@ impl TableDdl<'_> {
 
     fn trino(self, folder: &str) -> Result<String, UnknownType> {
         let name = self.table;
-        let own = self.schema.fields().iter().map(|field| Ok((field.name().as_str(), self.named(field)?)));
-        let mut columns = own.collect::<Result<Vec<_>, _>>()?;
+        let table_columns =
+            self.schema.fields().iter().map(|field| Ok((field.name().as_str(), self.column_type(field)?)));
+        let mut columns = table_columns.collect::<Result<Vec<_>, _>>()?;
         columns.extend(self.partitions()?);
         let columns: Vec<_> = columns.iter().map(|(name, r#type)| format!("  \"{name}\" {type}")).collect();
         Ok(format!(
@@ -146,7 +147,7 @@ impl TableDdl<'_> {
         let name = self.table;
         let raw = format!("{}_raw", self.table);
         let mut sql = self.hive_table(&raw, folder)?;
-        let own = self.schema.fields().iter().map(|field| match field.data_type() {
+        let table_columns = self.schema.fields().iter().map(|field| match field.data_type() {
             // Cast through decimal seconds, which are exact. Hive would read a plain integer as milliseconds.
             DataType::Timestamp(..) => {
                 format!("  CAST(CAST(`{0}` AS DECIMAL(20, 0)) / 1000000 AS TIMESTAMP) AS `{0}`", field.name())
@@ -154,7 +155,7 @@ impl TableDdl<'_> {
             _ => format!("  `{}`", field.name()),
         });
         let partitions = PARTITION_COLUMNS.iter().map(|(name, _)| format!("  `{name}`"));
-        let columns: Vec<_> = own.chain(partitions).collect();
+        let columns: Vec<_> = table_columns.chain(partitions).collect();
         let _ = writeln!(sql, "CREATE VIEW IF NOT EXISTS `{name}` AS SELECT\n{}\nFROM `{raw}`;", columns.join(",\n"));
         Ok(sql)
     }
@@ -176,12 +177,12 @@ impl TableDdl<'_> {
 
     /// DuckDB's statement. The view has explicit types, so that the types do not depend on which files exist.
     fn duckdb(self, folder: &str) -> Result<String, UnknownType> {
-        self.checked()?;
+        self.check_types()?;
         // The partition values are read as text, because not every DuckDB version reads `__HIVE_DEFAULT_PARTITION__` as
         // null.
         let types = PARTITION_COLUMNS.map(|(name, _)| format!("'{name}': VARCHAR")).join(", ");
         let objects = format!("{}/*/*/*.parquet", duckdb_escaped(&local_or_url(folder)));
-        let select = self.selected();
+        let select = self.select_list();
         Ok(format!(
             "CREATE OR REPLACE VIEW \"{}\" AS SELECT\n{select}\nFROM read_parquet({},\n  hive_partitioning = true, \
              hive_types = {{{types}}}, union_by_name = true);\n",
@@ -191,7 +192,7 @@ impl TableDdl<'_> {
     }
 
     fn datafusion(self, folder: &str) -> Result<String, UnknownType> {
-        self.checked()?;
+        self.check_types()?;
         let name = self.table;
         Ok(format!(
             "CREATE EXTERNAL TABLE IF NOT EXISTS \"{name}_objects\"\nSTORED AS PARQUET\nPARTITIONED BY ({})\n\
@@ -199,40 +200,43 @@ impl TableDdl<'_> {
             // Unquoted: DataFusion would treat quotes as part of the name.
             PARTITION_COLUMNS.map(|(name, _)| name).join(", "),
             sql::string(&format!("{folder}/")),
-            self.selected(),
+            self.select_list(),
         ))
     }
 
     /// The column list for a `SELECT`, with standard quoting.
-    fn selected(self) -> String {
-        let own = self.schema.fields().iter().map(|field| format!("  {}", sql::identifier(field.name())));
+    fn select_list(self) -> String {
+        let table_columns = self.schema.fields().iter().map(|field| format!("  {}", sql::identifier(field.name())));
         let partitions = PARTITION_COLUMNS.iter().map(|(name, r#type)| format!("  {}", known_partition(name, r#type)));
-        own.chain(partitions).collect::<Vec<_>>().join(",\n")
+        table_columns.chain(partitions).collect::<Vec<_>>().join(",\n")
     }
 
     /// The column list for a Hive or Spark `CREATE TABLE`.
     fn columns(self) -> Result<String, UnknownType> {
-        let column = |field: &FieldRef| Ok(format!("  `{}` {}", field.name(), self.named(field)?));
+        let column = |field: &FieldRef| Ok(format!("  `{}` {}", field.name(), self.column_type(field)?));
         Ok(self.schema.fields().iter().map(column).collect::<Result<Vec<_>, _>>()?.join(",\n"))
     }
 
-    fn named(self, field: &Field) -> Result<String, UnknownType> {
+    fn column_type(self, field: &Field) -> Result<String, UnknownType> {
         let path = format!("{}.{}", self.table, field.name());
         type_name(self.engine, field.data_type(), &path)
     }
 
     /// Checks that every type has a name, for statements that do not spell types out.
-    fn checked(self) -> Result<(), UnknownType> {
-        self.schema.fields().iter().try_for_each(|field| self.named(field).map(drop))
+    fn check_types(self) -> Result<(), UnknownType> {
+        for field in self.schema.fields() {
+            self.column_type(field)?;
+        }
+        Ok(())
     }
 
     /// The names and SQL types of the partition columns.
     fn partitions(self) -> Result<[(&'static str, String); PARTITION_COLUMNS.len()], UnknownType> {
-        let mut named = PARTITION_COLUMNS.map(|(name, _)| (name, String::new()));
-        for ((name, text), (_, r#type)) in named.iter_mut().zip(&PARTITION_COLUMNS) {
+        let mut typed = PARTITION_COLUMNS.map(|(name, _)| (name, String::new()));
+        for ((name, text), (_, r#type)) in typed.iter_mut().zip(&PARTITION_COLUMNS) {
             *text = type_name(self.engine, r#type, name)?;
         }
-        Ok(named)
+        Ok(typed)
     }
 }
 
@@ -274,9 +278,10 @@ fn type_name(engine: Engine, r#type: &DataType, path: &str) -> Result<String, Un
         DataType::Struct(parts) => {
             let part = |part: &FieldRef| {
                 let name = inner(part)?;
-                Ok(match is_standard {
-                    true => format!("{} {name}", sql::identifier(part.name())),
-                    false => format!("`{}`: {name}", part.name()),
+                Ok(if is_standard {
+                    format!("{} {name}", sql::identifier(part.name()))
+                } else {
+                    format!("`{}`: {name}", part.name())
                 })
             };
             let parts = parts.iter().map(part).collect::<Result<Vec<_>, UnknownType>>()?.join(", ");

@@ -81,7 +81,7 @@ pub fn rescaled(buckets: &Buckets, from: i32, to: i32) -> BTreeMap<(bool, i32), 
 
 /// Maps a bucket's sign and index to one number, in the buckets' sort order. Positive buckets keep their index, and
 /// negative buckets are shifted by 2^32.
-fn place((is_negative, index): (bool, i32)) -> i64 {
+fn position((is_negative, index): (bool, i32)) -> i64 {
     (i64::from(is_negative) << 32) + i64::from(index)
 }
 
@@ -91,7 +91,7 @@ pub(super) fn pack(buckets: &Buckets) -> Vec<f64> {
     let mut put = |number: u64| varint::put(number, &mut bytes);
     let mut next = 0;
     for (key, count) in buckets {
-        let distance = place(*key) - next;
+        let distance = position(*key) - next;
         if distance != 0 {
             put(JUMP);
             put(((distance << 1) ^ (distance >> 63)).cast_unsigned());

@@ -142,10 +142,11 @@ impl Description {
         key: &mut String,
     ) {
         key.push_str(PREFIX);
-        key.push_str(TYPES[metric_type as usize].1);
+        let (_, type_name) = TYPES[metric_type as usize];
+        key.push_str(type_name);
         key.push_str(if is_cumulative { ".cumulative." } else { ".interval." });
         for tag in tags {
-            let letter = ORIGINS[tag.origin as usize].1;
+            let (_, letter) = ORIGINS[tag.origin as usize];
             key.push(if tag.is_numbered { letter.to_ascii_uppercase() } else { letter });
         }
         key.push('.');
@@ -156,10 +157,10 @@ impl Description {
     pub fn read(key: &str) -> Option<Description> {
         let mut parts = key.strip_prefix(PREFIX)?.splitn(4, '.');
         let name = parts.next()?;
-        let metric_type = TYPES.iter().find(|(_, known)| *known == name)?.0;
+        let &(metric_type, _) = TYPES.iter().find(|(_, known)| *known == name)?;
         let is_cumulative = parts.next()? == "cumulative";
         let source = |letter: char| {
-            let origin = ORIGINS.iter().find(|(_, known)| known.eq_ignore_ascii_case(&letter))?.0;
+            let &(origin, _) = ORIGINS.iter().find(|(_, known)| known.eq_ignore_ascii_case(&letter))?;
             Some(TagSource { origin, is_numbered: letter.is_ascii_uppercase() })
         };
         let tags = parts.next()?.chars().map(source).collect::<Option<_>>()?;
@@ -228,8 +229,8 @@ impl Sent {
             entry(TOTAL_SUM, sum);
         }
         for (prefix, buckets) in [(TOTAL_BUCKETS, &self.total_buckets), (BUCKETS, &self.buckets)] {
-            for (place, packed) in buckets::pack(buckets).into_iter().enumerate() {
-                entry(&format!("{prefix}{place}"), packed);
+            for (index, packed) in buckets::pack(buckets).into_iter().enumerate() {
+                entry(&format!("{prefix}{index}"), packed);
             }
         }
     }

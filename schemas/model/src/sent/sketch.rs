@@ -88,7 +88,7 @@ impl Bins {
         self.min = f64::NEG_INFINITY;
         self.max = f64::INFINITY;
         Reader(sketch).blocks(self)?;
-        self.bins.sort_by(|a, b| a.0.total_cmp(&b.0));
+        self.bins.sort_by(|(a, _), (b, _)| a.total_cmp(b));
         Some(())
     }
 
@@ -101,11 +101,13 @@ impl Bins {
     /// not exceed. NaN if there are no bins.
     pub fn quantile(&self, share: f64) -> f64 {
         let mut missing = (share * self.count()).ceil();
-        let reaches_rank = |(_, count): &&(f64, f64)| {
+        for (value, count) in &self.bins {
             missing -= count;
-            missing <= 0.0
-        };
-        self.bins.iter().find(reaches_rank).map_or(f64::NAN, |(value, _)| *value)
+            if missing <= 0.0 {
+                return *value;
+            }
+        }
+        f64::NAN
     }
 }
 
@@ -160,20 +162,23 @@ impl Reader<'_> {
                 SUM => _ = self.double()?,
                 MIN => *min = self.double()?,
                 MAX => *max = self.double()?,
-                MAPPING => (gamma, _) = (Some(self.double()?), self.double()?),
+                MAPPING => {
+                    gamma = Some(self.double()?);
+                    let _index_offset = self.double()?;
+                }
                 ZEROS => bins.push((0.0, self.count()?)),
                 POSITIVE | NEGATIVE => {
                     let gamma = gamma?;
                     let sign = if flag == POSITIVE { 1.0 } else { -1.0 };
-                    let mut index = 0.0_f64;
+                    let mut bin_index = 0.0_f64;
                     let logarithm = f64::ln(gamma);
                     let middle = sign * 2.0 * gamma / (1.0 + gamma);
                     for _ in 0..self.unsigned()? {
                         let step = self.unsigned()?;
-                        index += ((step >> 1).cast_signed() ^ -(step & 1).cast_signed()) as f64;
+                        bin_index += ((step >> 1).cast_signed() ^ -(step & 1).cast_signed()) as f64;
                         // Clamp the bin's value to the exact minimum and maximum. A timer whose values are all equal
                         // then gets exactly that value, and falls into the right histogram bucket.
-                        bins.push((((index * logarithm).exp() * middle).max(*min).min(*max), self.count()?));
+                        bins.push((((bin_index * logarithm).exp() * middle).max(*min).min(*max), self.count()?));
                     }
                 }
                 _ => return None,
@@ -192,10 +197,10 @@ impl Reader<'_> {
 
     /// Reads a variable-length number, and calls `visit` with each byte's index and data bits.
     fn groups(&mut self, mut visit: impl FnMut(u32, u64)) -> Option<()> {
-        for place in 0..NUMBER_BYTES_MAX {
+        for index in 0..NUMBER_BYTES_MAX {
             let byte = self.byte()?;
-            let is_last = place + 1 == NUMBER_BYTES_MAX;
-            visit(place, u64::from(if is_last { byte } else { byte & 0x7f }));
+            let is_last = index + 1 == NUMBER_BYTES_MAX;
+            visit(index, u64::from(if is_last { byte } else { byte & 0x7f }));
             if byte < 0x80 {
                 break;
             }
@@ -205,14 +210,14 @@ impl Reader<'_> {
 
     fn unsigned(&mut self) -> Option<u64> {
         let mut number = 0;
-        self.groups(|place, bits| number |= bits << (7 * place)).map(|()| number)
+        self.groups(|index, bits| number |= bits << (7 * index)).map(|()| number)
     }
 
     /// Reads a count in sketches-java's variable-length encoding of doubles, which is short for small integers. The
     /// encoder adds 1.0, subtracts the bit pattern of 1.0, rotates left by 6 bits, and writes the highest bits first.
     fn count(&mut self) -> Option<f64> {
         let mut rotated = 0_u64;
-        self.groups(|place, bits| rotated |= bits << if place + 1 == NUMBER_BYTES_MAX { 0 } else { 57 - 7 * place })?;
+        self.groups(|index, bits| rotated |= bits << if index + 1 == NUMBER_BYTES_MAX { 0 } else { 57 - 7 * index })?;
         Some(f64::from_bits(rotated.rotate_right(6).wrapping_add(1.0_f64.to_bits())) - 1.0)
     }
 }

@@ -35,21 +35,21 @@ impl Object {
     }
 
     /// Adds a nested object, if there is one.
-    fn some(mut self, key: &str, value: Option<Object>) -> Object {
+    fn optional(mut self, key: &str, value: Option<Object>) -> Object {
         if let Some(value) = value {
-            self.0.insert(key.to_owned(), value.done());
+            self.0.insert(key.to_owned(), value.into_value());
         }
         self
     }
 
-    fn done(self) -> Value {
+    fn into_value(self) -> Value {
         Value::Object(self.0)
     }
 }
 
 /// Traces as OTLP JSON.
 pub fn traces(data: &TracesData) -> Value {
-    Object::default().list("resourceSpans", &data.resource_spans, resource_spans).done()
+    Object::default().list("resourceSpans", &data.resource_spans, resource_spans).into_value()
 }
 
 fn resource_spans(spans: &ResourceSpans) -> Value {
@@ -58,8 +58,8 @@ fn resource_spans(spans: &ResourceSpans) -> Value {
             .list("attributes", &resource.attributes, pair)
             .number("droppedAttributesCount", resource.dropped_attributes_count.into())
     });
-    let object = Object::default().some("resource", resource).list("scopeSpans", &spans.scope_spans, scope_spans);
-    object.text("schemaUrl", &spans.schema_url).done()
+    let object = Object::default().optional("resource", resource).list("scopeSpans", &spans.scope_spans, scope_spans);
+    object.text("schemaUrl", &spans.schema_url).into_value()
 }
 
 fn scope_spans(spans: &ScopeSpans) -> Value {
@@ -70,8 +70,8 @@ fn scope_spans(spans: &ScopeSpans) -> Value {
             .list("attributes", &scope.attributes, pair)
             .number("droppedAttributesCount", scope.dropped_attributes_count.into())
     });
-    let object = Object::default().some("scope", scope).list("spans", &spans.spans, span);
-    object.text("schemaUrl", &spans.schema_url).done()
+    let object = Object::default().optional("scope", scope).list("spans", &spans.spans, span);
+    object.text("schemaUrl", &spans.schema_url).into_value()
 }
 
 /// A span as OTLP JSON.
@@ -95,8 +95,8 @@ pub fn span(span: &Span) -> Value {
         .number("droppedEventsCount", span.dropped_events_count.into())
         .list("links", &span.links, link)
         .number("droppedLinksCount", span.dropped_links_count.into())
-        .some("status", status)
-        .done()
+        .optional("status", status)
+        .into_value()
 }
 
 fn event(event: &Event) -> Value {
@@ -105,7 +105,7 @@ fn event(event: &Event) -> Value {
         .text("name", &event.name)
         .list("attributes", &event.attributes, pair)
         .number("droppedAttributesCount", event.dropped_attributes_count.into())
-        .done()
+        .into_value()
 }
 
 fn link(link: &Link) -> Value {
@@ -116,7 +116,7 @@ fn link(link: &Link) -> Value {
         .number("flags", link.flags.into())
         .list("attributes", &link.attributes, pair)
         .number("droppedAttributesCount", link.dropped_attributes_count.into())
-        .done()
+        .into_value()
 }
 
 fn pair(pair: &KeyValue) -> Value {

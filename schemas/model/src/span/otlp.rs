@@ -24,16 +24,16 @@ pub fn traces<'b>(spans: impl IntoIterator<Item = read::Span<'b>>) -> TracesData
             spans: Vec::new(),
             schema_url: span.scope_schema_url().to_owned(),
         };
-        let at = *resources.entry(resource.encode_to_vec()).or_insert(data.resource_spans.len());
-        if at == data.resource_spans.len() {
+        let resource_index = *resources.entry(resource.encode_to_vec()).or_insert(data.resource_spans.len());
+        if resource_index == data.resource_spans.len() {
             data.resource_spans.push(resource);
         }
-        let scope_spans = &mut data.resource_spans[at].scope_spans;
-        let within = *scopes.entry((at, scope.encode_to_vec())).or_insert(scope_spans.len());
-        if within == scope_spans.len() {
+        let scope_spans = &mut data.resource_spans[resource_index].scope_spans;
+        let scope_index = *scopes.entry((resource_index, scope.encode_to_vec())).or_insert(scope_spans.len());
+        if scope_index == scope_spans.len() {
             scope_spans.push(scope);
         }
-        scope_spans[within].spans.push(self::span(span));
+        scope_spans[scope_index].spans.push(self::span(span));
     }
     data
 }

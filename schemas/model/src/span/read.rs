@@ -91,10 +91,7 @@ impl<'b> Iterator for Attributes<'b> {
         let key = self.keys.value(at);
         let text = self.values.value(at);
         let letter = self.types.split_off_first().copied().unwrap_or(letter::STR);
-        let key = match letter.is_ascii_uppercase() {
-            true => key.rsplit_once('#').map_or(key, |(key, _)| key),
-            false => key,
-        };
+        let key = if letter.is_ascii_uppercase() { key.rsplit_once('#').map_or(key, |(key, _)| key) } else { key };
         // In a file written by another program, a value may not match its type letter. The value is then read as a
         // string.
         let value = match letter.to_ascii_lowercase() {

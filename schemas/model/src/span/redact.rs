@@ -48,7 +48,8 @@ pub fn together(
     // Rules keep the order of fields, and remove either all fields with a given key or none.
     let mut redacted = message.fields.into_iter().peekable();
     Ok(original.into_iter().map(move |field| {
-        let value = redacted.next_if(|(key, _)| *key == field.0).map(|(_, value)| value);
+        let (original_key, _) = &field;
+        let value = redacted.next_if(|(key, _)| key == original_key).map(|(_, value)| value);
         (field, value)
     }))
 }
@@ -221,8 +222,9 @@ impl SpanRules<'_> {
     /// Why the span must be refused.
     pub fn span(&mut self, span: &mut super::proto::Span) -> Result<(), &'static str> {
         let in_events = span.events.iter().flat_map(|event| &event.attributes);
-        let all = span.attributes.iter().chain(in_events).chain(span.links.iter().flat_map(|link| &link.attributes));
-        let fields = all.map(|pair| Ok((pair.key.clone(), text_of_pair(pair)?)));
+        let all_attributes =
+            span.attributes.iter().chain(in_events).chain(span.links.iter().flat_map(|link| &link.attributes));
+        let fields = all_attributes.map(|pair| Ok((pair.key.clone(), text_of_pair(pair)?)));
         self.begin_with(&span.name, fields.collect::<Result<_, &'static str>>()?)?;
         span.name = self.text(&span.name)?;
         self.attributes(&mut span.attributes)?;

@@ -311,8 +311,8 @@ impl<'r> SpanRow<'r> {
         rows.has_end.push(self.end.is_some());
         rows.probability.push(probability);
         let absent = |shared: &Shared, bit| if shared.is_given { 0 } else { bit };
-        let given = absent(&rows.resource, presence::NO_RESOURCE) | absent(&rows.scope, presence::NO_SCOPE);
-        rows.presence.push(self.presence | given);
+        let absent_bits = absent(&rows.resource, presence::NO_RESOURCE) | absent(&rows.scope, presence::NO_SCOPE);
+        rows.presence.push(self.presence | absent_bits);
         rows.has_open_row = false;
         Ok(())
     }

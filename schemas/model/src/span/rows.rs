@@ -132,9 +132,10 @@ impl SpanRows {
     /// Starts a span, discarding any uncommitted one.
     #[inline]
     pub fn begin(&mut self) -> SpanRow<'_> {
-        if std::mem::replace(&mut self.has_open_row, true) {
+        if self.has_open_row {
             self.rollback();
         }
+        self.has_open_row = true;
         SpanRow::new(self)
     }
 

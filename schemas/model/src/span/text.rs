@@ -136,7 +136,10 @@ fn field<'a>(bytes: &mut &'a [u8]) -> Option<(u64, Field<'a>)> {
             let length = usize::try_from(varint::take(bytes)?).ok()?;
             Field::Bytes(take(bytes, length)?)
         }
-        5 => take(bytes, 4).map(|_| Field::Other)?,
+        5 => {
+            take(bytes, 4)?;
+            Field::Other
+        }
         _ => return None,
     };
     (tag >> 3 != 0).then_some((tag >> 3, field))
@@ -192,9 +195,10 @@ fn write_items(mut items: &[u8], depth: usize, to: &mut Vec<u8>) -> Option<()> {
     let mut is_first = true;
     while !items.is_empty() {
         if let (1, Field::Bytes(item)) = field(&mut items)? {
-            if !std::mem::take(&mut is_first) {
+            if !is_first {
                 to.push(b',');
             }
+            is_first = false;
             write_any(item, depth + 1, to)?;
         }
     }
@@ -208,9 +212,10 @@ fn write_pairs(mut pairs: &[u8], depth: usize, to: &mut Vec<u8>) -> Option<()> {
     let mut is_first = true;
     while !pairs.is_empty() {
         let (1, Field::Bytes(mut pair)) = field(&mut pairs)? else { continue };
-        if !std::mem::take(&mut is_first) {
+        if !is_first {
             to.push(b',');
         }
+        is_first = false;
         let mut key: &[u8] = b"";
         let mut value: &[u8] = b"";
         while !pair.is_empty() {

@@ -119,11 +119,11 @@ impl StreamColumn {
     #[inline]
     pub fn share<'k>(&mut self, id: StreamId, row: usize, mut own_keys: impl Iterator<Item = &'k [u8]>) -> bool {
         let stream = &self.streams[id.index as usize - 1];
-        let has = |key: &[u8]| {
+        let has_key = |key: &[u8]| {
             stream.filter & bit(key) != 0
                 && stream.by_key.binary_search_by(|at| self.keys.get(*at as usize).cmp(key)).is_ok()
         };
-        if stream.has_repeated_key || own_keys.any(has) {
+        if stream.has_repeated_key || own_keys.any(has_key) {
             return false;
         }
         if !stream.entries.is_empty() {
@@ -143,13 +143,16 @@ impl StreamColumn {
         // Some formats repeat the resource in every span, and comparing is quicker than hashing.
         let previous = self.row_streams.last().copied().filter(|index| {
             let entries = self.streams[*index as usize - 1].entries.clone();
-            let is_same = |(nth, at): (usize, usize)| {
-                equal(keys.get(nth), self.keys.get(at)) && equal(values.get(nth), self.values.get(at))
+            let is_same = |(position, at): (usize, usize)| {
+                equal(keys.get(position), self.keys.get(at)) && equal(values.get(position), self.values.get(at))
             };
             entries.len() == keys.len() && entries.enumerate().all(is_same)
         });
         let field = |at: usize| (keys.text(at).unwrap_or_default(), values.text(at).unwrap_or_default());
-        let index = previous.unwrap_or_else(|| self.find((0..keys.len()).map(field)).index);
+        let index = match previous {
+            Some(index) => index,
+            None => self.find((0..keys.len()).map(field)).index,
+        };
         self.row_streams.resize(rows.start, 0);
         self.row_streams.resize(rows.end, index);
         self.text_bytes += rows.len() * self.streams[index as usize - 1].text_bytes;
@@ -158,9 +161,9 @@ impl StreamColumn {
     /// A stream's keys and values, and whether each is a constant.
     pub fn fields(&self, id: StreamId) -> impl Iterator<Item = (&str, &str, bool)> {
         let entries = self.streams[id.index as usize - 1].entries.clone();
-        entries.enumerate().map(move |(nth, at)| {
+        entries.enumerate().map(move |(position, at)| {
             let key = self.keys.text(at).unwrap_or_default();
-            (key, self.values.text(at).unwrap_or_default(), nth >= id.given as usize)
+            (key, self.values.text(at).unwrap_or_default(), position >= id.given as usize)
         })
     }
 
@@ -174,7 +177,8 @@ impl StreamColumn {
 
     fn compact(&mut self, own: ArrayRef) -> Result<ArrayRef, ArrowError> {
         self.row_streams.resize(own.len(), 0);
-        let mut ends = Vec::from_iter([0].into_iter().chain(self.streams.iter().map(|it| it.entries.end as i32)));
+        let mut ends =
+            Vec::from_iter([0].into_iter().chain(self.streams.iter().map(|stream| stream.entries.end as i32)));
         let streams = map(&mut ends, &mut self.keys, &mut self.values)?;
         let stream = DictionaryArray::try_new(UInt32Array::from(filled(&mut self.row_streams)), streams)?;
         let part = |name, array: &dyn Array| Field::new(name, array.data_type().clone(), false);

@@ -153,13 +153,13 @@ pub struct Row<'a> {
 /// listener is configured to add to every row. The result is sorted too.
 #[doc(hidden)]
 pub fn with_constants<'t>(tags: &'t [(String, String)], constants: &[(String, String)]) -> Cow<'t, [(String, String)]> {
-    let mut all = Cow::Borrowed(tags);
-    for constant in constants {
-        if let Err(at) = all.binary_search_by(|(key, _)| key.cmp(&constant.0)) {
-            all.to_mut().insert(at, constant.clone());
+    let mut merged = Cow::Borrowed(tags);
+    for (key, value) in constants {
+        if let Err(index) = merged.binary_search_by(|(known, _)| known.cmp(key)) {
+            merged.to_mut().insert(index, (key.clone(), value.clone()));
         }
     }
-    all
+    merged
 }
 
 /// Builds a batch for the `metrics` table.
@@ -314,12 +314,15 @@ impl MetricRows {
         let _ = self.percentiles.append(!names.is_empty() || point.is_some());
     }
 
-    /// Stores the details of an OTLP point in the `percentiles` map. `own` are the point's tags, and `stored` also
-    /// includes the constants, which are recorded as attributes of the resource.
-    fn push_sent(&mut self, own: &[(String, String)], stored: &[(String, String)], point: SentPoint<'_>) {
+    /// Stores the details of an OTLP point in the `percentiles` map. `sent_tags` are the point's tags, and `stored`
+    /// also includes the constants, which are recorded as attributes of the resource.
+    fn push_sent(&mut self, sent_tags: &[(String, String)], stored: &[(String, String)], point: SentPoint<'_>) {
         const ADDED: TagSource = TagSource { origin: Origin::Resource, is_numbered: false };
-        let mut own = own.iter().zip(point.tags).peekable();
-        let sources = stored.iter().map(|(key, _)| own.next_if(|(tag, _)| tag.0 == *key).map_or(ADDED, |it| *it.1));
+        let mut sent_tags = sent_tags.iter().zip(point.tags).peekable();
+        let sources = stored.iter().map(|(key, _)| match sent_tags.next_if(|((sent_key, _), _)| sent_key == key) {
+            Some((_, source)) => *source,
+            None => ADDED,
+        });
         let mut description = String::with_capacity(32 + stored.len() + point.numbers.len());
         Description::write(point.metric_type, point.is_cumulative, sources, point.numbers, &mut description);
         point.sent.write(&description, |key, value| {
@@ -334,13 +337,14 @@ impl MetricRows {
     fn push_exact(&mut self, data: &MetricData) {
         let timer = if let MetricData::Timer(Some(timer)) = data { Some(timer) } else { None };
         let numbers = timer.map(|timer| [timer.sum_squares, timer.std, timer.median]);
-        for (nth, builder) in self.timer_statistics.iter_mut().enumerate() {
-            builder.append_option(numbers.map(|numbers| numbers[nth]));
+        for (index, builder) in self.timer_statistics.iter_mut().enumerate() {
+            builder.append_option(numbers.map(|numbers| numbers[index]));
         }
         let percentiles = timer.map_or(&[][..], |timer| &timer.percentiles);
-        for part in percentiles {
-            let values = [part.count as f64, part.mean, part.bound, part.sum, part.sum_squares];
-            for (name, value) in percentile_names(part.percent).iter().zip(values) {
+        for percentile in percentiles {
+            let values =
+                [percentile.count as f64, percentile.mean, percentile.bound, percentile.sum, percentile.sum_squares];
+            for (name, value) in percentile_names(percentile.percent).iter().zip(values) {
                 self.percentiles.keys().append_value(name);
                 self.percentiles.values().append_value(value);
                 self.text_bytes += name.len() + size_of::<f64>();

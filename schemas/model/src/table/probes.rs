@@ -17,7 +17,7 @@ pub(super) fn definition() -> Definition {
         Column::new("timestamp", timestamp_type(), &[ColumnEncoding::Time], "when it was sent, by the source's clock"),
         Column::new("received_at", timestamp_type(), &[ColumnEncoding::Time], "when the listener received it"),
     ];
-    let rest = vec![
+    let measurements = vec![
         number("payload_bytes", "payload size"),
         number("source_port", "its source port; 0 if it has none"),
         Column::new(
@@ -43,7 +43,7 @@ pub(super) fn definition() -> Definition {
         "One row per recorded probe: all that were lost, refused, late or needed a SYN retransmission, and a \
          sample of the rest. Each is also counted in `pings`.",
         &["kind", "source", "target", "timestamp"],
-        [columns, pair_columns(), rest].concat(),
+        [columns, pair_columns(), measurements].concat(),
     )
     .with_time("timestamp")
 }

@@ -34,10 +34,10 @@ const BATCH_BYTES: usize = 8 << 20;
 /// If one of [`SPAN_COLUMNS`] is missing or has another type than in `spans`.
 pub fn summarize(spans: &[RecordBatch]) -> Result<Vec<(Hour, RecordBatch)>, ArrowError> {
     let batches = spans.iter().map(Spans::new).collect::<Result<Vec<_>, _>>()?;
-    let places = by_trace(&batches);
+    let span_refs = by_trace(&batches);
     let mut summaries = Vec::new();
     let mut rows = Rows::default();
-    for in_hour in places.chunk_by(|a, b| a.hour == b.hour) {
+    for in_hour in span_refs.chunk_by(|a, b| a.hour == b.hour) {
         let hour = Hour(in_hour[0].hour.into());
         for part in in_hour.chunk_by(|a, b| a.trace == b.trace).flat_map(|trace| trace.chunks(SPANS_MAX)) {
             if rows.is_full() {
@@ -52,7 +52,7 @@ pub fn summarize(spans: &[RecordBatch]) -> Result<Vec<(Hour, RecordBatch)>, Arro
 
 /// A span's hour, trace and location in the input. Traces are numbered in order of first appearance, so that spans that
 /// are close together in memory stay close together after sorting.
-struct Place {
+struct SpanRef {
     hour: i32,
     trace: u32,
     batch: u32,
@@ -60,9 +60,9 @@ struct Place {
 }
 
 /// The places of all spans, sorted by hour and trace.
-fn by_trace(batches: &[Spans<'_>]) -> Vec<Place> {
+fn by_trace(batches: &[Spans<'_>]) -> Vec<SpanRef> {
     let mut numbers: HashMap<&str, u32> = HashMap::new();
-    let mut places = Vec::with_capacity(batches.iter().map(|spans| spans.times.len()).sum());
+    let mut span_refs = Vec::with_capacity(batches.iter().map(|spans| spans.times.len()).sum());
     for (batch, spans) in (0..).zip(batches) {
         // The spans of a trace tend to arrive together, so remembering the previous trace saves most hash lookups.
         let mut previous = None;
@@ -74,11 +74,11 @@ fn by_trace(batches: &[Spans<'_>]) -> Vec<Place> {
                 _ => *numbers.entry(id).or_insert(next),
             };
             previous = Some((id, trace));
-            places.push(Place { hour: Hour::of(*time).0 as i32, trace, batch, row });
+            span_refs.push(SpanRef { hour: Hour::of(*time).0 as i32, trace, batch, row });
         }
     }
-    places.sort_by_key(|place| i64::from(place.hour) << 32 | i64::from(place.trace));
-    places
+    span_refs.sort_by_key(|span_ref| i64::from(span_ref.hour) << 32 | i64::from(span_ref.trace));
+    span_refs
 }
 
 /// The [`SPAN_COLUMNS`] of one batch.
@@ -147,16 +147,16 @@ struct Rows<'a> {
 
 impl<'a> Rows<'a> {
     /// Adds one summary of the spans in `part`, which must not be empty.
-    fn push(&mut self, batches: &[Spans<'a>], part: &[Place]) {
+    fn push(&mut self, batches: &[Spans<'a>], part: &[SpanRef]) {
         let mut time = i64::MAX;
         let mut start = i64::MAX;
         let mut end = i64::MIN;
         let mut errors = 0;
         let mut root: Option<(i64, &str, &str)> = None;
         self.outline.clear();
-        for place in part {
-            let spans = &batches[place.batch as usize];
-            let row = place.row as usize;
+        for span_ref in part {
+            let spans = &batches[span_ref.batch as usize];
+            let row = span_ref.row as usize;
             let parent = spans.parents.value(row);
             let service = spans.services.value(row);
             let flags = spans.flags(row);
@@ -164,7 +164,9 @@ impl<'a> Rows<'a> {
             time = time.min(spans.times.value(row));
             start = start.min(begin);
             end = end.max(spans.end(row));
-            errors += i64::from(flags & ERROR != 0);
+            if flags & ERROR != 0 {
+                errors += 1;
+            }
             if parent.is_empty() && root.is_none_or(|(earliest, ..)| begin < earliest) {
                 root = Some((begin, service, spans.names.value(row)));
             }

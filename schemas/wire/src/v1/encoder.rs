@@ -178,11 +178,11 @@ impl Encoder {
 
     fn put_frame(&mut self, put: impl FnOnce(i64, &mut Room<'_>) -> Option<()>) -> Option<usize> {
         let start = self.body_end;
-        let mut room = Room { left: self.bytes.get_mut(start..self.capacity)? };
-        let size = room.left.len();
+        let mut room = Room { free: self.bytes.get_mut(start..self.capacity)? };
+        let size = room.free.len();
         room.bytes(&[0, 0])?;
         put(self.opened_at, &mut room)?;
-        let written = size - room.left.len();
+        let written = size - room.free.len();
         let length = u16::try_from(written - 2).ok()?;
         *self.bytes.get_mut(start..)?.first_chunk_mut()? = length.to_le_bytes();
         Some(start + written)
@@ -203,8 +203,8 @@ impl Encoder {
             | flag(draft.origin.is_some(), MESSAGE_ORIGIN)
             | flag(draft.env_version.is_some(), MESSAGE_ENV_VERSION);
         let start = self.body_end;
-        let mut room = Room { left: self.bytes.get_mut(start..self.capacity)? };
-        let size = room.left.len();
+        let mut room = Room { free: self.bytes.get_mut(start..self.capacity)? };
+        let size = room.free.len();
         // The flags, and a placeholder for the length, are written straight into the buffer. Building them in a stack
         // array would be slower, because the processor would read the array back before all of its writes had finished.
         *room.take(3)?.first_chunk_mut()? = [0, 0, flags];
@@ -230,7 +230,7 @@ impl Encoder {
             room.text(key)?;
             room.text(value)?;
         }
-        let written = size - room.left.len();
+        let written = size - room.free.len();
         let Ok(length) = u16::try_from(written - 2) else { return self.lengthen(start + 2, written - 2) };
         *self.bytes.get_mut(start..)?.first_chunk_mut()? = length.to_le_bytes();
         Some(start + written)
@@ -291,15 +291,15 @@ impl Encoder {
 /// A datagram's free space, filled from the front with one bounds check per value. Each method returns `None` if its
 /// value does not fit.
 pub(super) struct Room<'a> {
-    left: &'a mut [u8],
+    free: &'a mut [u8],
 }
 
 impl<'a> Room<'a> {
     /// Takes the next `bytes` bytes. After a `None`, nothing more fits.
     #[inline]
     fn take(&mut self, bytes: usize) -> Option<&'a mut [u8]> {
-        let (taken, left) = std::mem::take(&mut self.left).split_at_mut_checked(bytes)?;
-        self.left = left;
+        let (taken, free) = std::mem::take(&mut self.free).split_at_mut_checked(bytes)?;
+        self.free = free;
         Some(taken)
     }
 

@@ -213,11 +213,11 @@ pub(super) fn read<'a>(body: &'a [u8], header: &Header<'a>) -> Result<SpanView<'
 fn read_list<'a, T>(reader: &mut Reader<'a>, read_item: impl Fn(&mut Reader<'a>) -> Parsed<T>) -> Parsed<&'a [u8]> {
     let count = reader.varint()?;
     let start = reader.rest;
-    let mut fault = None;
+    let mut first_refusal = None;
     for _ in 0..count {
-        fault = fault.or(read_item(reader)?.err());
+        first_refusal = first_refusal.or(read_item(reader)?.err());
     }
-    Ok(fault.map_or(Ok(reader.taken_since(start)), Err))
+    Ok(first_refusal.map_or(Ok(reader.taken_since(start)), Err))
 }
 
 /// Takes the next item off the bytes that [`read_list`] returned.

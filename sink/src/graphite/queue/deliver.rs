@@ -35,7 +35,7 @@ pub async fn deliver(queue: &Queue, report: Report<'_>) {
     // A summing receiver gets each part only once, so it is tested after a start and after a failure. Each lost batch
     // adds a test, because a round-robin load balancer may give the tests to live servers and the batch to a dead one.
     let mut lost_batches = 0;
-    let mut tests = u32::from(sender.receiver_sums);
+    let mut tests = if sender.receiver_sums { 1 } else { 0 };
     loop {
         while let Err(error) = delivery.send_until_confirmed(&mut sender, tests).await {
             if let Ok(true) = queue.with_spool(Spool::fail_batch).await {
@@ -89,30 +89,31 @@ impl Delivery<'_> {
     }
 
     /// Sends parts to a receiver that never closes connections. Such a receiver might leak a file descriptor for each
-    /// connection, so all parts go over the one connection `lasting`. Returns if the receiver closes the earlier
+    /// connection, so all parts go over the one connection `connection`. Returns if the receiver closes the earlier
     /// connection `left_open` after all, or if carbon's host name resolves to another address.
-    async fn send_unconfirmed(&self, mut lasting: Connection, mut left_open: Connection) -> Result<(), SinkError> {
+    async fn send_unconfirmed(&self, mut connection: Connection, mut left_open: Connection) -> Result<(), SinkError> {
         let mut lookups = tokio::time::interval(LOOKUP_EVERY);
         loop {
-            self.write_batch(&mut lasting, u64::MAX).await?;
-            self.finish_batch(false).await?;
+            self.write_batch(&mut connection, u64::MAX).await?;
+            let is_confirmed = false;
+            self.finish_batch(is_confirmed).await?;
             tokio::select! {
                 biased;
-                _ = lasting.closed() => return Err(lasting.error("the receiver closed the connection")),
+                _ = connection.closed() => return Err(connection.error("the receiver closed the connection")),
                 _ = left_open.closed() => return Ok(()),
-                _ = lookups.tick() => if lasting.has_moved().await { return Ok(()) },
+                _ = lookups.tick() => if connection.has_moved().await { return Ok(()) },
                 () = self.wait_for_work() => (),
             }
         }
     }
 
     async fn write_batch(&self, connection: &mut Connection, bytes_max: u64) -> Result<(), SinkError> {
-        let mut room = None;
+        let mut bytes_left = None;
         loop {
             let last_segment = self.queue.last_segment.load(Ordering::Relaxed);
-            let next = self.queue.with_spool(move |spool| spool.next_lines(room, last_segment));
+            let next = self.queue.with_spool(move |spool| spool.next_lines(bytes_left, last_segment));
             let Some(lines) = next.await?.map_err(|error| self.queue.disk_error(error))? else { return Ok(()) };
-            room = Some(room.unwrap_or(bytes_max).saturating_sub(lines.len() as u64));
+            bytes_left = Some(bytes_left.unwrap_or(bytes_max).saturating_sub(lines.len() as u64));
             // The queue always holds plaintext, so a wrong `protocol` can be corrected while windows are waiting.
             let bytes = match self.queue.sender.config.protocol {
                 Protocol::Plaintext => lines,

@@ -99,10 +99,17 @@ impl Queue {
         self.summary.borrow().clone()
     }
 
-    /// Queues the points that `make` returns, and returns the size of their lines. `values` is the number of statsd
-    /// values that the points were made from.
-    pub(super) async fn add(&self, segment: u64, values: u64, make: impl MakePoints) -> Result<usize, SinkError> {
-        self.with_spool(move |spool| spool.add(segment, values, make)).await?.map_err(|error| self.disk_error(error))
+    /// Queues the points that `make_points` returns, and returns the size of their lines. `values` is the number of
+    /// statsd values that the points were made from.
+    pub(super) async fn add(
+        &self,
+        segment: u64,
+        values: u64,
+        make_points: impl MakePoints,
+    ) -> Result<usize, SinkError> {
+        self.with_spool(move |spool| spool.add(segment, values, make_points))
+            .await?
+            .map_err(|error| self.disk_error(error))
     }
 
     /// Waits until each queued part is on disk, delivered or given up. The journal may then delete the parts' segments.
@@ -148,17 +155,17 @@ impl Queue {
         let Summary { mut written_runs, doubt, .. } = self.summary();
         // Name each range separately for a summing receiver. A joined range would include confirmed windows, which a
         // resend would count twice.
-        let named = if self.sender.receiver_sums { RUNS_NAMED_MAX } else { 0 };
-        let runs = written_runs.split_off(written_runs.len().saturating_sub(named));
-        let recent = doubt.filter(|(_, until)| SystemTime::now() < *until).map(|(times, _)| times);
+        let separate_runs_max = if self.sender.receiver_sums { RUNS_NAMED_MAX } else { 0 };
+        let separate_runs = written_runs.split_off(written_runs.len().saturating_sub(separate_runs_max));
+        let recent_doubt = doubt.filter(|(_, until)| SystemTime::now() < *until).map(|(times, _)| times);
         let mut warnings = Vec::new();
-        if let Some(times) = written_runs.into_iter().chain(recent).reduce(Times::join) {
+        if let Some(times) = written_runs.into_iter().chain(recent_doubt).reduce(Times::join) {
             let command = self.resend_command(times, "");
             warnings.push(format!(
                 "the windows {times} are in doubt: they were sent, but carbon may lack some. If so, run {command}"
             ));
         }
-        for times in runs {
+        for times in separate_runs {
             let command = self.resend_command(times, "--force");
             warnings.push(format!("the windows {times} are in doubt. If the aggregator lacks them all, run {command}"));
         }

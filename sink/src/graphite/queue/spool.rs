@@ -39,8 +39,10 @@ const BLOCK_BYTES: u64 = 4096;
 struct Part {
     label: Label,
     stage: Stage,
-    /// The earliest segment with values in the part, and when those values were queued.
-    origin: (u64, SystemTime),
+    /// The earliest segment with values in the part.
+    oldest_segment: u64,
+    /// When the values of that segment were queued.
+    queued_at: SystemTime,
     disk_bytes: u64,
     /// The content of the part's file, until the file is written. If the disk is full, the part is sent from memory.
     unsaved: Option<Vec<u8>>,
@@ -114,11 +116,12 @@ impl Spool {
             if let Some((label, id, stage)) = Label::from_file_name(&name) {
                 let file = entry.metadata()?;
                 let disk_bytes = file.len().next_multiple_of(BLOCK_BYTES);
-                let origin = (label.segment, file.modified()?);
+                let oldest_segment = label.segment;
+                let queued_at = file.modified()?;
                 // A `Written` part's name may begin with `written` or `repeat`. Rename the file to the name that the
                 // other methods expect.
                 fs::rename(entry.path(), spool.directory.join(label.file_name(id, stage)))?;
-                spool.parts.insert(id, Part { label, stage, origin, disk_bytes, unsaved: None });
+                spool.parts.insert(id, Part { label, stage, oldest_segment, queued_at, disk_bytes, unsaved: None });
                 spool.next_id = spool.next_id.max(id + 1);
                 *spool.inherited.entry((label.segment, label.times)).or_default() += 1;
             } else if name == TOTALS {
@@ -150,7 +153,7 @@ impl Spool {
             next_id = Some(id + 1);
         }
         Summary {
-            oldest: waiting().map(|part| part.origin).min(),
+            oldest: waiting().map(|part| (part.oldest_segment, part.queued_at)).min(),
             waiting: waiting().map(|part| part.label.times).reduce(Times::join),
             written_runs,
             ..self.state.clone()
@@ -161,19 +164,19 @@ impl Spool {
         self.parts.iter().filter(|(_, part)| is_wanted(part)).map(|(id, _)| *id).collect()
     }
 
-    /// Queues the points that `make` returns, and returns the size of their lines. `values` is the number of statsd
-    /// values that the points were made from.
-    pub fn add(&mut self, segment: u64, values: u64, make: impl MakePoints) -> io::Result<usize> {
+    /// Queues the points that `make_points` returns, and returns the size of their lines. `values` is the number of
+    /// statsd values that the points were made from.
+    pub fn add(&mut self, segment: u64, values: u64, make_points: impl MakePoints) -> io::Result<usize> {
         let now = SystemTime::now();
-        let added = make(&mut self.totals);
+        let added = make_points(&mut self.totals);
         self.totals.shrink(self.receiver_sums);
         if let Some(times) = Times::from_seconds(added.doubtful) {
             tracing::warn!("graphite: values {times} came too late to be added to any earlier ones of their time");
             self.add_doubt(times, now);
         }
         self.values += values;
-        let origin = self.state.held.unwrap_or((segment, now));
-        self.state.held = self.totals.held_segment().map(|_| origin);
+        let (oldest_segment, queued_at) = self.state.held.unwrap_or((segment, now));
+        self.state.held = self.totals.held_segment().map(|_| (oldest_segment, queued_at));
         let mut bytes = 0;
         for points in added.points.chunks(PART_POINTS_MAX) {
             let Some(times) = Times::from_seconds(points.iter().map(|point| point.at)) else { continue };
@@ -184,10 +187,11 @@ impl Spool {
             }
             let lines = plaintext(points);
             bytes += lines.len();
-            let content = compress(&lines)?;
+            let compressed = compress(&lines)?;
             let label = Label { segment, times, bytes: lines.len() as u64, values };
-            let disk_bytes = (content.len() as u64).next_multiple_of(BLOCK_BYTES);
-            let part = Part { label, stage: Stage::Waiting, origin, disk_bytes, unsaved: Some(content) };
+            let disk_bytes = (compressed.len() as u64).next_multiple_of(BLOCK_BYTES);
+            let part =
+                Part { label, stage: Stage::Waiting, oldest_segment, queued_at, disk_bytes, unsaved: Some(compressed) };
             self.parts.insert(self.next_id, part);
             self.next_id += 1;
         }
@@ -201,7 +205,7 @@ impl Spool {
     fn remove_expired(&mut self, segment: u64, now: SystemTime) {
         let mut ids = self.ids(|part| match part.stage {
             Stage::Read => part.label.segment < segment,
-            Stage::Written => self.receiver_sums && now > part.origin.1 + REPORTED_FOR,
+            Stage::Written => self.receiver_sums && now > part.queued_at + REPORTED_FOR,
             _ => false,
         });
         ids.extend(self.ids(|part| part.stage == Stage::Written).iter().rev().skip(WRITTEN_MAX));
@@ -257,17 +261,22 @@ impl Spool {
     }
 
     /// Adds the oldest waiting part to the current batch, and returns the part's lines. Returns `None` if the part is
-    /// larger than `room` bytes, or comes from a segment after `last_segment`. `room` is `None` for a batch's first
-    /// part, which may have any size. A damaged part is given up.
-    pub fn next_lines(&mut self, room: Option<u64>, last_segment: u64) -> io::Result<Option<Vec<u8>>> {
+    /// larger than `bytes_left` bytes, or comes from a segment after `last_segment`. `bytes_left` is `None` for a
+    /// batch's first part, which may have any size. A damaged part is given up.
+    pub fn next_lines(&mut self, bytes_left: Option<u64>, last_segment: u64) -> io::Result<Option<Vec<u8>>> {
         while let Some((&id, part)) = self.parts.iter().find(|(_, part)| part.stage == Stage::Waiting)
-            && part.origin.0 <= last_segment
-            && room.is_none_or(|room| part.label.bytes <= room)
+            && part.oldest_segment <= last_segment
+            && bytes_left.is_none_or(|bytes_left| part.label.bytes <= bytes_left)
         {
             let path = self.directory.join(part.label.file_name(id, part.stage));
-            let content = match part.unsaved.clone().map_or_else(|| fs::read(&path), Ok) {
-                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-                content => content.unwrap_or_default(),
+            let content = match &part.unsaved {
+                Some(content) => content.clone(),
+                None => match fs::read(&path) {
+                    Ok(content) => content,
+                    // A missing file is treated like a damaged one below.
+                    Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+                    Err(error) => return Err(error),
+                },
             };
             match zstd::decode_all(&content[..]) {
                 Ok(lines) if lines.len() as u64 == part.label.bytes => {
@@ -297,7 +306,8 @@ impl Spool {
         // and hold up the journal.
         self.remove(&self.ids(|part| part.unsaved.is_some() && !part.stage.is_waiting()), "it is delivered");
         self.state.is_failing = false;
-        if std::mem::replace(&mut self.state.receiver_closes, is_confirmed) != is_confirmed {
+        if self.state.receiver_closes != is_confirmed {
+            self.state.receiver_closes = is_confirmed;
             // The file only makes the next process wait longer for its first confirmation, so an error is ignored.
             let path = self.directory.join(CLOSES);
             let _ = if is_confirmed { write(&self.directory, CLOSES, &[]) } else { fs::remove_file(path) };
@@ -330,25 +340,29 @@ impl Spool {
     fn add_doubt(&mut self, times: Times, since: SystemTime) {
         let until = since + REPORTED_FOR;
         let earlier = self.state.doubt.filter(|(_, until)| SystemTime::now() < *until);
-        self.state.doubt = Some(earlier.map_or((times, until), |(old, end)| (old.join(times), end.max(until))));
+        self.state.doubt = match earlier {
+            Some((earlier_times, earlier_until)) => Some((earlier_times.join(times), earlier_until.max(until))),
+            None => Some((times, until)),
+        };
     }
 
     /// Removes parts and their files. A waiting part is first noted as given up, and an unconfirmed one stays in doubt.
-    fn remove(&mut self, ids: &[u64], why: &str) {
+    fn remove(&mut self, ids: &[u64], reason: &str) {
         let removed: Vec<_> = ids.iter().filter_map(|id| self.parts.remove_entry(id)).collect();
         let lost = removed.iter().filter(|(_, part)| part.stage.is_waiting());
         let lost = lost.map(|(_, part)| part.label.times).reduce(Times::join);
         if let Some(times) = lost {
-            tracing::error!("graphite: the windows {times} are given up: {why}");
+            tracing::error!("graphite: the windows {times} are given up: {reason}");
         }
         if let Some(times) = lost.into_iter().chain(self.state.unnoted).reduce(Times::join) {
-            let all = given_up(&self.directory, Some(times));
-            let is_noted = serde_json::to_vec(&all).is_ok_and(|note| write(&self.directory, GIVEN_UP, &note).is_ok());
-            self.state.unnoted = all.filter(|_| !is_noted);
+            let all_given_up = given_up(&self.directory, Some(times));
+            let is_noted =
+                serde_json::to_vec(&all_given_up).is_ok_and(|note| write(&self.directory, GIVEN_UP, &note).is_ok());
+            self.state.unnoted = if is_noted { None } else { all_given_up };
         }
         for (id, part) in removed {
             if part.stage == Stage::Written {
-                self.add_doubt(part.label.times, part.origin.1);
+                self.add_doubt(part.label.times, part.queued_at);
             }
             let _ = fs::remove_file(self.directory.join(part.label.file_name(id, part.stage)));
         }

@@ -88,7 +88,7 @@ impl Connection {
             connection.explain(&step, connection.find(&topic.name))?;
         }
         if config.transactions {
-            connection.explain(NO_TRANSACTIONS, connection.producer.init_transactions(connection.left()))?;
+            connection.explain(NO_TRANSACTIONS, connection.producer.init_transactions(connection.time_left()))?;
             let group = connection.read_progress(config, &id, progress);
             connection.group = Some(connection.explain(&format!("cannot read the offsets of group {id}"), group)?);
         }
@@ -104,12 +104,12 @@ impl Connection {
     /// Waits until a topic exists. The metadata request creates the topic if the cluster allows that.
     fn find(&self, topic: &str) -> KafkaResult<()> {
         loop {
-            let metadata = self.producer.client().fetch_metadata(Some(topic), self.left())?;
+            let metadata = self.producer.client().fetch_metadata(Some(topic), self.time_left())?;
             let Some(code) = metadata.topics().iter().find_map(|topic| topic.error()).map(Code::from) else {
                 return Ok(());
             };
             let may_appear = matches!(code, Code::UnknownTopicOrPartition | Code::LeaderNotAvailable);
-            if !may_appear || self.left() < METADATA_PAUSE * 3 {
+            if !may_appear || self.time_left() < METADATA_PAUSE * 3 {
                 return Err(KafkaError::MetadataFetch(code));
             }
             sleep(METADATA_PAUSE);
@@ -128,7 +128,7 @@ impl Connection {
         for topic in &config.topics {
             partitions.add_partition(&topic.name, 0);
         }
-        for partition in consumer.committed_offsets(partitions, self.left())?.elements() {
+        for partition in consumer.committed_offsets(partitions, self.time_left())?.elements() {
             partition.error()?;
             progress.insert(partition.topic().to_owned(), Progress::parse(partition.metadata()));
         }
@@ -150,7 +150,7 @@ impl Connection {
         let mut next = BaseRecord::<str, [u8]>::to(topic).payload(&record.value).headers(headers);
         next.key = record.key.as_deref();
         while let Err((error, returned)) = self.producer.send(next) {
-            if error.rdkafka_error_code() != Some(Code::QueueFull) || self.left().is_zero() {
+            if error.rdkafka_error_code() != Some(Code::QueueFull) || self.time_left().is_zero() {
                 return self.explain(&format!("cannot write to topic {topic}"), Err(error));
             }
             next = returned;
@@ -162,18 +162,22 @@ impl Connection {
 
     /// Waits until all in-sync replicas have the records, then commits them together with `progress`.
     pub fn commit(&self, topic: &str, progress: &Progress) -> Result<(), SinkError> {
-        let committed = self.flush().and_then(|()| {
-            let Some(group) = &self.group else { return Ok(()) };
-            let mut offsets = TopicPartitionList::new();
-            let mut partition = offsets.add_partition(topic, 0);
-            partition.set_offset(Offset::Offset(0))?;
-            partition.set_metadata(progress.to_string());
-            self.producer.send_offsets_to_transaction(&offsets, group, self.left())?;
-            self.producer.commit_transaction(self.left())
-        });
+        let committed = self.flush_and_commit(topic, progress);
         self.explain(&format!("cannot write to topic {topic}"), committed)?;
         self.producer.context().replace_cause(None);
         Ok(())
+    }
+
+    /// Waits for all records to be delivered. With transactions, then commits the records together with `progress`.
+    fn flush_and_commit(&self, topic: &str, progress: &Progress) -> KafkaResult<()> {
+        self.flush()?;
+        let Some(group) = &self.group else { return Ok(()) };
+        let mut offsets = TopicPartitionList::new();
+        let mut partition = offsets.add_partition(topic, 0);
+        partition.set_offset(Offset::Offset(0))?;
+        partition.set_metadata(progress.to_string());
+        self.producer.send_offsets_to_transaction(&offsets, group, self.time_left())?;
+        self.producer.commit_transaction(self.time_left())
     }
 
     /// Waits until all records are acknowledged. rdkafka's own `flush` waits in steps of 100 ms, and succeeds even if
@@ -184,7 +188,7 @@ impl Connection {
             match self.producer.context().undelivered.get() {
                 Some(error) => return Err(error.clone()),
                 None if self.producer.in_flight_count() == 0 => return Ok(()),
-                None if self.left().is_zero() => return Err(KafkaError::Flush(Code::MessageTimedOut)),
+                None if self.time_left().is_zero() => return Err(KafkaError::Flush(Code::MessageTimedOut)),
                 None => sleep(POLL_PAUSE),
             }
         }
@@ -199,23 +203,25 @@ impl Connection {
         }
     }
 
-    fn left(&self) -> Duration {
+    fn time_left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
     /// Converts a Kafka error to a sink error that names the `step` and the cause. Every failure is retried, because an
     /// operator can fix each one and the journal keeps the rows until then.
     fn explain<T>(&self, step: &str, result: KafkaResult<T>) -> Result<T, SinkError> {
-        result.map_err(|error| {
-            self.poll();
-            let events = self.producer.context();
-            let error = events.undelivered.get().unwrap_or(&error);
-            let cause = match error.rdkafka_error_code() {
-                Some(Code::MessageSizeTooLarge) => Some("lower record_bytes to the topic's max.message.bytes".into()),
-                _ => events.replace_cause(None),
-            };
-            let cause = cause.map(|cause| format!("; {cause}")).unwrap_or_default();
-            SinkError::retry(format!("{step}: {}{cause}", properties::describe(error)))
-        })
+        let error = match result {
+            Ok(value) => return Ok(value),
+            Err(error) => error,
+        };
+        self.poll();
+        let events = self.producer.context();
+        let error = events.undelivered.get().unwrap_or(&error);
+        let cause = match error.rdkafka_error_code() {
+            Some(Code::MessageSizeTooLarge) => Some("lower record_bytes to the topic's max.message.bytes".into()),
+            _ => events.replace_cause(None),
+        };
+        let cause = cause.map(|cause| format!("; {cause}")).unwrap_or_default();
+        Err(SinkError::retry(format!("{step}: {}{cause}", properties::describe(error))))
     }
 }

@@ -92,7 +92,11 @@ impl Worker {
         loop {
             match queue.recv_timeout(IDLE_POLL) {
                 Ok(job) => job(&mut self),
-                Err(RecvTimeoutError::Timeout) => self.connection.iter().for_each(Connection::poll),
+                Err(RecvTimeoutError::Timeout) => {
+                    if let Some(connection) = &self.connection {
+                        connection.poll();
+                    }
+                }
                 Err(RecvTimeoutError::Disconnected) => return,
             }
         }
@@ -123,7 +127,8 @@ fn deliver(
     batch: &Batch,
     progress: &mut Progress,
 ) -> Result<Position, SinkError> {
-    let mut position = progress.of(batch.segment, batch.rows[topic.table].iter().map(|rows| rows.num_rows()).sum());
+    let total_rows = batch.rows[topic.table].iter().map(|rows| rows.num_rows()).sum();
+    let mut position = progress.position_in(batch.segment, total_rows);
     let mut records = Records::new(topic, batch, position.rows, config.record_bytes).peekable();
     while records.peek().is_some() {
         connection.begin()?;
@@ -132,7 +137,7 @@ fn deliver(
             let record = record.map_err(|error| SinkError::set_aside(format!("topic {}: {error}", topic.name)))?;
             let id = format!("{}-{}-{}", batch.listener, batch.segment, position.rows);
             if let Err(error) = check_size(config, &record) {
-                keep(config, topic, &id, &record, &error.message)?;
+                set_record_aside(config, topic, &id, &record, &error.message)?;
                 position.set_aside += record.rows;
             } else {
                 connection.send(&topic.name, &id, &record)?;
@@ -158,7 +163,7 @@ fn check_size(config: &Config, record: &Record) -> Result<(), SinkError> {
 }
 
 /// Writes a record that is too large to disk, so that it does not block the rows after it.
-fn keep(config: &Config, topic: &Topic, id: &str, record: &Record, reason: &str) -> Result<(), SinkError> {
+fn set_record_aside(config: &Config, topic: &Topic, id: &str, record: &Record, reason: &str) -> Result<(), SinkError> {
     let folder = config.set_aside.join(&topic.name);
     tracing::warn!("kafka: row {id} is set aside in {}: it {reason}", folder.display());
     set_aside(&folder, id, topic.format.extension(), &record.value, reason)

@@ -26,21 +26,28 @@ pub struct Position {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Progress(Vec<Position>);
 
+impl Position {
+    /// Parses `SEGMENT:ROWS:SET_ASIDE:TOTAL`.
+    fn parse(word: &str) -> Option<Position> {
+        let mut parts = word.split(':');
+        Some(Position {
+            segment: parts.next()?.parse().ok()?,
+            rows: parts.next()?.parse().ok()?,
+            set_aside: parts.next()?.parse().ok()?,
+            total: parts.next()?.parse().ok()?,
+        })
+    }
+}
+
 impl Progress {
     /// Parses the stored text. Unreadable entries are skipped, which at worst sends their rows again.
     pub fn parse(text: &str) -> Progress {
-        let position = |word: &str| {
-            let mut parts = word.split(':');
-            let segment = parts.next()?.parse().ok()?;
-            let mut count = || parts.next()?.parse().ok();
-            Some(Position { segment, rows: count()?, set_aside: count()?, total: count()? })
-        };
-        Progress(text.split(' ').filter_map(position).collect())
+        Progress(text.split(' ').filter_map(Position::parse).collect())
     }
 
     /// How far a segment with `total` rows is delivered. If damage to the journal has changed `total`, the rows have
     /// shifted, so the segment starts over rather than risk skipping any.
-    pub fn of(&self, segment: u64, total: usize) -> Position {
+    pub fn position_in(&self, segment: u64, total: usize) -> Position {
         let known = self.0.iter().find(|position| (position.segment, position.total) == (segment, total));
         known.copied().unwrap_or(Position { segment, rows: 0, set_aside: 0, total })
     }
@@ -53,9 +60,10 @@ impl Progress {
 
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|Position { segment, rows, set_aside, total }| {
-            write!(f, "{segment}:{rows}:{set_aside}:{total} ")
-        })
+        for Position { segment, rows, set_aside, total } in &self.0 {
+            write!(f, "{segment}:{rows}:{set_aside}:{total} ")?;
+        }
+        Ok(())
     }
 }
 
@@ -70,8 +78,8 @@ mod tests {
         let progress = (0..100).fold(Progress::default(), |progress, back| progress.with(position(back)));
         assert!(progress.to_string().len() <= 4_096);
         assert_eq!(Progress::parse(&progress.to_string()), progress);
-        assert_eq!(progress.of(u64::MAX - 90, total), position(90));
-        assert_eq!((progress.of(5, total).rows, progress.of(u64::MAX - 90, total - 1).rows), (0, 0));
+        assert_eq!(progress.position_in(u64::MAX - 90, total), position(90));
+        assert_eq!((progress.position_in(5, total).rows, progress.position_in(u64::MAX - 90, total - 1).rows), (0, 0));
         assert_eq!(Progress::parse("junk 1:2 -1:2:3"), Progress::default());
     }
 }

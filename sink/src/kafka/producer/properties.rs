@@ -45,8 +45,10 @@ pub fn describe(error: &KafkaError) -> String {
     text
 }
 
-fn shared(config: &Config) -> ClientConfig {
-    config.properties.iter().for_each(|(name, value)| register_option(name, value));
+fn common_config(config: &Config) -> ClientConfig {
+    for (name, value) in &config.properties {
+        register_option(name, value);
+    }
     let mut client = ClientConfig::new();
     client.set("client.id", &config.group).set("socket.keepalive.enable", "true");
     client.extend(config.properties.iter().cloned());
@@ -56,7 +58,7 @@ fn shared(config: &Config) -> ClientConfig {
 
 /// The producer's configuration, with `id` as its transactional ID.
 pub fn producer(config: &Config, id: &str) -> ClientConfig {
-    let mut client = shared(config);
+    let mut client = common_config(config);
     if client.get("compression.type").or(client.get("compression.codec")).is_none() {
         client.set("compression.type", "lz4");
     }
@@ -75,7 +77,7 @@ pub fn producer(config: &Config, id: &str) -> ClientConfig {
 
 /// The configuration of the consumer that reads the progress of the group `id`. The consumer never joins the group.
 pub fn consumer(config: &Config, id: &str) -> ClientConfig {
-    let mut client = shared(config);
+    let mut client = common_config(config);
     // With `read_committed`, the broker withholds offsets until a pending transaction is resolved.
     client.set("group.id", id).set("enable.auto.commit", "false").set("isolation.level", "read_committed");
     client

@@ -64,12 +64,12 @@ impl<'a> Records<'a> {
     /// Starts after `skip` rows. Only a record with a single row can exceed `record_bytes`.
     pub fn new(topic: &'a Topic, batch: &'a Batch, skip: usize, record_bytes: usize) -> Records<'a> {
         let mut rows = batch.rows[topic.table].iter().filter(|rows| rows.num_rows() > 0).cloned().collect();
-        split_off(&mut rows, skip);
+        take_front(&mut rows, skip);
         Records { topic, listener: &batch.listener, record_bytes, rows, encoded: Vec::new().into_iter() }
     }
 
     fn encode(&mut self) -> Result<Vec<Record>, ArrowError> {
-        let rows = concat_batches(&self.topic.table.schema(), &split_off(&mut self.rows, ROWS_MAX))?;
+        let rows = concat_batches(&self.topic.table.schema(), &take_front(&mut self.rows, ROWS_MAX))?;
         let values = match self.topic.format {
             Format::Arrow => return self.arrow(&rows),
             Format::Json => json(&rows)?,
@@ -110,7 +110,7 @@ impl Iterator for Records<'_> {
 }
 
 /// Removes and returns the first `count` rows.
-fn split_off(rows: &mut VecDeque<RecordBatch>, mut count: usize) -> Vec<RecordBatch> {
+fn take_front(rows: &mut VecDeque<RecordBatch>, mut count: usize) -> Vec<RecordBatch> {
     let mut taken = Vec::new();
     while count > 0
         && let Some(first) = rows.pop_front()
@@ -146,12 +146,13 @@ fn json(rows: &RecordBatch) -> Result<Vec<Vec<u8>>, ArrowError> {
     let options = EncoderOptions::default().with_explicit_nulls(true);
     let mut encoder = make_encoder(&field, &rows, &options)?;
     let mut buffer = Vec::new();
-    let encode = |row| {
+    let mut values = Vec::with_capacity(rows.len());
+    for row in 0..rows.len() {
         buffer.clear();
         encoder.encode(row, &mut buffer);
-        buffer.clone()
-    };
-    Ok((0..rows.len()).map(encode).collect())
+        values.push(buffer.clone());
+    }
+    Ok(values)
 }
 
 fn trace_reports(rows: &RecordBatch) -> Result<Vec<Vec<u8>>, ArrowError> {
@@ -164,7 +165,8 @@ fn trace_reports(rows: &RecordBatch) -> Result<Vec<Vec<u8>>, ArrowError> {
     let rtt_count = number("rtt_count")?;
     let rtt_sum = number("rtt_sum")?;
     let timestamp = column::<TimestampMicrosecondArray>(rows, "timestamp")?;
-    let report = |row| {
+    let mut reports = Vec::with_capacity(rows.num_rows());
+    for row in 0..rows.num_rows() {
         let [source, target, kind] = [source, target, kind].map(|column| Value::from(column.value(row)));
         // Distributed-trace defines this field as a uint32 of nanoseconds, omitted if there is no measurement.
         let nanos = (i128::from(rtt_sum.value(row)) * 1_000).checked_div(rtt_count.value(row).into());
@@ -175,9 +177,9 @@ fn trace_reports(rows: &RecordBatch) -> Result<Vec<Vec<u8>>, ArrowError> {
             received.value(row) > 0,
             rfc3339(timestamp.value(row)),
         );
-        report.into_bytes()
-    };
-    Ok((0..rows.num_rows()).map(report).collect())
+        reports.push(report.into_bytes());
+    }
+    Ok(reports)
 }
 
 fn column<'a, A: Array + 'static>(rows: &'a RecordBatch, name: &str) -> Result<&'a A, ArrowError> {

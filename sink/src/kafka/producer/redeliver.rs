@@ -20,10 +20,14 @@ impl Worker {
         // After one failure of the cluster, the remaining rows fail at once instead of each waiting for a timeout.
         let mut failure = None;
         for file in to_redeliver(&self.config.set_aside)? {
-            let result = self.read(&file).and_then(|SetAsideRecord { topic, id, record }| {
-                failure.clone().map_or(Ok(()), Err)?;
-                self.send(listener, &topic, &id, &record).inspect_err(|error| failure = Some(error.clone()))
-            });
+            let result = match (self.read(&file), failure.clone()) {
+                (Err(error), _) | (Ok(_), Some(error)) => Err(error),
+                (Ok(SetAsideRecord { topic, id, record }), None) => {
+                    let sent = self.send(listener, &topic, &id, &record);
+                    failure = sent.clone().err();
+                    sent
+                }
+            };
             outcomes.push(Redelivery::finish(file, result));
         }
         Ok(outcomes)

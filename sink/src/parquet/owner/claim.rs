@@ -67,8 +67,8 @@ pub struct Claim<'a> {
 impl Claim<'_> {
     /// Claims the name. Succeeds if this directory already owns the name, or if the name was free.
     pub async fn acquire(&self, stored: Stored, timeout: Duration) -> Result<(), ClaimError> {
-        let late = |_| ClaimError::Unavailable(format!("the store did not respond within {timeout:?}"));
-        metlog_store::timeout(timeout, self.compete(stored)).await.map_err(late)?
+        let timed_out = |_| ClaimError::Unavailable(format!("the store did not respond within {timeout:?}"));
+        metlog_store::timeout(timeout, self.compete(stored)).await.map_err(timed_out)?
     }
 
     /// Succeeds only if this directory already owns the name.
@@ -90,8 +90,8 @@ impl Claim<'_> {
     async fn compete(&self, stored: Stored) -> Result<(), ClaimError> {
         let store = self.writer.store();
         let directory = format!("{DIRECTORY}/{}", self.name);
-        let owner = format!("{directory}/owner.json");
-        let claim = format!("{directory}/{}.claim", self.id);
+        let owner_key = format!("{directory}/owner.json");
+        let claim_key = format!("{directory}/{}.claim", self.id);
         let list = || {
             store.objects.list(Some(&store.path(&directory))).map_ok(|object| object.location).try_collect::<Vec<_>>()
         };
@@ -101,20 +101,20 @@ impl Claim<'_> {
             Err(Error::NotFound { .. }) => (),
             // S3 responds with 403 for a missing object if the permission to list is limited to a prefix.
             Err(Error::PermissionDenied { .. })
-                if list().await.is_ok_and(|keys| !keys.contains(&store.path(&owner))) => {}
+                if list().await.is_ok_and(|keys| !keys.contains(&store.path(&owner_key))) => {}
             Err(error) => return Err(error.into()),
         }
         if self.has_other_writer(stored).await? {
             return Err(ClaimError::Taken);
         }
         let content = encode_json(&json!({"id": self.id}));
-        self.writer.put(&claim, content.clone()).await?;
-        if list().await? != [store.path(&claim)] {
+        self.writer.put(&claim_key, content.clone()).await?;
+        if list().await? != [store.path(&claim_key)] {
             // A claim file that cannot be deleted only makes later candidates choose a unique name too.
-            let _ = store.objects.delete(&store.path(&claim)).await;
+            let _ = store.objects.delete(&store.path(&claim_key)).await;
             return Err(ClaimError::Taken);
         }
-        Ok(self.writer.put(&owner, content).await?)
+        Ok(self.writer.put(&owner_key, content).await?)
     }
 
     /// Whether the name is used by a listener of an older release, which makes no claims. Only segment numbers above

@@ -30,7 +30,7 @@ use metlog_model::object_path::{LISTENER_BYTES_MAX, ObjectPath, RECOVERED};
 use metlog_model::table::Table;
 use metlog_runtime::boxed;
 use metlog_store::Store;
-use record::{FoundRecord, Record};
+use record::Record;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -45,9 +45,9 @@ pub struct Owner {
     /// The name that the directory gets if its claim succeeds.
     wanted: String,
     /// Whether the warehouse is inside the data directory, and so is copied along with it.
-    has_warehouse: bool,
+    contains_warehouse: bool,
     /// How many former names the directory had before this process started.
-    former_names: usize,
+    former_names_at_start: usize,
     /// What the directory may have stored under its name before this process started.
     stored: Stored,
     /// Whether this process has verified that the name belongs to this directory.
@@ -79,77 +79,85 @@ impl Owner {
         let warehouse = registry.warehouse();
         let found = Record::read(data)?;
         // If the warehouse is inside the data directory, a copy has a warehouse of its own, and can keep its name.
-        let has_warehouse = registry.folder().zip(data.canonicalize().ok()).is_some_and(|(w, d)| w.starts_with(d));
-        let former_names = found.as_ref().map_or(0, |found| found.record.former.len());
+        let contains_warehouse =
+            registry.folder().zip(data.canonicalize().ok()).is_some_and(|(folder, data)| folder.starts_with(data));
+        let former_names_at_start = found.as_ref().map_or(0, |found| found.record.former.len());
         // Wrongly treating the directory as a restored backup costs only a listing, so weak evidence is enough.
-        let is_backup = has_warehouse && found.as_ref().is_some_and(|found| found.may_be_copy);
+        let is_backup = contains_warehouse && found.as_ref().is_some_and(|found| found.may_be_copy);
         let record = match found {
-            Some(FoundRecord { record, is_copy, .. }) if !is_copy || has_warehouse => match last_segment {
-                Some(last) if registry.is_ahead(&record.name, last, is_backup).await => {
-                    let renamed = renamed(&record, &wanted, last, data)?;
-                    registry.withdraw(&record.name, &record.id).await;
-                    renamed
-                }
-                _ if is_backup => record.write(data).map(|()| record)?,
-                _ => record,
-            },
-            Some(FoundRecord { record, .. }) => {
+            Some(found) if found.is_copy && !contains_warehouse => {
                 tracing::warn!("{} is a copy of another data directory, and gets an ID of its own", data.display());
-                record.successor(last_segment)
+                found.record.successor(last_segment)
             }
+            Some(found) => resume_record(found.record, &wanted, data, last_segment, is_backup, registry).await?,
+            // A journal without a record was written under the configured name.
             None if last_segment.is_some() => {
                 let record = Record::new(name.to_owned());
                 record.write(data)?;
                 record
             }
+            // A new directory has no name until its claim is decided.
             None => Record::new(String::new()),
         };
-        let own = unique_name(&wanted, &record.id);
-        let is_in_use = record.name == wanted;
-        let stored = match (is_in_use, last_segment) {
+        let has_wanted_name = record.name == wanted;
+        let stored = match (has_wanted_name, last_segment) {
             (true, Some(last)) => Stored::UpTo(last),
             (true, None) => Stored::Unknown,
+            // The journal's segments were stored under another name, so none under the wanted name is ours.
             (false, Some(_)) => Stored::UpTo(0),
             (false, None) => Stored::Nothing,
         };
-        let is_confirmed = record.name == own;
+        // A name that ends in the directory's ID needs no claim.
+        let is_confirmed = record.name == unique_name(&wanted, &record.id);
+        let was_granted = has_wanted_name && record.warehouse.as_ref() == Some(&warehouse);
         let mut owner = Owner {
             data: data.to_owned(),
             record,
-            wanted: wanted.clone(),
-            has_warehouse,
-            former_names,
+            wanted,
+            contains_warehouse,
+            former_names_at_start,
             stored,
             is_confirmed,
         };
-        if owner.is_confirmed || is_in_use && owner.record.warehouse.as_ref() == Some(&warehouse) {
-            return Ok(owner);
+        if !is_confirmed && !was_granted {
+            owner.claim_or_fall_back(warehouse, registry).await?;
         }
-        let was_own =
-            owner.record.warehouse.as_ref() == Some(&warehouse) || owner.record.name.ends_with(&owner.record.id);
-        let announced = was_own.then(|| owner.record.name.clone());
-        let claimed = registry.acquire(&wanted, &owner.record.id, stored, false).await;
-        (owner.record.name, owner.record.warehouse) = match claimed {
-            Ok(()) => (wanted, Some(warehouse)),
+        Ok(owner)
+    }
+
+    /// Claims the wanted name in `warehouse`, or else takes the name that ends in the directory's ID.
+    async fn claim_or_fall_back(&mut self, warehouse: String, registry: &impl Registry) -> io::Result<()> {
+        let Owner { data, record, wanted, .. } = self;
+        let was_announced = record.warehouse.as_ref() == Some(&warehouse) || record.name.ends_with(&record.id);
+        let former_name = record.name.clone();
+        let is_patient = false;
+        match registry.acquire(wanted, &record.id, self.stored, is_patient).await {
+            Ok(()) => {
+                record.name.clone_from(wanted);
+                record.warehouse = Some(warehouse);
+            }
             // Keep the name: a segment may be partly stored under it, and the retry must overwrite that part.
-            Err(ClaimError::Unavailable(_)) if is_in_use => {
-                if owner.record.warehouse.take().is_some() {
-                    owner.record.write(data)?;
+            Err(ClaimError::Unavailable(_)) if record.name == *wanted => {
+                if record.warehouse.take().is_some() {
+                    record.write(data)?;
                 }
-                return Ok(owner);
+                return Ok(());
             }
             Err(error) => {
-                tracing::warn!("objects are stored as `{own}`, since `{wanted}` cannot be claimed: {error}");
-                (own, None)
+                let fallback = unique_name(wanted, &record.id);
+                tracing::warn!("objects are stored as `{fallback}`, since `{wanted}` cannot be claimed: {error}");
+                record.name = fallback;
+                record.warehouse = None;
             }
-        };
-        owner.record.write(data)?;
+        }
+        record.write(data)?;
         // Delete the announcement (the listener's status in the warehouse) under the former name. Otherwise the
         // listener's messages would be counted twice, and the former name would look like a listener that is down.
-        if let Some(announced) = announced {
-            registry.withdraw(&announced, &owner.record.id).await;
+        if was_announced {
+            registry.withdraw(&former_name, &record.id).await;
         }
-        Ok(Owner { is_confirmed: true, ..owner })
+        self.is_confirmed = true;
+        Ok(())
     }
 
     /// The listener's name in object keys.
@@ -178,12 +186,12 @@ impl Owner {
     /// True if this process has found the directory to be restored, reverted or cloned.
     #[doc(hidden)]
     pub fn is_restored(&self) -> bool {
-        self.left_name().is_some()
+        self.abandoned_name().is_some()
     }
 
     /// The name that the directory gave up to a twin, if this process has found the directory to be a copy.
-    pub(crate) fn left_name(&self) -> Option<&str> {
-        self.record.former.get(self.former_names).map(|former| former.name.as_str())
+    pub(crate) fn abandoned_name(&self) -> Option<&str> {
+        self.record.former.get(self.former_names_at_start).map(|former| former.name.as_str())
     }
 
     /// Gives up the name to a twin, and takes a new ID. `last_segment` is the newest segment in the journal.
@@ -191,7 +199,7 @@ impl Owner {
         let record = self.record.clone();
         let wanted = self.wanted.clone();
         let data = self.data.clone();
-        let write = move || renamed(&record, &wanted, last_segment, &data).map_err(SinkError::retry);
+        let write = move || write_renamed_record(&record, &wanted, last_segment, &data).map_err(SinkError::retry);
         self.record = super::in_background(write).await?;
         self.is_confirmed = true;
         Ok(())
@@ -202,15 +210,15 @@ impl Owner {
     pub(super) async fn note_stored(&self, writer: &ObjectWriter, paths: Vec<ObjectPath>, checkpoint: Option<&str>) {
         // Only an object of `messages` can prove that a warehouse has the lines up to the checkpoint.
         let object = paths.iter().rfind(|path| path.table == Table::Messages).map(ObjectPath::key);
-        if let Some(checkpoint) = checkpoint.filter(|it| object.is_some() && it.len() <= checkpoint::BYTES_MAX)
+        if let Some(checkpoint) = checkpoint.filter(|text| object.is_some() && text.len() <= checkpoint::BYTES_MAX)
             && let Err(error) = checkpoint::save(writer, &self.wanted, self.id(), checkpoint, object).await
         {
             tracing::warn!("parquet: the positions in logs cannot be stored for a restore: {error}");
         }
         let data = self.data.clone();
-        let has_warehouse = self.has_warehouse;
+        let contains_warehouse = self.contains_warehouse;
         let note = move || {
-            if has_warehouse {
+            if contains_warehouse {
                 // If this call fails, a restore is merely noticed later.
                 Record::touch(&data)?;
             }
@@ -263,8 +271,31 @@ impl Owner {
     }
 }
 
+/// Returns the directory's existing `record`, or a renamed one if a twin has stored later segments under its name.
+async fn resume_record(
+    record: Record,
+    wanted: &str,
+    data: &Path,
+    last_segment: Option<u64>,
+    is_backup: bool,
+    registry: &impl Registry,
+) -> io::Result<Record> {
+    if let Some(last) = last_segment
+        && registry.is_ahead(&record.name, last, is_backup).await
+    {
+        let renamed = write_renamed_record(&record, wanted, last, data)?;
+        registry.withdraw(&record.name, &record.id).await;
+        return Ok(renamed);
+    }
+    if is_backup {
+        // Rewriting the record saves the file's new identity, so that the next start does not suspect a restore.
+        record.write(data)?;
+    }
+    Ok(record)
+}
+
 /// Writes and returns the directory's new record, after the directory has given up its name to a twin.
-fn renamed(former: &Record, wanted: &str, last_segment: u64, data: &Path) -> io::Result<Record> {
+fn write_renamed_record(former: &Record, wanted: &str, last_segment: u64, data: &Path) -> io::Result<Record> {
     let mut record = former.successor(Some(last_segment));
     record.name = unique_name(wanted, &record.id);
     tracing::warn!(

@@ -84,8 +84,11 @@ impl Record {
     /// A record with a new ID and no name yet. Records that a twin may share the journal up to `last_segment`.
     pub fn successor(&self, last_segment: Option<u64>) -> Record {
         let mut former = self.former.clone();
-        let last_segment = last_segment.filter(|_| is_listener_name(&self.name));
-        former.extend(last_segment.map(|last_segment| Former { name: self.name.clone(), last_segment }));
+        if let Some(last_segment) = last_segment
+            && is_listener_name(&self.name)
+        {
+            former.push(Former { name: self.name.clone(), last_segment });
+        }
         Record { former, ..Record::new(String::new()) }
     }
 

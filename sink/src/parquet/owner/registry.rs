@@ -12,7 +12,7 @@ use std::time::Duration;
 pub const REMOTE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest that a remote store can delay start-up if the data directory already has its name, and only checks
 /// whether it was restored from a backup.
-const REMOTE_LOOK_TIMEOUT: Duration = Duration::from_secs(1);
+const REMOTE_SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest that a local warehouse can delay start-up. The limit is generous because a local directory is only ever
 /// slow to sync, which is no reason to give up a name.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -64,10 +64,11 @@ impl Registry for ObjectWriter {
                 Some(highest) if highest > last => true,
                 _ if is_backup => register.has_objects_above(last).await.unwrap_or(true),
                 Some(_) => false,
+                // Without a register, only the objects themselves can show a twin.
                 None => register.finds_objects_above(last).await.unwrap_or(false),
             }
         };
-        let limit = if self.store().folder.is_some() { LOCAL_TIMEOUT } else { REMOTE_LOOK_TIMEOUT };
+        let limit = if self.store().folder.is_some() { LOCAL_TIMEOUT } else { REMOTE_SEARCH_TIMEOUT };
         tokio::time::timeout(limit, search).await.unwrap_or(is_backup)
     }
 

@@ -23,8 +23,8 @@ pub fn append(data: &Path, paths: &[ObjectPath]) -> io::Result<()> {
     if file.metadata()?.len() < BYTES_MAX {
         return Ok(());
     }
-    let all = fs::read(&path)?;
-    fs::write(&path, &all[all.len() / 2..])
+    let contents = fs::read(&path)?;
+    fs::write(&path, &contents[contents.len() / 2..])
 }
 
 /// Writes a marker for compactors about each listed object that the warehouse has never seen. Returns the number of
@@ -38,10 +38,11 @@ pub async fn report_missing(data: &Path, writer: &ObjectWriter) -> Result<usize,
     let entries = Register { writer, name: &last.listener }.around(0).await?.unwrap_or_default();
     // The register lists the segments stored under a name. If it is empty, this is a different warehouse and not a
     // restored one.
-    let Some(known) = highest(&entries) else { return Ok(0) };
+    let Some(highest_registered) = highest(&entries) else { return Ok(0) };
     let mut missing = 0;
-    for unknown in stored.iter().filter(|path| path.listener == last.listener && path.segment > known) {
-        let key = unknown.key();
+    for unregistered in stored.iter().filter(|path| path.listener == last.listener && path.segment > highest_registered)
+    {
+        let key = unregistered.key();
         if writer.head(&key).await?.is_none() {
             writer.put_if_allowed(&format!("{MISSING_KEY}/{key}")).await?;
             missing += 1;
