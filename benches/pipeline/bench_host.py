@@ -2,6 +2,7 @@
 """What a listener costs its host: idle, under a steady load, and flooded within the lowest memory limit."""
 
 import argparse
+import secrets
 import shutil
 import socket
 import subprocess
@@ -13,11 +14,13 @@ import floods
 import span_floods
 from http_stub import Stub
 from metlog_process import TRACE_ADDRESSES, free_port
-from process_cost import cpu_seconds, mebibytes
+from process_cost import cpu_seconds, mebibytes, private_mebibytes
 from remote_write import server
 
 PER_SECOND = 2_000
 STEPS_PER_SECOND = 10
+# The compactor starts after 20 s.
+START_SECONDS = 30
 IDLE_SECONDS = 20
 FLOOD_SECONDS = 5
 
@@ -51,8 +54,9 @@ def steady(command: list[str], directory: Path, statsd: int, seconds: int) -> st
         subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process,
     ):
         try:
-            time.sleep(8)
+            time.sleep(START_SECONDS)
             idle, before = mebibytes(process.pid), cpu_seconds(process.pid)
+            idle_private, peak_private = private_mebibytes(process.pid), 0.0
             time.sleep(IDLE_SECONDS)
             rested, peak, began = cpu_seconds(process.pid), 0.0, time.monotonic()
             for step in range(seconds * STEPS_PER_SECOND):
@@ -60,14 +64,34 @@ def steady(command: list[str], directory: Path, statsd: int, seconds: int) -> st
                 for _ in range(PER_SECOND // STEPS_PER_SECOND // 20):
                     sender.sendto(floods.statsd_lines(20), ("127.0.0.1", statsd))
                 peak = max(peak, mebibytes(process.pid))
+                peak_private = max(peak_private, private_mebibytes(process.pid))
                 time.sleep(max(0, began + (step + 1) / STEPS_PER_SECOND - time.monotonic()))
             busy = (cpu_seconds(process.pid) - rested) / seconds
             assert process.poll() is None, f"{command} ended with {process.returncode}"
         finally:
             process.kill()
-    return (
-        f"| {Path(command[0]).name} | {idle:.0f} | {(rested - before) / IDLE_SECONDS:.2%} | {peak:.0f} | {busy:.1%} |"
-    )
+    at_rest = f"{idle:.0f} | {idle_private:.0f} | {(rested - before) / IDLE_SECONDS:.2%}"
+    return f"| {Path(command[0]).name} | {at_rest} | {peak:.0f} | {peak_private:.0f} | {busy:.1%} |"
+
+
+def forwarding(binary: str, agent: str, statsd: int, seconds: int) -> str:
+    """The row of an agent that forwards to a gateway."""
+    port, token = free_port(), secrets.token_hex(16)
+    with tempfile.TemporaryDirectory() as directory, tempfile.TemporaryDirectory() as gateway_directory:
+        gateway_command = metlog_command(binary, Path(gateway_directory), free_port(socket.SOCK_DGRAM))
+        config = Path(gateway_command[-1])
+        keys = f'http = "127.0.0.1:{port}"\ngateway.tokens = [{{ token = "{token}", hosts = ["*"] }}]\n'
+        config.write_text(config.read_text().replace("[listener]\n", f"[listener]\n{keys}"))
+        command = metlog_command(agent, Path(directory), statsd)
+        with open(command[-1], "a") as file:
+            file.write(f'[sink.forward]\ngateways = ["http://127.0.0.1:{port}"]\ntoken = "{token}"\n')
+        with subprocess.Popen(gateway_command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as gateway:
+            try:
+                row = steady(command, Path(directory), statsd, seconds)
+            finally:
+                gateway.kill()
+        assert any(Path(gateway_directory).rglob("messages/**/*.parquet")), "the gateway has stored nothing"
+    return row.replace(Path(agent).name, f"{Path(agent).name}, forwarding")
 
 
 def rate(binary: str, flood: floods.Flood, is_small: bool) -> float:
@@ -86,11 +110,13 @@ def main() -> None:
     options = parser.parse_args()
     statsd = free_port(socket.SOCK_DGRAM)
     agent = Path(options.binary).with_name("metlog-agent")
-    print("| program | idle MiB | idle CPU | peak MiB | CPU |\n|---|---|---|---|---|")
+    print("| program | idle MiB | private | idle CPU | peak MiB | private | CPU |\n|---|---|---|---|---|---|---|")
     for binary in (options.binary, str(agent)) if options.seconds else ():
         with tempfile.TemporaryDirectory() as directory:
             command = metlog_command(binary, Path(directory), statsd)
             print(steady(command, Path(directory), statsd, options.seconds), flush=True)
+    if options.seconds:
+        print(forwarding(options.binary, str(agent), statsd, options.seconds), flush=True)
     if (exporter := shutil.which("prometheus-node-exporter")) and options.seconds:
         with tempfile.TemporaryDirectory() as directory, server([exporter], "--web.listen-address", "/metrics") as node:
             command = metlog_command(str(agent), Path(directory), statsd)

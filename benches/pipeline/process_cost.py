@@ -13,6 +13,12 @@ def mebibytes(pid: int) -> float:
     return float(sum(status_kib(member, "Pss:", "smaps_rollup") for member in family(pid))) / 1024
 
 
+def private_mebibytes(pid: int) -> float:
+    """The proportional set size without the clean pages of files, such as code, which the kernel can take back."""
+    kinds = ("Pss_Anon:", "Pss_Shmem:")
+    return float(sum(status_kib(member, kind, "smaps_rollup") for member in family(pid) for kind in kinds)) / 1024
+
+
 def cpu_seconds(pid: int) -> float:
     """Of the living processes, and of the children that they have waited for."""
     seconds = 0.0

@@ -16,6 +16,9 @@ use output::logs;
 use startup::{footprint, heaps};
 use std::process::ExitCode;
 
+/// zstd allocates from the C library, and Parquet creates two zstd contexts for each column that it reads.
+const C_FREE_BYTES: i32 = 8 << 20;
+
 fn main() -> ExitCode {
     let arguments = Arguments::of_this_process();
     if let Command::Up(_) | Command::Listen(_) | Command::Serve(_) = arguments.command {
@@ -23,11 +26,9 @@ fn main() -> ExitCode {
     }
     let reads_files = matches!(&arguments.command, Command::Query(options) if !options.files.from_files.is_empty());
     if reads_files || matches!(arguments.command, Command::Up(_) | Command::Listen(_) | Command::Open(_)) {
-        metlog_daemon::startup::prepare_for_listening();
-    } else {
-        // A listener leaves reading objects to its child processes.
-        heaps::keep_c_memory();
+        footprint::allow_huge_pages(false);
     }
+    heaps::keep_free(C_FREE_BYTES);
     if let Command::QueryWorker = arguments.command {
         footprint::allow_huge_pages(true);
         // Its server has checked the filter, and logs the end of this output if a query fails unexpectedly.

@@ -228,6 +228,9 @@ impl Listener {
         let mut pipeline = Pipeline::new(config, logs_worker + 1, found, clock);
         pipeline.outbox.set_queues(queues);
         pipeline.sealer.saves_memory = options.saves_memory;
+        if options.drops_rows {
+            pipeline.sealer.drop_rows();
+        }
         pipeline.syncer.is_off.store(options.is_temporary, Ordering::Relaxed);
         let pipeline = Arc::new(pipeline);
         pipeline.ingest.admission.replace(&pipeline.config, &options.rules);

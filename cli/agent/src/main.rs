@@ -10,7 +10,7 @@ use metlog_daemon::commands::{check, health, man, print, recover, reload, status
 use metlog_daemon::config::Program;
 use metlog_daemon::failure::Failure;
 use metlog_daemon::output::logs;
-use metlog_daemon::startup;
+use metlog_daemon::startup::footprint;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
@@ -21,7 +21,7 @@ fn run() -> Result<(), Failure> {
     let (log_options, command) = arguments::parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
     if let Command::Listen(_) = command {
         metlog_listener::inherit_sockets();
-        startup::prepare_for_listening();
+        footprint::allow_huge_pages(false);
     }
     // Connections use a share of the file descriptors; some must always remain for the journal.
     metlog_listener::raise_descriptor_limit();

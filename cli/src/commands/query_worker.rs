@@ -4,7 +4,7 @@ use crate::config::Config;
 use crate::failure::Failure;
 use crate::startup::server::{engine_config, pool_config, spill};
 use crate::startup::sinks::open_url;
-use metlog_daemon::startup::allocator;
+use metlog_daemon::startup::heaps;
 use metlog_daemon::startup::reload::Reloader;
 use metlog_engine::{
     DEFAULT_EVALUATOR, Evaluator, Hot, Launch, ObjectCache, Opened, Pool, StoreOptions, run_worker_with,
@@ -116,7 +116,7 @@ fn launch(config: &Config) -> Result<Launch, Failure> {
 pub fn run() -> ExitCode {
     let evaluators: [(&str, Evaluator); 2] =
         [(DEFAULT_EVALUATOR, metlog_promql::evaluate), (metlog_graphite::EVALUATOR, metlog_graphite::evaluate)];
-    match run_worker_with(open, Arc::new(metlog_listener::decode_compact_segment), &evaluators, allocator::release) {
+    match run_worker_with(open, Arc::new(metlog_listener::decode_compact_segment), &evaluators, heaps::release) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("query-worker: {error}");

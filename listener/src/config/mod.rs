@@ -130,6 +130,9 @@ pub struct Options {
     /// True if segments are also sealed early to keep their rows small, unless input is too fast for that. This makes
     /// more objects.
     pub saves_memory: bool,
+    /// True if rows are counted and shown to live subscribers, but not kept in memory. Only for a listener whose one
+    /// sink forwards the journal, and whose [hot rows](crate::Listener::hot) no query reads.
+    pub drops_rows: bool,
     /// True if idle statsd gauges keep being sent and stored, as in Etsy's statsd.
     pub repeats_gauges: bool,
     /// The tokens of forwarding hosts. With any token, the listener is a gateway at its `http` addresses. A token's

@@ -24,19 +24,26 @@ pub struct Content {
     pub memory_bytes: usize,
     /// The additional memory that a reader needs to expand compact rows, giving each row a copy of its stream.
     pub shared_bytes: usize,
-    /// The memory that evicted content took, and will take again when it is read back.
-    evicted_bytes: usize,
+    /// The memory that the content which is only in the journal will take when it is read back.
+    pub evicted_bytes: usize,
+    /// True if the segment is known to have no row. Rows of losses and of metadata are not facts.
+    has_no_rows: bool,
 }
 
 impl Content {
     /// Empty content that is in memory.
     pub fn empty() -> Content {
-        Content { rows: Some(TableMap::default()), windows: Some(Vec::new()), ..Content::default() }
+        Content { rows: Some(TableMap::default()), windows: Some(Vec::new()), has_no_rows: true, ..Content::default() }
     }
 
     /// Content that has this many facts, and is only in the journal.
     pub fn cold(facts: u64) -> Content {
         Content { facts, ..Content::default() }
+    }
+
+    /// True if the content is known to have nothing for the store.
+    pub fn is_empty(&self) -> bool {
+        self.facts == 0 && self.has_no_rows
     }
 
     /// Adds decoded rows.
@@ -48,7 +55,7 @@ impl Content {
     /// Adds a closed window with its rows. Each value in the window counts as one fact.
     pub fn add_window(&mut self, window: Arc<Window>, rows: RecordBatch) {
         self.facts += window.values;
-        self.memory_bytes += window_bytes(&window);
+        self.add_bytes(window_bytes(&window));
         if let Some(windows) = &mut self.windows {
             windows.push(window);
         }
@@ -58,10 +65,19 @@ impl Content {
     }
 
     fn put(&mut self, table: Table, batch: RecordBatch) {
-        self.memory_bytes += batch.get_array_memory_size();
+        self.has_no_rows = false;
+        self.add_bytes(batch.get_array_memory_size());
         self.shared_bytes += metlog_model::streams::shared_bytes(&batch);
         if let Some(rows) = &mut self.rows {
             rows[table].push(batch);
+        }
+    }
+
+    fn add_bytes(&mut self, bytes: usize) {
+        if self.is_resident() {
+            self.memory_bytes += bytes;
+        } else {
+            self.evicted_bytes += bytes;
         }
     }
 
@@ -70,7 +86,7 @@ impl Content {
         self.rows.is_some() && self.windows.is_some()
     }
 
-    /// Frees the rows and windows, and keeps only the counts.
+    /// Frees the rows and windows. Those that are added later are only counted too.
     pub fn evict(&mut self) {
         self.evicted_bytes += self.memory_bytes;
         self.rows = None;

@@ -92,6 +92,8 @@ impl Slot {
 pub(super) struct Fill {
     /// The memory that the segment's rows take.
     pub memory: RowBytes,
+    /// The memory that the rows which were only counted would take.
+    pub dropped_bytes: u64,
     /// True if the segment has anything to store.
     pub has_content: bool,
 }
@@ -218,6 +220,7 @@ impl Active {
     pub(super) fn fill(&self) -> Fill {
         let mut memory = 0;
         let mut shared = 0;
+        let mut dropped = 0;
         let mut has_content = false;
         for slot in &self.slots {
             let rows = &slot.lock().decoded.rows;
@@ -227,12 +230,12 @@ impl Active {
         if let Some(active) = self.outbox.segments.lock().active() {
             memory += active.content.memory_bytes;
             shared = active.content.shared_bytes;
-            has_content |= active.content.facts + active.closing_values > 0;
-            // Rows of losses and of metadata are not facts, and may be all that arrived.
-            has_content |=
-                active.content.rows.as_ref().is_some_and(|rows| rows.iter().any(|(_, rows)| !rows.is_empty()));
+            dropped = active.content.evicted_bytes;
+            has_content |= !active.content.is_empty() || active.closing_values > 0;
         }
-        Fill { memory: RowBytes { held: memory as u64, expanded: (memory + shared) as u64 }, has_content }
+        // A gateway builds the dropped rows again, so they limit the segment's size too.
+        let memory = RowBytes { held: memory as u64, expanded: (memory + shared + dropped) as u64 };
+        Fill { memory, dropped_bytes: dropped as u64, has_content }
     }
 
     /// True if the active segment has anything to store.

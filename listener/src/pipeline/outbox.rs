@@ -248,10 +248,7 @@ impl Outbox {
 
     /// True if a sealed segment is known to have nothing for the store.
     pub fn has_no_rows(&self, number: u64) -> bool {
-        self.segments.lock().get(number).is_some_and(|segment| {
-            let Content { rows, facts, .. } = &segment.content;
-            *facts == 0 && rows.as_ref().is_some_and(|rows| rows.iter().all(|(_, batches)| batches.is_empty()))
-        })
+        self.segments.lock().get(number).is_some_and(|segment| segment.content.is_empty())
     }
 
     /// The last segment that the store has.

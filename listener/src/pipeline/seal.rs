@@ -39,6 +39,8 @@ pub struct Sealer {
     after: AtomicI64,
     /// See [`Options::saves_memory`](crate::config::Options::saves_memory).
     pub saves_memory: bool,
+    /// True if new segments only count their rows.
+    drops_rows: bool,
 }
 
 impl Sealer {
@@ -49,7 +51,17 @@ impl Sealer {
         memory: Arc<Memory>,
     ) -> Sealer {
         let begun_at = active.clock.now().steady.into();
-        Sealer { config, active, counters, memory, begun_at, after: i64::MIN.into(), saves_memory: false }
+        let after = i64::MIN.into();
+        Sealer { config, active, counters, memory, begun_at, after, saves_memory: false, drops_rows: false }
+    }
+
+    /// Makes the active segment and all later ones count their rows instead of keeping them: see
+    /// [`Options::drops_rows`](crate::config::Options::drops_rows).
+    pub fn drop_rows(&mut self) {
+        self.drops_rows = true;
+        if let Some(active) = self.active.outbox.segments.lock().active() {
+            active.content.evict();
+        }
     }
 
     /// Seals the segment if it is old or large.
@@ -63,7 +75,7 @@ impl Sealer {
 
     fn is_due(&self, now: Now) -> bool {
         let roll = &self.config.journal;
-        let Fill { memory, has_content } = self.active.fill();
+        let Fill { memory, dropped_bytes, has_content } = self.active.fill();
         let is_large = self.memory.measure(memory);
         if is_large || self.active.writer.journal.lock().bytes() >= roll.roll_bytes {
             return true;
@@ -73,7 +85,7 @@ impl Sealer {
         if age >= AWAITED_AGE_MIN && self.active.outbox.is_active_awaited() && self.active.outbox.is_store_idle() {
             return true;
         }
-        let saves_memory = self.saves_memory && memory.held >= SMALL_ROWS_BYTES;
+        let saves_memory = self.saves_memory && memory.held + dropped_bytes >= SMALL_ROWS_BYTES;
         (age >= roll.roll_after.as_micros() as i64 && has_content) || (age >= SMALL_AGE_MIN && saves_memory)
     }
 
@@ -143,7 +155,11 @@ impl Sealer {
             active.bytes += bytes;
             outbox.checkpoints.seal(active.number, senders.positions.clone());
         }
-        segments.list.push_back(Segment::new(number, journal::path(&writer.folder, number)));
+        let mut next = Segment::new(number, journal::path(&writer.folder, number));
+        if self.drops_rows {
+            next.content.evict();
+        }
+        segments.list.push_back(next);
         segments.evict(self.config.memory_bytes);
         self.begun_at.store(now.steady, Ordering::Relaxed);
         background.queue_state(number, cut, senders);

@@ -222,6 +222,35 @@ fn the_segment_in_the_store_counts_against_the_memory_for_waiting_rows() {
 }
 
 #[test]
+fn a_pipeline_that_drops_its_rows_counts_and_journals_them() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut pipeline = pipeline(folder.path());
+    pipeline.sealer.drop_rows();
+    let mut live = pipeline.active.subscribe();
+    for messages in [3, 0, 5] {
+        let number = pipeline.writer.journal.lock().segment();
+        for _ in 0..messages {
+            take(&pipeline);
+        }
+        pipeline.active.feed_subscribers();
+        assert_eq!(pipeline.active.has_content(), messages > 0);
+        assert_eq!(pipeline.active.fill().memory.held, 0);
+        assert_eq!(pipeline.active.fill().memory.expanded > 0, messages > 0);
+        if messages > 0 {
+            let event = futures::FutureExt::now_or_never(live.next()).flatten();
+            assert!(matches!(event, Some(crate::LiveEvent::Rows(rows)) if rows.batch.num_rows() == messages));
+        }
+        seal(&pipeline);
+        assert_eq!(pipeline.ledger().held, messages as u64);
+        assert_eq!(pipeline.outbox.segments.lock().resident_bytes(), 0);
+        assert_eq!(pipeline.outbox.has_no_rows(number), messages == 0);
+        assert_eq!(pipeline.outbox.recount(number).unwrap(), messages as u64);
+        pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
+    }
+    assert_eq!(pipeline.ledger().stored, 8);
+}
+
+#[test]
 fn a_segment_that_is_set_aside_without_its_state_file_can_be_read_back() {
     let folder = tempfile::tempdir().unwrap();
     let pipeline = pipeline(folder.path());

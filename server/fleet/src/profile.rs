@@ -6,10 +6,14 @@ use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::path::Path;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
-/// The longest that a single lookup of carbon's name may delay a start or a check.
-const LOOKUP_WAIT: Duration = Duration::from_secs(2);
+/// How often carbon's name is looked up, and how soon after a lookup has failed.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(300);
+const LOOKUP_RETRY_AFTER: Duration = Duration::from_secs(15);
+/// The longest that the first lookup may delay a start or a check.
+const LOOKUP_WAIT: Duration = Duration::from_secs(1);
 /// The most other listeners that one problem names.
 const NAMES_MAX: usize = 3;
 
@@ -35,13 +39,26 @@ impl Profile {
         Profile { hostname: hostname.to_owned(), data: data.display().to_string(), started_at, carbon }
     }
 
-    /// Looks carbon's name up. If that fails or takes long, the name itself is compared with other listeners'.
-    pub fn resolved(mut self) -> BoxFuture<'static, Profile> {
-        Box::pin(async move {
-            if let Some(carbon) = &mut self.carbon {
-                let _ = timeout(LOOKUP_WAIT, carbon.resolve()).await;
+    /// Keeps carbon's addresses up to date for as long as the receiver exists. The receiver has the profile in the form
+    /// that `announced` gives it. If the lookup fails or takes long, carbon's name is compared with other listeners'.
+    pub fn follow_carbon<T: Send + Sync + 'static>(
+        mut self,
+        announced: fn(&Profile) -> T,
+    ) -> BoxFuture<'static, watch::Receiver<T>> {
+        let (sender, mut receiver) = watch::channel(announced(&self));
+        let follow = async move {
+            while let Some(carbon) = &mut self.carbon {
+                let is_resolved = carbon.resolve().await;
+                if sender.send(announced(&self)).is_err() {
+                    return;
+                }
+                sleep(if is_resolved { LOOKUP_INTERVAL } else { LOOKUP_RETRY_AFTER }).await;
             }
-            self
+        };
+        Box::pin(async move {
+            tokio::spawn(follow);
+            let _ = timeout(LOOKUP_WAIT, receiver.changed()).await;
+            receiver
         })
     }
 }

@@ -75,7 +75,7 @@ pub struct Forward {
     gateways: Gateways,
     name: String,
     report_interval: Option<Duration>,
-    profile: Option<Value>,
+    profile: Option<watch::Receiver<Value>>,
     owner: Option<Owner>,
     /// A copy of the owner for the [`Reporter`], updated whenever the name changes.
     reported: watch::Sender<Option<Owner>>,
@@ -104,7 +104,7 @@ impl Forward {
 
     /// Sets what the host's reports tell the fleet about where its metrics end up.
     #[must_use]
-    pub fn with_profile(self, profile: Value) -> Forward {
+    pub fn with_profile(self, profile: watch::Receiver<Value>) -> Forward {
         Forward { profile: Some(profile), ..self }
     }
 
@@ -244,7 +244,7 @@ impl Sink for Forward {
 pub struct Reporter {
     gateways: Gateways,
     owner: watch::Receiver<Option<Owner>>,
-    profile: Option<Value>,
+    profile: Option<watch::Receiver<Value>>,
     /// How often a report is expected.
     pub interval: Duration,
 }
@@ -258,7 +258,7 @@ impl Reporter {
     pub async fn send(&self, report: Report, stopped: bool) -> Result<(), Refused> {
         let Some(owner) = self.owner.borrow().clone() else { return Ok(()) };
         let overdue_seconds = (self.interval * REPORTS_MISSED_MAX).as_secs() as u32 + LISTING_SECONDS;
-        let profile = self.profile.clone();
+        let profile = self.profile.as_ref().map(|profile| profile.borrow().clone());
         let presence = Presence { listener: owner.name().to_owned(), overdue_seconds, stopped, report, profile };
         self.gateways.post(owner.id(), "report", presence, REPORT_TIMEOUT).await.map(drop)
     }

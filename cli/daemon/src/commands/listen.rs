@@ -76,7 +76,7 @@ pub fn run<Bound>(
 ) -> Result<(), Failure> {
     config.warn_of_unused();
     let budget = &config.listener.budget;
-    let runtime = allocator::purge_in_background(budget).and_then(|()| runtime(budget));
+    let runtime = allocator::start(budget).and_then(|()| runtime(budget));
     let runtime = runtime.map_err(|error| Failure::failed(format!("cannot start a thread: {error}")))?;
     let reloader = &runtime.block_on(async { Reloader::new(&config) })?;
     let warehouse = reload::store::open_warehouse_if_any(&config, reloader)?;

@@ -1,172 +1,125 @@
-//! The global allocator: which heap a block comes from.
+//! The global allocator: which of two allocators a process uses, and the settings of the C library's.
 //!
-//! It is mimalloc, because glibc by default keeps returning the pages of large row buffers to the kernel and faulting them
-//! in again. But mimalloc gives every thread a page of 4 MiB for each of a dozen sizes between 64 and 512 KiB, which no
-//! other thread can use or release. Many columns of rows have those sizes, and any thread may build them. So a listener
-//! takes these *medium* blocks from one heap of glibc that all threads share.
-use libmimalloc_sys::mi_is_in_heap_region;
+//! A process uses one allocator for its whole life. Queries and merges use mimalloc, which is the faster. A listener
+//! uses glibc's, because mimalloc keeps pages of every size for each thread, which no other thread can use or release.
 use mimalloc::MiMalloc;
 use std::alloc::{GlobalAlloc, Layout, System};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::fs::File;
+use std::io::Read;
+use std::sync::LazyLock;
 
 #[global_allocator]
-static HEAPS: Heaps = Heaps::new();
+static ALLOCATOR: Allocator = Allocator;
 
-/// Up to this size, the pages of mimalloc are small.
-const SMALL_BYTES_MAX: usize = 64 << 10;
-/// Beyond this size, it gives each block a page of its own.
-const MEDIUM_BYTES_MAX: usize = 512 << 10;
-/// What `malloc` guarantees. With more, glibc leaves gaps that it hardly reuses.
-const MEDIUM_ALIGN_MAX: usize = 16;
-/// The shared heap is quiet if less than this is allocated between two calls of [`trim_if_quiet`].
-const QUIET_BYTES: usize = 64 << 20;
-/// From this size on, zeroed blocks come from glibc too, which maps fresh pages. mimalloc may write the zeros, and so make
-/// all of a receiver's buffer resident.
-const SPARSE_BYTES_MIN: usize = 16 << 20;
+/// The first allocation comes before the arguments are parsed, so it reads them itself.
+static USES_GLIBC: LazyLock<bool> = LazyLock::new(|| c::IS_GLIBC && was_started_as_listener());
 
-struct Heaps {
-    /// Medium blocks come from the shared heap. Never cleared.
-    is_sharing: AtomicBool,
-    /// Bytes allocated there since [`trim_if_quiet`].
-    shared_bytes: AtomicUsize,
-}
+/// The subcommands that run a listener until it is stopped.
+const LISTENER_COMMANDS: [&[u8]; 2] = [b"listen", b"up"];
+/// The only option that may come before the subcommand and has a value.
+const LOG_FORMAT: &[u8] = b"--log-format";
+/// Enough for the program's path and the arguments up to the subcommand.
+const COMMAND_LINE_BYTES: usize = 4096;
 
-#[inline(always)]
-fn is_medium(size: usize) -> bool {
-    size > SMALL_BYTES_MAX && size <= MEDIUM_BYTES_MAX
-}
+struct Allocator;
 
-impl Heaps {
-    const fn new() -> Heaps {
-        Heaps { is_sharing: AtomicBool::new(false), shared_bytes: AtomicUsize::new(0) }
-    }
-
-    /// Whether a new block comes from the shared heap; if so, it is counted.
-    #[inline(always)]
-    fn shares(&self, layout: Layout) -> bool {
-        let shares =
-            is_medium(layout.size()) && layout.align() <= MEDIUM_ALIGN_MAX && self.is_sharing.load(Ordering::Relaxed);
-        if shares {
-            self.shared_bytes.fetch_add(layout.size(), Ordering::Relaxed);
-        }
-        shares
-    }
-}
-
-/// The size alone does not tell: the block may be older than the sharing.
-#[inline(always)]
+// SAFETY: both allocators uphold the contract, and the choice between them never changes. Making the choice allocates
+// nothing.
 #[allow(unsafe_code)]
-fn is_shared(block: *mut u8, size: usize) -> bool {
-    // SAFETY: it looks any address up in a table, and does not read from it.
-    (is_medium(size) || size >= SPARSE_BYTES_MIN) && !unsafe { mi_is_in_heap_region(block.cast_const().cast()) }
-}
-
-// SAFETY: both allocators uphold the contract, and each block goes back to the one that it came from.
-#[allow(unsafe_code)]
-unsafe impl GlobalAlloc for Heaps {
+unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller's guarantees are passed on.
-        unsafe { if self.shares(layout) { System.alloc(layout) } else { MiMalloc.alloc(layout) } }
+        unsafe { if *USES_GLIBC { System.alloc(layout) } else { MiMalloc.alloc(layout) } }
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        let is_sparse = layout.size() >= SPARSE_BYTES_MIN && self.is_sharing.load(Ordering::Relaxed);
-        // SAFETY: as above.
-        unsafe {
-            if is_sparse || self.shares(layout) { System.alloc_zeroed(layout) } else { MiMalloc.alloc_zeroed(layout) }
-        }
+        // SAFETY: the caller's guarantees are passed on.
+        unsafe { if *USES_GLIBC { System.alloc_zeroed(layout) } else { MiMalloc.alloc_zeroed(layout) } }
     }
 
     #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        // SAFETY: as above.
-        unsafe {
-            if is_shared(block, layout.size()) {
-                System.dealloc(block, layout);
-            } else {
-                MiMalloc.dealloc(block, layout);
-            }
-        }
+        // SAFETY: the caller's guarantees are passed on.
+        unsafe { if *USES_GLIBC { System.dealloc(block, layout) } else { MiMalloc.dealloc(block, layout) } }
     }
 
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        let may_change_heap =
-            self.is_sharing.load(Ordering::Relaxed) && (is_medium(size) || is_shared(block, layout.size()));
-        // SAFETY: the caller guarantees that `size` makes a valid layout with the same alignment. The two blocks are
-        // distinct, and no more is copied than the smaller one holds.
-        unsafe {
-            if !may_change_heap {
-                return MiMalloc.realloc(block, layout, size);
-            }
-            let moved = self.alloc(Layout::from_size_align_unchecked(size, layout.align()));
-            if !moved.is_null() {
-                std::ptr::copy_nonoverlapping(block, moved, layout.size().min(size));
-                self.dealloc(block, layout);
-            }
-            moved
+        // SAFETY: the caller's guarantees are passed on.
+        unsafe { if *USES_GLIBC { System.realloc(block, layout, size) } else { MiMalloc.realloc(block, layout, size) } }
+    }
+}
+
+/// Reads the command line without allocating. Without `/proc` the answer is no, which only costs memory.
+fn was_started_as_listener() -> bool {
+    let mut command_line = [0; COMMAND_LINE_BYTES];
+    let read = File::open("/proc/self/cmdline").and_then(|mut file| file.read(&mut command_line));
+    read.is_ok_and(|length| names_a_listener(&command_line[..length]))
+}
+
+/// True if the subcommand in `command_line`, whose arguments each end in a NUL, runs a listener.
+fn names_a_listener(command_line: &[u8]) -> bool {
+    let mut arguments = command_line.split(|byte| *byte == 0).skip(1);
+    while let Some(argument) = arguments.next() {
+        if argument == LOG_FORMAT {
+            arguments.next();
+        } else if !argument.starts_with(b"-") {
+            return LISTENER_COMMANDS.contains(&argument);
         }
     }
+    false
 }
 
-/// Takes medium blocks from the shared heap from now on, if the C library can provide one. Call it before starting any
-/// other thread.
-pub fn share_medium_blocks() {
-    if c::use_one_heap() {
-        HEAPS.is_sharing.store(true, Ordering::Relaxed);
+/// Returns the free memory of both allocators to the kernel. Threads that allocate from glibc wait meanwhile.
+pub fn release() {
+    c::trim();
+    if *USES_GLIBC {
+        return;
+    }
+    // A thread that has never allocated has no heap, and collects nothing.
+    drop(std::hint::black_box(Box::new(0)));
+    // SAFETY: any thread may call it at any time, and it touches only free memory.
+    #[allow(unsafe_code)]
+    unsafe {
+        libmimalloc_sys::mi_collect(true);
     }
 }
 
-/// Returns the shared heap's free memory to the kernel, unless it is busy: then the memory is about to be reused, and
-/// intake would wait for the heap's lock.
-pub fn trim_if_quiet() {
-    if HEAPS.shared_bytes.swap(0, Ordering::Relaxed) < QUIET_BYTES {
-        c::trim();
-    }
+/// Makes glibc keep up to `bytes` of free memory at the end of a heap. By default it keeps returning the pages of row
+/// buffers and zstd contexts and faulting them in again, which takes a quarter of the time of merging small objects.
+/// False if glibc refuses the setting.
+pub fn keep_free(bytes: i32) -> bool {
+    c::keep_free(bytes)
 }
 
-/// Returns the shared heap's free memory to the kernel if there are this many bytes of it, however busy it is. True if it did.
-pub fn trim_if_free(bytes: u64) -> bool {
-    let is_much = u64::from(c::free_bytes()) >= bytes;
-    if is_much {
-        c::trim();
-    }
-    is_much
-}
-
-/// Makes glibc keep some free memory. C code still allocates from it, and Parquet creates two zstd contexts for each column
-/// that it reads: faulting those in anew takes a quarter of the time of merging small objects.
-pub fn keep_c_memory() -> bool {
-    c::keep_free(8 << 20)
+/// Limits glibc to this many heaps. Threads that share a heap reuse each other's free memory, but also share a lock.
+/// Call it before starting any other thread. False if glibc refuses the setting.
+pub fn limit_heaps(count: usize) -> bool {
+    c::limit_heaps(i32::try_from(count).unwrap_or(i32::MAX))
 }
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code)]
 mod c {
-    use nix::libc::{M_ARENA_MAX, M_MMAP_THRESHOLD, M_TRIM_THRESHOLD, c_int, mallinfo, malloc_trim, mallopt};
+    use nix::libc::{M_ARENA_MAX, M_MMAP_THRESHOLD, M_TRIM_THRESHOLD, c_int, malloc_trim, mallopt};
+
+    pub const IS_GLIBC: bool = true;
+    /// Blocks of this size are mapped on their own, so only the pages of a receive buffer that are used are resident.
+    const MAPPED_BYTES: c_int = 4 << 20;
 
     fn set(option: c_int, value: c_int) -> bool {
         // SAFETY: it stores an integer under the allocator's lock.
         unsafe { mallopt(option, value) == 1 }
     }
 
-    /// A heap shrinks by itself only if this many bytes are free at its end.
     pub fn keep_free(bytes: c_int) -> bool {
-        set(M_MMAP_THRESHOLD, 4 << 20) && set(M_TRIM_THRESHOLD, bytes)
+        set(M_MMAP_THRESHOLD, MAPPED_BYTES.min(bytes / 2)) && set(M_TRIM_THRESHOLD, bytes)
     }
 
-    /// One heap for all threads, which shrinks only in [`trim`].
-    pub fn use_one_heap() -> bool {
-        set(M_ARENA_MAX, 1) && keep_free(c_int::MAX)
-    }
-
-    /// Includes pages that were already returned. It wraps at 4 GiB, but `mallinfo2` would need glibc 2.33.
-    pub fn free_bytes() -> u32 {
-        // SAFETY: it reads the allocator's lists under its lock.
-        let info = unsafe { mallinfo() };
-        info.fordblks.cast_unsigned()
+    pub fn limit_heaps(count: c_int) -> bool {
+        set(M_ARENA_MAX, count)
     }
 
     pub fn trim() {
@@ -175,19 +128,17 @@ mod c {
     }
 }
 
-/// Other C libraries have no such settings.
+/// Other C libraries have no such settings, and slower allocators.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 mod c {
-    pub fn use_one_heap() -> bool {
-        false
-    }
+    pub const IS_GLIBC: bool = false;
 
     pub fn keep_free(_bytes: i32) -> bool {
         true
     }
 
-    pub fn free_bytes() -> u32 {
-        0
+    pub fn limit_heaps(_count: i32) -> bool {
+        true
     }
 
     pub fn trim() {}
@@ -198,57 +149,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_c_library_accepts_the_thresholds() {
-        assert!(keep_c_memory());
+    fn the_c_library_accepts_the_settings() {
+        assert!(keep_free(8 << 20));
+        assert!(limit_heaps(8));
     }
 
     #[test]
-    #[allow(unsafe_code)]
-    fn a_huge_zeroed_block_is_from_the_c_library_until_it_grows() {
-        let heaps = Heaps::new();
-        let layout = |size| Layout::from_size_align(size, 8).unwrap();
-        heaps.is_sharing.store(true, Ordering::Relaxed);
-        // SAFETY: each call gets the block's size, and the bytes that are used lie within it.
-        unsafe {
-            let block = heaps.alloc_zeroed(layout(SPARSE_BYTES_MIN));
-            assert!(is_shared(block, SPARSE_BYTES_MIN));
-            block.write(7);
-            let block = heaps.realloc(block, layout(SPARSE_BYTES_MIN), 2 * SPARSE_BYTES_MIN);
-            assert!(!is_shared(block, 2 * SPARSE_BYTES_MIN));
-            assert_eq!((*block, *block.add(SPARSE_BYTES_MIN - 1)), (7, 0));
-            heaps.dealloc(block, layout(2 * SPARSE_BYTES_MIN));
+    fn only_the_subcommand_says_whether_a_process_is_a_listener() {
+        for (command_line, expected) in [
+            ("metlog listen --config a.toml", true),
+            ("/usr/bin/metlog-agent -vv --log-format json listen", true),
+            ("metlog --log-format=json up --demo", true),
+            ("metlog query --promql up", false),
+            ("metlog query-worker", false),
+            ("listen", false),
+        ] {
+            let arguments = format!("{command_line} ").replace(' ', "\0");
+            assert_eq!(names_a_listener(arguments.as_bytes()), expected, "{command_line}");
         }
     }
 
     #[test]
     #[allow(unsafe_code)]
-    fn a_block_keeps_its_content_as_it_moves_between_the_heaps() {
-        let heaps = Heaps::new();
-        let mut size = 100 << 10;
-        let layout = |size| Layout::from_size_align(size, 8).unwrap();
-        let steps = [
-            (SMALL_BYTES_MAX + 1, true),
-            (MEDIUM_BYTES_MAX, true),
-            (MEDIUM_BYTES_MAX + 1, false),
-            (200 << 10, true),
-            (SMALL_BYTES_MAX, false),
-            (300 << 10, true),
-        ];
-        // SAFETY: `size` is always that of `block`, and never less than the bytes that are written and read.
-        unsafe {
-            let mut block = heaps.alloc(layout(size));
-            assert!(!is_shared(block, size));
-            block.write_bytes(7, SMALL_BYTES_MAX);
-            heaps.is_sharing.store(true, Ordering::Relaxed);
-            for (next, should_be_shared) in steps {
-                block = heaps.realloc(block, layout(size), next);
-                size = next;
-                assert_eq!(!mi_is_in_heap_region(block.cast_const().cast()), should_be_shared, "{size}");
-                assert!(std::slice::from_raw_parts(block, SMALL_BYTES_MAX).iter().all(|byte| *byte == 7), "{size}");
-            }
-            heaps.dealloc(block, layout(size));
-        }
-        let shared: usize = steps.iter().filter(|step| step.1).map(|step| step.0).sum();
-        assert_eq!(heaps.shared_bytes.load(Ordering::Relaxed), shared);
+    fn a_process_that_is_no_listener_uses_mimalloc() {
+        let mut block = vec![0_u8; 100];
+        block.resize(300 << 10, 7);
+        // SAFETY: it looks any address up in a table, and does not read from it.
+        assert!(unsafe { libmimalloc_sys::mi_is_in_heap_region(block.as_ptr().cast()) });
+        assert_eq!((block[99], block[100]), (0, 7));
+    }
+
+    #[test]
+    fn releasing_leaves_live_memory_alone() {
+        let mut blocks = vec![vec![7_u8; 1 << 20]; 8];
+        blocks.truncate(4);
+        release();
+        assert_eq!(blocks.concat(), vec![7; 4 << 20]);
     }
 }

@@ -11,9 +11,3 @@ pub mod reload;
 pub mod signals;
 pub mod sinks;
 pub mod warehouse;
-
-/// Sets up the memory of a process that runs a listener. Call it before starting any thread.
-pub fn prepare_for_listening() {
-    footprint::allow_huge_pages(false);
-    heaps::share_medium_blocks();
-}

@@ -58,7 +58,7 @@ pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<V
     let _lock = lock_data(&listener.data).map_err(unusable)?;
     let last_segment = last_segment(&listener.data).map_err(unusable)?;
     if let Some(forward) = &config.sinks.forward {
-        let profile = serde_json::to_value(profile.resolved().await).map_err(Failure::failed)?;
+        let profile = profile.follow_carbon(|profile| serde_json::json!(profile)).await;
         let mut store = open_forward(forward, &listener.name)?.with_profile(profile);
         listener.name = store.settle(&listener.data, last_segment).await.map_err(unusable)?.to_owned();
         return Ok(with_others(store, others));

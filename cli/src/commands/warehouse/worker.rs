@@ -5,6 +5,7 @@ use crate::commands::print;
 use crate::failure::Failure;
 use crate::startup::compactor::{Event, Job};
 use crate::startup::sinks::open_url;
+use crate::startup::{footprint, heaps};
 use metlog_compactor::{Compactor, Report, Role};
 use metlog_runtime::error::with_causes;
 use std::time::{Duration, Instant};
@@ -45,7 +46,8 @@ pub fn run() -> Result<(), Failure> {
             Err(error) => Some(with_causes(&error)),
         };
         print(&Event::Pass(error).line())?;
-        metlog_daemon::startup::allocator::release();
+        heaps::release();
+        footprint::release_startup_pages();
         help_until(next, if job.is_server { interval / POLLS } else { interval }, &mut compactor, &runtime);
     }
 }

@@ -70,6 +70,8 @@ pub fn apply(document: &Document<'_>, config: &mut Config) {
         None => forward.report_interval = None,
     }
     config.sinks.parquet.url = None;
+    // Gateways get the journal's bytes, so only the other sinks need rows.
+    config.intake.drops_rows = config.sinks.optional().next().is_none();
 }
 
 #[cfg(test)]
@@ -85,6 +87,13 @@ mod tests {
         let config = config(HOST);
         assert_eq!((config.listener.journal.roll_bytes, &config.fleet), (16 << 20, &None));
         assert!(!format!("{config:?}").contains("MARKER"));
+    }
+
+    #[test]
+    fn a_host_drops_its_rows_only_if_it_forwards_and_has_no_other_sink() {
+        let with_graphite = format!("{HOST}[sink.graphite]\naddress = 'carbon:2003'\n");
+        let texts = [HOST, &with_graphite, ""];
+        assert_eq!(texts.map(|text| config(text).intake.drops_rows), [true, false, false]);
     }
 
     #[test]
