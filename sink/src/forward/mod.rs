@@ -79,7 +79,7 @@ pub struct Forward {
     gateways: Gateways,
     name: String,
     report_interval: Option<Duration>,
-    profile: Option<Value>,
+    profile: Option<watch::Receiver<Value>>,
     owner: Option<Owner>,
     /// A copy of the owner for the [`Reporter`], updated whenever the name changes.
     reported: watch::Sender<Option<Owner>>,
@@ -108,7 +108,7 @@ impl Forward {
 
     /// Sets the profile that is sent with each report, and tells other listeners where this host's metrics end up.
     #[must_use]
-    pub fn with_profile(self, profile: Value) -> Forward {
+    pub fn with_profile(self, profile: watch::Receiver<Value>) -> Forward {
         Forward { profile: Some(profile), ..self }
     }
 
@@ -249,7 +249,7 @@ impl Sink for Forward {
 pub struct Reporter {
     gateways: Gateways,
     owner: watch::Receiver<Option<Owner>>,
-    profile: Option<Value>,
+    profile: Option<watch::Receiver<Value>>,
     /// How often a report is expected.
     pub interval: Duration,
 }
@@ -263,7 +263,7 @@ impl Reporter {
     pub async fn send(&self, report: Report, stopped: bool) -> Result<(), Refused> {
         let Some(owner) = self.owner.borrow().clone() else { return Ok(()) };
         let overdue_seconds = (self.interval * REPORTS_MISSED_MAX).as_secs() as u32 + LISTING_SECONDS;
-        let profile = self.profile.clone();
+        let profile = self.profile.as_ref().map(|profile| profile.borrow().clone());
         let presence = Presence { listener: owner.name().to_owned(), overdue_seconds, stopped, report, profile };
         self.gateways.post(owner.id(), "report", presence, REPORT_TIMEOUT).await.map(drop)
     }
