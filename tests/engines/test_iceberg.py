@@ -31,7 +31,7 @@ from stub_store import RemoteMetlog
 def line_of_manual(engine, url):
     """What the manual says to attach the catalog with."""
     manual = (REPOSITORY / "docs/reference/scaling.md").read_text()
-    (line,) = re.findall(rf"^\| {engine} \| `(.*)` \|$", manual, re.MULTILINE)
+    (line,) = re.findall(rf"^\| {engine} \| `([^`]*)`", manual, re.MULTILINE)
     return line.replace("'URL'", f"'{url}'").replace("'TOKEN'", "'analyst'")
 
 
@@ -144,10 +144,15 @@ def test_attached_engines_lose_erased_rows_in_a_bucket(binary, seaweedfs, tmp_pa
             "client.region": "local",
             "s3.path-style-access": "true",
         }
-        assert secret.encode() not in metlog.get("/iceberg/v1/namespaces/warehouse/tables/messages")
+        assert secret.encode() not in metlog.get("/iceberg/v1/config")
+        # DuckDB would make a secret without keys of a table's settings, and prefer that to the user's.
+        table = metlog.get("/iceberg/v1/namespaces/warehouse/tables/messages")
+        assert secret.encode() not in table and not json.loads(table).get("config")
         url = f"http://127.0.0.1:{metlog.http}/iceberg"
-        address = f"ENDPOINT '{seaweedfs.removeprefix('http://')}', URL_STYLE 'path', USE_SSL false"
-        credentials = f"CREATE SECRET (TYPE s3, KEY_ID '{key}', SECRET '{secret}', REGION 'local', {address})"
+        values = {"KEY": key, "SECRET": secret, "REGION": "local", "HOST:PORT": seaweedfs.removeprefix("http://")}
+        template = line_of_manual("DuckDB's secret, first", url)
+        credentials = re.sub("'([A-Z:]+)'", lambda it: f"'{values[it[1]]}'", template)
+        assert values["HOST:PORT"] in credentials
         execute = connect(None, [credentials, line_of_manual("DuckDB", url)])
         client = attach_pyiceberg(url)
 

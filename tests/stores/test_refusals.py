@@ -8,7 +8,12 @@ import pytest
 from metlog_process import until
 from stub_store import RemoteMetlog, StubStore, key_of
 
-ARCHIVED = {"s3": (403, {}, b"<Code>InvalidObjectState</Code>"), "az": (409, {}, b"<Code>BlobArchived</Code>")}
+# Google delivers archived objects, but not those whose key is disabled.
+ARCHIVED = {
+    "s3": (403, {}, b"<Code>InvalidObjectState</Code>"),
+    "az": (409, {}, b"<Code>BlobArchived</Code>"),
+    "gs": (400, {}, b"<Code>CloudKmsDisabledKey</Code>"),
+}
 DAY = 24
 
 
@@ -71,6 +76,29 @@ def test_archived_object_is_skipped_and_named_until_it_is_restored(start, scheme
         until("the warning ends", lambda: name not in json.dumps(metlog.health()), 60)
         succeed(metlog, *erase)
         assert payloads(metlog) == ["b", "c"]
+
+
+def test_status_fails_until_a_held_object_can_be_deleted(start):
+    held = []
+
+    def refuse(request):
+        is_held = request.method == "DELETE" and key_of(request) in held
+        return (403, {}, b"<Code>ObjectUnderActiveHold</Code>") if is_held else None
+
+    with StubStore("gs", refuse) as store, start(store) as metlog:
+        for payload, age in [("held", 10 * DAY), ("new", 0)]:
+            metlog.store(payload, age)
+        held.append(key := store.keys("warehouse/messages/")[0])
+        name = key.rpartition("/")[2]
+        configure(metlog, 'interval = "1s"\nreplace_after = "0s"\nretention = { messages = "1d" }\n')
+        metlog.stop()
+        metlog.start()
+        until("the object is named", lambda: name in json.dumps(metlog.health()), 60)
+        code, output = metlog.run("status")
+        assert code == 1 and name in output, output
+        held.clear()
+        until("the status is clean", lambda: metlog.run("status")[0] == 0, 60)
+        assert key not in store.objects
 
 
 def test_failing_table_does_not_end_the_pass(start):

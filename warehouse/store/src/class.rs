@@ -3,19 +3,21 @@ use object_store::Error;
 
 /// Error codes and messages that refuse one object, whatever status they come with: Amazon's and Azure's for an
 /// archive tier, and all three clouds' for a key that the object is encrypted with.
-const REFUSALS: [&str; 8] = [
+const REFUSALS: [&str; 10] = [
     "InvalidObjectState",
     "BlobArchived",
     "BlobBeingRehydrated",
     "<Code>KMS.",
     "stored using a form of Server Side Encryption",
     "ResourceIsEncryptedWithCustomerEncryptionKey",
+    "CloudKmsDisabledKey",
+    "CloudKmsDecryptionKeyNotFound",
     "BlobUsesCustomerSpecifiedEncryption",
     "KeyVaultEncryptionKeyNotFound",
 ];
 
 /// Error codes that look like a refusal, but concern every object.
-const STORE_FAULTS: [&str; 8] = [
+const STORE_FAULTS: [&str; 9] = [
     "InvalidAccessKeyId",
     "SignatureDoesNotMatch",
     "ExpiredToken",
@@ -23,6 +25,7 @@ const STORE_FAULTS: [&str; 8] = [
     "AuthenticationFailed",
     "AllAccessDisabled",
     "AccountIsDisabled",
+    "AccountProblem",
     "KMS.ThrottlingException",
 ];
 

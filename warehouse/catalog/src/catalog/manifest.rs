@@ -183,7 +183,7 @@ pub struct HourState {
     /// True from when its objects may be deleted for their age until they are all gone. They are no losses.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_expired: bool,
-    /// When a pass found that it has expired, and took it out of the export, in µs. Its objects go some time later.
+    /// When retention or the size cap took the hour out of the export, in µs. Its objects go some time later.
     #[serde(default, skip_serializing_if = "is_default")]
     pub released_at: Option<i64>,
     /// When the oldest of the listed objects was stored, in µs.
@@ -343,7 +343,7 @@ pub struct Merged {
     /// Only in manifests from before `sides`.
     #[serde(default, skip_serializing)]
     pub summary_size: Option<u64>,
-    /// True for a copy that cannot replace its inputs yet, because a listener may store one of them again.
+    /// True if it cannot replace its inputs yet, because a listener may store one of them again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_held: bool,
     /// True if rows of its inputs were left out of it, because they have expired or were erased.
@@ -384,6 +384,12 @@ impl Merged {
     /// True for a copy that nothing but time is known to keep from replacing its inputs.
     pub fn is_ready(&self) -> bool {
         self.state == State::Copy && !self.is_held
+    }
+
+    /// True if readers use it in place of inputs with expired rows, which must stay until their listener has moved on.
+    /// No compactor swaps those inputs before a commit has ended the hold.
+    pub fn is_held_back(&self) -> bool {
+        self.state == State::Replacing && self.is_held
     }
 
     /// False for what an earlier release has merged, once its manifest is lost: then only the rows tell.

@@ -55,7 +55,7 @@ pub struct HourOutline {
     pub copied_bytes: u64,
     /// The size of the inputs of the copies that [are ready](Merged::is_ready); `None` if no copy is.
     pub ready_bytes: Option<u64>,
-    /// The size of the inputs that are being replaced.
+    /// The size of the inputs that are being replaced, and wait only for running queries.
     pub replacing_bytes: u64,
     /// True if [`Losses::merged`] has any entry.
     pub has_lost_merged: bool,
@@ -146,6 +146,7 @@ impl HourOutline {
         let files = || in_table().map(|(key, checked)| (key.clone(), checked.size)).collect();
         let rowless = in_table().filter(|(_, checked)| checked.rows == 0).count() as u64;
         let ready = state.merged.iter().filter(|merged| merged.is_ready());
+        let replacing = in_state(State::Replacing).filter(|merged| !merged.is_held);
         HourOutline {
             totals: state.totals(table, hour),
             is_sealed_in_table: state.is_sealed_in_table(),
@@ -158,7 +159,7 @@ impl HourOutline {
             copied_originals: in_state(State::Copy).map(|merged| merged.inputs.objects).sum(),
             copied_bytes: in_state(State::Copy).map(|merged| merged.inputs.bytes).sum(),
             ready_bytes: ready.map(|merged| merged.inputs.bytes).reduce(|a, b| a + b),
-            replacing_bytes: in_state(State::Replacing).map(|merged| merged.inputs.bytes).sum(),
+            replacing_bytes: replacing.map(|merged| merged.inputs.bytes).sum(),
             has_lost_merged: !state.losses.merged.is_empty(),
             is_rowless: rowless == state.listed.objects && state.merged.is_empty(),
             files: (in_table().count() <= FILES_MAX).then(files),

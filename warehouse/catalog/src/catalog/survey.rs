@@ -125,8 +125,11 @@ impl HourState {
                 State::Copy if !was_lost && has_inputs() => self.merged.push(merged),
                 State::Copy => lost.push(merged),
                 State::Replacing if !was_lost && has_copy(&merged) => self.merged.push(merged),
-                // The table is older than the manifest.
-                _ if has_inputs() && !listed.includes(&name(&merged)) => expected = expected.without(&name(&merged)),
+                // The table is older than the manifest, or the copy is gone. The inputs may have expired rows.
+                _ if has_inputs() && !listed.includes(&name(&merged)) => {
+                    expected = expected.without(&name(&merged));
+                    self.checked_rules = None;
+                }
                 _ => {
                     expected.insert_all(&name(&merged));
                     lost.push(merged);

@@ -1,6 +1,7 @@
 //! Measures whether merging keeps up, and publishes that after each round: a pass that falls behind may not end for hours.
 use super::context::Context;
 use super::outlines::Outlines;
+use super::report::Report;
 use crate::catalog::{Losses, Outline, TRUST_MICROS};
 use crate::error::Result;
 use crate::layout::{self, Kind};
@@ -11,6 +12,8 @@ use metlog_model::time::{Hour, SECOND};
 use metlog_runtime::boxed;
 use metlog_store::Store;
 use metlog_store::checksum::{decode_json, encode_json};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 const KEY: &str = "catalog/merging.json";
 /// The rate at which originals arrive is their average over this many µs.
@@ -21,6 +24,17 @@ const LOSSES_MAX: usize = 10;
 
 /// A pass puts off the renewal of seals once it has listed this many objects in sealed hours.
 const RELISTED_MAX: u64 = 400_000;
+
+/// What is stored under [`KEY`].
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Published {
+    #[serde(flatten)]
+    status: MergeStatus,
+    /// By table, the warnings of what the store refuses. Any server may work on a table, but only one writes the
+    /// warehouse's status.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    refusals: BTreeMap<String, Vec<String>>,
+}
 
 /// The work on the current table.
 #[derive(Debug, Default)]
@@ -76,33 +90,47 @@ impl BacklogPublisher<'_> {
             per_second(arrived, WINDOW_MICROS),
         );
         self.pace.is_published = true;
-        self.publish(|status| _ = status.backlogs.insert(table.name().to_owned(), backlog)).await;
+        self.publish(|it| _ = it.status.backlogs.insert(table.name().to_owned(), backlog)).await;
         Ok(())
     }
 
     /// Takes back the backlog of a table that has nothing left to merge.
     pub(super) async fn withdraw_backlog(&mut self, table: Table) {
         if std::mem::take(&mut self.pace.is_published) {
-            self.publish(|status| _ = status.backlogs.remove(table.name())).await;
+            self.publish(|it| _ = it.status.backlogs.remove(table.name())).await;
         }
     }
 
-    /// Publishes the status at the end of a pass that has `finished` these tables. That also clears what a killed
-    /// compactor had published.
-    pub(super) async fn publish_pass(&self, tables: &[Table], finished: &[Table]) {
+    /// Publishes the status at the end of a pass that has `visited` some of its tables, and `finished` some of those.
+    /// That also clears what a killed compactor had published. Returns the warnings of refusals in the other tables.
+    pub(super) async fn publish_pass(
+        &self,
+        tables: &[Table],
+        visited: &[Table],
+        finished: &[Table],
+        report: &Report,
+    ) -> Vec<String> {
         let hours = tables.iter().flat_map(|table| self.hours(*table));
         let duplicate_bytes = hours.map(|(hour, day)| day.hour(hour).copied_bytes).sum();
-        self.publish(|status| {
+        let mut refused_elsewhere = Vec::new();
+        self.publish(|Published { status, refusals }| {
             status.backlogs.retain(|name, _| finished.iter().all(|table| table.name() != name));
             status.reclaimable_bytes = if self.context.settings.replace_after.is_none() { duplicate_bytes } else { 0 };
             self.describe_losses(status);
+            refusals.retain(|name, _| visited.iter().all(|table| table.name() != name));
+            refused_elsewhere = refusals.values().flatten().cloned().collect();
+            for table in visited {
+                refusals.insert(table.name().to_owned(), self.context.refusals.warnings(report, Some(*table)));
+            }
+            refusals.retain(|_, warnings| !warnings.is_empty());
         })
         .await;
+        refused_elsewhere
     }
 
     /// Publishes the lost objects. The outlines of all tables must be up to date.
     pub(super) async fn publish_losses(&self) {
-        self.publish(|status| self.describe_losses(status)).await;
+        self.publish(|it| self.describe_losses(&mut it.status)).await;
     }
 
     fn describe_losses(&self, status: &mut MergeStatus) {
@@ -113,7 +141,7 @@ impl BacklogPublisher<'_> {
     }
 
     /// Changes the stored status. Two servers can undo each other's change, until their next rounds.
-    async fn publish(&self, change: impl FnOnce(&mut MergeStatus)) {
+    async fn publish(&self, change: impl FnOnce(&mut Published)) {
         let update = async {
             let before = read(&self.context.storage).await?;
             let mut after = before.clone();
@@ -138,10 +166,10 @@ impl BacklogPublisher<'_> {
 /// If the store fails.
 #[boxed]
 pub async fn merge_status(store: &Store) -> Result<MergeStatus> {
-    read(&store.clone().into()).await
+    Ok(read(&store.clone().into()).await?.status)
 }
 
-async fn read(storage: &Storage) -> Result<MergeStatus> {
+async fn read(storage: &Storage) -> Result<Published> {
     let content = storage.get(&storage.path(KEY)).await?;
     Ok(content.and_then(|content| decode_json(&content).ok()).unwrap_or_default())
 }

@@ -35,6 +35,8 @@ use std::sync::Arc;
 const PREFETCH_BYTES: u64 = 32 << 20;
 /// Copies must not take the last of a disk, which the journal probably shares.
 const FREE_BYTES_MIN: u64 = 512 << 20;
+/// With less than this free, a disk has no room for objects that only wait for running queries.
+const FULL_BYTES: u64 = 64 << 20;
 /// A smaller manifest is read whole sooner than a second request is answered.
 const SPLIT_BYTES_MIN: u64 = 256 << 10;
 /// The key of an object that never exists. Deleting it shows whether originals could be deleted.
@@ -51,6 +53,8 @@ pub(crate) struct Context {
     /// The warehouse's URL, if tables are exported.
     pub(super) export_url: Option<String>,
     pub(super) refusals: Refusals,
+    /// True while a pass is repeated because a write has failed for lack of space.
+    pub(super) has_run_full: bool,
     pub(crate) codec: Arc<dyn Codec>,
     /// False if objects are not Parquet, as in the simulation.
     pub(crate) reads_footers: bool,
@@ -100,6 +104,7 @@ impl Context {
             settings,
             export_url: None,
             refusals: Refusals::default(),
+            has_run_full: false,
             reads_footers: true,
             clock: Clock::system(),
             limits: Limits {
@@ -152,6 +157,16 @@ impl Context {
 
     pub(super) fn is_low_on_disk(&self) -> bool {
         self.storage.free_bytes().is_some_and(|free| free < self.limits.free_bytes_min)
+    }
+
+    /// True if deleting cannot wait for running queries, because nothing could be stored meanwhile.
+    pub(super) fn is_disk_full(&self) -> bool {
+        self.has_run_full || self.storage.free_bytes().is_some_and(|free| free < FULL_BYTES)
+    }
+
+    /// True for an hour that stays out of the export until the size cap has deleted it, or no longer needs to.
+    pub(super) fn is_withheld(&self, state: &HourState) -> bool {
+        self.settings.max_bytes.is_some() && state.released_at.is_some()
     }
 
     /// True for an original that needs no copy if it has a search index.

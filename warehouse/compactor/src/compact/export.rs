@@ -10,7 +10,7 @@ use super::report::Report;
 use super::settings::Cutoffs;
 use crate::catalog::Cover;
 use crate::error::{Error, Result};
-use crate::iceberg::{Files, ManifestFile, RECEIVED_AT, Transaction};
+use crate::iceberg::{DataFile, Files, ManifestFile, RECEIVED_AT, Transaction, link_directory};
 use crate::layout::Day;
 use crate::read::{Catalog, FoundObjects, TableView};
 use metlog_model::object_path::{ObjectPath, Partition};
@@ -46,7 +46,8 @@ struct Attempt<'a> {
     context: &'a Context,
     catalog: &'a Arc<Catalog>,
     table: Table,
-    cutoffs: &'a Cutoffs,
+    /// True for the hours that are about to be deleted.
+    is_leaving: &'a dyn Fn(Hour) -> bool,
     transaction: Transaction,
     /// Made when it is first needed, which is after the transaction has begun.
     view: Option<TableView>,
@@ -71,19 +72,32 @@ impl Exporter<'_> {
         }
     }
 
+    /// Deletes at once the links to objects that have left the unknown partition. Without an export, that is all links.
+    pub(super) async fn delete_unused_links(&self, table: Table) -> Result<()> {
+        let storage = &self.context.storage;
+        let links = storage.list(&link_directory(table)).await?;
+        match self.context.export_url.as_ref().filter(|_| !links.is_empty()) {
+            Some(url) => Box::pin(Transaction::begin(storage.clone(), url, table)).await?.delete_unused_links().await,
+            None => storage.delete(links.into_iter().map(|meta| meta.location).collect()).await,
+        }
+    }
+
     async fn run(&mut self, table: Table, cutoffs: &Cutoffs, release: Option<&Release>) -> Result<()> {
         let context = self.context;
         let Some(url) = &context.export_url else { return Ok(()) };
         let catalog = context.new_catalog();
+        let withheld = self.outlines.withheld_hours(context, table);
+        let is_leaving = &|hour| cutoffs.expires_all(hour) || withheld.contains(&hour);
         let mut attempts = 1;
         loop {
             let transaction = Transaction::begin(context.storage.clone(), url, table).await?;
-            if release.is_some() && transaction.is_first() {
+            if release.is_some() && transaction.is_unexported() {
                 return Ok(());
             }
+            transaction.announce_if_first().await?;
             // Engines may still read a version that this compactor cannot build on, such as one with other paths.
             let release = release.filter(|_| transaction.has_snapshot());
-            let attempt = Attempt { context, catalog: &catalog, table, cutoffs, transaction, view: None };
+            let attempt = Attempt { context, catalog: &catalog, table, is_leaving, transaction, view: None };
             match self.try_export(attempt, release).await {
                 Err(Error::Conflict | Error::Moved(_)) if attempts < ATTEMPTS_MAX => catalog.invalidate(),
                 other => return other,
@@ -101,7 +115,8 @@ impl Exporter<'_> {
         let kept: Cover = unpartitioned.objects.iter().map(|object| &object.path).collect();
         let is_explained =
             |path: ObjectPath| kept.contains(&path) || release.is_some_and(|it| it.moved.contains(&path));
-        let has_moved = old.as_ref().is_none_or(|old| !old.keys().filter_map(ObjectPath::parse).all(is_explained));
+        let has_moved =
+            old.as_ref().is_none_or(|old| !old.iter().filter_map(|it| ObjectPath::parse(&it.key)).all(is_explained));
 
         let partial = release.filter(|_| !has_moved);
         let mut manifests = match partial {
@@ -123,7 +138,7 @@ impl Exporter<'_> {
         let mut manifests = Vec::new();
         // The days are listed again, because another compactor may have exported one that this pass has not seen.
         for day in self.context.storage.days(attempt.table.name()).await? {
-            let digest = self.digest(attempt.table, day, attempt.cutoffs);
+            let digest = self.digest(attempt.table, day, attempt.is_leaving);
             let is_current = |manifest: &&ManifestFile| !doubts_all && digest.is_some() && manifest.digest == digest;
             if let Some(manifest) = attempt.transaction.manifest(Some(day)).filter(is_current) {
                 manifests.push(manifest.clone());
@@ -149,15 +164,15 @@ impl Exporter<'_> {
         Ok(manifests)
     }
 
-    /// Identifies the objects of a day that have not expired, as last listed. `None` while work on them is unfinished.
-    fn digest(&self, table: Table, day: Day, cutoffs: &Cutoffs) -> Option<u32> {
+    /// Identifies the objects of a day that are to stay, as last listed. `None` while work on them is unfinished.
+    fn digest(&self, table: Table, day: Day, is_leaving: &dyn Fn(Hour) -> bool) -> Option<u32> {
         let outline = self.outlines.days.get(&(table, day))?;
         let mut text = String::new();
         // A manifest without this column's bounds has another digest, and so is written again.
         if table.schema().index_of(RECEIVED_AT).is_ok() {
             text.push_str(RECEIVED_AT);
         }
-        for hour in day.hours().filter(|hour| !cutoffs.expires_all(*hour)) {
+        for hour in day.hours().filter(|hour| !is_leaving(*hour)) {
             let state = outline.head.hour(hour);
             if state.pending_since.is_some() || state.is_expired {
                 return None;
@@ -192,12 +207,13 @@ impl Attempt<'_> {
         digest: Option<u32>,
     ) -> Result<Option<ManifestFile>> {
         let old: Option<Files> = self.transaction.files(Some(day)).await?;
-        let cutoffs = self.cutoffs;
+        let is_leaving = self.is_leaving;
         let view = self.view().await?;
         let expired = view.expired_hours(day).await?;
         let hours = day.hours().filter(|hour| wanted(*hour) || old.is_none());
-        let hours = hours.filter(|hour| !cutoffs.expires_all(*hour) && !expired.contains(hour));
+        let hours = hours.filter(|hour| !is_leaving(*hour) && !expired.contains(hour));
         let found = view.find(&Vec::from_iter(hours.map(Partition::Hour))).await?;
-        self.transaction.add_manifest(Some(day), old.unwrap_or_default(), &|hour| !wanted(hour), &found, digest).await
+        let keeps = |file: &DataFile| file.hour.is_some_and(|hour| !wanted(Hour(hour)));
+        self.transaction.add_manifest(Some(day), old.unwrap_or_default(), &keeps, &found, digest).await
     }
 }

@@ -3,7 +3,7 @@
 //! That is the [`Outline`] of each day's newest manifest: about 20 KiB, however many objects the day has.
 use super::context::Context;
 use super::report::Report;
-use crate::catalog::{self, Loss, Losses, Manifest, ManifestCache, Outline, Versions, version_of};
+use crate::catalog::{self, Cover, Loss, Losses, Manifest, ManifestCache, Outline, Versions, version_of};
 use crate::error::{Error, Result};
 use crate::layout::{self, Day};
 use crate::storage::Storage;
@@ -25,6 +25,8 @@ pub(super) struct Outlines {
     pub(super) finished_tables: BTreeSet<Table>,
     /// Each listener's highest segment seen so far.
     pub(super) last_segments: HashMap<String, u64>,
+    /// The covers of the copies that are held back, in the manifests that this compactor has committed.
+    held_back: BTreeMap<(Table, Hour), Vec<Cover>>,
 }
 
 impl Outlines {
@@ -40,6 +42,20 @@ impl Outlines {
     pub(super) fn expects_objects(&self, table: Table) -> bool {
         let mut days = self.days.iter().filter(|((of, _), _)| *of == table);
         days.any(|((_, day), outline)| day.hours().any(|hour| outline.head.hour(hour).expects_objects()))
+    }
+
+    /// The hours of a table that are [withheld](Context::is_withheld) from the export.
+    pub(super) fn withheld_hours(&self, context: &Context, table: Table) -> BTreeSet<Hour> {
+        let days = self.days.iter().filter(|((of, _), _)| *of == table);
+        days.flat_map(|((_, day), outline)| day.hours().filter(|hour| context.is_withheld(outline.head.hour(*hour))))
+            .collect()
+    }
+
+    /// The size of the hours that only wait for running queries before they are deleted.
+    pub(super) fn released_bytes(&self) -> u64 {
+        let hours = self.days.iter().flat_map(|((_, day), outline)| day.hours().map(move |hour| (hour, outline)));
+        let released = hours.filter(|(hour, outline)| outline.head.hour(*hour).released_at.is_some());
+        released.map(|(hour, outline)| outline.hour(hour).stored_bytes).sum()
     }
 
     /// Adds up what each table holds. The `empty` tables are known to have nothing in the unknown partition.
@@ -133,9 +149,23 @@ impl Outlines {
 
     pub(super) fn remember(&mut self, table: Table, day: Day, manifest: &Manifest) {
         self.keep(table, day, Outline::new(table, day, manifest));
+        for (hour, merged) in manifest.merged_by_hour(day).filter(|(_, merged)| merged.is_held_back()) {
+            self.held_back.entry((table, hour)).or_default().push(merged.cover.clone());
+        }
+    }
+
+    /// The hours of a table with a copy that is held back for listeners that have since stored later segments.
+    pub(super) fn ended_holds(&self, table: Table) -> impl Iterator<Item = Hour> {
+        let has_moved_on = |(listener, segment): (&str, u64)| {
+            listener == layout::MERGED || self.last_segments.get(listener).is_some_and(|last| *last > segment)
+        };
+        let held = self.held_back.iter().filter(move |((of, _), _)| *of == table);
+        let ended = held.filter(move |(_, covers)| covers.iter().any(|cover| cover.listeners().all(has_moved_on)));
+        ended.map(|((_, hour), _)| *hour)
     }
 
     fn keep(&mut self, table: Table, day: Day, mut outline: Outline) {
+        self.held_back.retain(|(of, hour), _| (*of, Day::from(*hour)) != (table, day));
         for (listener, segment) in std::mem::take(&mut outline.last_segments) {
             self.note_segment(&listener, segment);
         }

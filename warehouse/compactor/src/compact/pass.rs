@@ -15,6 +15,7 @@ use super::integrity::notes::{Notes, read_notes};
 use super::integrity::oldest::changed_hours;
 use super::moves::{Extent, delete_staged};
 use super::one_copy::Replacement;
+use super::refusals::is_refused_request;
 use super::report::{Progress, Report, STATUS_KEY, read_status};
 use super::settings::{Mode, Task};
 use super::shards::ShardMerger;
@@ -38,8 +39,10 @@ enum Visit {
     /// It still has no rows.
     Empty,
     Finished,
-    /// Some of its work has failed, or is another server's.
+    /// Some of its work has failed, or another server has taken it over.
     Unfinished,
+    /// Another server has its lease.
+    Elsewhere,
 }
 
 impl Compactor {
@@ -70,6 +73,7 @@ impl Compactor {
         let notes = if has_notes { read_notes(&self.context.storage).await? } else { Notes::default() };
         let mut finished = Vec::new();
         let mut empty = Vec::new();
+        let mut visited = tables.to_vec();
         for table in tables.iter().copied() {
             let outcome = Box::pin(self.visit_table(table, mode, sweeps, &mut report)).await;
             match self.or_report(table, outcome, &mut report) {
@@ -78,11 +82,12 @@ impl Compactor {
                     finished.push(table);
                 }
                 Some(Visit::Finished) => finished.push(table),
+                Some(Visit::Elsewhere) => visited.retain(|other| *other != table),
                 Some(Visit::Unfinished) | None => (),
             }
         }
         if self.lease.is_guest() {
-            self.backlog().publish_pass(tables, &finished).await;
+            self.backlog().publish_pass(tables, &visited, &finished, &report).await;
             return Ok(report);
         }
         if mode != Mode::DryRun {
@@ -103,22 +108,30 @@ impl Compactor {
             Some(max_bytes) => self.cap_planner().plan(tables, max_bytes, &mut report).await?,
             None => CapPlan::default(),
         };
+        let is_news = self.cap_outcome.deleted_before != cap.outcome.deleted_before;
         self.cap_outcome = cap.outcome;
         let floor = self.cap_outcome.deleted_before.map_or(0, Hour::start);
         if mode == Mode::DryRun {
             report.expired += cap.objects;
-        } else if floor > 0 {
+        } else if floor > 0 && is_news {
             tracing::info!("warehouse: above `warehouse.max_bytes`, so rows before {} are deleted", rfc3339(floor));
         }
         for table in tables {
-            let task = Task { mode: Mode::Background, cutoffs: self.context.cutoffs(*table, floor), erase: None };
-            if floor > 0 && mode != Mode::DryRun {
-                let outcome = Box::pin(self.run_and_export(&task, *table, &mut report)).await;
+            let task = Task::new(mode, self.context.cutoffs(*table, floor));
+            let withheld = self.outlines.withheld_hours(&self.context, *table);
+            let is_spared = withheld.into_iter().any(|hour| !task.cutoffs.expires_all(hour));
+            if (floor > 0 || is_spared) && mode != Mode::DryRun {
+                let for_cap = Task { mode: Mode::Background, cutoffs: task.cutoffs.clone(), ..task };
+                let outcome = Box::pin(self.run_and_export(&for_cap, *table, &mut report)).await;
                 self.or_report(*table, outcome, &mut report);
             }
             if sweeps || !cap.to_sweep.is_empty() {
                 let wanted = |meta: &ObjectMeta| sweeps || cap.to_sweep.contains(&meta.location);
-                let outcome = Box::pin(self.sweep(&Task { mode, ..task }, *table, &wanted, &mut report)).await;
+                let outcome = Box::pin(self.sweep(&task, *table, &wanted, &mut report)).await;
+                self.or_report(*table, outcome, &mut report);
+            }
+            if mode == Mode::Complete && self.context.export_url.is_some() {
+                let outcome = self.exporter().delete_unused_links(*table).await;
                 self.or_report(*table, outcome, &mut report);
             }
         }
@@ -128,24 +141,13 @@ impl Compactor {
             }
             Box::pin(self.tally_builder().update(mode, &mut status, &mut report)).await;
             Box::pin(self.daily_builder().update(mode, tables, &mut status, &mut report)).await;
-            self.backlog().publish_pass(tables, &finished).await;
+            let refused_elsewhere = self.backlog().publish_pass(tables, &visited, &finished, &report).await;
             if sweeps && let Err(error) = remove_expired(&self.context.storage, self.context.now()).await {
                 tracing::warn!("warehouse: cannot delete old jobs: {error}");
             }
             status.updated_at = self.context.store_time();
             status.replaces = self.context.settings.replace_after.is_some();
-            let unfinished = report.describe_errors(|error| error.to_string()).next();
-            let low_disk = report.is_low_on_disk.then(|| "the disk is nearly full, so nothing is merged".to_owned());
-            let obstacle = self.cap_outcome.obstacle.as_ref().map(CapObstacle::to_string);
-            let problems = [
-                unfinished,
-                self.context.refusals.warning(),
-                low_disk,
-                obstacle,
-                self.context.clock.leap_warning(&self.context.settings),
-                self.index_health.warning(),
-            ];
-            status.error = problems.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"));
+            status.error = self.describe_problems(&report, refused_elsewhere);
             status.swept_at = if sweeps { status.updated_at } else { status.swept_at };
             self.context.storage.put(STATUS_KEY, encode_json(&status)).await?;
             self.context.storage.remove_temporary_files(Duration::from_micros(GRACE_MICROS.unsigned_abs()));
@@ -153,6 +155,25 @@ impl Compactor {
         }
         self.context.report_refusals(&mut report);
         Ok(report)
+    }
+
+    /// What the status says has gone wrong, including what the store has refused other servers.
+    fn describe_problems(&self, report: &Report, refused_elsewhere: Vec<String>) -> Option<String> {
+        let mut refusals = self.context.refusals.warnings(report, None);
+        for warning in refused_elsewhere {
+            if !refusals.contains(&warning) {
+                refusals.push(warning);
+            }
+        }
+        let unfinished = report.describe_first_error(|_, error| !is_refused_request(error));
+        let others = [
+            report.is_low_on_disk.then(|| "the disk is nearly full, so nothing is merged".to_owned()),
+            self.cap_outcome.obstacle.as_ref().map(CapObstacle::to_string),
+            self.context.clock.leap_warning(&self.context.settings),
+            self.index_health.warning(),
+        ];
+        let problems = unfinished.into_iter().chain(refusals).chain(others.into_iter().flatten());
+        problems.reduce(|first, second| format!("{first}; {second}"))
     }
 
     /// Lets a pass try the refused objects again: all of them, or in the background those that the store now delivers.
@@ -187,11 +208,11 @@ impl Compactor {
         }
         if !self.lease.acquire_table(&self.context.storage, table, self.context.clock.unchecked()).await? {
             self.outlines.observe(&self.context.storage, table).await?;
-            return Ok(Visit::Unfinished);
+            return Ok(Visit::Elsewhere);
         }
         self.outlines.finished_tables.remove(&table);
         self.context.check_clock(mode).await?;
-        let task = Task { mode, cutoffs: self.context.cutoffs(table, 0), erase: None };
+        let task = Task { awaits_cap: mode == Mode::Background, ..Task::new(mode, self.context.cutoffs(table, 0)) };
         Box::pin(self.run_and_export(&task, table, report)).await?;
         if mode != Mode::DryRun {
             self.tend_unpartitioned(table, mode, report).await?;
@@ -245,6 +266,11 @@ impl Compactor {
             report.errors.push((table, Hour::of(self.context.now()).into(), error));
         }
         self.run_table(task, table, report).await?;
+        // Older hours may have shown later segments, and a command has no next pass to act on that.
+        if task.mode == Mode::Complete && self.outlines.ended_holds(table).next().is_some() {
+            let again = Task { mode: Mode::Background, cutoffs: task.cutoffs.clone(), ..*task };
+            Box::pin(self.run_table(&again, table, report)).await?;
+        }
         if exports {
             self.exporter().export(table, &task.cutoffs, report).await;
         }
@@ -334,7 +360,7 @@ impl Compactor {
     async fn retry(&mut self, table: Table, hour: Hour, report: &mut Report) -> Result<()> {
         let markers = catalog::late_markers(&self.context.storage, table).await?;
         let versions = Versions::list(&self.context.storage, table).await?;
-        let task = Task { mode: Mode::Background, cutoffs: self.context.cutoffs(table, 0), erase: None };
+        let task = Task { awaits_cap: true, ..Task::new(Mode::Background, self.context.cutoffs(table, 0)) };
         self.pace = Pace::starting_at(self.context.now());
         DayJob::new(self, &task, table, hour.into(), markers, report).run(&versions, true).await?;
         self.backlog().withdraw_backlog(table).await;

@@ -16,6 +16,8 @@ const COPY_BYTES_MAX: u64 = 16 << 20;
 /// From this fraction of `STAYING_BYTES_MIN` on, an indexed original is not merged if it is alone, or while it could
 /// not be replaced. Smaller ones belong in daily objects.
 pub(super) const STAYING_FRACTION: u64 = 8;
+/// A move takes no further source once it has this many bytes.
+pub(super) const MOVE_BYTES: u64 = 8 << 20;
 /// Inputs are divided evenly among as few jobs as keep each below about this size.
 pub(super) const JOB_BYTES: u64 = 2 * COPY_BYTES_MAX;
 /// A copy that would be larger than this, and much larger than its inputs, is made from fewer of them.

@@ -1,12 +1,14 @@
 //! The objects that the store refuses to deliver, such as archived ones. They are skipped and named, but are no losses.
 //!
 //! A background compactor remembers them, so that a year of archived hours does not cost every pass a request for each.
-use crate::error::Result;
+use super::report::Report;
+use crate::error::{Error, Result};
 use crate::layout::{self, COPIES};
 use crate::storage::Storage;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use metlog_model::warehouse_status::WarehouseStatus;
+use metlog_store::ErrorClass;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -16,10 +18,10 @@ const REPEATS_MAX: usize = 2;
 /// The status names at most this many objects.
 const NAMES_MAX: usize = 5;
 
-/// Begins the part of a status's error that names them.
-const SKIPPED: &str = "skipped what the store refuses to deliver, as it does archived objects";
+/// Begins each part of a status's error that names something refused.
+const SKIPPED: &str = "skipped what the store refuses";
 
-/// The part of a status's error that names refused objects, if it has one.
+/// The first part of a status's error that names what the store refuses to deliver, delete or do otherwise.
 pub fn refusal_warning(status: &WarehouseStatus) -> Option<&str> {
     status.error.as_deref()?.split("; ").find(|part| part.starts_with(SKIPPED))
 }
@@ -96,14 +98,30 @@ impl Refusals {
         Ok(ended)
     }
 
-    /// What the status says about them, if there are any.
-    pub(super) fn warning(&self) -> Option<String> {
+    /// What the status says about these objects, and about the other requests that were refused in a pass. With a
+    /// `table`, that is only what concerns it.
+    pub(super) fn warnings(&self, report: &Report, table: Option<Table>) -> Vec<String> {
+        let mut warnings = Vec::new();
+        let is_in = |key: &str, table| key.split('/').any(|part| layout::roots(table).any(|root| root == part));
         let reasons = self.reasons.borrow();
-        let names: Vec<&str> = reasons.keys().take(NAMES_MAX).map(String::as_str).collect();
-        let more = match reasons.len() - names.len() {
-            0 => String::new(),
-            count => format!(" and {count} more"),
-        };
-        (!names.is_empty()).then(|| format!("{SKIPPED}: {}{more}", names.join(", ")))
+        let keys: Vec<&str> =
+            reasons.keys().map(String::as_str).filter(|key| table.is_none_or(|table| is_in(key, table))).collect();
+        if !keys.is_empty() {
+            let (named, others) = keys.split_at(keys.len().min(NAMES_MAX));
+            let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+            warnings.push(format!("{SKIPPED} to deliver, as it does archived objects: {}{more}", named.join(", ")));
+        }
+        let is_wanted = |of: Table, error: &Error| table.is_none_or(|table| table == of) && is_refused_request(error);
+        warnings.extend(report.describe_first_error(is_wanted).map(|error| format!("{SKIPPED}: {error}")));
+        warnings
+    }
+}
+
+/// True if the store works, but has refused a request that is no read of an object, such as a delete under a lock.
+pub(super) fn is_refused_request(error: &Error) -> bool {
+    match error {
+        Error::Export(cause) => is_refused_request(cause),
+        Error::Store(cause) => ErrorClass::from(cause) == ErrorClass::Refused,
+        _ => false,
     }
 }

@@ -45,6 +45,12 @@ impl Report {
             .map(move |(table, day, error)| format!("{} on {}: {}", table.name(), day.date(), words(error)))
     }
 
+    /// The line of [`Report::describe_errors`] for the first error that `is_wanted`.
+    pub(super) fn describe_first_error(&self, is_wanted: impl Fn(Table, &Error) -> bool) -> Option<String> {
+        let at = self.errors.iter().position(|(table, _, error)| is_wanted(*table, error))?;
+        self.describe_errors(|error| error.to_string()).nth(at)
+    }
+
     /// Records an error, unless the day has one already.
     pub(super) fn note_once(&mut self, table: Table, day: Day, error: Error) {
         if self.errors.iter().all(|(of, on, _)| (*of, *on) != (table, day)) {

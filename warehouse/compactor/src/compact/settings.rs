@@ -55,9 +55,18 @@ pub(super) struct Task<'t> {
     pub(super) cutoffs: Cutoffs,
     /// Rows to erase. Such a pass starts no other work.
     pub(super) erase: Option<&'t dyn RowFilter>,
+    /// True if objects stay for running queries before they are deleted. Only a command may skip that.
+    pub(super) waits: bool,
+    /// True if `cutoffs` lack the hours that the size cap takes, which the pass finds out later.
+    pub(super) awaits_cap: bool,
 }
 
 impl Task<'_> {
+    /// A task that erases nothing.
+    pub(super) fn new(mode: Mode, cutoffs: Cutoffs) -> Self {
+        Task { mode, cutoffs, erase: None, waits: mode == Mode::Background, awaits_cap: false }
+    }
+
     /// False in a dry run that needs no sizes. What the size cap deletes depends on objects that do not exist yet, so
     /// a dry run with a cap builds them in memory.
     pub(super) fn builds_objects(&self, settings: &Settings) -> bool {

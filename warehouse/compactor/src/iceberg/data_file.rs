@@ -8,13 +8,16 @@ use object_store::ObjectMeta;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct DataFile {
-    pub(super) key: String,
+pub(crate) struct DataFile {
+    pub(crate) key: String,
+    /// The key of its [link](super::links), which the manifest then names instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) link: Option<String>,
     pub(super) size: u64,
     /// Changes when a damaged object is repaired or restored.
     e_tag: Option<String>,
     /// The hour of its partition; `None` in the unknown partition.
-    pub(super) hour: Option<i64>,
+    pub(crate) hour: Option<i64>,
     /// The number of its rows; `None` if its footer cannot be decoded.
     pub(super) rows: Option<i64>,
     /// Its first and last time. They must be exact: Spark answers `min` and `max` with them.
@@ -29,6 +32,7 @@ impl DataFile {
     pub(super) fn from_contents(storage: &Storage, object: &Object, contents: Option<Contents>) -> DataFile {
         DataFile {
             key: storage.key(&object.meta.location).to_owned(),
+            link: None,
             size: object.meta.size,
             e_tag: object.meta.e_tag.clone(),
             hour: object.path.partition.hour().map(|hour| hour.0),
@@ -46,6 +50,11 @@ impl DataFile {
             times: footer.and_then(|footer| time_range(&footer, object.path.table.definition().time)),
             ..DataFile::from_contents(storage, object, None)
         })
+    }
+
+    /// The key of the file that engines open.
+    pub(crate) fn exported_key(&self) -> &str {
+        self.link.as_deref().unwrap_or(&self.key)
     }
 
     /// True if the object with its key is unchanged.

@@ -76,7 +76,7 @@ pub(super) fn encode_manifest(url: &str, schema: &TableSchema, files: &[DataFile
         let hour = file.hour.map(Hour);
         json!({"status": ADDED, "data_file": {
             "content": DATA,
-            "file_path": format!("{url}/{}", file.key),
+            "file_path": format!("{url}/{}", file.exported_key()),
             "file_format": "PARQUET",
             "partition": {"dt": hour.map(Hour::date), "hour": hour.map(Hour::of_day)},
             "record_count": file.rows.unwrap_or(UNKNOWN_COUNT),

@@ -6,10 +6,13 @@
 //! the only version that may introduce it. A file that a version does not use is therefore never needed again.
 mod avro;
 mod data_file;
+mod links;
 mod manifest;
 mod metadata;
 mod schema;
 
+pub(crate) use data_file::DataFile;
+pub(crate) use links::directory as link_directory;
 pub(crate) use manifest::ManifestFile;
 pub(crate) use schema::RECEIVED_AT;
 
@@ -18,7 +21,6 @@ use crate::layout::Day;
 use crate::read::FoundObjects;
 use crate::storage::{CONCURRENT_REQUESTS, Storage};
 use bytes::Bytes;
-use data_file::DataFile;
 use futures::{StreamExt, TryStreamExt, stream};
 use metadata::Metadata;
 use metlog_model::ddl::{ICEBERG_CURRENT_METADATA, ICEBERG_DIRECTORY};
@@ -32,6 +34,8 @@ use std::collections::{BTreeMap, HashMap};
 
 /// Holds the newest version's number, for engines that need no catalog.
 const VERSION_HINT: &str = "version-hint.text";
+/// Exists while the first version is being made. It sorts before the versions, so a listing has at least one of both.
+const FIRST_EXPORT: &str = "first-export.text";
 /// Versions beyond this many are kept only half as long, which is still the time that running queries are promised.
 const VERSIONS_MAX: usize = 100;
 /// Manifests wait for the commit, so that a failed export leaves none behind, until they have this many bytes.
@@ -71,7 +75,7 @@ pub(crate) struct Transaction {
     /// The table's location, relative to the warehouse.
     root: String,
     schema: TableSchema,
-    /// The files in `metadata/`, by name.
+    /// The files in `metadata/` and the links, by name.
     files: BTreeMap<String, ObjectMeta>,
     base: Version,
     /// Manifests that the commit stores, by name.
@@ -87,8 +91,8 @@ impl Files {
         self.0.is_empty()
     }
 
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().map(|file| file.key.as_str())
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &DataFile> {
+        self.0.iter()
     }
 }
 
@@ -121,9 +125,18 @@ impl Transaction {
         Ok(transaction)
     }
 
-    /// True if the table has never been exported.
-    pub(crate) fn is_first(&self) -> bool {
-        self.base.number == 0
+    /// True if the table has no version, and nobody has begun to make one.
+    pub(crate) fn is_unexported(&self) -> bool {
+        self.base.number == 0 && !self.files.contains_key(FIRST_EXPORT)
+    }
+
+    /// Tells other compactors that the first version is being made, before any object is looked up for it. One that
+    /// deletes objects either sees this and exports too, or has hidden them from that lookup already.
+    pub(crate) async fn announce_if_first(&self) -> Result<()> {
+        if self.is_unexported() {
+            self.storage.put(&self.key(FIRST_EXPORT), "metlog is writing the first version.\n".into()).await?;
+        }
+        Ok(())
     }
 
     /// False if the newest version's manifests cannot be used again.
@@ -168,20 +181,22 @@ impl Transaction {
 
     /// The newest version's files of a day, or of the unknown partition; `None` if their manifest cannot be read.
     pub(crate) async fn files(&self, day: Option<Day>) -> Result<Option<Files>> {
-        let Some(manifest) = self.manifests().iter().find(|it| it.day() == day) else {
-            return Ok(Some(Files::default()));
-        };
+        self.files_among(self.manifests(), day).await
+    }
+
+    async fn files_among(&self, manifests: &[ManifestFile], day: Option<Day>) -> Result<Option<Files>> {
+        let Some(manifest) = manifests.iter().find(|it| it.day() == day) else { return Ok(Some(Files::default())) };
         let stored = self.get(&manifest.name).await?;
         Ok(stored.and_then(|bytes| manifest::decode_manifest(&self.schema, &bytes)).map(Files))
     }
 
-    /// A day's manifest, with the objects that were `found`, and the old files of the hours that it `keeps`. It reads
-    /// only the footers of new objects.
+    /// A day's manifest, with the objects that were `found`, and the old files that it `keeps`. It reads only the
+    /// footers of new objects.
     pub(crate) async fn add_manifest(
         &mut self,
         day: Option<Day>,
         Files(old_files): Files,
-        keeps: &dyn Fn(Hour) -> bool,
+        keeps: &dyn Fn(&DataFile) -> bool,
         found: &FoundObjects,
         digest: Option<u32>,
     ) -> Result<Option<ManifestFile>> {
@@ -203,7 +218,10 @@ impl Transaction {
             }
         });
         let mut files: Vec<DataFile> = files.buffered(CONCURRENT_REQUESTS).try_collect().await?;
-        files.extend(old_files.iter().filter(|file| file.hour.map(Hour).is_some_and(keeps)).cloned());
+        if day.is_none() {
+            Box::pin(self.link_all(&mut files, &found.objects)).await?;
+        }
+        files.extend(old_files.iter().filter(|file| keeps(file)).cloned());
         files.sort_by_key(|file| file.hour);
         let (Some(first), Some(last)) = (files.first(), files.last()) else { return Ok(None) };
         let first = first.hour.map(Hour);
@@ -259,6 +277,10 @@ impl Transaction {
                 self.storage.put(&self.key(name), content).await?;
             }
         }
+        if self.files.contains_key(FIRST_EXPORT) {
+            // Once there is a version, the announcement means nothing, so it may also stay.
+            let _ = self.storage.delete(vec![self.storage.path(&self.key(FIRST_EXPORT))]).await;
+        }
         self.prune(keep_since, now).await
     }
 
@@ -289,7 +311,8 @@ impl Transaction {
         if is_newest { Ok((version, bytes)) } else { Err(Error::Conflict) }
     }
 
-    async fn prune(&self, keep_since: i64, now: i64) -> Result<()> {
+    /// Deletes the versions that were superseded before `keep_since`, and the files that only they use.
+    pub(crate) async fn prune(&self, keep_since: i64, now: i64) -> Result<()> {
         let versions = self.versions();
         let in_use_at = |time: i64| versions.iter().rposition(|version| version.created_at <= time).unwrap_or(0);
         let surplus = versions.len().saturating_sub(VERSIONS_MAX).min(in_use_at(keep_since.midpoint(now)));
@@ -307,12 +330,16 @@ impl Transaction {
             None => avro_version(name).is_some_and(|version| version <= kept.number) && !is_used(name),
         };
         let garbage = self.files.iter().filter(|(name, _)| is_garbage(name));
-        self.storage.delete(garbage.map(|(_, meta)| meta.location.clone()).collect()).await
+        let garbage = garbage.map(|(_, meta)| meta.location.clone()).collect();
+        // The old versions go last, so that the next commit tries again after a failure.
+        self.delete_links_before(&kept).await?;
+        self.storage.delete(garbage).await
     }
 
     async fn list(&mut self) -> Result<()> {
-        let listed = self.storage.list(&self.key("")).await?.into_iter();
-        self.files = listed.filter_map(|meta| Some((meta.location.filename()?.to_owned(), meta))).collect();
+        let listed = self.storage.list(&self.root).await?.into_iter();
+        let named = listed.filter_map(|meta| Some((meta.location.filename()?.to_owned(), meta)));
+        self.files = named.filter(|(name, meta)| self.storage.key(&meta.location) == self.key(name)).collect();
         Ok(())
     }
 
@@ -346,7 +373,8 @@ impl Transaction {
     }
 
     fn key(&self, name: &str) -> String {
-        format!("{}/metadata/{name}", self.root)
+        let directory = if links::version_in(name).is_some() { links::DIRECTORY } else { "metadata" };
+        format!("{}/{directory}/{name}", self.root)
     }
 
     fn location(&self) -> String {

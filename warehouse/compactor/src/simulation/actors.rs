@@ -42,10 +42,11 @@ pub(super) struct Model {
     strays: BTreeSet<Row>,
     /// Sent there again, perhaps after they had been moved. Other engines then count them twice until the next pass.
     pub(super) repeated_strays: BTreeSet<Row>,
-    /// Sent to an hour at least once, in an object that an erasure or a logger's retention may replace at any time.
-    replaceable: BTreeSet<Row>,
-    /// Sent there again. If the object had been replaced, other engines count them twice until the next pass.
-    pub(super) repeated_replaceable: BTreeSet<Row>,
+    /// Sent in one object with a secret at least once.
+    beside_secrets: BTreeSet<Row>,
+    /// Sent in that object again. An erasure cannot wait for a receipt, so it may have replaced the object. Other
+    /// engines then count these rows twice until the next pass.
+    pub(super) repeated_secret: BTreeSet<Row>,
     has_started_erasing: bool,
     /// True once faults have stopped.
     pub(super) is_settling: bool,
@@ -123,15 +124,13 @@ impl Run {
         model.has_started_erasing || self.settings.retention.values().any(|retention| !retention.owners.is_empty())
     }
 
-    /// Commits the first snapshot, without which nothing is released.
+    /// Commits the first snapshot, so that every pass has to keep one whole.
     pub(super) fn export_empty_table(&self) {
-        if self.exports {
-            let failure_rate = std::mem::take(&mut self.client.world().failure_rate);
-            let client = self.client.clone();
-            let compactor = Compactor::new(self.store(), Settings::default()).with_clock(move || client.world().now);
-            finish(compactor.with_export(watch::URL).run_tables(Mode::Complete, &[Table::Messages])).unwrap();
-            self.client.world().failure_rate = failure_rate;
-        }
+        let failure_rate = std::mem::take(&mut self.client.world().failure_rate);
+        let client = self.client.clone();
+        let compactor = Compactor::new(self.store(), Settings::default()).with_clock(move || client.world().now);
+        finish(compactor.with_export(watch::URL).run_tables(Mode::Complete, &[Table::Messages])).unwrap();
+        self.client.world().failure_rate = failure_rate;
     }
 
     /// Checks that no row was seen twice, all of `required` that may not be gone were seen, and none of `forbidden`.
@@ -160,7 +159,7 @@ impl Run {
             let may_repeat = |row: &Row| {
                 let model = self.model.borrow();
                 model.repeated_strays.contains(row)
-                    || (self.removes_rows(&model) && model.repeated_replaceable.contains(row))
+                    || (model.has_started_erasing && model.repeated_secret.contains(row))
             };
             seen.dedup_by(|row, earlier| row == earlier && may_repeat(row));
             self.check("another engine", seen, &stored, &erased);
@@ -188,9 +187,9 @@ impl Run {
         rows.iter().for_each(|row| objects.entry(path(listener, segment, row)).or_default().push(*row));
         let places: Vec<_> = objects.keys().map(|path| (path.table, path.partition)).collect();
         for (path, mut rows) in objects {
-            if rows.iter().any(|row| [SECRET, DEBUG].contains(&row.logger())) {
+            if rows.iter().any(|row| row.logger() == SECRET) {
                 let model = &mut *self.model.borrow_mut();
-                model.repeated_replaceable.extend(rows.iter().filter(|row| !model.replaceable.insert(**row)));
+                model.repeated_secret.extend(rows.iter().filter(|row| !model.beside_secrets.insert(**row)));
             }
             if self.has(Bug::ChangesBytes) && self.below(2) == 0 {
                 rows.reverse();
@@ -212,6 +211,13 @@ impl Run {
         pause().await;
         self.model.borrow_mut().journals[listener].stored += 1;
         Ok(())
+    }
+
+    /// Stores one more segment, which settles the listener's others. Its row is neither a secret nor a stray.
+    pub(super) async fn store_last_segment(&self, listener: usize) -> Result<()> {
+        let row = Row { id: 250 + 4 * listener as u8, age: (Hour::of(self.now()).0 - FIRST_HOUR.0) as u8 };
+        self.model.borrow_mut().journals[listener].segments.push(vec![row]);
+        self.store_segment(listener, false).await
     }
 
     /// Stores other rows under the name of an original that is gone.

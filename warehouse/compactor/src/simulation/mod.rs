@@ -95,6 +95,8 @@ enum Bug {
     ChangesBytes,
     /// Half the compactors delete objects without exporting first.
     UnexportedDeletes,
+    /// A compactor does not say that it is making a table's first version.
+    UnannouncedFirstExport,
     /// Readers count an hour from its own tally and from that of its day.
     OverlappingTallies,
 }
@@ -246,6 +248,10 @@ async fn settle(run: &Run) -> crate::Result<()> {
         run.store_segment(listener, false).await?;
     }
     run.reuse_segment();
+    // A logger's expired rows stay in the table for as long as their segment is a listener's last.
+    for listener in (0..LISTENERS).filter(|_| !run.settings.retention["messages"].owners.is_empty()) {
+        run.store_last_segment(listener).await?;
+    }
     run.client.world().now += HOUR;
     let expired_by = run.client.world().now;
     let mut is_complete = run.compact(Mode::Complete, 1).await?;
@@ -254,7 +260,7 @@ async fn settle(run: &Run) -> crate::Result<()> {
     is_complete &= run.compact(Mode::Background, 1).await?;
     run.query(true, false).await?;
     run.model.borrow_mut().repeated_strays.clear();
-    run.model.borrow_mut().repeated_replaceable.clear();
+    run.model.borrow_mut().repeated_secret.clear();
     run.check_directory();
     let world = run.client.world();
     let mut model = run.model.borrow_mut();
@@ -270,11 +276,14 @@ async fn settle(run: &Run) -> crate::Result<()> {
     let replacement = world.below("messages/").find(|(meta, _)| meta.location.as_ref().contains("metlog.merged"));
     let replaces = run.is_new || run.settings.replace_after.is_some() || run.removes_rows(&model);
     problems.extend(replacement.filter(|_| !replaces).map(|_| "originals were replaced unasked".to_owned()));
+    let is_dead = |row| run.is_expired(row, expired_by) || model.erased.contains(&row);
     for (meta, bytes) in world.below("messages/").chain(world.below("merged/")) {
-        let is_dead = |row| run.is_expired(row, expired_by) || model.erased.contains(&row);
         if bytes[0] != 0 || rows::decode(bytes).any(is_dead) {
             problems.insert(format!("{} is left", meta.location));
         }
+    }
+    for (meta, bytes) in world.below("iceberg/messages/links/").filter(|(_, bytes)| bytes[0] == 0) {
+        problems.extend(rows::decode(bytes).any(is_dead).then(|| format!("{} is left", meta.location)));
     }
     model.violations.extend(problems);
     Ok(())
@@ -288,7 +297,10 @@ fn finish<T>(process: impl Future<Output = T>) -> T {
 
 fn simulate(seed: u64, bug: Option<Bug>) -> actors::Model {
     let run = start(seed, bug);
-    run.export_empty_table();
+    // In the other runs that export, the first version races with the passes that delete.
+    if run.exports && (bug.is_some() || seed % 17 < 5) {
+        run.export_empty_table();
+    }
     interleave(&run);
     let result = finish(settle(&run));
     run.count("reads of splits", run.client.world().split_reads);

@@ -181,3 +181,44 @@ fn stalled_query_is_exact_or_fails_when_rows_move() {
     }
     assert!(failures > 0);
 }
+
+/// The first export stalls after some of its requests, while another compactor replaces what it has found. Returns the
+/// files that a snapshot has named in vain.
+fn simulate_first_export(requests: u64, bug: Option<Bug>) -> Vec<String> {
+    let mut run = start(0, bug);
+    run.settings = Settings::default();
+    run.exports = true;
+    run.client.world().stop_faults();
+    finish(store_segments(&run));
+    run.client.world().now += 2 * HOUR;
+    // Without memory it merges nothing, and so exports the originals.
+    let mut compactor = run.compactor().without_replacement().with_memory(0);
+    let mut first = compactor.run_tables(Mode::Complete, &[Table::Messages]).boxed_local();
+    let mut is_running = true;
+    while is_running && run.client.world().below("iceberg/").next().is_none() {
+        is_running = (&mut first).now_or_never().is_none();
+    }
+    for _ in 0..requests {
+        is_running = is_running && (&mut first).now_or_never().is_none();
+    }
+
+    run.settings.replace_after = Some(Duration::ZERO);
+    let mut replacer = run.compactor();
+    let mut second = replacer.run_tables(Mode::Complete, &[Table::Messages]).boxed_local();
+    let is_original = |key: &str| key.starts_with("messages/dt=20") && key.contains("/web");
+    while !run.client.world().deleted.iter().any(|path| is_original(path.as_ref())) {
+        assert!((&mut second).now_or_never().is_none(), "nothing was replaced");
+    }
+    if is_running {
+        finish(&mut first).unwrap();
+    }
+    run.client.world().watch.missing_files.clone()
+}
+
+#[test]
+fn stalled_first_export_is_whole_only_because_it_announces_itself() {
+    for requests in 0..SEEDS {
+        assert_eq!(simulate_first_export(requests, None), [""; 0], "{requests} requests");
+    }
+    assert!((0..SEEDS).any(|requests| !simulate_first_export(requests, Some(Bug::UnannouncedFirstExport)).is_empty()));
+}

@@ -81,6 +81,7 @@ impl World {
         self.watch.see(&self.objects, &key, bytes.as_ref());
         match bytes.map(|bytes| tamper(self.bug, &key, bytes)) {
             Some(_) if self.bug == Some(Bug::UnannouncedGuards) && key.contains("_metlog.merged") => (),
+            Some(_) if self.bug == Some(Bug::UnannouncedFirstExport) && key.contains("first-export") => (),
             Some(_) if self.bug == Some(Bug::NoGuards) && key.contains("guard") => (),
             None if self.bug == Some(Bug::KeepsCopies) && key.starts_with("merged/") => (),
             None if self.bug == Some(Bug::KeepsDailyObjects) && key.contains(".daily-") => (),

@@ -34,7 +34,8 @@ impl Watch {
             self.released += u64::from(self.ever_exported.remove(key));
             return;
         };
-        let has_rows = key.starts_with("messages/") || key.starts_with("merged/messages/");
+        let has_rows =
+            ["messages/", "merged/messages/", "iceberg/messages/links/"].iter().any(|it| key.starts_with(it));
         if has_rows
             && bytes.first() == Some(&0)
             && self.first_bytes.entry(key.to_owned()).or_insert(bytes.clone()) != bytes

@@ -179,6 +179,14 @@ proptest! {
 }
 
 #[tokio::test]
+async fn objects_without_an_hour_are_measured_as_the_one_piece_that_their_rows_become() {
+    let segments = [vec![3, 46, 28, 19], vec![17, 21, 24], vec![46, 5, 34, 24]];
+    for percent in [99, 80] {
+        check_cap(segments.clone().map(|ages| (Segment::Unpartitioned(ages), 3_000)).into(), percent).await;
+    }
+}
+
+#[tokio::test]
 async fn old_import_loses_its_oldest_rows_and_their_index_entries() {
     for (warehouse, table) in Warehouse::both().into_iter().zip([Table::Messages, Table::Spans]) {
         warehouse.store_aged(table, 1..=3, 200).await;

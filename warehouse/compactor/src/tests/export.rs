@@ -13,6 +13,7 @@ use std::time::Duration;
 const URL: &str = "s3://bucket/my%20logs/";
 const LOCATION: &str = "s3://bucket/my logs/";
 const METADATA: &str = "iceberg/messages/metadata";
+const LINKS: &str = "iceberg/messages/links";
 
 fn keep_hours(hours: u64) -> Settings {
     let retention = Retention { default: Some(Duration::from_secs(hours * 3_600)), ..Retention::default() };
@@ -73,14 +74,19 @@ impl Warehouse {
         payloads
     }
 
-    async fn is_exported(&self, key: &str) -> bool {
+    /// The keys of a version's data files.
+    async fn files_of(&self, version: u64) -> Vec<String> {
         let mut paths = Vec::new();
-        for url in self.manifest_urls(0).await {
+        for url in self.manifest_urls(version).await {
             for entries in self.avro(&url).await {
                 paths.extend(strings(&RecordBatch::from(entries["data_file"].as_struct()), "file_path"));
             }
         }
-        paths.contains(&format!("{LOCATION}{key}"))
+        paths.iter().map(|path| path.strip_prefix(LOCATION).unwrap().to_owned()).collect()
+    }
+
+    async fn is_exported(&self, key: &str) -> bool {
+        self.files_of(0).await.iter().any(|file| file == key)
     }
 
     /// What engines read, whether they follow the hint or the copy of the newest metadata.
@@ -118,7 +124,7 @@ async fn follows_merging_replacing_erasure_and_retention() {
 
         warehouse.export(Mode::Background, &keep_hours(24)).await;
         assert_eq!(warehouse.exported().await, ["d", "e", "f"]);
-        warehouse.export(Mode::Background, &Settings { max_bytes: Some(1), ..Settings::default() }).await;
+        warehouse.export(Mode::Complete, &Settings { max_bytes: Some(1), ..Settings::default() }).await;
         assert_eq!(warehouse.exported().await, warehouse.payloads().await);
         assert!(warehouse.payloads().await.is_empty());
     }
@@ -167,6 +173,131 @@ async fn object_leaves_the_snapshot_half_an_hour_before_it_is_deleted() {
             assert_eq!(warehouse.exported().await, expected, "{case} {minutes}");
             assert_eq!(warehouse.keys("messages").await.contains(&key), exists, "{case} {minutes}");
         }
+    }
+}
+
+/// Checks that background passes leave a version readable for half an hour, and then delete its oldest file.
+async fn check_wait(warehouse: &Warehouse, compactor: impl Fn() -> Compactor, before: &[&str], after: &[&str]) {
+    let version = warehouse.version().await;
+    let files = warehouse.files_of(version).await;
+    for minutes in [0, 5, 29, 31] {
+        warehouse.ahead.set(minutes * MINUTE);
+        let report = compactor().run_tables(Mode::Background, &[Table::Messages]).await.unwrap();
+        assert!(report.errors.is_empty(), "{report:?}");
+        assert_eq!(warehouse.exported().await, after, "{minutes}");
+        if minutes < 30 {
+            assert_eq!(warehouse.payloads_of(version).await, before, "{minutes}");
+        }
+    }
+    assert_eq!(warehouse.glob("messages", "payload").await, after);
+    let keys = warehouse.keys("").await;
+    assert!(!keys.contains(&files[0]), "{files:?}");
+}
+
+/// Exports one old and one new message. The size cap in the result has room only for the new one.
+async fn fill_beyond_cap(warehouse: &Warehouse) -> Settings {
+    warehouse.store(50, "app", &["old"]).await;
+    warehouse.store(5, "app", &["new"]).await;
+    let report = warehouse.exporter(&Settings::default()).run_tables(Mode::Complete, &[Table::Messages]).await;
+    Settings { max_bytes: Some(report.unwrap().status.tables["messages"].bytes - 1), ..Settings::default() }
+}
+
+#[tokio::test]
+async fn size_cap_waits_for_running_queries_and_takes_no_more_meanwhile() {
+    for warehouse in Warehouse::both() {
+        let capped = fill_beyond_cap(&warehouse).await;
+        check_wait(&warehouse, || warehouse.exporter(&capped), &["new", "old"], &["new"]).await;
+    }
+}
+
+#[tokio::test]
+async fn hour_returns_to_the_snapshot_if_the_size_cap_is_raised_while_it_waits() {
+    let warehouse = Warehouse::remote();
+    let capped = fill_beyond_cap(&warehouse).await;
+    warehouse.export(Mode::Background, &capped).await;
+    assert_eq!(warehouse.exported().await, ["new"]);
+    warehouse.ahead.set(HOUR);
+    warehouse.export(Mode::Background, &Settings { max_bytes: Some(1 << 30), ..capped }).await;
+    assert_eq!(warehouse.exported().await, ["new", "old"]);
+}
+
+#[tokio::test]
+async fn retention_by_logger_waits_for_running_queries_on_a_low_disk() {
+    let warehouse = Warehouse::local();
+    warehouse
+        .store_rows(Table::Messages, messages(&["app", "debug"].map(|it| (warehouse.hours_ago(50), it, it))))
+        .await;
+    warehouse.store(5, "app", &["new"]).await;
+    warehouse.export(Mode::Complete, &Settings::default()).await;
+    let debug = Retention { default: None, owners: [("debug".to_owned(), Duration::from_secs(3_600))].into() };
+    let settings = Settings { retention: [("messages".to_owned(), debug)].into(), ..Settings::default() };
+    let cramped = || {
+        let mut compactor = warehouse.exporter(&settings);
+        compactor.context.limits.free_bytes_min = u64::MAX;
+        compactor
+    };
+    check_wait(&warehouse, cramped, &["app", "debug", "new"], &["app", "new"]).await;
+}
+
+#[tokio::test]
+async fn rows_that_move_or_expire_out_of_the_unknown_partition_stay_for_running_queries() {
+    for (settings, after) in [(Settings::default(), &["new", "old"][..]), (keep_hours(24), &["new"])] {
+        for warehouse in Warehouse::both() {
+            let rows = [(warehouse.hours_ago(100), "app", "old"), (warehouse.hours_ago(5), "app", "new")];
+            warehouse.store_unpartitioned(&messages(&rows)).await;
+            warehouse.export(Mode::Background, &Settings::default()).await;
+            // Without the status, the next pass looks for expired rows that have no hour.
+            warehouse.delete("catalog/status.json").await;
+            let version = warehouse.version().await;
+            for minutes in [10, 39] {
+                warehouse.ahead.set(minutes * MINUTE);
+                warehouse.export(Mode::Background, &settings).await;
+                assert_eq!(warehouse.glob("messages", "payload").await, after);
+                assert_eq!(warehouse.exported().await, after);
+                assert_eq!(warehouse.payloads_of(version).await, ["new", "old"]);
+            }
+            warehouse.ahead.set(2 * HOUR);
+            warehouse.export(Mode::Background, &settings).await;
+            assert_eq!(warehouse.keys(LINKS).await, [""; 0]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn erasure_deletes_the_links_that_have_its_rows() {
+    for exports in [true, false] {
+        let warehouse = Warehouse::remote();
+        // The rows of future hours stay in the unknown partition.
+        warehouse
+            .store_unpartitioned(&messages(&["app", "secret"].map(|it| (warehouse.hours_ago(-100), it, it))))
+            .await;
+        warehouse.export(Mode::Complete, &Settings::default()).await;
+        assert_eq!(warehouse.glob(LINKS, "payload").await, ["app", "secret"]);
+        let settings = Settings::default();
+        let mut eraser = if exports { warehouse.exporter(&settings) } else { warehouse.compactor(&settings) };
+        eraser.erase(Table::Messages, &Logger("secret")).await.unwrap();
+        assert_eq!(warehouse.glob(LINKS, "payload").await, Vec::from_iter(exports.then_some("app")));
+    }
+}
+
+#[tokio::test]
+async fn snapshot_stays_readable_while_room_is_made_on_a_full_volume() {
+    let old = Retention { default: None, owners: [("old".to_owned(), Duration::from_secs(3_600))].into() };
+    let by_logger = Settings { retention: [("messages".to_owned(), old)].into(), ..Settings::default() };
+    for settings in [keep_hours(24), by_logger] {
+        let warehouse = Warehouse::local();
+        warehouse.store(72, "old", &["x", "y"]).await;
+        warehouse.store_unpartitioned(&messages(&[(warehouse.hours_ago(200_000), "old", "z")])).await;
+        warehouse.store(3, "app", &["a", "b"]).await;
+        warehouse
+            .export(Mode::Complete, &Settings { replace_after: Some(Duration::ZERO), ..Settings::default() })
+            .await;
+        // No pass gets as far as its own export.
+        let fail = async |_: &mut Compactor| Err(super::replacing::volume_is_full());
+        assert!(warehouse.exporter(&settings).with_room(None, fail).await.is_err());
+        assert_eq!(warehouse.glob("messages", "payload").await, ["a", "b"]);
+        assert_eq!(warehouse.exported().await, ["a", "b"]);
+        assert_eq!(warehouse.keys(LINKS).await, [""; 0]);
     }
 }
 

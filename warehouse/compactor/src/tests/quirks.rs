@@ -1,5 +1,6 @@
 //! Stores that deny deletes, respond with 403 for a missing object, or lose the response to a write.
 use super::*;
+use crate::{Role, refusal_warning};
 use async_trait::async_trait;
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -13,6 +14,8 @@ use std::time::Duration;
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Quirk {
     DeniesDeletes,
+    /// Denies deleting only the objects whose key contains this.
+    Locks(&'static str),
     ForbidsMissing,
     /// Also to objects that exist, if their key contains this.
     ForbidsReading(&'static str),
@@ -60,6 +63,11 @@ impl ObjectStore for Quirky {
     fn delete_stream(&self, paths: BoxStream<'static, Stored<Path>>) -> BoxStream<'static, Stored<Path>> {
         match self.1 {
             Quirk::DeniesDeletes => paths.map(|path| Err(denied(&path?))).boxed(),
+            Quirk::Locks(part) => {
+                let unless_locked =
+                    move |path: Path| if path.as_ref().contains(part) { Err(denied(&path)) } else { Ok(path) };
+                self.0.delete_stream(paths.map(move |path| unless_locked(path?)).boxed())
+            }
             _ => self.0.delete_stream(paths),
         }
     }
@@ -98,6 +106,40 @@ async fn merging_goes_on_where_nothing_can_be_deleted() {
     let report = at(300).run_in_turn(interval).await.unwrap().unwrap();
     assert_eq!((report.merged, warehouse.keys("catalog/leases").await.len()), (12, 2));
     assert!(report.status.error.unwrap().contains("403"));
+}
+
+#[tokio::test]
+async fn locked_object_is_named_as_refused_and_keeps_no_other_hour() {
+    let warehouse = Warehouse::remote();
+    // The two hours share a day, and a pass reaches the later one first.
+    let ages = if Hour::of(warehouse.hours_ago(50)).of_day() == 0 { [51, 52] } else { [50, 51] };
+    warehouse.store(ages[0], "app", &["locked"]).await;
+    warehouse.store(ages[1], "app", &["free"]).await;
+    let objects = Arc::new(Quirky(Arc::clone(&warehouse.store.objects), Quirk::Locks("web-000000000001.parquet")));
+    let settings = super::removal::keeping(Table::Messages, Some(24), &[]);
+    let status = warehouse.compactor_through(objects, &settings).run(Mode::Background).await.unwrap().status;
+    assert!(refusal_warning(&status).unwrap().contains("web-000000000001.parquet"), "{status:?}");
+    assert_eq!(warehouse.glob("messages", "payload").await, ["locked"]);
+}
+
+#[tokio::test]
+async fn status_names_what_the_store_has_refused_another_server() {
+    let warehouse = Warehouse::remote();
+    warehouse.store(3, "app", &["a", "b", "c"]).await;
+    let key = warehouse.keys("messages").await.remove(0);
+    let interval = Duration::from_secs(300);
+    for (turn, part) in [(1, "web-000000000001.parquet"), (2, "nothing")] {
+        let start = Hour::of(warehouse.started).start() + turn * 300 * SECOND;
+        let server = |quirk| compactor(&warehouse, quirk).with_role(Role::Server).with_clock(move || start);
+        // The holder of the pass is busy with another table, so the guest gets the messages.
+        let mut holder = server(Quirk::ForbidsReading("nothing"));
+        holder.run_tables_in_turn(interval, &[]).await.unwrap().unwrap();
+        let mut guest = server(Quirk::ForbidsReading(part));
+        let report = guest.run_tables_in_turn(interval, &[Table::Messages]).await.unwrap().unwrap();
+        assert_eq!(report.status.updated_at, 0);
+        let status = holder.run_tables_in_turn(interval, &[Table::Messages]).await.unwrap().unwrap().status;
+        assert_eq!(refusal_warning(&status).is_some_and(|warning| warning.contains(&key)), turn == 1, "{status:?}");
+    }
 }
 
 #[tokio::test]
@@ -163,7 +205,7 @@ async fn idle_turn_makes_few_writes_and_listings() {
     let now = std::rc::Rc::new(Cell::new(warehouse.now()));
     let clock = std::rc::Rc::clone(&now);
     let compactor = warehouse.compactor_through(objects, &Settings::default());
-    let mut server = compactor.with_role(crate::Role::Server).with_clock(move || clock.get());
+    let mut server = compactor.with_role(Role::Server).with_clock(move || clock.get());
     let mut turn = async || {
         now.set(now.get() + 300 * SECOND);
         let started = tokio::time::Instant::now();

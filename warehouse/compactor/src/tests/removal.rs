@@ -9,7 +9,7 @@ fn hours(count: u64) -> Duration {
     Duration::from_secs(count * 3_600)
 }
 
-fn keeping(table: Table, default: Option<u64>, owners: &[(&str, u64)]) -> Settings {
+pub(super) fn keeping(table: Table, default: Option<u64>, owners: &[(&str, u64)]) -> Settings {
     let owners = owners.iter().map(|(owner, keep)| ((*owner).to_owned(), hours(*keep))).collect();
     let retention = Retention { default: default.map(hours), owners };
     Settings { retention: [(table.name().to_owned(), retention)].into(), ..Settings::default() }
@@ -306,10 +306,54 @@ async fn erasure_reaches_a_waiting_copy_from_a_clock_that_is_ahead() {
     let warehouse = Warehouse::remote();
     let rows = ["app", "debug", "secret"].map(|logger| (warehouse.hours_ago(10), logger, logger));
     warehouse.store_rows(Table::Messages, messages(&rows)).await;
+    warehouse.store(0, "app", &["last"]).await;
     warehouse.ahead.set(120 * SECOND);
     warehouse.compact(Mode::Background, &keeping(Table::Messages, None, &[("debug", 5)])).await;
     warehouse.ahead.set(0);
     warehouse.compactor(&Settings::default()).erase(Table::Messages, &Logger("secret")).await.unwrap();
-    assert_eq!(warehouse.glob("messages", "payload").await, ["app"]);
-    assert_eq!(warehouse.payloads().await, ["app"]);
+    assert_eq!(warehouse.glob("messages", "payload").await, ["app", "last"]);
+    assert_eq!(warehouse.payloads().await, ["app", "last"]);
+}
+
+/// Stores two segments with a row of each logger, two days ago. The second is the listener's last.
+async fn store_two_mixed_segments(warehouse: &Warehouse) {
+    for segment in [1, 2] {
+        let rows = ["app", "debug", "trace"].map(|it| (warehouse.hours_ago(50), it, format!("{it} {segment}")));
+        warehouse.store_rows(Table::Messages, messages(&rows)).await;
+    }
+}
+
+#[tokio::test]
+async fn retention_hides_rows_of_a_listeners_last_segment_but_deletes_it_only_after_the_next() {
+    let warehouse = Warehouse::remote();
+    store_two_mixed_segments(&warehouse).await;
+    let settings = keeping(Table::Messages, None, &[("debug", 5)]);
+    warehouse.compact(Mode::Complete, &settings).await;
+    assert_eq!(warehouse.payloads().await, ["app 1", "app 2", "trace 1", "trace 2"]);
+    assert_eq!(warehouse.glob("messages", "payload").await, ["app 1", "app 2", "debug 2", "trace 1", "trace 2"]);
+    warehouse.compact(Mode::Background, &settings).await;
+    let manifests = warehouse.keys("catalog/messages").await;
+    warehouse.compact(Mode::Background, &settings).await;
+    assert_eq!(warehouse.keys("catalog/messages").await, manifests, "a waiting hour costs no commits");
+
+    // Neither a further rule nor the loss of the copy leaves expired rows in sight.
+    let settings = keeping(Table::Messages, None, &[("debug", 5), ("trace", 5)]);
+    for _ in 0..2 {
+        warehouse.compact(Mode::Complete, &settings).await;
+        assert_eq!(warehouse.payloads().await, ["app 1", "app 2"]);
+        warehouse.delete_all("merged").await;
+    }
+    warehouse.store(0, "app", &["next"]).await;
+    warehouse.compact(Mode::Complete, &settings).await;
+    assert_eq!(warehouse.glob("messages", "payload").await, ["app 1", "app 2", "next"]);
+}
+
+#[tokio::test]
+async fn erasure_reaches_expired_rows_that_wait_in_a_listeners_last_segment() {
+    let warehouse = Warehouse::remote();
+    store_two_mixed_segments(&warehouse).await;
+    warehouse.compact(Mode::Complete, &keeping(Table::Messages, None, &[("debug", 5)])).await;
+    let report = warehouse.compactor(&Settings::default()).erase(Table::Messages, &Logger("debug")).await.unwrap();
+    assert!(report.errors.is_empty(), "{report:?}");
+    assert_eq!(warehouse.glob("messages", "payload").await, ["app 1", "app 2", "trace 1", "trace 2"]);
 }

@@ -218,7 +218,7 @@ async fn joined_spans_are_located_by_their_originals() {
     assert_eq!(strings(&warehouse.get(&joined.meta.location).await, "name"), ["a", "b", "c", "d"]);
 }
 
-fn volume_is_full() -> Error {
+pub(super) fn volume_is_full() -> Error {
     let source = std::io::Error::from(ErrorKind::StorageFull).into();
     object_store::Error::Generic { store: "test", source }.into()
 }
@@ -268,6 +268,20 @@ async fn retention_the_cap_and_erasure_delete_before_they_write_on_a_full_volume
             assert!(!warehouse.glob("merged/messages", "payload").await.contains(&"x".to_owned()), "{case}");
         }
     }
+}
+
+#[tokio::test]
+async fn source_that_returns_is_moved_beside_what_was_deleted_from_a_full_volume() {
+    let warehouse = Warehouse::local();
+    let imported = messages(&[(warehouse.hours_ago(72), "app", "a")]);
+    warehouse.store_unpartitioned(&imported).await;
+    warehouse.store(72, "old", &["x"]).await;
+    warehouse.compact(Mode::Complete, &Settings::default()).await;
+    warehouse.segment.set(0);
+    warehouse.store_unpartitioned(&imported).await;
+    let filler = warehouse.keys_hours_ago(72).await.pop().unwrap();
+    with_full_volume(&warehouse, &super::removal::keeping(Table::Messages, None, &[("old", 24)]), None, &filler).await;
+    warehouse.assert_has(&["a"]).await;
 }
 
 #[tokio::test]

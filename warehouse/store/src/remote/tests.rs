@@ -191,6 +191,8 @@ async fn errors_fall_into_three_classes() {
         ("403-AccessDenied", ErrorClass::Refused),
         ("409-BlobArchived", ErrorClass::Refused),
         ("400-KMS.DisabledException", ErrorClass::Refused),
+        ("400-CloudKmsDisabledKey", ErrorClass::Refused),
+        ("403-UserProjectAccountProblem", ErrorClass::Failing),
         ("403-InvalidAccessKeyId", ErrorClass::Failing),
         ("400-ExpiredToken", ErrorClass::Failing),
         ("401-Unauthorized", ErrorClass::Failing),

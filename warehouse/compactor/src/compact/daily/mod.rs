@@ -61,6 +61,7 @@ impl DailyBuilder<'_> {
             self.outlines.days.keys().copied().filter(|(of, _)| tables.contains(of)).collect();
         days.sort_by_key(|(_, day)| std::cmp::Reverse(*day));
         let total: u64 = status.tables.values().map(|table| table.bytes).sum();
+        let total = total.saturating_sub(self.outlines.released_bytes());
         let others = total.saturating_sub(days.iter().map(|key| self.stored_bytes(*key)).sum());
         // Daily objects get only what the rows leave, so they never cost history.
         let mut room = self.context.settings.max_bytes.map_or(u64::MAX, |max_bytes| max_bytes.saturating_sub(others));

@@ -85,6 +85,7 @@ impl TallyBuilder<'_> {
     fn room(&self, status: &WarehouseStatus) -> u64 {
         let Some(max_bytes) = self.context.settings.max_bytes else { return u64::MAX };
         let total: u64 = status.tables.values().map(|table| table.bytes).sum();
+        let total = total.saturating_sub(self.outlines.released_bytes());
         let daily = self.outlines.days.values().flat_map(|outline| outline.head.daily.values());
         max_bytes.saturating_sub(total.saturating_sub(daily.map(StoredDaily::bytes).sum()))
     }

@@ -16,6 +16,7 @@ use super::crashes::Step;
 use super::export::Release;
 use super::garbage::{Collect, Garbage, tidy};
 use super::merge::UncommittedCopy;
+use super::refusals::is_refused_request;
 use super::report::Report;
 use super::settings::{Mode, Task};
 use crate::catalog::{self, CLOCK_LEAD_MICROS, Expired, HourState, Manifest, Merged, State, Versions};
@@ -320,8 +321,15 @@ impl<'j> DayJob<'j> {
         for (hour, action) in actions {
             self.turn_to(hour);
             Box::pin(self.rescuer().keep_unique_rows(&manifest, hour, &action)).await?;
-            self.act(hour, action, manifest.hour(hour)).await?;
-            acted.push(hour);
+            match self.act(hour, action, manifest.hour(hour)).await {
+                Ok(()) => acted.push(hour),
+                // An object under a lock must not keep the other hours.
+                Err(error) if is_refused_request(&error) => {
+                    self.report.note_once(self.table, self.day, error);
+                    queue.remove(&hour);
+                }
+                Err(error) => return Err(error),
+            }
         }
         Ok(acted)
     }

@@ -62,7 +62,7 @@ impl DayJob<'_> {
     }
 
     fn finish_replacing(&mut self, state: &mut HourState, hour: Hour, sizes: &mut Sizes) {
-        for merged in state.merged.iter_mut().filter(|merged| merged.state == State::Replacing) {
+        for merged in state.merged.iter_mut().filter(|merged| merged.state == State::Replacing && !merged.is_held) {
             let before = sizes.len();
             for path in merged.cover.paths(self.table, hour) {
                 sizes.remove(&path);

@@ -15,6 +15,7 @@ use crate::error::{Error, Result};
 use crate::layout;
 use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
+use metlog_model::time::Hour;
 use metlog_runtime::boxed;
 use std::time::Duration;
 
@@ -61,7 +62,7 @@ impl Compactor {
         self.context.check_clock(Mode::Complete).await?;
         self.forget_refusals(Mode::Complete).await?;
         let mut report = Report::default();
-        let task = Task { mode: Mode::Complete, cutoffs: Cutoffs::none(table), erase: Some(filter) };
+        let task = Task { erase: Some(filter), ..Task::new(Mode::Complete, Cutoffs::none(table)) };
         for attempt in 1..=ATTEMPTS_MAX {
             match Box::pin(self.erase_objects(&task, table, &mut report)).await {
                 Err(Error::Conflict | Error::Moved(_)) if attempt < ATTEMPTS_MAX => report.errors.clear(),
@@ -78,6 +79,9 @@ impl Compactor {
             Box::pin(self.note_checker().enter_notes(notes, true, &mut report)).await;
         }
         self.exporter().export(table, &task.cutoffs, &mut report).await;
+        if let Err(error) = self.exporter().delete_unused_links(table).await {
+            report.errors.push((table, Hour::of(self.context.now()).into(), error));
+        }
         self.context.report_refusals(&mut report);
         self.context.storage.remove_temporary_files(Duration::ZERO);
         Ok(report)

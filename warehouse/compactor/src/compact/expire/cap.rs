@@ -2,7 +2,7 @@
 //!
 //! Bytes count only if moving that hour can free them, or else something out of reach would cost all history. Copies
 //! go with their hour and no sooner: rows always grow back to the cap, so in the end no hour would have a copy.
-use super::remaining::remaining_rows;
+use super::remaining::{PieceSizes, remaining_rows};
 use crate::codec::prune_index;
 use crate::compact::context::Context;
 use crate::compact::outlines::Outlines;
@@ -239,8 +239,8 @@ impl CapPlanner<'_> {
 
     /// The size of the warehouse without the rows before `floor`, and without those from `end` on.
     ///
-    /// An object that would lose only some of its rows is rewritten in memory: rows differ too much for an estimate,
-    /// and one that is too high would delete hours for nothing. An object that has changed meanwhile counts as empty.
+    /// Objects that would lose only some of their rows are rewritten in memory, just as the pass would store them: an
+    /// estimate that is too high deletes hours for nothing. An object that has changed meanwhile counts as empty.
     async fn size(&self, inventory: &Inventory, floor: Option<Hour>, end: Hour, report: &mut Report) -> Result<u64> {
         let kept: Range<Hour> = floor.unwrap_or(Hour(0))..end;
         let outside = |table: Table| self.context.cutoffs(table, kept.start.start()).until(end.start());
@@ -252,25 +252,35 @@ impl CapPlanner<'_> {
             }
         }
         let mut unpartitioned_spans = BTreeSet::new();
-        for (object, hours) in &inventory.unpartitioned {
-            let outside = outside(object.path.table);
-            let meta = &object.meta;
-            let size = if hours.range(kept.clone()).all(|hour| outside.expires_all(*hour)) {
-                0
-            } else if hours.iter().all(|hour| kept.contains(hour) && outside.rules(*hour).is_none()) {
-                meta.size
-            } else {
-                let Some(content) = self.context.get_unless_refused(&meta.location).await? else { continue };
-                match remaining_rows(self.context, object, content, &outside, report)? {
-                    Some(rest) if rest.rows > 0 => rest.object.len() as u64,
-                    None if !report.unreadable.contains(&object.path.key()) => meta.size,
-                    _ => 0,
+        for objects in inventory.unpartitioned.chunk_by(|(a, _), (b, _)| a.path.table == b.path.table) {
+            let table = objects[0].0.path.table;
+            let outside = outside(table);
+            let mut pieces = PieceSizes::new(self.context, table);
+            for (object, hours) in objects {
+                let meta = &object.meta;
+                if hours.range(kept.clone()).all(|hour| outside.expires_all(*hour)) {
+                    pieces.add_source(meta.size, None)?;
+                    continue;
                 }
-            };
-            bytes += size;
-            if size > 0 && layout::has_traces(object.path.table) {
-                unpartitioned_spans.insert((object.path.listener.as_str(), object.path.segment));
+                if hours.iter().all(|hour| kept.contains(hour) && outside.rules(*hour).is_none()) {
+                    bytes += meta.size;
+                } else {
+                    let Some(content) = self.context.get_unless_refused(&meta.location).await? else { continue };
+                    match remaining_rows(self.context, object, content, &outside, report)? {
+                        Some(rest) if rest.rows > 0 => pieces.add_source(meta.size, Some(rest.object))?,
+                        Some(_) => {
+                            pieces.add_source(meta.size, None)?;
+                            continue;
+                        }
+                        None if report.unreadable.contains(&object.path.key()) => continue,
+                        None => bytes += meta.size,
+                    }
+                }
+                if layout::has_traces(table) {
+                    unpartitioned_spans.insert((object.path.listener.as_str(), object.path.segment));
+                }
             }
+            bytes += pieces.finish()?;
         }
         let expired = outside(Table::Spans);
         let is_kept =

@@ -15,7 +15,7 @@ use super::report::Report;
 use super::settings::Task;
 use super::soundness::CopyChecker;
 use super::traces::note_traces;
-use crate::catalog::{HourState, Manifest, State};
+use crate::catalog::{Cover, HourState, Manifest, State};
 use crate::codec::RowFilter;
 use crate::error::{Error, Result};
 use crate::layout::{Day, MergedId};
@@ -50,16 +50,31 @@ impl Expirer<'_> {
             _ if objects.is_empty() => Ok(Due::Nothing),
             Removal::Nothing => Ok(Due::Nothing),
             Removal::WholeHour => {
-                state.merged.retain(|merged| merged.state != State::Copy);
+                state.merged.retain(|merged| merged.state != State::Copy && !merged.is_held_back());
                 state.merged.iter_mut().for_each(|merged| merged.sides.clear());
+                state.checked_rules = None;
                 Ok(Due::WholeHour)
             }
-            // The hour is read again once the inputs are gone.
-            Removal::MatchingRows if state.merged.iter().any(|it| it.state == State::Replacing && it.is_filtered) => {
-                Ok(Due::Nothing)
+            Removal::MatchingRows => {
+                Box::pin(self.end_holds_for_erasure(state, objects)).await?;
+                // The hour is read again once the inputs are gone.
+                if state.merged.iter().any(|it| it.state == State::Replacing && it.is_filtered && !it.is_held) {
+                    return Ok(Due::Nothing);
+                }
+                self.find_rows(manifest, hour, objects).await
             }
-            Removal::MatchingRows => self.find_rows(manifest, hour, objects).await,
         }
+    }
+
+    /// Lets the copies that are held back replace their inputs, if those have rows to erase. Queries do not read such
+    /// inputs, so nothing else would find the rows that have also expired.
+    async fn end_holds_for_erasure(&mut self, state: &mut HourState, objects: &[Listed]) -> Result<()> {
+        let Some(filter) = self.task.erase else { return Ok(()) };
+        for merged in state.merged.iter_mut().filter(|merged| merged.is_held_back()) {
+            let inputs = merged.inputs_in(objects).map(|input| input.meta.clone()).collect();
+            merged.is_held = self.context.count_rows(self.table, inputs, filter, self.report).await? == 0;
+        }
+        Ok(())
     }
 
     async fn find_rows(&mut self, manifest: &mut Manifest, hour: Hour, objects: &[Listed]) -> Result<Due> {
@@ -119,6 +134,10 @@ impl Expirer<'_> {
         let itself = vec![input(meta, Some(merged.cover.clone()), rows)];
         match merged.state {
             State::Replaced => return Ok(itself),
+            State::Replacing if merged.is_held => {
+                let own = Cover::from_iter([&merged.id.path(self.table, hour)]);
+                return Ok(vec![input(meta, Some(merged.cover.union(&own)), rows)]);
+            }
             // Its turn comes when it is in the table.
             State::Replacing => return Ok(Vec::new()),
             State::Copy => (),

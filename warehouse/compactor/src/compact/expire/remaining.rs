@@ -1,10 +1,12 @@
-//! Tells what would be left of an object after an erasure or retention.
+//! Tells what would be left of objects after an erasure or retention.
 use crate::codec::{Rewritten, RowFilter};
 use crate::compact::context::Context;
+use crate::compact::policy::MOVE_BYTES;
 use crate::compact::report::Report;
 use crate::error::Result;
 use crate::storage::Listed;
 use bytes::Bytes;
+use metlog_model::table::Table;
 
 /// An object without its matching rows.
 pub(in crate::compact) struct RemainingRows {
@@ -25,4 +27,45 @@ pub(in crate::compact) fn remaining_rows(
     let Some(erased_rows @ 1..) = context.skip_unreadable(&listed.meta, count, report)? else { return Ok(None) };
     let Rewritten { object, rows } = context.codec.erase(&listed.path, bytes, filter)?;
     Ok(Some(RemainingRows { object, rows, erased_rows }))
+}
+
+/// Adds up the objects that removing rows from the unknown partition leaves. Each move puts the remaining rows of all
+/// its sources into one piece, which is smaller than those would be apart.
+pub(super) struct PieceSizes<'a> {
+    context: &'a Context,
+    table: Table,
+    /// The size of the current move's sources, and their remaining rows.
+    source_bytes: u64,
+    remains: Vec<Bytes>,
+    /// The size of the pieces of earlier moves.
+    piece_bytes: u64,
+}
+
+impl PieceSizes<'_> {
+    pub(super) fn new(context: &Context, table: Table) -> PieceSizes<'_> {
+        PieceSizes { context, table, source_bytes: 0, remains: Vec::new(), piece_bytes: 0 }
+    }
+
+    /// Adds a source of this size, with its remaining rows if it has any.
+    pub(super) fn add_source(&mut self, size: u64, remains: Option<Bytes>) -> Result<()> {
+        self.source_bytes += size;
+        self.remains.extend(remains);
+        if self.source_bytes >= MOVE_BYTES { self.end_move() } else { Ok(()) }
+    }
+
+    fn end_move(&mut self) -> Result<()> {
+        self.source_bytes = 0;
+        if !self.remains.is_empty() {
+            for piece in self.context.codec.split(self.table, std::mem::take(&mut self.remains), Vec::new())? {
+                self.piece_bytes += piece?.object.len() as u64;
+            }
+        }
+        Ok(())
+    }
+
+    /// The size of all pieces.
+    pub(super) fn finish(mut self) -> Result<u64> {
+        self.end_move()?;
+        Ok(self.piece_bytes)
+    }
 }

@@ -124,7 +124,9 @@ impl Mover<'_> {
     /// With the `view` of a repeated move, leaves out the rows that a piece's hour has, or that were erased from it.
     async fn rows_to_add(&self, view: Option<&TableView>, path: &ObjectPath, piece: Bytes) -> Result<Option<Bytes>> {
         let Some((view, hour)) = view.zip(path.partition.hour()) else { return Ok(Some(piece)) };
-        let found = view.find(&[path.partition]).await?;
+        let mut found = view.find(&[path.partition]).await?;
+        // The pass records what was deleted to make room only after its moves.
+        found.losses.retain(|loss| !self.freed.contains(&self.context.storage.path(&loss.path.key())));
         let rows =
             rows_of(self.context, path.table, found.objects.into_iter().map(|object| object.meta).collect()).await?;
         let rows = with_erased(&self.context.storage, rows, path.table, hour).await?;

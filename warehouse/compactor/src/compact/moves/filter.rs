@@ -3,13 +3,14 @@
 //! The remaining rows get new names that way, so no object is overwritten. A compactor that takes such a move over
 //! knows nothing of the filter. So the partition is read again afterwards, until no object has a matching row.
 use super::days::{choose_days, count_by_day};
-use super::{CONFLICTS_MAX, Extent, MOVE_BYTES, Mover, Source};
+use super::{CONFLICTS_MAX, Extent, Mover, Source};
 use crate::catalog::{Manifest, Move};
 use crate::codec::{Rewritten, RowFilter};
 use crate::compact::context::download_each;
 use crate::compact::integrity::history::note_erased;
 use crate::compact::integrity::rows::Recording;
 use crate::compact::integrity::unpartitioned::load_unpartitioned;
+use crate::compact::policy::MOVE_BYTES;
 use crate::compact::report::Report;
 use crate::compact::settings::{Mode, Task};
 use crate::compact::traces::note_traces;

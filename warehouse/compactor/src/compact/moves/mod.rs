@@ -11,8 +11,8 @@
 //! 2. A commit begins the move. Readers still use `web-7`, and ignore the pieces.
 //! 3. Guards go into the unknown partition. The pieces are copied into the table, read back, and announced by markers.
 //! 4. The staged pieces are deleted, and a second commit finishes the move. Readers now use the pieces, not `web-7`.
-//! 5. The pieces are exported. Then `web-7` is deleted, and then the guards. This does not wait for running queries,
-//!    because other engines would fail on the guards for all that time.
+//! 5. The pieces are exported. Then `web-7` is deleted, and then the guards, on which other engines fail. Queries on
+//!    an earlier snapshot go on, since that names not `web-7` but a link to it, which stays for them.
 //!
 //! # Invariants
 //!
@@ -34,7 +34,7 @@ use super::integrity::moved::{MoveRecord, recorded_sources};
 use super::integrity::unpartitioned::{UnpartitionedKeeper, commit_unpartitioned, load_unpartitioned};
 use super::lease::Lease;
 use super::outlines::Outlines;
-use super::policy::MEMORY_FACTOR;
+use super::policy::{MEMORY_FACTOR, MOVE_BYTES};
 use super::report::Report;
 use super::settings::Mode;
 use crate::catalog::{Cover, Manifest, Move, Versions};
@@ -50,8 +50,6 @@ use metlog_store::MOVED;
 use object_store::path::Path;
 use std::collections::BTreeSet;
 
-/// A move takes no further source once it has this many bytes.
-const MOVE_BYTES: u64 = 8 << 20;
 /// A background pass leaves a source alone for this many µs. By then its listener has most likely got its receipt, and
 /// the next segments of an import can go into the same pieces.
 const REST_MICROS: i64 = 5 * 60 * SECOND;

@@ -46,8 +46,13 @@ impl Planner<'_> {
         let now = self.context.now();
         let cutoffs = &self.task.cutoffs;
         let sums = outline.hour(hour);
+        // The size cap either deletes such an hour later in the pass, or has it planned and so exported again.
+        let is_up_to_cap = self.context.is_withheld(state) && !cutoffs.expires_all(hour);
+        if is_up_to_cap && self.task.awaits_cap {
+            return false;
+        }
         let is_expiring = if cutoffs.expires_all(hour) {
-            !self.is_waiting(hour, state)
+            !self.is_waiting(state)
         } else {
             cutoffs.rules(hour).is_some_and(|rules| state.checked_rules != Some(rules))
                 && sums.replacing_bytes == 0
@@ -58,6 +63,8 @@ impl Planner<'_> {
         }
         self.task.mode != Mode::Background
             || is_wanted
+            || is_up_to_cap
+            || self.outlines.ended_holds(self.table).any(|ended| ended == hour)
             || state.pending_since.is_some()
             || !(state.listed_at - CLOCK_LEAD_MICROS..state.listed_at + age_max).contains(&now)
             || !state.losses.is_empty()
@@ -69,27 +76,24 @@ impl Planner<'_> {
     }
 
     /// How long objects stay, in µs, after a commit has hidden them: queries that began earlier are still reading them.
-    fn wait(&self) -> i64 {
+    pub(super) fn wait(&self) -> i64 {
         let wait = micros(self.context.settings.replace_after.unwrap_or(REPLACE_AFTER)).min(GRACE_MICROS);
-        if self.task.mode == Mode::Background { wait } else { 0 }
+        if self.task.waits && !self.context.is_disk_full() { wait } else { 0 }
     }
 
-    /// True for an hour that has reached its retention, and left the export only a short time ago.
-    fn is_waiting(&self, hour: Hour, state: &HourState) -> bool {
+    /// True for an hour that has left the export only a short time ago.
+    fn is_waiting(&self, state: &HourState) -> bool {
         let now = self.context.now();
-        state.released_at.is_some_and(|at| (at - CLOCK_LEAD_MICROS..at + self.wait()).contains(&now))
-            && self.context.cutoffs(self.table, 0).expires_all(hour)
+        state.released_at.is_some_and(|at| self.wait() > 0 && (at - CLOCK_LEAD_MICROS..at + self.wait()).contains(&now))
     }
 
-    /// True if an hour has reached its retention, but queries on an export may still be reading its objects.
+    /// True if retention or the size cap takes an hour, but queries on an export may still be reading its objects.
     pub(super) fn waits_to_expire(&self, hour: Hour, state: &HourState, listing: &[Listed]) -> bool {
         let was_exported = self.context.export_url.is_some() && state.listed.objects > 0 && !state.is_expired;
         was_exported
-            && self.wait() > 0
-            && (state.released_at.is_none() || self.is_waiting(hour, state))
             && self.task.cutoffs.expires_all(hour)
-            // The size cap does not wait, since it protects the disk.
-            && self.context.cutoffs(self.table, 0).expires_all(hour)
+            && self.wait() > 0
+            && (state.released_at.is_none() || self.is_waiting(state))
             && !listing.iter().any(is_guard)
     }
 
@@ -99,9 +103,8 @@ impl Planner<'_> {
             let is_own = |kind| matches!(kind, Kind::Guard(id) | Kind::Replacement(id) if id == merged.id);
             let is_earlier_attempt = |kind| matches!(kind, Kind::Guard(id) if merged.holds(id));
             // Another machine's clock may be ahead, and an erasure must not pass over the object for that.
-            self.task.mode != Mode::Background || merged.created_at + self.wait() <= self.context.now()
-                || self.task.cutoffs.expires_all(hour)
-                || (merged.is_filtered && self.context.is_low_on_disk())
+            let has_waited = !self.task.waits || merged.created_at + self.wait() <= self.context.now();
+            (!merged.is_held && (has_waited || self.task.cutoffs.expires_all(hour)))
                 // Other engines fail until a swap that has begun is finished.
                 || listing.iter().map(|it| Kind::from(&it.path)).any(|kind| is_own(kind) || is_earlier_attempt(kind))
         };
@@ -116,6 +119,9 @@ impl Planner<'_> {
             let copy_size = copies.get(&self.context.storage.path(&merged.id.copy_key(self.table, hour))).copied();
             let Some(next) = rules::state_after_listing(merged, objects, copy_size) else { return false };
             merged.state = next;
+            if merged.is_held_back() && self.has_settled(merged, objects) {
+                merged.is_held = false;
+            }
             true
         });
         let listed = catalog::fingerprint(objects);
@@ -149,7 +155,8 @@ impl Planner<'_> {
         rules::is_settled(original, last_segment, self.context.now())
     }
 
-    fn has_settled(&self, merged: &Merged, objects: &[Listed]) -> bool {
+    /// True if no listener will store an input of a merged object again.
+    pub(super) fn has_settled(&self, merged: &Merged, objects: &[Listed]) -> bool {
         merged.inputs_in(objects).all(|input| self.is_settled(input))
     }
 

@@ -3,6 +3,7 @@ use super::Listing;
 use crate::catalog::{HourState, Merged, State};
 use crate::compact::context::is_guard;
 use crate::compact::settings::Cutoffs;
+use crate::layout::Kind;
 use crate::storage::Listed;
 use metlog_model::time::{HOUR, Hour};
 use metlog_store::MOVED;
@@ -46,6 +47,7 @@ pub(in crate::compact) fn removal(
 /// A listener starts a segment only when the one before is stored, so only its `last_segment` is in doubt.
 pub(super) fn is_settled(original: &Listed, last_segment: Option<u64>, now: i64) -> bool {
     original.path.listener == MOVED
+        || Kind::from(&original.path) != Kind::Original
         || last_segment.is_some_and(|last| last > original.path.segment)
         || original.meta.last_modified.timestamp_micros() + SETTLED_AFTER_MICROS <= now
 }
@@ -164,6 +166,7 @@ mod tests {
             ("the last segment, after nearly a week", "web", Some(7), SETTLED_AFTER_MICROS - 1, false),
             ("the last segment, after a week", "web", Some(7), SETTLED_AFTER_MICROS, true),
             ("a piece of a move", MOVED, None, 0, true),
+            ("a merged object", crate::layout::MERGED, Some(7), 0, true),
         ] {
             assert_eq!(is_settled(&original(listener, 7), last_segment, now), expected, "{case}");
         }

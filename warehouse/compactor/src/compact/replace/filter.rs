@@ -2,6 +2,10 @@
 //!
 //! No object is overwritten, because other engines cache objects by path. The remaining rows get a new name instead,
 //! and replace their inputs as any merged object does.
+//!
+//! Other engines would count those rows twice if a listener then stored an input again. So for retention, the copy of
+//! an original that is not settled is *held back*: queries and the export use the copy, but the table keeps the
+//! original until it is settled. An erasure cannot wait for that.
 use super::Replacer;
 use crate::catalog::{Cover, HourState, Merged};
 use crate::codec::RowFilter;
@@ -30,18 +34,26 @@ impl Replacer<'_> {
         state: &mut HourState,
         (hour, version): (Hour, u64),
         listing: &[Listed],
-        inputs: Vec<Matching>,
+        mut inputs: Vec<Matching>,
     ) -> Result<Vec<UncommittedCopy>> {
         let filter: &dyn RowFilter = self.task.erase.unwrap_or(&self.task.cutoffs);
         let worker = Worker::for_task(self.context, self.task, self.table);
-        // A disk that is nearly full may have room for only one more object at a time.
-        let is_cramped = worker.stores && self.context.is_low_on_disk();
-        let job_bytes = if is_cramped { 0 } else { self.context.limits.job_bytes };
+        let unsettled = listing.iter().filter(|it| self.task.erase.is_none() && !self.planner.is_settled(it));
+        let unsettled: BTreeSet<String> = unsettled.map(|original| original.path.key()).collect();
+        // An original that is not settled would hold back the others.
+        let goes_alone = |input: &Matching| input.cover.is_some() || unsettled.contains(&input.key);
+        inputs.sort_by_key(goes_alone);
         let mut pending = VecDeque::from(inputs);
         let mut copies = Vec::new();
-        while !pending.is_empty() && (copies.is_empty() || !is_cramped) {
+        while !pending.is_empty() {
+            // A disk that is nearly full may have room for only one more object at a time.
+            let is_cramped = worker.stores && self.context.is_low_on_disk() && self.planner.wait() == 0;
+            if is_cramped && !self.planner.due_swaps(state, hour, listing).is_empty() {
+                break;
+            }
             self.runner.lease.renew(&self.context.storage, self.context.now()).await?;
-            let taken = take_inputs(&mut pending, job_bytes);
+            let job_bytes = if is_cramped { 0 } else { self.context.limits.job_bytes };
+            let taken = take_inputs(&mut pending, job_bytes, goes_alone);
             let job = Job {
                 inputs: taken.iter().map(|input| (input.key.clone(), input.size)).collect(),
                 covers: taken.iter().enumerate().filter_map(|(at, it)| Some((at, it.cover.clone()?))).collect(),
@@ -61,7 +73,9 @@ impl Replacer<'_> {
                 }
             }
             if !added.is_empty() {
-                let merged = Merged { is_filtered: true, ..self.read_back(&job, done, listing).await? };
+                let may_double_rows = done.keeps_rows && self.task.erase.is_none();
+                let mut merged = Merged { is_filtered: true, ..self.read_back(&job, done, listing).await? };
+                merged.is_held = may_double_rows && !self.planner.has_settled(&merged, listing);
                 copies.push(UncommittedCopy::Filtered { id: merged.id, erased_rows });
                 self.start(state, hour, merged);
             }
@@ -70,12 +84,16 @@ impl Replacer<'_> {
     }
 }
 
-/// The inputs of the next job: one merged object, or as many originals as fit in `job_bytes`, but at least one.
-fn take_inputs(pending: &mut VecDeque<Matching>, job_bytes: u64) -> Vec<Matching> {
+/// The inputs of the next job: one that goes alone, or as many others as fit in `job_bytes`, but at least one.
+fn take_inputs(
+    pending: &mut VecDeque<Matching>,
+    job_bytes: u64,
+    goes_alone: impl Fn(&Matching) -> bool,
+) -> Vec<Matching> {
     let mut bytes = 0;
     let fitting = pending.iter().take_while(|input| {
         bytes += input.size;
-        input.cover.is_none() && bytes <= job_bytes
+        !goes_alone(input) && bytes <= job_bytes
     });
     let count = fitting.count().max(1);
     pending.drain(..count).collect()

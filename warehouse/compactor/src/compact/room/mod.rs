@@ -1,13 +1,15 @@
 //! Makes room on a volume that is too full for a commit, by deleting what the commit would have allowed to delete.
 //!
-//! This is the one exception to "commit, export, then delete". It is safe because it only deletes: rows that are due to
-//! go, and objects that can be made again. The pass that follows records it.
+//! This is the one exception to "commit, export, wait, delete". It is safe because it only deletes: rows that are due
+//! to go, and objects that can be made again. The pass that follows records it. `snapshot` keeps the export readable.
 mod note;
+mod snapshot;
 
 use super::Compactor;
 use super::context::{Context, is_full};
 use super::expire::remaining::remaining_rows;
 use super::garbage::{Collect, GarbageCollector};
+use super::integrity::history::history_of;
 use super::plan::rules::{Removal, removal};
 use super::report::Report;
 use super::settings::{Cutoffs, Mode};
@@ -16,11 +18,13 @@ use crate::catalog::{self, Manifest, State, Versions};
 use crate::codec::RowFilter;
 use crate::error::{Error, Result};
 use crate::layout::{self, COPIES, Day, Kind};
+use crate::read::Object;
 use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, rfc3339};
 use note::{FreedNote, delete_old_notes, read_freed};
 use object_store::path::Path;
+use snapshot::{Doomed, delete_exported, exported_paths};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -73,7 +77,10 @@ impl Compactor {
         }
         self.room_maker().delete_spare(&room).await?;
         room.note.write(&self.context.storage, &self.freed).await;
-        let Some(mut report) = Box::pin(pass(self)).await? else { return Ok(None) };
+        self.context.has_run_full = true;
+        let outcome = Box::pin(pass(self)).await;
+        self.context.has_run_full = false;
+        let Some(mut report) = outcome? else { return Ok(None) };
         report.replaced += room.report.replaced;
         report.expired += room.report.expired;
         report.erased_rows += room.report.erased_rows;
@@ -164,18 +171,20 @@ impl RoomMaker<'_> {
     }
 
     async fn delete_hour(&mut self, table: Table, hour: Hour, room: &mut Room) -> Result<()> {
-        let roots = layout::roots(table).flat_map(|root| [format!("{COPIES}/{root}"), root.to_owned()]);
-        for root in [layout::history(table)].into_iter().chain(roots) {
-            let listed = self.context.storage.list(&layout::directory(&root, hour)).await?;
-            let paths: Vec<Path> = listed.into_iter().map(|meta| meta.location).collect();
+        let storage = &self.context.storage;
+        // The history goes first. If it outlived the objects, it would report them as lost.
+        storage.delete(history_of(storage, table, hour).await?).await?;
+        let mut doomed = Doomed::new();
+        for root in layout::roots(table).flat_map(|root| [format!("{COPIES}/{root}"), root.to_owned()]) {
+            let listed = storage.list(&layout::directory(&root, hour)).await?;
             if root == table.name() {
-                room.report.expired += paths.len() as u64;
-                self.freed.extend(paths.iter().cloned());
+                room.report.expired += listed.len() as u64;
+                self.freed.extend(listed.iter().map(|meta| meta.location.clone()));
                 room.needs(0);
             }
-            self.context.storage.delete(paths).await?;
+            doomed.extend(listed.into_iter().map(|meta| (meta.location, Vec::new())));
         }
-        Ok(())
+        Box::pin(delete_exported(self.context, table, Some(hour.into()), doomed)).await
     }
 
     async fn delete_matching(
@@ -196,6 +205,9 @@ impl RoomMaker<'_> {
         if partition != Partition::Unknown && self.context.unreadable_input(table, objects.iter()).await?.is_some() {
             return Ok(());
         }
+        let mut doomed = Doomed::new();
+        let mut traces = String::new();
+        let mut erased_rows = 0;
         for object in objects {
             let Some(bytes) = self.context.get_unless_refused(&object.meta.location).await? else { continue };
             let Some(rest) = remaining_rows(self.context, &object, bytes, filter, &mut room.report)? else { continue };
@@ -205,13 +217,14 @@ impl RoomMaker<'_> {
             }
             room.needs(0);
             let metas = Vec::from_iter(is_erasure.then(|| object.meta.clone()));
-            let traces = matching_traces(self.context, table, metas, filter, &mut room.report).await?;
-            self.freed.insert(object.meta.location.clone());
-            self.context.storage.delete(vec![object.meta.location]).await?;
-            write_trace_note(self.context, partition, traces).await?;
-            room.report.erased_rows += rest.erased_rows;
+            traces += &matching_traces(self.context, table, metas, filter, &mut room.report).await?;
+            doomed.insert(object.meta.location, Vec::new());
+            erased_rows += rest.erased_rows;
         }
-        Ok(())
+        self.freed.extend(doomed.keys().cloned());
+        Box::pin(delete_exported(self.context, table, partition.hour().map(Day::from), doomed)).await?;
+        room.report.erased_rows += erased_rows;
+        write_trace_note(self.context, partition, traces).await
     }
 
     /// Deletes garbage without waiting for its grace period. If that leaves too little room to remove rows, it also
@@ -223,12 +236,7 @@ impl RoomMaker<'_> {
         for table in Table::ALL {
             let versions = Versions::list(&self.context.storage, table).await?;
             for day in versions.days() {
-                let copies = BTreeMap::new();
-                let collector = GarbageCollector { context: self.context, table, day, copies: &copies };
-                let collect = async {
-                    collector.find(&versions, Collect::WithoutGrace).await?.delete(&self.context.storage).await
-                };
-                match collect.await {
+                match self.delete_garbage(table, day, &versions).await {
                     Ok(()) | Err(Error::Manifest { .. } | Error::DamagedManifest(_) | Error::Conflict) => (),
                     Err(error) => return Err(error),
                 }
@@ -243,11 +251,23 @@ impl RoomMaker<'_> {
         Ok(())
     }
 
+    /// Deletes a day's garbage, except the copies that the export still names because it could not be written.
+    async fn delete_garbage(&self, table: Table, day: Day, versions: &Versions) -> Result<()> {
+        let collector = GarbageCollector { context: self.context, table, day, copies: &BTreeMap::new() };
+        let mut garbage = collector.find(versions, Collect::WithoutGrace).await?;
+        if !garbage.copies.is_empty() {
+            let exported = Box::pin(exported_paths(self.context, table, day)).await?;
+            garbage.copies.retain(|path| !exported.contains(path));
+        }
+        garbage.delete(&self.context.storage).await
+    }
+
     /// Deletes a day's side objects, its daily objects, and the copies whose originals are all readable.
     async fn delete_derived(&self, table: Table, day: Day, manifest: &Manifest) -> Result<()> {
         // A daily object may be the last that has the rows of a lost object.
         let daily = manifest.daily_files(table, day).filter(|_| !manifest.has_losses());
         let mut keys: Vec<String> = daily.map(|(key, _)| key).collect();
+        let mut doomed = Doomed::new();
         let listing = self.context.storage.list_objects(&day.directory(table.name())).await?;
         for (hour, merged) in manifest.merged_by_hour(day) {
             keys.extend(merged.stored_sides(table).map(|(side, stored)| side.key(table, hour, stored.id)));
@@ -258,9 +278,11 @@ impl RoomMaker<'_> {
                 && catalog::fingerprint(inputs()) == merged.inputs
                 && self.context.unreadable_input(table, inputs()).await?.is_none()
             {
-                keys.push(merged.id.copy_key(table, hour));
+                let copy = self.context.storage.path(&merged.id.copy_key(table, hour));
+                doomed.insert(copy, inputs().map(Object::from).collect());
             }
         }
-        self.context.storage.delete(keys.iter().map(|key| self.context.storage.path(key)).collect()).await
+        doomed.extend(keys.iter().map(|key| (self.context.storage.path(key), Vec::new())));
+        Box::pin(delete_exported(self.context, table, Some(day), doomed)).await
     }
 }

@@ -353,7 +353,7 @@ impl Verifier<'_> {
     }
 
     async fn run_pass(&mut self, day: Day) -> Result<()> {
-        let task = Task { mode: Mode::Complete, cutoffs: Cutoffs::none(self.table), erase: None };
+        let task = Task::new(Mode::Complete, Cutoffs::none(self.table));
         let versions = Versions::list(&self.compactor.context.storage, self.table).await?;
         let exists = !self.compactor.context.storage.hours(self.table.name(), day).await?.is_empty();
         let mut report = Report::default();

@@ -84,6 +84,9 @@ pub(crate) struct JobResult {
     /// The inputs that have no rows.
     #[serde(default)]
     pub(crate) rowless: BTreeSet<usize>,
+    /// True if it had a filter, and some rows have passed that.
+    #[serde(skip)]
+    pub(crate) keeps_rows: bool,
     /// How many inputs at the end did not fit.
     pub(crate) left: usize,
 }
@@ -255,7 +258,7 @@ impl Worker {
             if bytes.as_ref().is_ok_and(is_rowless) {
                 done.rowless.insert(at);
             }
-            match bytes.and_then(|bytes| merger.add(self.rows_to_merge(&input.0, bytes, filter)?)) {
+            match bytes.and_then(|bytes| merger.add(self.rows_to_merge(&input.0, bytes, filter, &mut done)?)) {
                 Ok(()) => added += 1,
                 Err(Error::Refused { cause, .. }) => {
                     done.unreadable.insert(at, cause.to_string());
@@ -281,8 +284,14 @@ impl Worker {
         })
     }
 
-    /// An input without the rows that match `filter`.
-    fn rows_to_merge(&self, key: &str, object: Bytes, filter: Option<&dyn RowFilter>) -> Result<Bytes> {
+    /// An input without the rows that match `filter`. Notes in `done` if any are left.
+    fn rows_to_merge(
+        &self,
+        key: &str,
+        object: Bytes,
+        filter: Option<&dyn RowFilter>,
+        done: &mut JobResult,
+    ) -> Result<Bytes> {
         let key_in_table = key.strip_prefix(COPIES).map(|rest| rest.trim_start_matches('/'));
         // Damage in a copy without checksums would get valid ones, although the originals are still there.
         if key_in_table.is_some() && self.codec.check(&object)? == Integrity::NoChecksum {
@@ -290,7 +299,9 @@ impl Worker {
         }
         let Some(filter) = filter else { return Ok(object) };
         let path = ObjectPath::parse(key_in_table.unwrap_or(key)).ok_or(Error::Conflict)?;
-        Ok(self.codec.erase(&path, object, filter)?.object)
+        let rest = self.codec.erase(&path, object, filter)?;
+        done.keeps_rows |= rest.rows > 0;
+        Ok(rest.object)
     }
 
     /// Stores side objects, and returns their entries for the manifest.

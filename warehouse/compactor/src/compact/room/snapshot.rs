@@ -1,0 +1,70 @@
+//! Keeps the current Iceberg snapshot readable while objects are deleted from a full volume ahead of the commit.
+//!
+//! What the snapshot does not name goes first, and so do older versions. That makes room for a version without the
+//! other objects. Only if even that cannot be written does the snapshot name missing files, until the pass exports.
+use crate::compact::context::{Context, is_full};
+use crate::error::Result;
+use crate::iceberg::{DataFile, Files, Transaction};
+use crate::layout::Day;
+use crate::read::{FoundObjects, Object};
+use metlog_model::table::Table;
+use object_store::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The objects to delete, each with those that have its rows from then on.
+pub(super) type Doomed = BTreeMap<Path, Vec<Object>>;
+
+/// The files that the current snapshot names in a day.
+pub(super) async fn exported_paths(context: &Context, table: Table, day: Day) -> Result<BTreeSet<Path>> {
+    let Some(url) = &context.export_url else { return Ok(BTreeSet::new()) };
+    let transaction = Transaction::begin(context.storage.clone(), url, table).await?;
+    let files = transaction.files(Some(day)).await?.unwrap_or_default();
+    Ok(files.iter().map(|file| context.storage.path(file.exported_key())).collect())
+}
+
+/// Deletes objects of a day, or of the unknown partition, and takes them out of the snapshot before.
+pub(super) async fn delete_exported(context: &Context, table: Table, day: Option<Day>, doomed: Doomed) -> Result<()> {
+    let storage = &context.storage;
+    let Some(url) = context.export_url.as_ref().filter(|_| !doomed.is_empty()) else {
+        return storage.delete(doomed.into_keys().collect()).await;
+    };
+    let transaction = Transaction::begin(storage.clone(), url, table).await?;
+    let files = transaction.files(day).await?.unwrap_or_default();
+    let mut named = BTreeSet::new();
+    let mut substitutes = FoundObjects::default();
+    for file in files.iter() {
+        let Some(objects) = doomed.get(&storage.path(&file.key)) else { continue };
+        named.insert(storage.path(file.exported_key()));
+        substitutes.objects.extend(objects.iter().cloned());
+    }
+    storage.delete(doomed.keys().filter(|path| !named.contains(path)).cloned().collect()).await?;
+    if named.is_empty() {
+        return Ok(());
+    }
+    let keeps = |file: &DataFile| !doomed.contains_key(&storage.path(&file.key));
+    match commit_day(transaction, day, files, &keeps, &substitutes, context.now()).await {
+        Err(error) if is_full(&error) => {
+            tracing::warn!("warehouse: the disk is too full to take files out of the Iceberg export before they go");
+        }
+        other => other?,
+    }
+    storage.delete(named.into_iter().collect()).await
+}
+
+/// Commits a version in which a day has those of its `files` that it `keeps`, and the `substitutes`. No older version
+/// stays.
+async fn commit_day(
+    mut transaction: Transaction,
+    day: Option<Day>,
+    files: Files,
+    keeps: &dyn Fn(&DataFile) -> bool,
+    substitutes: &FoundObjects,
+    now: i64,
+) -> Result<()> {
+    transaction.prune(i64::MAX, i64::MAX).await?;
+    let mut manifests = transaction.manifests().to_vec();
+    manifests.retain(|manifest| manifest.day() != day);
+    manifests.extend(transaction.add_manifest(day, files, keeps, substitutes, None).await?);
+    manifests.sort_by_key(|manifest| (manifest.day().is_none(), manifest.day()));
+    transaction.commit(&manifests, false, now, i64::MAX).await
+}

@@ -1,0 +1,76 @@
+//! The *links* through which a snapshot names the objects of the unknown partition: hard links in a directory, and
+//! copies in a bucket.
+//!
+//! A move deletes its sources at once, because engines that read the table's directory fail while a row is there twice.
+//! A link stays for as long as a version that names it, so queries on the export get their time all the same.
+use super::{DataFile, Transaction, Version};
+use crate::catalog::version_of;
+use crate::error::{Error, Result};
+use crate::read::Object;
+use crate::storage::CONCURRENT_REQUESTS;
+use futures::{StreamExt, TryStreamExt, stream};
+use metlog_model::ddl::ICEBERG_DIRECTORY;
+use metlog_model::table::Table;
+use std::collections::BTreeSet;
+
+/// Their directory, beside `metadata`.
+pub(super) const DIRECTORY: &str = "links";
+
+/// The key of the directory with a table's links.
+pub(crate) fn directory(table: Table) -> String {
+    format!("{ICEBERG_DIRECTORY}/{}/{DIRECTORY}", table.name())
+}
+
+/// The only version that may introduce the link with this name; `None` if the name is not a link's.
+pub(super) fn version_in(name: &str) -> Option<u64> {
+    name.strip_suffix(".parquet")?.split_once('-')?.0.parse().ok()
+}
+
+impl Transaction {
+    /// Gives each of `files` a link to the one of `objects` that it describes.
+    pub(super) async fn link_all(&self, files: &mut [DataFile], objects: &[Object]) -> Result<()> {
+        let links = stream::iter(files.iter().zip(objects)).map(|(file, object)| self.link(file, object));
+        let links: Vec<Option<String>> = links.buffered(CONCURRENT_REQUESTS).try_collect().await?;
+        for (file, link) in files.iter_mut().zip(links) {
+            file.link = link;
+        }
+        Ok(())
+    }
+
+    /// The key of a file's link, which is made unless it exists. `None` if that fails, as it does for an archived object.
+    async fn link(&self, file: &DataFile, object: &Object) -> Result<Option<String>> {
+        let exists = |key: &&String| {
+            key.rsplit('/').next().and_then(|name| self.files.get(name)).is_some_and(|meta| meta.size == file.size)
+        };
+        // An export that keeps failing makes the same link each time, and so only one.
+        let name = object.meta.location.filename().unwrap_or_default();
+        let new = self.key(&format!("{}-{:08x}-{name}", self.base.number + 1, version_of(&object.meta)));
+        if let Some(key) = file.link.iter().chain([&new]).find(exists) {
+            return Ok(Some(key.clone()));
+        }
+        match self.storage.copy(&file.key, &new).await {
+            Ok(()) => Ok(Some(new)),
+            Err(Error::Conflict) => Err(Error::Conflict),
+            Err(error) => {
+                tracing::debug!("warehouse: the Iceberg export names {} without a link: {error}", file.key);
+                Ok(None)
+            }
+        }
+    }
+
+    /// Deletes the links that only earlier versions than the newest use, without waiting for queries.
+    pub(crate) async fn delete_unused_links(&self) -> Result<()> {
+        self.delete_links_before(&self.base).await
+    }
+
+    /// Deletes the links that neither `version` nor a later one uses.
+    pub(super) async fn delete_links_before(&self, version: &Version) -> Result<()> {
+        let is_decided = |name: &str| version_in(name).is_some_and(|number| number <= version.number);
+        let mut links = Vec::from_iter(self.files.iter().filter(|(name, _)| is_decided(name)).map(|(_, meta)| meta));
+        let Some(manifests) = version.manifests.as_ref().filter(|_| !links.is_empty()) else { return Ok(()) };
+        let Some(files) = self.files_among(manifests, None).await? else { return Ok(()) };
+        let used: BTreeSet<&str> = files.iter().map(DataFile::exported_key).collect();
+        links.retain(|meta| !used.contains(self.storage.key(&meta.location)));
+        self.storage.delete(links.into_iter().map(|meta| meta.location.clone()).collect()).await
+    }
+}
