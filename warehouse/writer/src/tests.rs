@@ -216,6 +216,29 @@ fn labels_get_a_column_by_stream_other_few_values_one_by_row_and_ids_none() {
 }
 
 #[test]
+fn users_get_a_column_however_many_or_rare_they_are() {
+    let value = |key: &str, row: usize| match key {
+        "user" => Some(id(row)),
+        "user_id" => Some((row * 7).to_string()),
+        "user.id" => row.is_multiple_of(1_000).then(|| id(row)),
+        _ => Some(id(row).repeat(20)),
+    };
+    let of_row = |row: usize| {
+        let users = ["user", "user_id", "user.id", "enduser.id"].map(|key| Some((key.to_owned(), value(key, row)?)));
+        let more_frequent = (0..70).map(|key| (format!("k{key}"), "v".to_owned()));
+        Message { fields: more_frequent.chain(users.into_iter().flatten()).collect(), ..message(row) }
+    };
+    let object = written(&[batch((0..5_000).map(of_row))], 8_000);
+    let section = sections(&object).remove(0);
+    for key in ["user", "user_id", "user.id"] {
+        let expected = Vec::from_iter(numbers(&object).into_iter().map(|row| value(key, row)));
+        assert!(texts(&object, &section, "fields", Some(key)) == expected, "{key}");
+    }
+    assert_eq!(section.bounds("fields", "user_id"), Some([0.0, 34_993.0]));
+    assert_eq!(section.column("fields", Some("enduser.id")), None, "its values are too long");
+}
+
+#[test]
 fn many_numbers_get_a_column_of_numbers_and_all_numbers_get_bounds() {
     let object = object();
     let numbers = numbers(&object);

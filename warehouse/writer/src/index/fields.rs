@@ -1,5 +1,5 @@
-//! Indexes a column of maps: the blocks of every field, a column for each key with few values or with numbers, and
-//! exception texts.
+//! Indexes a column of maps: the blocks of every field, a column for each key with few values, with numbers or with
+//! users, and exception texts.
 use super::streams::InferredStreams;
 use super::texts::Coded;
 use crate::maps::Maps;
@@ -18,6 +18,11 @@ const ROWS_PER_VALUE_MAX: usize = 128;
 /// A column of texts must not repeat the object, so it has few distinct values, and few of their bytes for each use.
 const DISTINCT_MAX: usize = 4_096;
 const DICTIONARY_BYTES_PER_VALUE: usize = 4;
+/// Charts count users over all rows, so these keys get a column however many values they have. Doing that for every key
+/// would store each request's ID twice.
+const USER_KEYS: [&str; 4] = ["user", "user_id", "user.id", "enduser.id"];
+/// Values that are longer on average are documents about a user, not names.
+const USER_BYTES_PER_VALUE: usize = 256;
 /// Every search for a word reads the distinct exception texts of a section, so they get a column only up to this size.
 const EXCEPTION_BYTES_MAX: usize = 4 << 20;
 /// A search for an ID looks it up under each key that has IDs.
@@ -86,13 +91,14 @@ fn choose(maps: &Maps<'_>, streams: &InferredStreams) -> Vec<Chosen> {
         fields.iter().for_each(|field| shared_counts[maps.fields[*field as usize].key as usize] += rows);
     }
     let mut keys: Vec<(usize, usize)> = (0..maps.keys.len()).map(|key| (key, maps.count(key) as usize)).collect();
-    keys.retain(|(_, count)| count * ROWS_PER_VALUE_MAX >= maps.rows.len());
-    keys.sort_by_key(|(_, count)| Reverse(*count));
+    let is_user = |key: usize| USER_KEYS.contains(&maps.keys[key].name);
+    keys.retain(|(key, count)| is_user(*key) || count * ROWS_PER_VALUE_MAX >= maps.rows.len());
+    keys.sort_by_key(|(key, count)| Reverse((is_user(*key), *count)));
     let column = |(key, count): (usize, usize)| {
         let values = maps.fields_of(key).map(|field| field.value);
-        if values.len() <= DISTINCT_MAX
-            && values.clone().map(str::len).sum::<usize>() <= count * DICTIONARY_BYTES_PER_VALUE
-        {
+        let fits = |bytes_per_value: usize| values.clone().map(str::len).sum::<usize>() <= count * bytes_per_value;
+        let has_few_values = values.len() <= DISTINCT_MAX && fits(DICTIONARY_BYTES_PER_VALUE);
+        if has_few_values || (is_user(key) && fits(USER_BYTES_PER_VALUE)) {
             let codes_of = if shared_counts[key] == count { CodesOf::Streams } else { CodesOf::Rows };
             return Some(Chosen { key, numbers: None, codes_of });
         }

@@ -7,7 +7,7 @@ use crate::scan::predicate::pattern::Needle;
 use arrow::array::{ArrayRef, AsArray, Int32Array, StringArray};
 use arrow::buffer::BooleanBuffer;
 use datafusion::error::Result;
-use metlog_catalog::search::{Column, pattern, shape};
+use metlog_catalog::search::{BLOCK_ROWS, Column, pattern, shape};
 use parquet::file::metadata::RowGroupMetaData;
 use parquet::file::statistics::Statistics;
 use std::sync::Arc;
@@ -125,7 +125,11 @@ impl Reader {
             | Input::Pattern { column } => section.column(column, None)?,
             Input::Text { .. } | Input::Label { .. } | Input::HasValue { .. } | Input::Derived { .. } => return None,
         };
-        if (bytes.end - bytes.start) as usize > (selection.blocks() + 1) * COLUMN_BYTES_PER_BLOCK {
+        let blocks = selection.blocks();
+        let is_small = (bytes.end - bytes.start) as usize <= (blocks + 1) * COLUMN_BYTES_PER_BLOCK;
+        // The pages of a map have the values of its column too, and those of all other keys.
+        let is_most_of_map = matches!(input, Input::Field { .. }) && 2 * blocks * BLOCK_ROWS > section.rows.len();
+        if !is_small && !is_most_of_map {
             return None;
         }
         let mut column = match input {

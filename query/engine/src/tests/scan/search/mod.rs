@@ -6,6 +6,7 @@ mod stored_tallies;
 mod streams;
 mod tallies;
 mod typed;
+mod users;
 
 use super::fake_store::FakeStore;
 use super::merged::{compact, keys, store_segment, warehouse};
