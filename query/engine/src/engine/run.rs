@@ -16,7 +16,7 @@ use crate::output::batch_bytes;
 use crate::permissions::Permissions;
 use crate::plan::failed_cast::RowSearch;
 use crate::plan::workarounds::physical::joins::HeldSides;
-use crate::plan::{aggregate_cache, explain, guards, iox, steps, workarounds};
+use crate::plan::{aggregate_cache, buckets, explain, guards, iox, steps, workarounds};
 use crate::plan::{newest_first, orderings, rollups, single_stage, spilling, window_batches, window_memory};
 use crate::scan::objects::estimate::HasJoin;
 use crate::scan::snapshot::{Snapshot, Sources};
@@ -245,6 +245,7 @@ impl Run {
         let plan = workarounds::physical::null_ranges::apply(plan)?;
         let plan = single_stage::large_aggregates(window_memory::count_windows(plan)?)?;
         let plan = aggregate_cache::apply(plan, &engine.aggregates, gaps, state.config().target_partitions())?;
+        let plan = if self.can_spill { buckets::apply(plan)? } else { plan };
         Ok(window_batches::apply(plan)?)
     }
 

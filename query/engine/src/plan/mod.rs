@@ -1,5 +1,6 @@
 //! From SQL text to a plan that may run: limits checked before planning, rewrites after it, and what a plan has read.
 pub(crate) mod aggregate_cache;
+pub(crate) mod buckets;
 pub(crate) mod depth;
 pub(crate) mod dialect;
 pub(crate) mod expansion;

@@ -1,4 +1,5 @@
 //! Queries that need more than their memory: they spill, with the same results, or say what stops them.
+mod groups;
 mod joins;
 mod responses;
 

@@ -1,0 +1,157 @@
+//! Divides the partial states of one partition into buckets, and keeps them in memory or on disk until all have come.
+//!
+//! **Invariant.** All states of a group are in one bucket, in the order of their arrival.
+use super::Plan;
+use crate::output::batch_bytes;
+use crate::scan::pass_through::{PassThrough, Through};
+use arrow::array::RecordBatch;
+use datafusion::error::Result;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::execution::{SendableRecordBatchStream, SpillFile, TaskContext};
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
+use datafusion::physical_plan::coop::make_cooperative;
+use datafusion::physical_plan::empty::EmptyExec;
+use datafusion::physical_plan::execution_plan::ChildrenPropertiesMode;
+use datafusion::physical_plan::metrics::{SpillMetrics, Time};
+use datafusion::physical_plan::repartition::BatchPartitioner;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{ExecutionPlan, ReplaceChildrenOptions, SpillManager};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use std::mem::take;
+use std::sync::{Arc, Mutex, PoisonError};
+
+type Batches = BoxStream<'static, Result<RecordBatch>>;
+
+/// A remainder of the same hash has chosen the partition. So this number is prime, and an unusual number of cores.
+/// If a bucket's table is still too large, DataFusion spills that table.
+const BUCKETS: usize = 31;
+
+/// So few states are merged at once, since their table is small anyway.
+const UNDIVIDED_BYTES_MAX: usize = 4 << 20;
+
+/// What a held batch takes for each column, besides its rows.
+const COLUMN_BYTES: usize = 256;
+
+/// The name under which the states reserve memory and disk.
+const CONSUMER: &str = "GROUP BY";
+
+#[derive(Default)]
+struct Bucket {
+    /// The earlier states.
+    spilled: Vec<Arc<dyn SpillFile>>,
+    held: Vec<RecordBatch>,
+}
+
+/// The input of a final aggregate.
+pub(super) struct States {
+    aggregate: Arc<AggregateExec>,
+    context: Arc<TaskContext>,
+    files: SpillManager,
+    reserved: MemoryReservation,
+    buckets: [Bucket; BUCKETS],
+}
+
+impl States {
+    pub(super) fn new(aggregate: Arc<AggregateExec>, context: Arc<TaskContext>, metrics: SpillMetrics) -> States {
+        let files = SpillManager::new(context.runtime_env(), metrics, aggregate.input().schema());
+        let reserved = MemoryConsumer::new(CONSUMER).with_can_spill(true).register(context.memory_pool());
+        States { aggregate, context, files, reserved, buckets: Default::default() }
+    }
+
+    /// Reads all of the input, and returns the aggregate's output.
+    pub(super) async fn into_groups(mut self, mut input: SendableRecordBatchStream) -> Result<Batches> {
+        let mut first = Vec::new();
+        let mut has_room = true;
+        while has_room && self.reserved.size() < UNDIVIDED_BYTES_MAX {
+            let Some(batch) = input.try_next().await? else {
+                return self.finish(Bucket { spilled: Vec::new(), held: first });
+            };
+            has_room = self.reserved.try_grow(held_bytes(&batch)).is_ok();
+            first.push(batch);
+        }
+        self.reserved.free();
+        self.divide(from_memory(first).chain(input).boxed()).await?;
+        let buckets = stream::iter(take(&mut self.buckets));
+        // The buckets are slices of the same batches, so all memory stays reserved until the last has ended.
+        Ok(buckets.map(move |bucket| self.finish(bucket)).try_flatten().boxed())
+    }
+
+    async fn divide(&mut self, mut input: Batches) -> Result<()> {
+        let keys = self.aggregate.group_expr().input_exprs();
+        let mut partitioner = BatchPartitioner::new_hash_partitioner(keys, BUCKETS, Time::new())?;
+        while let Some(batch) = input.try_next().await? {
+            let mut bytes = batch_bytes(&batch);
+            for part in partitioner.partition_iter(batch)? {
+                let (bucket, states) = part?;
+                bytes += COLUMN_BYTES * states.num_columns();
+                self.buckets[bucket].held.push(states);
+            }
+            if self.reserved.try_grow(bytes).is_err() {
+                self.make_room().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Merges the held states of each group, and spills the buckets that do not shrink by half. So groups that fit into
+    /// memory need no disk, however many states they have.
+    async fn make_room(&mut self) -> Result<()> {
+        let mut kept_bytes = 0;
+        for at in 0..BUCKETS {
+            let states = take(&mut self.buckets[at].held);
+            let bytes_before: usize = states.iter().map(held_bytes).sum();
+            let merged = self.merge(states).await?;
+            let bytes: usize = merged.iter().map(held_bytes).sum();
+            if 2 * bytes <= bytes_before {
+                kept_bytes += bytes;
+                self.buckets[at].held = merged;
+            } else {
+                self.buckets[at].spilled.extend(self.files.spill_record_batch_and_finish(&merged, CONSUMER)?);
+            }
+        }
+        self.reserved.resize(kept_bytes);
+        Ok(())
+    }
+
+    /// One state for each group.
+    async fn merge(&self, states: Vec<RecordBatch>) -> Result<Vec<RecordBatch>> {
+        let merging = AggregateExec::try_new(
+            AggregateMode::PartialReduce,
+            self.aggregate.group_expr().clone(),
+            self.aggregate.aggr_expr().to_vec(),
+            self.aggregate.filter_expr().to_vec(),
+            self.source(from_memory(states)),
+            self.aggregate.input_schema(),
+        )?;
+        merging.execute(0, Arc::clone(&self.context))?.try_collect().await
+    }
+
+    /// The aggregate's output for one bucket.
+    fn finish(&self, bucket: Bucket) -> Result<Batches> {
+        let files = self.files.clone();
+        let spilled = stream::iter(bucket.spilled).map(move |file| files.read_spill_as_stream_unbuffered(file, None));
+        let states = self.source(spilled.try_flatten().chain(from_memory(bucket.held)).boxed());
+        let options = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Keep);
+        let aggregate = Arc::clone(&self.aggregate).replace_children(vec![states], options)?;
+        Ok(aggregate.execute(0, Arc::clone(&self.context))?.boxed())
+    }
+
+    /// A plan that returns these states, once. It yields now and then, so that the query can be cancelled.
+    fn source(&self, states: Batches) -> Plan {
+        let schema = self.aggregate.input().schema();
+        let states = make_cooperative(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&schema), states)));
+        let unread = Mutex::new(Some(states));
+        let through: Through =
+            Arc::new(move |nothing, _| unread.lock().unwrap_or_else(PoisonError::into_inner).take().unwrap_or(nothing));
+        PassThrough::over("Bucket", Arc::new(EmptyExec::new(schema)), through)
+    }
+}
+
+fn from_memory(batches: Vec<RecordBatch>) -> Batches {
+    stream::iter(batches).map(Ok).boxed()
+}
+
+fn held_bytes(batch: &RecordBatch) -> usize {
+    batch_bytes(batch) + COLUMN_BYTES * batch.num_columns()
+}
