@@ -17,13 +17,11 @@ use crate::plan::idioms::replace::ReplacedColumns;
 use crate::plan::idioms::unsigned::SignedOperands;
 use crate::plan::idioms::using::MergedKeys;
 use crate::plan::plan_cache::PlanCache;
-use crate::plan::rules::Rules;
-use crate::plan::rules::integers::WideSums;
+use crate::plan::rules::{self, Arithmetic};
 use crate::plan::window_fields::WindowFields;
-use crate::plan::workarounds::Workarounds;
 use crate::plan::workarounds::dependencies::WithoutKeys;
 use crate::plan::workarounds::qualifiers::Requalify;
-use crate::plan::{guards, orderings};
+use crate::plan::{guards, orderings, workarounds};
 use crate::scan::hot::external::{External, MessageSource};
 use crate::scan::hot::{Hot, LocalSource, Source};
 use crate::scan::objects::OnlyStore;
@@ -32,6 +30,7 @@ use crate::scan::snapshot::{CATALOG, SCHEMA};
 use crate::scan::store::cache::RangeCache;
 use crate::scan::store::{Gaps, SharedStore, Stage};
 use crate::trace::find::{SpanScan, SpanSource};
+use crate::walk::Pass;
 use as_of::AsOf;
 use datafusion::error::DataFusionError;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
@@ -337,15 +336,15 @@ fn state(runtime: Arc<RuntimeEnv>, memory_bytes: usize) -> SessionStateBuilder {
         .with_runtime_env(runtime)
         .with_relation_planners(vec![Arc::new(UnnestPerRow), Arc::new(Requalify), Arc::new(WithoutKeys)])
         .with_analyzer_rule(Arc::new(WindowFields))
-        .with_analyzer_rule(Arc::new(Rules))
-        .with_analyzer_rule(Arc::new(Workarounds))
-        .with_analyzer_rule(Arc::new(WideSums))
+        .with_analyzer_rule(Arc::new(Pass("rules", rules::as_coerced)))
+        .with_analyzer_rule(Arc::new(Pass("workarounds", workarounds::as_coerced)))
+        .with_analyzer_rule(Arc::new(Pass("wide_sums", rules::integers::widen_sums)))
         .with_physical_optimizer_rules(orderings::rules())
         .with_physical_optimizer_rule(Arc::new(PushDownFields))
         .with_file_formats(Vec::new())
         .with_table_factories(Default::default());
     let planners: [Arc<dyn ExprPlanner>; 4] =
-        [Arc::new(Rules), Arc::new(ReplacedColumns), Arc::new(MergedKeys), Arc::new(SignedOperands)];
+        [Arc::new(Arithmetic), Arc::new(ReplacedColumns), Arc::new(MergedKeys), Arc::new(SignedOperands)];
     builder.expr_planners().get_or_insert_default().extend(planners);
     guards::install(builder)
 }

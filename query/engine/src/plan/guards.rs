@@ -28,14 +28,14 @@ type Rule = Arc<dyn OptimizerRule + Send + Sync>;
 
 /// Wraps the rules that move expressions, and adds a last one to the physical rules.
 pub(crate) fn install(builder: SessionStateBuilder) -> SessionStateBuilder {
-    let wrap = |rule: Rule| -> Rule {
+    let wrap = |rule: Rule| -> Vec<Rule> {
         match rule.name() {
-            "push_down_filter" => Arc::new(PushDownGuards(rule)),
-            "common_sub_expression_eliminate" => Arc::new(ShareUnguarded(rule)),
+            "push_down_filter" => vec![Arc::new(PushDownGuards(rule))],
+            "common_sub_expression_eliminate" => vec![Arc::new(ShareUnguarded(rule))],
             _ => workarounds::restraints::restrained(rule),
         }
     };
-    let rules = workarounds::restraints::refreshing(Optimizer::new().rules.into_iter().map(wrap).collect());
+    let rules = Optimizer::new().rules.into_iter().flat_map(wrap).collect();
     builder.with_optimizer_rules(rules).with_physical_optimizer_rule(Arc::new(GuardsFirst))
 }
 

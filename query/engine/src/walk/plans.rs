@@ -1,10 +1,12 @@
 //! Walks over DataFusion's trees: logical and physical plans, and their expressions.
 use datafusion::common::DFSchema;
+use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::optimizer::AnalyzerRule;
 
 /// A callback that looks at a node, and says whether the walk goes on.
 type Look<'f, 'n, T> = &'f mut dyn FnMut(&'n T) -> Result<TreeNodeRecursion>;
@@ -123,6 +125,20 @@ impl WalkPlan for LogicalPlan {
         mut rewrite: impl FnMut(Expr) -> Result<Transformed<Expr>>,
     ) -> Result<Transformed<Self>> {
         self.map_expressions::<Rewrite<Expr>>(&mut rewrite)
+    }
+}
+
+/// A named rule of the analyzer that rewrites each node after the node's inputs and subqueries.
+#[derive(Debug)]
+pub(crate) struct Pass(pub(crate) &'static str, pub(crate) fn(LogicalPlan) -> Result<Transformed<LogicalPlan>>);
+
+impl AnalyzerRule for Pass {
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+        Ok(plan.rewrite_up_with_subqueries(self.1)?.data)
+    }
+
+    fn name(&self) -> &str {
+        self.0
     }
 }
 

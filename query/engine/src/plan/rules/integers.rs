@@ -1,15 +1,12 @@
 //! Integer arithmetic and `sum` fail where DataFusion's would wrap around, and a difference may be negative.
 use super::{argument_of, replace_calls};
 use crate::functions::short_circuit::sealed::Seal;
-use crate::walk::WalkPlan;
 use arrow::datatypes::DataType;
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, cast, lit};
-use datafusion::optimizer::AnalyzerRule;
 
 /// Holds every 64-bit integer.
 pub(crate) const WIDE: DataType = DataType::Decimal128(20, 0);
@@ -42,17 +39,8 @@ pub(super) fn check_overflow(expr: Expr, schema: &DFSchema) -> Result<Transforme
 
 /// Adds up 64-bit integers as decimals, and casts the sums back. It comes after the workarounds, which would hide that
 /// cast from the optimiser.
-#[derive(Debug)]
-pub(crate) struct WideSums;
-
-impl AnalyzerRule for WideSums {
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        Ok(plan.rewrite_up_with_subqueries(|node| replace_calls(node, widened, |mut sums| sums.remove(0)))?.data)
-    }
-
-    fn name(&self) -> &str {
-        "wide_sums"
-    }
+pub(crate) fn widen_sums(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    replace_calls(node, widened, |mut sums| sums.remove(0))
 }
 
 fn widened(mut call: Expr, schema: &DFSchema) -> Option<Vec<Expr>> {

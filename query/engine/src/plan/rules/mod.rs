@@ -13,7 +13,6 @@ mod times;
 use super::meaning::Scope;
 use crate::functions::hive;
 use crate::walk::{Walk, WalkPlan, map_expressions};
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, NullEquality};
 use datafusion::error::Result;
@@ -22,16 +21,14 @@ use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{
     Aggregate, Expr, ExprSchemable, Join, JoinConstraint, LogicalPlan, Operator, Projection, Window, binary_expr, ident,
 };
-use datafusion::optimizer::AnalyzerRule;
 use datafusion::sql::sqlparser::ast::BinaryOperator::{Minus, Multiply, Plus};
 use std::sync::Arc;
 
-/// The rules that run while SQL is planned, since they change the type of a result, and those that run on coerced
-/// types.
+/// The rules that run while SQL is planned, since they change the type of a result.
 #[derive(Debug)]
-pub(crate) struct Rules;
+pub(crate) struct Arithmetic;
 
-impl ExprPlanner for Rules {
+impl ExprPlanner for Arithmetic {
     fn plan_binary_op(&self, mut raw: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
         let planned = match raw.op {
             Multiply => intervals::product(&raw.left, &raw.right, schema),
@@ -47,15 +44,9 @@ impl ExprPlanner for Rules {
     }
 }
 
-impl AnalyzerRule for Rules {
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let apply = |node| map_expressions(node, after_coercion)?.transform_data(intervals::sort);
-        Ok(plan.rewrite_up_with_subqueries(apply)?.data)
-    }
-
-    fn name(&self) -> &str {
-        "rules"
-    }
+/// Applies the rules to one node whose types are coerced.
+pub(crate) fn as_coerced(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    map_expressions(node, after_coercion)?.transform_data(intervals::sort)
 }
 
 /// Applies the rules to a plan as it was written. Once its types are coerced, DataFusion's casts look like the user's.

@@ -29,7 +29,6 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
-use datafusion::optimizer::AnalyzerRule;
 
 /// Corrects an expression as it was written. Once its types are coerced, DataFusion's casts look like the user's own.
 ///
@@ -67,22 +66,10 @@ pub(crate) fn as_written(plan: LogicalPlan) -> Result<LogicalPlan> {
     Ok(corrected?.data)
 }
 
-/// The rewrites that run once the types are coerced.
-#[derive(Debug)]
-pub(crate) struct Workarounds;
-
-impl AnalyzerRule for Workarounds {
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let corrected = plan.rewrite_up_with_subqueries(|node| {
-            let node = map_expressions(node, after_coercion)?.transform_data(subqueries::correct)?;
-            node.transform_data(subqueries::correlation::compute_keys)
-        });
-        Ok(corrected?.data)
-    }
-
-    fn name(&self) -> &str {
-        "workarounds"
-    }
+/// Corrects one node whose types are coerced.
+pub(crate) fn as_coerced(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let node = map_expressions(node, after_coercion)?.transform_data(subqueries::correct)?;
+    node.transform_data(subqueries::correlation::compute_keys)
 }
 
 /// Turns off the logical optimisation that is wrong for this plan.

@@ -18,8 +18,8 @@ enum Restraint {
     SeesNoKeys(fn(&LogicalPlan) -> bool),
 }
 
-/// The rule, with its restraint if it needs one.
-pub(crate) fn restrained(rule: Rule) -> Rule {
+/// What takes the place of one of DataFusion's rules.
+pub(crate) fn restrained(rule: Rule) -> Vec<Rule> {
     use Restraint::{SeesNoKeys, Skips};
     let restraint = match rule.name() {
         "eliminate_join" => SeesNoKeys(|node| matches!(node, LogicalPlan::Join(_))),
@@ -33,9 +33,10 @@ pub(crate) fn restrained(rule: Rule) -> Rule {
         }
         // It takes `f(DISTINCT x, x)` for a call with one argument, and fails.
         "single_distinct_aggregation_to_group_by" => Skips(has_distinct_pairs),
-        _ => return rule,
+        "push_down_leaf_projections" => return vec![rule, Arc::new(RefreshSchemas)],
+        _ => return vec![rule],
     };
-    Arc::new(Restrained { rule, restraint })
+    vec![Arc::new(Restrained { rule, restraint })]
 }
 
 fn has_distinct_pairs(node: &LogicalPlan) -> bool {
@@ -74,14 +75,6 @@ impl OptimizerRule for Restrained {
             _ => self.rule.rewrite(plan, config),
         }
     }
-}
-
-/// Adds [`RefreshSchemas`] after the rule that leaves them stale.
-pub(crate) fn refreshing(mut rules: Vec<Rule>) -> Vec<Rule> {
-    if let Some(at) = rules.iter().position(|rule| rule.name() == "push_down_leaf_projections") {
-        rules.insert(at + 1, Arc::new(RefreshSchemas));
-    }
-    rules
 }
 
 /// Moving `fields['key']` down can reorder a node's columns without telling the nodes above it. The next rule finds

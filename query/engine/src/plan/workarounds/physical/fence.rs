@@ -1,4 +1,5 @@
 //! A plan node that passes its rows on unchanged, and through which no optimisation moves anything.
+use super::Plan;
 use crate::scan::started::Started;
 use crate::walk::Walk;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -11,8 +12,6 @@ use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions};
 use std::fmt;
 use std::sync::Arc;
-
-type Plan = Arc<dyn ExecutionPlan>;
 
 /// What a fence is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,9 +1,9 @@
 //! The `LATERAL` subqueries that DataFusion turns into the wrong joins. Unlike in `EXISTS`, each of their rows counts.
 use super::scalar::{always_has_a_row, is_other_correlation};
-use super::{has_total, is_correlated, is_ungrouped, reads_only_keys, refused_over_correlation};
+use super::{has_total, is_correlated, is_ungrouped, reads_only_keys, refuse_over_correlation};
 use crate::plan::workarounds::{any_node, refused};
 use crate::walk::Walk;
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, TableReference};
 use datafusion::error::Result;
 use datafusion::logical_expr::{Distinct, Expr, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Subquery};
@@ -32,7 +32,7 @@ pub(in crate::plan::workarounds) fn correct(node: LogicalPlan) -> Result<Transfo
 fn having_as_condition(join: &Join, lateral: &Subquery, table: Option<&TableReference>) -> Result<Option<LogicalPlan>> {
     let LogicalPlan::Projection(selected) = lateral.subquery.as_ref() else { return Ok(None) };
     let LogicalPlan::Filter(having) = selected.input.as_ref() else { return Ok(None) };
-    if !always_has_a_row(&having.input) || !mistakes_having(join, &having.predicate) || !has_total(&having.input)? {
+    if !always_has_a_row(&having.input) || !mistakes_having(join, &having.predicate) || !has_total(&having.input) {
         return Ok(None);
     }
     check(&having.input, join)?;
@@ -69,22 +69,17 @@ fn check(subquery: &LogicalPlan, join: &Join) -> Result<()> {
     // The columns that are compared with the outer query become further keys.
     let splits_groups = |rows: &LogicalPlan, keys: &[Expr]| !reads_only_keys(rows, keys, is_other_correlation);
     let columns = |rows: &LogicalPlan| Vec::from_iter(rows.schema().iter().map(Expr::from));
-    let checked = subquery.walk(|node| {
-        let what = match node {
-            _ if !is_correlated(node) => return Ok(TreeNodeRecursion::Jump),
-            LogicalPlan::Distinct(Distinct::All(rows)) if splits_groups(rows, &columns(rows)) => "DISTINCT",
-            LogicalPlan::Aggregate(it) if it.aggr_expr.is_empty() && splits_groups(&it.input, &it.group_expr) => {
-                "GROUP BY"
-            }
-            LogicalPlan::Filter(it) if mistakes_having(join, &it.predicate) && has_total(node)? => {
-                "HAVING without GROUP BY"
-            }
-            LogicalPlan::Join(it) if is_correlated(&it.left) && any_node(&it.right, is_ungrouped) => {
-                "a join of an aggregate"
-            }
-            _ => return Ok(TreeNodeRecursion::Continue),
-        };
-        Err(refused_over_correlation(what))
-    });
-    checked.map(|_| ())
+    refuse_over_correlation(subquery, &|node| match node {
+        LogicalPlan::Distinct(Distinct::All(rows)) if splits_groups(rows, &columns(rows)) => Some("DISTINCT"),
+        LogicalPlan::Aggregate(it) if it.aggr_expr.is_empty() && splits_groups(&it.input, &it.group_expr) => {
+            Some("GROUP BY")
+        }
+        LogicalPlan::Filter(it) if mistakes_having(join, &it.predicate) && has_total(node) => {
+            Some("HAVING without GROUP BY")
+        }
+        LogicalPlan::Join(it) if is_correlated(&it.left) && any_node(&it.right, is_ungrouped) => {
+            Some("a join of an aggregate")
+        }
+        _ => None,
+    })
 }

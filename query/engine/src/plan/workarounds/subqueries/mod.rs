@@ -6,8 +6,8 @@ pub(super) mod unsupported;
 
 use super::{any_expression, any_node, map_expressions, refused};
 use crate::walk::{Walk, WalkPlan};
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::common::{DFSchema, DataFusionError, ExprSchema, ScalarValue};
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{DFSchema, ExprSchema, ScalarValue};
 use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
@@ -214,32 +214,20 @@ pub(crate) fn lacks_its_recursion(plan: &LogicalPlan) -> bool {
 /// DataFusion applies a condition that refers to the outer query last. This refuses the subqueries in which that
 /// changes the result (datafusion#25764, datafusion#25838, datafusion#26544).
 fn check_above_correlation(subquery: &LogicalPlan) -> Result<()> {
-    let checked = subquery.walk(|node| {
-        use JoinType::{Full, Left, LeftAnti, Right, RightAnti};
-        let what = match node {
-            _ if !is_correlated(node) => return Ok(TreeNodeRecursion::Jump),
-            LogicalPlan::Window(it) if !has_whole_partitions(it) => "a window",
-            LogicalPlan::Distinct(Distinct::On(_)) => "DISTINCT ON",
-            LogicalPlan::Aggregate(it) if matches!(it.group_expr[..], [Expr::GroupingSet(_)]) => "a grouping set",
-            LogicalPlan::Aggregate(it) if has_total(&it.input)? => "an aggregate of an aggregate",
-            LogicalPlan::Join(_) if has_total(node)? => "a join of an aggregate",
-            LogicalPlan::Join(it)
-                if matches!(it.join_type, Left | LeftAnti | Right | RightAnti | Full)
-                    && node.contains_outer_reference() =>
-            {
-                "an outer join"
-            }
-            LogicalPlan::Join(it) if matches!(it.join_type, Left | LeftAnti | Full) && is_correlated(&it.right) => {
-                "an outer join"
-            }
-            LogicalPlan::Join(it) if matches!(it.join_type, Right | RightAnti | Full) && is_correlated(&it.left) => {
-                "an outer join"
-            }
-            _ => return Ok(TreeNodeRecursion::Continue),
-        };
-        Err(refused_over_correlation(what))
-    });
-    checked.map(|_| ())
+    refuse_over_correlation(subquery, &|node| match node {
+        LogicalPlan::Window(it) if !has_whole_partitions(it) => Some("a window"),
+        LogicalPlan::Distinct(Distinct::On(_)) => Some("DISTINCT ON"),
+        LogicalPlan::Aggregate(it) if matches!(it.group_expr[..], [Expr::GroupingSet(_)]) => Some("a grouping set"),
+        LogicalPlan::Aggregate(it) if has_total(&it.input) => Some("an aggregate of an aggregate"),
+        LogicalPlan::Join(_) if has_total(node) => Some("a join of an aggregate"),
+        LogicalPlan::Join(it) => {
+            let is_affected = |side: &LogicalPlan| node.contains_outer_reference() || is_correlated(side);
+            let pads_right = matches!(it.join_type, JoinType::Left | JoinType::LeftAnti | JoinType::Full);
+            let pads_left = matches!(it.join_type, JoinType::Right | JoinType::RightAnti | JoinType::Full);
+            ((pads_right && is_affected(&it.right)) || (pads_left && is_affected(&it.left))).then_some("an outer join")
+        }
+        _ => None,
+    })
 }
 
 /// True if the outer query only chooses among the partitions of a window.
@@ -275,40 +263,40 @@ fn is_ungrouped(node: &LogicalPlan) -> bool {
 }
 
 /// True if a plan has an aggregate that gives one row for each outer row, even if nothing matches it.
-fn has_total(plan: &LogicalPlan) -> Result<bool> {
-    plan.has_node(|node| Ok(is_ungrouped(node) && is_correlated(node)))
+fn has_total(plan: &LogicalPlan) -> bool {
+    plan.has_node(|node| Ok(is_ungrouped(node) && is_correlated(node))).unwrap_or(true)
 }
 
-fn refused_over_correlation(what: &str) -> DataFusionError {
+/// Names what DataFusion would get wrong in a node that depends on the outer query.
+type Obstacle<'f> = &'f dyn Fn(&LogicalPlan) -> Option<&'static str>;
+
+fn first_obstacle(plan: &LogicalPlan, in_node: Obstacle) -> Option<&'static str> {
+    let in_inputs = || plan.inputs().into_iter().find_map(|input| first_obstacle(input, in_node));
+    if is_correlated(plan) { in_node(plan).or_else(in_inputs) } else { None }
+}
+
+fn refuse_over_correlation(subquery: &LogicalPlan, in_node: Obstacle) -> Result<()> {
+    let Some(what) = first_obstacle(subquery, in_node) else { return Ok(()) };
     let what = format!("{what} over rows that depend on the outer query");
-    refused(&what, "compute it for all keys in a WITH step, and join that").into()
+    Err(refused(&what, "compute it for all keys in a WITH step, and join that").into())
 }
 
 /// Refuses the correlated subqueries of which DataFusion drops a part.
 fn check(subquery: &LogicalPlan) -> Result<()> {
-    if !is_correlated(subquery) {
-        return Ok(());
-    }
-    let has_limit = |plan: &LogicalPlan| plan.has_node(|node| Ok(matches!(node, LogicalPlan::Limit(_))));
-    let is_correlated_limit = |node: &LogicalPlan| Ok(matches!(node, LogicalPlan::Limit(_)) && is_correlated(node));
-    let checked = subquery.walk(|node| {
-        let what = match node {
-            LogicalPlan::Aggregate(it) if it.group_expr.is_empty() && is_correlated(node) => {
-                "an aggregate without GROUP BY"
-            }
-            LogicalPlan::Limit(it) if is_correlated(node) && !matches!(it.get_skip_type()?, SkipType::Literal(0)) => {
-                "OFFSET"
-            }
-            LogicalPlan::Join(_) if is_correlated(node) && has_limit(node)? => "LIMIT below a join",
-            LogicalPlan::Filter(_) | LogicalPlan::Aggregate(_) if node.has_node(is_correlated_limit)? => {
-                "LIMIT below a condition or an aggregate"
-            }
-            _ => return Ok(TreeNodeRecursion::Continue),
-        };
-        let what = format!("{what} in an EXISTS or IN subquery that refers to the outer query");
-        Err(refused(&what, "compare a scalar subquery instead, as in (SELECT count(*) …) > 1").into())
+    let is_limit = |node: &LogicalPlan| matches!(node, LogicalPlan::Limit(_));
+    let has_limit = |plan: &LogicalPlan| plan.has_node(|node| Ok(is_limit(node))).unwrap_or(true);
+    let obstacle = first_obstacle(subquery, &|node| match node {
+        _ if is_ungrouped(node) => Some("an aggregate without GROUP BY"),
+        LogicalPlan::Limit(it) if !matches!(it.get_skip_type(), Ok(SkipType::Literal(0))) => Some("OFFSET"),
+        LogicalPlan::Join(_) if has_limit(node) => Some("LIMIT below a join"),
+        LogicalPlan::Filter(_) | LogicalPlan::Aggregate(_) => {
+            first_obstacle(node, &|below| is_limit(below).then_some("LIMIT below a condition or an aggregate"))
+        }
+        _ => None,
     });
-    checked.map(|_| ())
+    let Some(what) = obstacle else { return Ok(()) };
+    let what = format!("{what} in an EXISTS or IN subquery that refers to the outer query");
+    Err(refused(&what, "compare a scalar subquery instead, as in (SELECT count(*) …) > 1").into())
 }
 
 /// DataFusion's joins do not tell null from false. Its one exception, for a plain `NOT IN`, overlooks the nulls that an

@@ -1,10 +1,10 @@
 //! Subqueries that give one value: the first row for each outer row, and null if there is none.
+use super::reads_only_keys;
 use crate::plan::workarounds::{any_expression, map_expressions, refused};
 use crate::walk::Walk;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::functions_aggregate::expr_fn::first_value;
-use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
     Aggregate, Distinct, Expr, FetchType, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, Projection, SkipType,
     SortExpr, Subquery, ident, lit, scalar_subquery, try_cast, when,
@@ -20,7 +20,7 @@ pub(in crate::plan::workarounds) fn correct(subquery: &mut Subquery) -> Result<b
     let name = format!("value of {}", field.name());
     let is_correlated = !subquery.outer_ref_columns.is_empty();
     let corrected = if let Some((rows, order)) = first_row(plan).filter(|_| is_correlated) {
-        if rows.as_ref().has_node(|node| Ok(has_other_correlation(node)))? {
+        if !reads_only_keys(rows, &[], is_other_correlation) {
             let what = "LIMIT in a subquery that refers to the outer query other than with =";
             return Err(refused(what, "use a join or a window such as lag(x)").into());
         }
@@ -118,10 +118,6 @@ fn first_row(plan: &LogicalPlan) -> Option<(&Arc<LogicalPlan>, Vec<SortExpr>)> {
         LogicalPlan::Sort(sort) => (&sort.input, sort.expr.clone()),
         _ => (&limit.input, Vec::new()),
     })
-}
-
-fn has_other_correlation(node: &LogicalPlan) -> bool {
-    matches!(node, LogicalPlan::Filter(it) if split_conjunction(&it.predicate).into_iter().any(is_other_correlation))
 }
 
 /// True for a condition that compares rows with the outer query in any other way than by equal keys.
