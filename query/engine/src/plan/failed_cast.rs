@@ -5,7 +5,7 @@
 //! and therefore its snapshot and its permissions.
 use crate::error::Error;
 use crate::error::{message, predicate};
-use crate::plan::meaning;
+use crate::plan::{meaning, steps};
 use crate::walk::{Walk, WalkPlan};
 use arrow::datatypes::DataType;
 use arrow::util::display::array_value_to_string;
@@ -63,9 +63,19 @@ impl RowSearch {
         let Some(value) = reported_value(&error) else { return error };
         // The search must not turn the error into a timeout.
         let time = SEARCH_TIME_MAX.min(self.until.saturating_duration_since(Instant::now()) / 2);
-        let Ok(Some(row)) = timeout(time, self.find(&value)).await else { return error };
-        let error = Error::from(error);
-        DataFusionError::External(Box::new(Error { message: format!("{}; found in {row}", error.message), ..error }))
+        let row = timeout(time, self.find(&value)).await.ok().flatten();
+        let is_shared = steps::has_fallible_aggregate(&self.plan);
+        if row.is_none() && !is_shared {
+            return error;
+        }
+        let mut error = Error::from(error);
+        if is_shared {
+            error.message += "; a WITH step is computed once for all its uses, so put the condition inside the step";
+        }
+        if let Some(row) = row {
+            error.message += &format!("; found in {row}");
+        }
+        DataFusionError::External(Box::new(error))
     }
 
     async fn find(&self, value: &str) -> Option<String> {

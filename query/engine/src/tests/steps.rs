@@ -79,6 +79,22 @@ fn a_cast_in_a_shared_step_fails_only_for_the_rows_of_its_use() {
     });
 }
 
+#[test]
+fn a_cast_in_a_shared_aggregate_says_where_its_guard_belongs() {
+    on_a_workers_stack(async {
+        let engine = engine(&Arc::default(), Some(FakeHot::new(0, vec![messages(HOUR, &["5", "none"])])));
+        let with_guard = |guard: &str| {
+            format!(
+                "with s as (select payload, avg(payload::double) {guard} as mean from messages group by 1) \
+                 select mean, (select count(*) from s) as n from s where payload = '5'"
+            )
+        };
+        let error = ask(&engine, &with_guard("")).await.unwrap_err();
+        assert!(error.message.contains("put the condition inside the step; found in messages where"), "{error}");
+        check(ask(&engine, &with_guard("filter (where payload = '5')")).await, json!([{"mean": 5.0, "n": 2}]));
+    });
+}
+
 #[tokio::test]
 async fn batches_without_columns_count_as_memory() {
     let config = Config { memory_bytes: 1 << 20, time_max: PATIENCE, ..Config::default() };

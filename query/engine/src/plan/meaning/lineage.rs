@@ -47,6 +47,11 @@ pub(super) struct Origin {
 }
 
 impl Origin {
+    /// The SQL of the field or JSON value whose `min` or `max` this is.
+    pub(super) fn extreme_of(&self) -> Option<&String> {
+        self.text_of.as_ref().filter(|_| self.source.is_number_extreme)
+    }
+
     /// That of a value which is computed from these, or is any one of them.
     fn of_all(parts: &[Origin]) -> Origin {
         let is_constant = parts.iter().all(|part| part.is_constant);
@@ -127,7 +132,7 @@ pub(super) struct Lineage<'s> {
 impl Lineage<'_> {
     /// The origin of each of its columns.
     pub(super) fn of_plan(&mut self, plan: &LogicalPlan) -> Vec<Origin> {
-        self.mistakes.extend(mistakes::in_recursion(plan).or_else(|| mistakes::in_order(plan)));
+        self.mistakes.extend(mistakes::in_node(plan));
         let inputs = plan.inputs().into_iter().map(|it| Input { schema: it.schema(), columns: self.of_plan(it) });
         let inputs: Vec<Input> = inputs.collect();
         if let (LogicalPlan::Join(join), [left, right]) = (plan, inputs.as_slice())

@@ -1,17 +1,41 @@
 //! Notes on SQL that is valid, but probably does not mean what was intended, such as a call in Hive's sense.
+use crate::plan::idioms::recursion::UNSORTED;
 use crate::plan::operands::{compared, is_local, text};
 use crate::walk::any_expression;
 use arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{Cast, Distinct, Expr, ExprSchemable, LogicalPlan, TryCast, WindowFunctionDefinition};
+use datafusion::logical_expr::{
+    Cast, Distinct, Expr, ExprSchemable, LogicalPlan, RecursiveQuery, TryCast, WindowFunctionDefinition,
+};
 use std::collections::BTreeSet;
 
 /// The aggregates whose result is made of the order of their rows.
 const ORDERED: [&str; 5] = ["array_agg", "first_value", "last_value", "nth_value", "string_agg"];
 
+/// The note on a node itself, apart from those on its expressions.
+pub(super) fn in_node(node: &LogicalPlan) -> Option<&'static str> {
+    match node {
+        LogicalPlan::RecursiveQuery(recursion) => in_recursion(recursion),
+        LogicalPlan::SubqueryAlias(step) if step.alias.table() == UNSORTED => {
+            Some("ORDER BY is ignored in a recursion that a LIMIT may have to end: sort the query that reads the step.")
+        }
+        LogicalPlan::Values(rows) if rows.values.iter().flatten().any(loses_zone) => Some(
+            "In VALUES, a local time beside a date becomes a time in UTC: write the date as timestamp '2026-12-28'.",
+        ),
+        _ => in_order(node),
+    }
+}
+
+/// True for a constant local time that is cast to a time without a zone.
+fn loses_zone(value: &Expr) -> bool {
+    let Expr::Cast(Cast { expr: time, field }) = value else { return false };
+    matches!(field.data_type(), DataType::Timestamp(_, None))
+        && time.get_type(&DFSchema::empty()).is_ok_and(|kind| is_local(&kind))
+}
+
 /// The note on an aggregate or window that has no order of its own, and so seems to rely on that of a subquery.
-pub(super) fn in_order(plan: &LogicalPlan) -> Option<&'static str> {
+fn in_order(plan: &LogicalPlan) -> Option<&'static str> {
     let lacks_order = match plan {
         LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) => any_expression(plan, lacks_order),
         LogicalPlan::Distinct(Distinct::On(distinct)) => distinct.sort_expr.is_none(),
@@ -57,8 +81,7 @@ pub(super) fn on_text_extreme(operation: &Expr, schema: &DFSchema) -> Option<&'s
 }
 
 /// The note on a recursion whose later rows are cast to the integers of its first.
-pub(super) fn in_recursion(plan: &LogicalPlan) -> Option<&'static str> {
-    let LogicalPlan::RecursiveQuery(recursion) = plan else { return None };
+fn in_recursion(recursion: &RecursiveQuery) -> Option<&'static str> {
     let LogicalPlan::Projection(step) = recursion.recursive_term.as_ref() else { return None };
     let drops_fraction = |column: &Expr| {
         let Expr::Cast(cast) = column.clone().unalias() else { return false };

@@ -18,7 +18,8 @@ pub use measure::Measure;
 use crate::output::harmless;
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::logical_expr::LogicalPlan;
-use lineage::Lineage;
+use lineage::{Lineage, Origin};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The key in a schema's metadata for the notes on a result, one on each line. Released clients know it by this name,
@@ -37,13 +38,18 @@ pub fn notes(schema: &Schema) -> impl Iterator<Item = &str> {
 /// aggregates with rollups and statistics.
 pub(crate) fn described(schema: &Schema, plan: &LogicalPlan) -> SchemaRef {
     let mut lineage = Lineage::default();
-    let mut columns = lineage.of_plan(plan).into_iter();
+    let columns = lineage.of_plan(plan);
+    let extremes: BTreeSet<String> = columns.iter().filter_map(Origin::extreme_of).cloned().collect();
+    let mut columns = columns.into_iter();
     let fields =
         schema.fields().iter().map(|field| columns.next().unwrap_or_default().measure.mark(Field::clone(field)));
     let mut bounds = missing_rows::bounds(plan).unwrap_or_default().into_iter();
     let fields = fields.map(|field| bounds.next().unwrap_or(Bound::Doubtful).mark(field));
     let mut metadata = schema.metadata().clone();
-    let text_orders = lineage.in_text_order.iter().take(TEXT_ORDERS_MAX).map(|it| text_order(it));
+    let sorted = lineage.in_text_order.iter().map(|it| text_order(it, ", in which '9' comes after '10'"));
+    let extremes = extremes.difference(&lineage.in_text_order);
+    let extremes = extremes.map(|it| text_order(it, " unless it is a plain number, so '9ms' comes after '10ms'"));
+    let text_orders = sorted.chain(extremes).take(TEXT_ORDERS_MAX);
     let notes: Vec<String> = text_orders.chain(lineage.mistakes.into_iter().map(str::to_owned)).collect();
     if !notes.is_empty() {
         metadata.insert(NOTES.to_owned(), notes.join("\n"));
@@ -51,10 +57,10 @@ pub(crate) fn described(schema: &Schema, plan: &LogicalPlan) -> SchemaRef {
     Arc::new(Schema::new_with_metadata(Vec::from_iter(fields), metadata))
 }
 
-fn text_order(value: &str) -> String {
+fn text_order(value: &str, example: &str) -> String {
     let value = harmless(value);
     format!(
-        "{value} is ordered as text, in which '9' comes after '10'. For numbers, write try_cast({value} as double); \
+        "{value} is ordered as text{example}. For numbers, write try_cast({value} as double); \
          for text without this note, cast({value} as text)."
     )
 }

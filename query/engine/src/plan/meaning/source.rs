@@ -1,6 +1,9 @@
 //! Which stored columns a value comes from, whatever it is called. The rules of the dialect and the notes ask that.
 use arrow::datatypes::Field;
 
+/// The stored texts of a fixed form. An ID such as `…00e5` would read as a number by chance.
+const NO_NUMBERS: [&str; 4] = ["dt", "trace_id", "span_id", "parent_span_id"];
+
 /// The stored columns that a value is computed from.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Source {
@@ -8,8 +11,8 @@ pub(crate) struct Source {
     has_only_days: bool,
     /// True if it is such a copy in some rows.
     pub(super) has_day: bool,
-    /// True for the payload, for what a map or list such as `fields` holds, and for a computed value. False for a label
-    /// such as `logger`, a constant, and a cast to text.
+    /// True for what senders have written, such as a field or a label, and for a computed value. False for `dt`, the ID
+    /// of a trace or span, a constant, and a cast to text.
     pub(crate) may_spell_numbers: bool,
     /// True for the `min` or `max` of a text that may spell numbers.
     pub(crate) is_number_extreme: bool,
@@ -25,7 +28,7 @@ impl Source {
         Source {
             has_only_days: column.name() == "dt",
             has_day: column.name() == "dt",
-            may_spell_numbers: is_nested || column.name() == "payload",
+            may_spell_numbers: !NO_NUMBERS.contains(&column.name().as_str()),
             is_number_extreme: false,
             has_severity: column.name() == "severity",
             has_other: !is_nested && column.name() != "severity",

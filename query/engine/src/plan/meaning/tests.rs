@@ -96,7 +96,11 @@ async fn the_last_column_says_what_missing_rows_could_do_to_it() {
 async fn text_order_of_a_field_is_noted() {
     for (sql, expected) in [
         ("select greatest(fields['bytes'], '0') from messages", &["fields['bytes']"][..]),
-        ("select max(fields['bytes']), min(payload ->> 'ms') from messages", &[]),
+        (
+            "select max(fields['bytes']), min(payload ->> 'ms') from messages",
+            &["fields['bytes']", "json_get(payload, 'ms')"],
+        ),
+        ("select max(fields['bytes'])::int, min(type) from messages", &[]),
         ("select payload from messages order by pid, fields['a'] desc limit 3", &["fields['a']"]),
         ("select fields['a'] as a from messages order by a", &["fields['a']"]),
         ("select a from (select coalesce(fields ->> 'a', '0') as a from messages) order by a", &["fields['a']"]),
@@ -112,7 +116,7 @@ async fn text_order_of_a_field_is_noted() {
         ("select 1 from spans where exists (select 1 from messages where fields['a'] > '5')", &["fields['a']"]),
         ("select 1 from messages where fields['a'] > 5 and fields['b'] > '2026-03' and fields['c'] = '5'", &[]),
         ("select pid from messages group by 1 having max(fields['a']) > 5", &[]),
-        ("select * from (select max(fields['a']) as top from messages) where top > 5", &[]),
+        ("select * from (select max(fields['a']) as top from messages) where top > 5", &["fields['a']"]),
         ("select max(fields['a']) as top from messages group by pid having top > 5 order by top", &["fields['a']"]),
         ("select 1 from messages order by payload ->> 'ms'", &["json_get(payload, 'ms')"]),
         ("select fields['a'], count(*) from messages group by 1 order by 1", &["fields['a']"]),
@@ -146,22 +150,30 @@ async fn a_lost_zone_or_fraction_and_a_misspelt_day_are_noted() {
     let in_tokyo = |time: &str| format!("select t at time zone 'Asia/Tokyo' from (select {time} as t from messages)");
     let without_zone = |time: &str| format!("select ({time})::timestamp from messages");
     let first_day = |day: &str| format!("select pid from messages group by 1 having min(dt) >= '{day}'");
-    let largest = |text: &str| format!("select * from (select max({text}) as top from messages) where top > 5");
+    let largest = |text: &str| format!("select 1 from (select max({text}) as top from messages) where top > 5");
     let month = |day: &str| format!("select 1 from (select {day} as dt from messages) where dt > '202612'");
     let branch = |day: &str| format!("select case day when '{day}' then 1 end from (select dt as day from messages)");
     let choice = |time: &str| format!("select coalesce({time}, now()) from messages");
     let growth = |first: &str| {
         format!("with recursive r (f) as (select {first} union select f * 1.05 from r where f < 110) select f from r")
     };
+    let series = |end: &str| {
+        format!(
+            "with recursive r (n) as (select 1 union select n + 1 from r where n < 9 order by n) select n from r {end}"
+        )
+    };
+    let beside_local = |day: &str| format!("values ({day} '2026-12-28'), (now() at time zone 'Asia/Tokyo')");
     for (mistake, meant, advice) in [
+        (series("limit 3"), series(""), "ORDER BY is ignored"),
+        (beside_local("date"), beside_local("timestamp"), "becomes a time in UTC"),
         (choice("timestamp at time zone 'Asia/Tokyo'"), choice("timestamp"), "only one zone"),
         (growth("100"), growth("100::double"), "drops the fractions"),
         (in_tokyo("max(from_unixtime(pid))"), in_tokyo("max(to_timestamp(pid))"), "write to_timestamp"),
         (without_zone("timestamp at time zone 'Asia/Tokyo'"), without_zone("timestamp"), "to_local_time"),
         (first_day("2026-12-28 10:00"), first_day("20261228"), "dt is compared as text"),
         (branch("28.12.2026"), branch("20261228"), "dt is compared as text"),
-        (largest("type"), largest("fields['ms']"), "cast it first"),
-        (largest("type") + ".5", largest("split_part(type, '.', 2)"), "cast it first"),
+        (largest("type::text"), largest("fields['ms']"), "cast it first"),
+        (largest("'9'") + ".5", largest("type"), "cast it first"),
         (month("dt"), month("replace(dt, '-', '')"), "dt is compared as text"),
     ] {
         let noted = schema(&mistake).await;

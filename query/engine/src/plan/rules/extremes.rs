@@ -1,5 +1,5 @@
-//! `min` and `max` of a field or a computed text. If the extreme in text order is a number, they give the extreme among
-//! the numbers instead. So `'10'` is larger than `'9'`, while names, versions and IDs keep their order.
+//! `min` and `max` of a stored or computed text. If the extreme in text order is a number, they give the extreme among
+//! the numbers instead. So `'10'` is larger than `'9'`, while names and versions keep their order.
 use super::{argument_of, replace_calls};
 use crate::functions::operators::number_order::{add_prefix, choose, compare};
 use crate::plan::meaning::Scope;

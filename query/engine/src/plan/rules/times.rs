@@ -21,7 +21,7 @@ const MINUTE_NANOS: i64 = 60_000_000_000;
 /// The form of a time up to its minutes, with 0 for any digit.
 const TO_THE_MINUTE: &str = "0000-00-00 00:00";
 
-/// The functions whose arguments get one type.
+/// The functions whose arguments get one type, besides those of lists.
 const UNIFYING: [&str; 6] = ["coalesce", "greatest", "least", "make_array", "nullif", "nvl"];
 
 /// Makes a time of a date to which more than whole days may be added. The sum would otherwise be a date again.
@@ -47,7 +47,9 @@ pub(super) fn apply(expr: &mut Expr, schema: &DFSchema) -> bool {
         | Expr::SetComparison(SetComparison { expr: value, subquery, .. }) => {
             let listed = subquery.subquery.schema().fields().first().map(|field| field.data_type());
             **value = match (value.get_type(schema), listed) {
-                (Ok(DataType::Date32), Some(local)) if is_local(local) => in_zone(take(value), local),
+                (Ok(DataType::Date32), Some(local)) if is_local(local) => {
+                    in_zone(take(value), &DataType::Date32, local)
+                }
                 (Ok(local), Some(DataType::Date32)) if is_local(&local) => to_local_time().call(vec![take(value)]),
                 _ => return false,
             };
@@ -56,14 +58,9 @@ pub(super) fn apply(expr: &mut Expr, schema: &DFSchema) -> bool {
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Minus, right }) => share_zone(vec![left, right], schema),
         Expr::ScalarFunction(call) => match (call.func.name(), &mut call.args[..]) {
             ("nvl2", [_, results @ ..]) => share_zone(results.iter_mut().collect(), schema),
-            (name, values) if UNIFYING.contains(&name) => share_zone(values.iter_mut().collect(), schema),
-            // A list of local times, and an item to find or add.
-            (name, [list, item, ..]) if name.starts_with("array_") => match list.get_type(schema) {
-                Ok(DataType::List(times)) if is_local(times.data_type()) => {
-                    share_zone(vec![item, &mut cast(lit(ScalarValue::Null), times.data_type().clone())], schema)
-                }
-                _ => false,
-            },
+            (name, values) if UNIFYING.contains(&name) || name.starts_with("array_") => {
+                share_zone(values.iter_mut().collect(), schema)
+            }
             _ => false,
         },
         Expr::Case(case) => {
@@ -74,14 +71,17 @@ pub(super) fn apply(expr: &mut Expr, schema: &DFSchema) -> bool {
     }
 }
 
-/// Beside a local time, a date or a time without a zone is local too. Rows such as `(a, b)` are taken by column.
+/// Beside a local time, a date or a time without a zone is local too, also in a list. Rows such as `(a, b)` are
+/// taken by column.
 fn share_zone(values: Vec<&mut Expr>, schema: &DFSchema) -> bool {
-    let local = values.iter().filter_map(|value| value.get_type(schema).ok()).find(is_local);
+    let local = values.iter().find_map(|value| local_type(&value.get_type(schema).ok()?));
     let mut has_changed = false;
     let mut rows = Vec::new();
     for value in values {
-        if let Some(local) = local.as_ref().filter(|_| value.get_type(schema).is_ok_and(|kind| lacks_zone(&kind))) {
-            *value = in_zone(take(value), local);
+        if let Some(local) = &local
+            && let Some(kind) = value.get_type(schema).ok().filter(lacks_zone)
+        {
+            *value = in_zone(take(value), &kind, local);
             has_changed = true;
         } else if let Expr::ScalarFunction(call) = value
             && call.name() == "struct"
@@ -98,8 +98,8 @@ fn share_zone(values: Vec<&mut Expr>, schema: &DFSchema) -> bool {
 /// Like [`share_zone`], for each column of a union. The union also takes over the types that other rules have changed.
 pub(super) fn share_zone_in_union(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Union(union) = &node else { return Ok(Transformed::no(node)) };
-    let zone = |at: usize| union.inputs.iter().map(|it| it.schema().field(at).data_type()).find(|it| is_local(it));
-    let zones: Vec<Option<&DataType>> = (0..union.schema.fields().len()).map(zone).collect();
+    let zone = |at: usize| union.inputs.iter().find_map(|input| local_type(input.schema().field(at).data_type()));
+    let zones: Vec<Option<DataType>> = (0..union.schema.fields().len()).map(zone).collect();
     if zones.iter().all(Option::is_none) {
         return Ok(Transformed::no(node));
     }
@@ -107,7 +107,8 @@ pub(super) fn share_zone_in_union(node: LogicalPlan) -> Result<Transformed<Logic
     for input in &union.inputs {
         let columns = input.schema().iter().zip(&zones).map(|((table, field), zone)| match zone {
             Some(local) if lacks_zone(field.data_type()) => {
-                in_zone(Expr::from((table, field)), local).alias_qualified(table.cloned(), field.name())
+                let time = in_zone(Expr::from((table, field)), field.data_type(), local);
+                time.alias_qualified(table.cloned(), field.name())
             }
             _ => Expr::from((table, field)),
         });
@@ -116,12 +117,23 @@ pub(super) fn share_zone_in_union(node: LogicalPlan) -> Result<Transformed<Logic
     Ok(Transformed::yes(LogicalPlan::Union(Union::try_new_with_loose_types(inputs)?)))
 }
 
-fn lacks_zone(kind: &DataType) -> bool {
-    matches!(kind, DataType::Date32 | DataType::Timestamp(_, None))
+/// The type of a list's items, or any other type itself.
+fn item_type(kind: &DataType) -> &DataType {
+    if let DataType::List(item) = kind { item.data_type() } else { kind }
 }
 
-fn in_zone(value: Expr, local: &DataType) -> Expr {
-    cast(cast(value, DataType::Timestamp(TimeUnit::Nanosecond, None)), local.clone())
+fn local_type(kind: &DataType) -> Option<DataType> {
+    Some(item_type(kind).clone()).filter(is_local)
+}
+
+fn lacks_zone(kind: &DataType) -> bool {
+    matches!(item_type(kind), DataType::Date32 | DataType::Timestamp(_, None))
+}
+
+/// Makes a value of the type `kind`, or each of its items, a `local` time.
+fn in_zone(value: Expr, kind: &DataType, local: &DataType) -> Expr {
+    let like_value = |time: DataType| if kind.is_nested() { DataType::new_list(time, true) } else { time };
+    cast(cast(value, like_value(DataType::Timestamp(TimeUnit::Nanosecond, None))), like_value(local.clone()))
 }
 
 /// Completes a literal such as `'2019-01-22 00:28+01'` that is cast to a time, since Arrow's parser wants seconds.

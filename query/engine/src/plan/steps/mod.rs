@@ -107,6 +107,15 @@ pub(crate) fn extract(plan: &LogicalPlan, state: &SessionState) -> Result<(Logic
     Ok((rest.data, steps))
 }
 
+/// True if a shared step has an aggregate that can fail. The conditions of a single use do not guard that aggregate.
+pub(crate) fn has_fallible_aggregate(plan: &LogicalPlan) -> bool {
+    let can_fail = |node: &LogicalPlan| match node {
+        LogicalPlan::Aggregate(groups) => any_expression(node, |part| node_can_fail(part, groups.input.schema())),
+        _ => false,
+    };
+    any_node(plan, |node| is_mark(node) && any_node(node, can_fail))
+}
+
 fn is_mark(node: &LogicalPlan) -> bool {
     matches!(node, LogicalPlan::SubqueryAlias(it) if it.alias.schema() == Some(MARK))
 }
