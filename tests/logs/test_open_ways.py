@@ -154,9 +154,29 @@ def test_rules_and_queries_may_name_a_log_or_its_rotation(binary, tmp_path):
     sql = "select distinct fields['log.file.path'] as path from messages where fields['email'] = '***' order by 1"
     for logger, masked in [("app.log", names[:3]), ("app.log.1", ["app.log.1"]), ("web.log", ["web-2025-03-04.log"])]:
         config.write_text(masking(logger))
-        rows = query(binary, "--config", config, "--from-files", logs, sql)
-        assert [row["path"] for row in rows] == [str(logs.resolve() / name) for name in masked]
+        for kept in [[], ["--data", tmp_path / "kept"]]:
+            rows = query(binary, *kept, "--config", config, "--from-files", logs, sql)
+            assert [row["path"] for row in rows] == [str(logs.resolve() / name) for name in masked]
     config.write_text(masking("app.log"))
     sql = "select fields['email'] as email from messages where logger = 'app.log.1'"
     assert query(binary, "--config", config, "--from-files", logs, sql) == [{"email": "***"}] * 2
     assert len(query(binary, "--from-files", logs, sql)) == 2
+
+
+def test_a_filter_that_names_a_rotation_finds_its_rows_on_a_server(binary, start_metlog, tmp_path):
+    names = ["app.log", "app.log.1", "app.log.2", "webapp.log.1"]
+    for name in names:
+        (tmp_path / name).write_text(login(name))
+    rule = '[[rules]]\nname = "old"\nwhere = "logger=app.log.2"\nset = { old = "yes" }\n'
+    metlog = start_metlog(extra=f'[[listener.files]]\npaths = ["{tmp_path}/*.log*"]\n{rule}')
+    until("the listener has read all", lambda: metlog.ledger()["received"] == len(names), 120)
+    address = f"127.0.0.1:{metlog.http}"
+
+    def found(text):
+        translated = requests.get(f"http://{address}/api/filter", {"table": "messages", "filter": text}, timeout=60)
+        sql = f"select logger, fields['email'] as email from messages where {translated.json()['sql']} order by 2"
+        return [(row["logger"], row["email"].split("@")[0]) for row in query(binary, "--server", address, sql)]
+
+    assert found("logger=app.log.1") == [("app.log", "app.log.1")]
+    assert found("logger=app.log logger!=app.log.1") == [("app.log", "app.log.2"), ("app.log", "app.log")]
+    assert found("fields.old=yes") == [("app.log", "app.log.2")]

@@ -103,7 +103,7 @@ pub struct Options {
     /// How many of the first entries of `files` are not followed. They only supply the settings for those files of the
     /// other entries that they match.
     pub files_for_settings: usize,
-    /// The texts of queries. A rotation that one of them or a rule names keeps its own name as its logger.
+    /// The texts of queries. A rotation that one of them names keeps its own name as its logger.
     pub file_mentions: Vec<String>,
     /// True if the files are read to their ends once, and not followed: see
     /// [`FilesStatus::finished`](crate::FilesStatus).
@@ -142,10 +142,11 @@ pub struct Options {
 }
 
 impl Options {
-    /// The texts of all rules and queries that may name a rotation, for [`metlog_logs::files::Naming::new`].
+    /// The texts of the queries, and of the rules with a pattern for loggers, for [`metlog_logs::files::Naming::new`].
     pub fn mentions(&self) -> Vec<String> {
         let filters = self.rules.rules.iter().map(|rule| rule.filter.to_string());
-        filters.chain(self.file_mentions.iter().cloned()).collect()
+        let with_patterns = filters.filter(|filter| filter.contains("logger~") || filter.contains("logger!~"));
+        with_patterns.chain(self.file_mentions.iter().cloned()).collect()
     }
 }
 

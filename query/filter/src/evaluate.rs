@@ -27,6 +27,7 @@ pub(super) fn select(expression: &Expression, batch: &RecordBatch) -> Result<Boo
         Expression::Or(parts) => all(parts, or),
         Expression::Not(inner) => not(&select(inner, batch)?),
         Expression::Anywhere(search) => search.select(batch),
+        Expression::Rotation { meaning, .. } => select(meaning, batch),
         Expression::Is(column, test) => {
             let found = passes(column, test, batch)?;
             Ok(if found.null_count() > 0 { prep_null_mask_filter(&found) } else { found })

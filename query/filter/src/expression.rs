@@ -14,6 +14,11 @@ pub(super) enum Expression {
     Not(Box<Expression>),
     Is(Column, Test),
     Anywhere(Anywhere),
+    /// `logger=name`, where `name` may be that of a rotated file.
+    Rotation {
+        name: String,
+        meaning: Box<Expression>,
+    },
 }
 
 impl Expression {
@@ -23,8 +28,8 @@ impl Expression {
             Expression::And(parts) | Expression::Or(parts) => {
                 parts.iter().for_each(|part| part.searches(column, visit))
             }
-            // Negated searches have no matches to find.
-            Expression::Not(_) => (),
+            // Negated searches and comparisons have no matches to find.
+            Expression::Not(_) | Expression::Rotation { .. } => (),
             Expression::Anywhere(search) => {
                 if let Some(pattern) = search.pattern(column) {
                     visit(&Test::Matches(pattern.clone()));

@@ -29,6 +29,7 @@ mod expression;
 mod long_integer;
 pub mod nearest;
 mod parse;
+mod rotation;
 pub mod row;
 pub mod service;
 mod sql;

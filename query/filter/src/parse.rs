@@ -4,6 +4,7 @@ use super::column::{self, Column, ColumnType};
 use super::error::FilterError;
 use super::expression::{Expression, Literal, Order, Test};
 use super::long_integer;
+use super::rotation;
 use super::words::{Letter, Piece, Word, cut};
 use super::{DEPTH_MAX, FILTER_BYTES_MAX, PATTERN_BYTES_MAX, PATTERN_MEMORY_BYTES_MAX, TERMS_MAX};
 use chrono::{DateTime, NaiveDate, NaiveDateTime};
@@ -139,10 +140,10 @@ impl<'p> Parser<'p> {
         if let Some((left, operator, right)) = compared(word)
             && let Some(column) = named(self.table, &left, word, position)?
         {
-            return Term { word, position }.compare(column, operator, &right);
+            return Term { word, position }.compare(self.table, column, operator, &right);
         }
         if let Some((column, operator, right)) = self.apart(word) {
-            return Term { word, position }.compare(column, operator, &right);
+            return Term { word, position }.compare(self.table, column, operator, &right);
         }
         let text = word.text();
         if is_map(self.table, &text) && !word.is_quoted {
@@ -256,7 +257,7 @@ impl Term<'_> {
         FilterError::new(self.position, format!("in `{}`, {what}", self.word.text()))
     }
 
-    fn compare(&self, column: Column, operator: &str, value: &str) -> Result<Expression, FilterError> {
+    fn compare(&self, table: Table, column: Column, operator: &str, value: &str) -> Result<Expression, FilterError> {
         let test = match operator {
             "=" | "!=" => Test::Equal(self.literal(&column, value)?),
             "~" | "!~" if matches!(column.kind, ColumnType::Text | ColumnType::List | ColumnType::Map) => {
@@ -276,7 +277,7 @@ impl Term<'_> {
                 Test::Order(order, self.bound(&column, value)?)
             }
         };
-        let is = Expression::Is(column, test);
+        let is = rotation::term(table, &column, &test).unwrap_or(Expression::Is(column, test));
         Ok(if operator.starts_with('!') { Expression::Not(Box::new(is)) } else { is })
     }
 

@@ -146,6 +146,7 @@ impl Node {
             Expression::Or(parts) => Node::Or(sorted(parts)?),
             Expression::Not(inner) => Node::Not(Box::new(Node::of(inner)?)),
             Expression::Is(column, test) => Node::of_column(column, test.clone())?,
+            Expression::Rotation { meaning, .. } => Node::of(meaning)?,
             Expression::Anywhere(search) => match &search.kind {
                 Kind::Contains(pattern) | Kind::Matches(pattern) => Node::AnyText(pattern.clone()),
                 Kind::Field => Node::AnyField(search.value.clone()),

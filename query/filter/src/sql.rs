@@ -27,6 +27,7 @@ fn stated(expression: &Expression, is_wanted: bool) -> String {
         Expression::Is(column, test) if is_wanted => term(column, test),
         Expression::Is(column, test) => negated(column, test),
         Expression::Anywhere(search) => search.sql(is_wanted),
+        Expression::Rotation { meaning, .. } => stated(meaning, is_wanted),
         Expression::And(parts) => joined(parts, is_wanted, if is_wanted { " and " } else { " or " }),
         Expression::Or(parts) => joined(parts, is_wanted, if is_wanted { " or " } else { " and " }),
     }

@@ -65,6 +65,42 @@ fn every_column_of_messages_can_be_tested_in_a_single_row() {
     }
 }
 
+#[test]
+fn the_name_of_a_rotation_finds_its_rows_under_the_name_of_its_log() {
+    let origins = [
+        ("app.log.1", None),
+        ("app.log", Some("/var/log/app.log.1")),
+        ("app.log", Some("/var/log/app.log")),
+        ("app.log", Some("/var/log/webapp.log.1")),
+        ("app.log", None),
+        ("shop", Some("/var/log/app.log.1")),
+        ("app.log", Some("/var/log/app-2025-03-04.log.1.gz")),
+    ];
+    let mut sent = Vec::new();
+    let mut rows = MessageRows::default();
+    for (pid, (logger, path)) in (0..).zip(origins) {
+        let fields = Vec::from_iter(path.map(|path| ("log.file.path".to_owned(), path.to_owned())));
+        let message = Message { pid, logger: logger.into(), fields, ..Message::default() };
+        rows.push_message(&message, 0);
+        sent.push(message);
+    }
+    let rows = rows.finish().unwrap();
+    for (text, expected) in [
+        ("logger=app.log.1", &[0, 1][..]),
+        ("logger!=app.log.1", &[2, 3, 4, 5, 6]),
+        ("logger=app-2025-03-04.log.1.gz", &[6]),
+        ("logger=app.log", &[1, 2, 3, 4, 6]),
+    ] {
+        let filter = read(text);
+        assert_eq!(filter.to_string(), text);
+        assert_eq!(pids(&filter, &rows), expected, "{text}");
+        let of_rows = row::RowFilter::new(&filter).unwrap();
+        let one_by_one = sent.iter().filter(|message| of_rows.matches(&row::Row::of(message)));
+        assert_eq!(Vec::from_iter(one_by_one.map(|message| message.pid)), expected, "{text}, one by one");
+    }
+    assert_eq!(read("logger=web-1").to_sql(), "logger = 'web-1'");
+}
+
 /// The 0.1 syntax: adjacent terms, quotes around whole terms, text without a column.
 #[test]
 fn words_side_by_side_must_all_match() {

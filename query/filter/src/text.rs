@@ -3,6 +3,7 @@ use super::anywhere::{ANY_FIELD, Kind, TEXT};
 use super::column::Column;
 use super::expression::{Expression, Literal, Test};
 use super::long_integer;
+use super::rotation::LOGGER;
 use metlog_model::time::rfc3339;
 
 /// A value in filter syntax, quoted if necessary.
@@ -50,8 +51,10 @@ pub(super) fn written(expression: &Expression) -> String {
         Expression::Not(inner) => match inner.as_ref() {
             Expression::Is(column, Test::Equal(literal)) => term(&name(column), "!=", &value(literal)),
             Expression::Is(column, Test::Matches(pattern)) => term(&name(column), "!~", pattern.as_str()),
+            Expression::Rotation { name, .. } => term(LOGGER, "!=", name),
             inner => format!("not {}", part(inner)),
         },
+        Expression::Rotation { name, .. } => term(LOGGER, "=", name),
         Expression::Anywhere(search) => match search.kind {
             Kind::Contains(_) => term(TEXT, "=", &search.value),
             Kind::Matches(_) => term(TEXT, "~", &search.value),

@@ -4,6 +4,7 @@
 //! - The layout of the warehouse: `table`, `object_path` and `ddl`.
 //! - Rows that are not stored yet: `hot`.
 //! - Metric names in Graphite: `carbon`.
+//! - The names of rotated log files: `rotation`.
 //! - Quoting of text in queries: `sql`.
 //! - Status documents that processes exchange: `fleet`, `status`, `merge_status` and `warehouse_status`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -19,6 +20,7 @@ pub mod merge_status;
 pub mod object_path;
 mod packed;
 pub mod privacy;
+pub mod rotation;
 pub mod rows;
 pub mod sent;
 pub mod span;

@@ -10,8 +10,9 @@
 //! counts only among a log's rotations, and only once the original is gone, because different logs can be identical.
 use super::content::{Position, Sample, is_start_of};
 use super::entry::{Entry, Role, Tracked};
-use super::listing::{Candidate, FileId, Log, Stamp, are_related, originals};
+use super::listing::{Candidate, FileId, Log, Stamp, are_related};
 use super::writers::BUFFER_BYTES;
+use metlog_model::rotation::originals;
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsStr;
 use std::fs::File;

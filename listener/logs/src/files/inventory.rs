@@ -9,6 +9,7 @@ use super::listing::{self, Candidate, FileId, Log, Stamp};
 use super::naming::Naming;
 use super::seam::{self, Cut};
 use crate::parse::Keys;
+use metlog_model::rotation;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashSet};
 use std::fs::File;
@@ -127,7 +128,7 @@ impl Inventory {
             return Some(name.clone());
         }
         let gone = self.files.keys().filter(|name| !now.files.contains_key(*name));
-        let mut unpacked = gone.filter_map(|name| listing::uncompressed(Path::new(name))).map(|path| text(&path));
+        let mut unpacked = gone.filter_map(|name| rotation::uncompressed(Path::new(name))).map(|path| text(&path));
         unpacked.find(|name| now.files.contains_key(name) && !self.files.contains_key(name))
     }
 

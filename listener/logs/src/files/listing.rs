@@ -1,6 +1,7 @@
 //! Lists the files that may hold lines of the watched logs. A file's name only makes it a candidate; `identify` decides
 //! what the file really is.
 use super::content::Changed;
+use metlog_model::rotation::{originals, uncompressed, uncompressed_name};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ffi::{OsStr, OsString};
@@ -12,7 +13,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-const COMPRESSED: [&str; 7] = ["gz", "zst", "zstd", "xz", "bz2", "lz4", "zip"];
 /// The longest chain of symbolic links that is followed, the same as in Linux.
 const LINKS_MAX: usize = 40;
 /// File times are coarse, so a write is only certain to change a modification time that is at least this old.
@@ -218,41 +218,6 @@ pub fn directory_of(path: &Path) -> &Path {
     path.parent().unwrap_or(path)
 }
 
-pub fn uncompressed(path: &Path) -> Option<PathBuf> {
-    path.extension().filter(|found| COMPRESSED.iter().any(|known| found == known)).map(|_| path.with_extension(""))
-}
-
-fn uncompressed_name(path: &Path) -> Vec<u8> {
-    uncompressed(path).as_deref().unwrap_or(path).file_name().unwrap_or_default().as_bytes().to_vec()
-}
-
-/// The logs of which a file may be a rotation, shortest name first. A rotation adds a number or date, at the end of the
-/// name or before the extension, and may be compressed: `app.log.2.gz` and `app.1.log` both lead to `app.log`.
-pub fn originals(path: &Path) -> Vec<PathBuf> {
-    let is_suffix = |suffix: &[u8]| match suffix {
-        [b'.' | b'-' | b'_', rest @ ..] if rest.first().is_some_and(u8::is_ascii_digit) => {
-            rest.iter().all(|byte| byte.is_ascii_digit() || b".-_:+TZ".contains(byte))
-        }
-        _ => suffix == b".old",
-    };
-    let plain = uncompressed_name(path);
-    let mut names = Vec::new();
-    let (stem, extension) = plain.split_at(plain.iter().rposition(|byte| *byte == b'.').unwrap_or(0));
-    for at in (1..plain.len()).filter(|at| matches!(plain[*at], b'.' | b'-' | b'_')) {
-        if is_suffix(&plain[at..]) {
-            names.push(plain[..at].to_vec());
-        }
-        if stem.get(at..).is_some_and(is_suffix) {
-            names.push([&stem[..at], extension].concat());
-        }
-    }
-    if uncompressed(path).is_some() {
-        names.push(plain.clone());
-    }
-    names.sort_by_key(Vec::len);
-    names.iter().map(|name| path.with_file_name(OsStr::from_bytes(name))).collect()
-}
-
 /// True if two names in one directory differ only in their numbers and compression.
 pub fn are_related(a: &Path, b: &Path) -> bool {
     a.parent() == b.parent() && letters(a) == letters(b)
@@ -265,23 +230,4 @@ pub fn family_of(path: &Path) -> PathBuf {
 
 fn letters(path: &Path) -> Vec<u8> {
     uncompressed_name(path).into_iter().filter(|c| !c.is_ascii_digit() && !c.is_ascii_punctuation()).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn tells_rotations_from_other_files() {
-        let check = |log: &str, other: &str| originals(Path::new(other)).contains(&log.into());
-        let rotations =
-            "app.log.1 app.log.2.gz app.log-20250304 app-2025-03-04T05-06-07.000.log.gz app.1.log app.log.gz";
-        for name in rotations.split(' ') {
-            assert!(check("app.log", name), "{name}");
-        }
-        for name in "app.log app.log.state app.log.1.tmp app-error.log app2.log app.1.txt app.log.lock".split(' ') {
-            assert!(!check("app.log", name), "{name}");
-        }
-        assert!(check("access", "access.1") && !check("access", "access_ssl") && !check("access", "access_ssl.1"));
-    }
 }

@@ -2,10 +2,9 @@
 //! for as long as these fields stay the same.
 use super::container::{Envelope, STREAMS};
 use crate::record::Fields;
+use metlog_model::rotation::PATH_FIELD;
 use std::sync::Arc;
 
-/// The field for the path of a log, as OpenTelemetry and ECS name it. Access logs have a `path` of their own.
-pub const PATH_FIELD: &str = "log.file.path";
 /// The field that names a message's service.
 const SERVICE_FIELD: &str = "service.name";
 

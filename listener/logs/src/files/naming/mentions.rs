@@ -1,4 +1,7 @@
-//! Finds out whether a rule or a query names a rotation, and so relies on the rotation's own name being its logger.
+//! Finds out whether a rule or a query relies on a rotation's own name being its logger.
+//!
+//! A filter's `logger=app.log.1` finds the rotation's rows under their log's name too. SQL and regular expressions
+//! compare only the stored logger, so the rotation must keep its name for them.
 use regex::Regex;
 use std::sync::LazyLock;
 

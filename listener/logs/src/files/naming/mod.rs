@@ -11,17 +11,16 @@ mod tests;
 pub use mentions::mentions;
 
 use super::inputs::{Input, MATCHING, Pattern, Problems, Watched};
-use super::listing::{Log, originals, uncompressed};
+use super::listing::Log;
 use crate::parse;
 use chrono::NaiveDate;
+use metlog_model::rotation::{DATE_DIGITS, log_names, originals, uncompressed};
 use std::collections::HashMap;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 /// The most digits that count a log's rotations. A longer number is more likely a process ID.
 const COUNTER_DIGITS_MAX: usize = 3;
-const DATE_DIGITS: usize = 8;
-const FILE_NAME_BYTES_MAX: usize = 255;
 
 /// What a file is: the result of [`Naming::identify`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -147,13 +146,7 @@ pub fn is_name_of(name: &str, file: &str) -> bool {
     }
     // Privacy rules ask this for every message, and most names already differ in their first word.
     let first_word = |text: &str| text.find(['.', '-', '_']).unwrap_or(text.len());
-    if name[..first_word(name)] != file[..first_word(file)] || file.len() > FILE_NAME_BYTES_MAX {
-        return false;
-    }
-    // A file with a date in its name may be rotated too, as in `app-2025-03-04.log.1`.
-    let is_named = |path: &PathBuf| path.as_os_str() == name;
-    let direct = originals(Path::new(file));
-    direct.iter().any(is_named) || direct.first().is_some_and(|shortest| originals(shortest).iter().any(is_named))
+    name[..first_word(name)] == file[..first_word(file)] && log_names(file).iter().any(|log| log == name)
 }
 
 /// Whether the name alone shows that a file is a rotation of `original`. `worker-1.log` and `web-1` may be logs of

@@ -5,6 +5,7 @@ use super::{Op, Predicate, Subject, as_text};
 use crate::filter::{self, term};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
+use metlog_model::rotation::logs_of_logger;
 use metlog_model::table::Table;
 use metlog_model::time::{TIMESTAMP_END, TIMESTAMP_MIN, rfc3339};
 
@@ -67,7 +68,10 @@ impl Names {
             // The filter language orders a map's values as numbers, and SQL as text.
             _ => as_text(constant).filter(|_| matches!(operator, Operator::Eq | Operator::NotEq))?.to_owned(),
         };
-        Some(term(&self.value(subject)?, &operator.to_string(), &constant))
+        let name = self.value(subject)?;
+        // Unlike SQL, `logger!=app.log.1` also excludes the rows that were read from that file.
+        let excludes_more = name == "logger" && operator == Operator::NotEq && !logs_of_logger(&constant).is_empty();
+        (!excludes_more).then(|| term(&name, &operator.to_string(), &constant))
     }
 
     fn has(&self, name: &str) -> bool {

@@ -269,6 +269,8 @@ mod tests {
             (Expr::Not(Box::new(is_shop().and(unknown()))), [false, false, false]),
             (get_field(ident("fields"), "app").eq(lit(ScalarValue::Utf8(None))), [false, false, false]),
             (ident("payload").not_like(lit("%refused%")), [true, false, false]),
+            (ident("logger").not_eq(lit("app.log")), [true, true, false]),
+            (ident("logger").not_eq(lit("app.log.1")), [true, false, false]),
         ] {
             let predicates = [Predicate::of(&filter)];
             let is_used = [
