@@ -21,7 +21,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use metlog_formats::metlog_json::nested;
 use metlog_formats::{DROPPED, Redactor, UNREADABLE};
 use metlog_logs::files::is_name_of;
-use metlog_logs::parse::PATH_FIELD;
+use metlog_model::rotation::{PATH_FIELD, log_names};
 use metlog_model::wire::Message;
 use pattern::{Key, Whole};
 use regex::Regex;
@@ -180,9 +180,17 @@ impl Redactor for Rules {
         self.tag_rules().any(|(key, _)| key.matches_tag(name))
     }
 
-    /// Whether a rule for a logger applies to a message's other fields can depend on the field with its file's path.
     fn is_by_field(&self) -> bool {
-        self.rules.iter().all(|compiled| compiled.rule.logger.is_none())
+        true
+    }
+
+    /// A file's path matters only if the file may be a rotation, and a rule names that rotation or its log.
+    fn selects_by(&self, fields: &[(String, String)]) -> bool {
+        let Some(file) = file_among(fields.iter().map(|(key, value)| (key.as_str(), value.as_str()))) else {
+            return false;
+        };
+        let mut loggers = self.rules.iter().filter_map(|compiled| compiled.rule.logger.as_deref());
+        loggers.any(|logger| is_name_of(logger, file)) && !log_names(file).is_empty()
     }
 }
 

@@ -66,6 +66,16 @@ fn field_rule_covers_a_payload_of_json() {
 }
 
 #[test]
+fn a_stream_is_checked_alone_unless_its_file_is_a_rotation_that_a_rule_covers() {
+    let for_logger = |logger: &str| Rule { logger: Some(logger.into()), ..rule(Target::Message, Action::Drop) };
+    let rules = Rules::new(vec![for_logger("app.log"), for_logger("db.log.1")]);
+    assert!(rules.is_by_field() && !rules.selects_by(&[]));
+    for (file, expected) in [("app.log", false), ("app.log.1", true), ("db.log.1", true), ("db.log.2", false)] {
+        assert_eq!(rules.selects_by(&[(PATH_FIELD.into(), format!("/var/log/{file}"))]), expected, "{file}");
+    }
+}
+
+#[test]
 fn wire_is_rewritten_under_its_own_number() {
     let mut encoder = Encoder::new(1_432, 9, 1, "h", "l", None);
     for message in [message("a"), message("secret")] {

@@ -30,6 +30,12 @@ pub trait Redactor {
     fn is_by_field(&self) -> bool {
         false
     }
+
+    /// True if these shared fields are an exception to [`Redactor::is_by_field`], because they can make a rule apply to
+    /// the rest of a message.
+    fn selects_by(&self, _fields: &[(String, String)]) -> bool {
+        false
+    }
 }
 
 /// A datagram after redaction.

@@ -68,7 +68,8 @@ fn is_untouched(view: &MessageView<'_>, shared: &[(&str, &str)], rules: &dyn Red
     let alone =
         Message { r#type: view.r#type.to_owned(), logger: view.logger.to_owned(), fields, ..Message::default() };
     let mut redacted = alone.clone();
-    rules.is_by_field() && rules.message(&mut redacted).is_ok() && redacted == alone
+    let is_independent = rules.is_by_field() && !rules.selects_by(&alone.fields);
+    is_independent && rules.message(&mut redacted).is_ok() && redacted == alone
 }
 
 /// True if redaction left the payload, tokens and fields of `view` unchanged in `message`.
