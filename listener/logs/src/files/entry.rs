@@ -48,12 +48,15 @@ pub(super) struct Entry {
     pub plan: Plan,
     #[serde(default)]
     pub progress: Progress,
-    /// The log's plan when this file appeared, in case the earlier files are gone before this one has a line.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub heritage: Option<Heritage>,
-    /// The index of the entry whose file was written before this one.
+    /// The plan of the log's previous file, which may be gone before this file has a line. It is kept up to date until
+    /// then.
+    #[serde(default, skip_serializing_if = "Plan::is_empty")]
+    pub heritage: Plan,
+    /// The indexes of the entries whose files were written before and after this one.
     #[serde(skip)]
     pub predecessor: Option<usize>,
+    #[serde(skip)]
+    pub heir: Option<usize>,
     /// Whether this process has given the file a turn.
     #[serde(skip)]
     pub has_had_turn: bool,
@@ -141,14 +144,6 @@ pub(super) struct Entry {
     pub is_unsettled: bool,
 }
 
-/// The plan of an earlier file of a log.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Heritage {
-    /// The earlier file's modification time.
-    pub modified: (i64, i64),
-    pub plan: Plan,
-}
-
 /// Tracks the size that a file had a while ago.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PastSize {
@@ -180,11 +175,8 @@ impl Entry {
     }
 
     /// The plan that this entry would hand on to a later file of its log.
-    pub fn to_heritage(&self) -> Option<Heritage> {
-        if self.plan.is_empty() {
-            return self.heritage.clone();
-        }
-        Some(Heritage { modified: self.stamp.modified, plan: self.plan.clone() })
+    pub fn latest_plan(&self) -> Option<&Plan> {
+        [&self.plan, &self.heritage].into_iter().find(|plan| !plan.is_empty())
     }
 
     pub fn is_missing(&self) -> bool {

@@ -258,7 +258,9 @@ impl<'s> Identification<'s> {
         };
         let position = end.map(|end| end.position()).unwrap_or_default();
         let family = self.families[log].iter().filter(|_| role == Role::Read);
-        let heritage = family.filter_map(|at| self.tracked.files[*at].to_heritage()).max_by_key(|it| it.modified);
+        let planned = family.map(|at| &self.tracked.files[*at]).filter(|entry| entry.latest_plan().is_some());
+        let last = planned.max_by_key(|entry| entry.place_in_log());
+        let heritage = last.and_then(Entry::latest_plan).cloned().unwrap_or_default();
         let log = self.logs[log].clone();
         let found = Some(candidate);
         self.tracked.files.push(Entry { log, role, position, heritage, is_compressed, found, ..Entry::default() });

@@ -81,9 +81,20 @@ fn find_days<P: Copy>(
 
 /// The plan with which the file of the entry `at` starts: that of the last earlier file of its log that has one.
 pub(super) fn inherited(files: &[Entry], at: usize) -> Plan {
-    let mut earlier = std::iter::successors(files[at].predecessor, |at| files[*at].predecessor).map(|at| &files[at]);
-    let present = earlier.find(|entry| !entry.plan.is_empty()).map(|entry| (entry.stamp.modified, &entry.plan));
-    let remembered = files[at].heritage.as_ref().map(|heritage| (heritage.modified, &heritage.plan));
-    let latest = remembered.into_iter().chain(present).max_by_key(|(modified, _)| *modified);
-    latest.map(|(_, plan)| plan.clone()).unwrap_or_default()
+    let earlier = std::iter::successors(files[at].predecessor, |at| files[*at].predecessor);
+    let mut plans = [&files[at].heritage].into_iter().chain(earlier.filter_map(|at| files[at].latest_plan()));
+    plans.find(|plan| !plan.is_empty()).cloned().unwrap_or_default()
+}
+
+/// Hands the changed plan of the entry `at` on to the later files that hold an outdated copy. Returns their indexes.
+pub(super) fn hand_on(files: &mut [Entry], at: usize) -> Vec<usize> {
+    let mut heirs = Vec::new();
+    let mut next = files[at].heir;
+    while let Some(heir) = next.filter(|heir| !files[*heir].heritage.is_empty()) {
+        files[heir].heritage = files[at].plan.clone();
+        heirs.push(heir);
+        // A file with a plan of its own hands that on in its turn.
+        next = files[heir].heir.filter(|_| files[heir].plan.is_empty());
+    }
+    heirs
 }

@@ -33,6 +33,7 @@ impl Follower {
             let log = log_to_read(entry, &scope);
             entry.input = log.map(|log| self.identities[log].input.unwrap_or(self.watched.reasons[log].input));
             entry.predecessor = None;
+            entry.heir = None;
             let Some(log) = log else { continue };
             read.push((at, log));
             let idle = advance_clocks(entry, now);
@@ -55,7 +56,7 @@ impl Follower {
     }
 
     /// Orders the entries that are `read`, each given with the index of its watched log: by their series, and within a
-    /// series as they were written. Links each entry to its predecessor, and returns the rank of each entry.
+    /// series as they were written. Links each entry to its neighbours, and returns the rank of each entry.
     fn put_in_order(&mut self, mut read: Vec<(usize, usize)>) -> Vec<usize> {
         let mut first_logs = HashMap::new();
         let mut series = Vec::new();
@@ -73,7 +74,10 @@ impl Follower {
         for (rank, (at, log)) in read.iter().enumerate() {
             ranks[*at] = rank;
             let before = read[..rank].last().filter(|(_, other)| series[*other] == series[*log]);
-            files[*at].predecessor = before.map(|(at, _)| *at);
+            if let Some(&(before, _)) = before {
+                files[*at].predecessor = Some(before);
+                files[before].heir = Some(*at);
+            }
         }
         ranks
     }

@@ -7,7 +7,7 @@ use super::pods::{self, Treatment};
 use super::start;
 use super::text::require_text;
 use crate::lines::LINE_BYTES_MAX;
-use crate::parse::{Joiner, Parsed, Planner, Progress, Settled};
+use crate::parse::{Joiner, Parsed, Plan, Planner, Progress, Settled};
 use metlog_model::time::SECOND;
 use std::io;
 use std::sync::Arc;
@@ -314,11 +314,14 @@ impl Follower {
         if entry.header.as_deref() != planner.joiner.header() {
             entry.header = planner.joiner.header().map(str::to_owned);
         }
-        if entry.plan != *planner.plan() || entry.progress != planner.progress {
+        let has_new_plan = entry.plan != *planner.plan();
+        if has_new_plan || entry.progress != planner.progress {
             entry.plan.clone_from(planner.plan());
             entry.progress.clone_from(&planner.progress);
         }
-        entry.heritage.take_if(|_| !entry.previous.is_at_start());
+        if !entry.previous.is_at_start() {
+            entry.heritage = Plan::default();
+        }
         entry.position = planner.held_from().unwrap_or(reader.position);
         // A jump by `start::shortcut` lands in the middle of a skipped line, which is not worth a notice.
         reader.has_split_a_line &= entry.previous.skipped.is_none_or(|skip| reader.start >= skip.until);
@@ -331,8 +334,10 @@ impl Follower {
         entry.position = shortcut.unwrap_or(entry.position);
         let is_turn_over = shortcut.is_some() || entry.position.offset >= *turn_end;
         self.has_more |= is_turn_over;
+        let heirs = if has_new_plan { planning::hand_on(&mut self.tracked.files, *at) } else { Vec::new() };
         if let Some(touched) = &mut self.touched {
             touched.insert(*at);
+            touched.extend(heirs);
         }
         if is_turn_over {
             self.reading = None;

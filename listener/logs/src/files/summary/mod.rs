@@ -54,10 +54,9 @@ impl Follower {
     pub fn plans(&self) -> Vec<LogPlan> {
         let mut plans = Vec::new();
         for (path, entries) in self.entries_by_log() {
-            let mut descriptions = entries.into_iter().rev().flat_map(|entry| {
-                let inherited = entry.heritage.as_ref().map(|heritage| &heritage.plan.description);
-                std::iter::once(&entry.plan.description).chain(inherited)
-            });
+            let newest_first = entries.into_iter().rev();
+            let mut descriptions =
+                newest_first.flat_map(|entry| [&entry.plan.description, &entry.heritage.description]);
             if let Some(plan) = descriptions.find(|description| !description.is_empty()) {
                 plans.push(LogPlan { path: path.to_string_lossy().into_owned(), plan: plan.clone() });
             }

@@ -45,6 +45,28 @@ fn a_plan_outlasts_the_files_that_it_was_made_from() {
 }
 
 #[test]
+fn a_new_file_gets_what_its_predecessor_shows_after_the_rotation() {
+    for is_deleted in [false, true] {
+        let mut journal = Journal::new();
+        journal.append("app.log", "2025-03-04 05:06:07 saved\n".repeat(300));
+        assert_eq!(severities(&mut journal).len(), 300);
+        journal.append("app.log", lettered("IIIWE"));
+        let rotation = journal.path("app.log.1");
+        fs::rename(journal.path("app.log"), &rotation).unwrap();
+        // A compressor may give its copy a time that is rounded down.
+        fs::File::open(&rotation).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        journal.append("app.log", "");
+        assert_eq!(severities(&mut journal), [6, 6, 6, 4, 3]);
+        journal.running = None;
+        if is_deleted {
+            fs::remove_file(rotation).unwrap();
+        }
+        journal.append("app.log", lettered("E"));
+        assert_eq!(severities(&mut journal), [3], "{is_deleted}");
+    }
+}
+
+#[test]
 fn files_that_differ_only_in_their_date_share_a_plan_but_not_a_name() {
     let mut journal = Journal::new();
     journal.append("app-2025-03-04.log", lettered("IIWE"));
