@@ -85,6 +85,49 @@ def test_privacy_rules_apply(binary, tmp_path):
         assert query(binary, "--server", address, sql) == [{"n": 1, "emails": 0}]
 
 
+def test_a_scan_with_privacy_rules_answers_as_stored_rows_do(binary, tmp_path):
+    log = tmp_path / "app.log"
+    events = [
+        {"msg": "mail to ann@example.org", "status": 200},
+        {"msg": "login of robert", "user": "robert", "status": 403},
+        {"msg": "user=robert left", "status": 200},
+        {"type": "secret", "payload": "dropped"},
+    ]
+    log.write_text("".join(json.dumps({"timestamp": "2025-03-04T05:06:07Z"} | event) + "\n" for event in events))
+    config = tmp_path / "metlog.toml"
+    rules = [
+        "payload = '\\w+@\\S+'\naction = 'mask'",
+        "fields = 'user'\naction = 'mask'",
+        "type = 'secret'\naction = 'drop'",
+    ]
+    config.write_text("".join(f"[[privacy.rules]]\n{rule}\n" for rule in rules))
+    sql = """
+        select count(*) as masks from messages where payload like '%***%';
+        select count(*) as leaks from messages where payload like '%ann@%' or payload like '%robert%';
+        select sum(fields['status']::int) as statuses from messages
+    """
+    for kept in [[], ["--data", tmp_path / "kept"]]:
+        command = [binary, "query", "--format", "ndjson", *kept, "--config", config, "--from-files", log, sql]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
+        assert [json.loads(line) for line in done.stdout.splitlines()] == [
+            {"masks": 3},
+            {"leaks": 0},
+            {"statuses": 803},
+        ]
+        assert (done.returncode, "1 message rejected: privacy" in done.stderr) == (1, True), done.stderr
+
+
+def test_a_search_in_a_large_file_parses_few_lines(binary, tmp_path):
+    line = '10.0.0.1 - - [04/Mar/2025:05:06:07 +0000] "GET /{} HTTP/1.1" 200 12 "-" "' + "x" * 200 + '"\n'
+    log = tmp_path / "access.log"
+    log.write_text(line.format("cart") * 20_000 + line.format("Needle") + line.format("ne\\x65dle"))
+    sql = "select fields['path'] as path from messages where payload ilike '%needle%' order by received_at"
+    command = [binary, "query", "--format", "csv", "--from-files", log, sql]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=True)
+    assert done.stdout.split() == ["path", "/Needle", "/needle"]
+    assert "all lines were searched" in done.stderr
+
+
 def test_counters_in_a_file_become_metrics(binary, tmp_path):
     (tmp_path / "app.log").write_text('{"type":"counter","payload":"2","fields":{"name":"sold"}}\n' * 3)
     sql = "select sum(sum) as n from metrics where name = 'sold'"

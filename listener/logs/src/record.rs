@@ -124,6 +124,11 @@ impl<'f> Iterator for Pairs<'f> {
     }
 
     #[inline]
+    fn nth(&mut self, skipped: usize) -> Option<Self::Item> {
+        Some(self.fields.at(self.indexes.nth(skipped)?))
+    }
+
+    #[inline]
     fn size_hint(&self) -> (usize, Option<usize>) {
         self.indexes.size_hint()
     }

@@ -192,7 +192,7 @@ impl CopySearch<'_> {
 }
 
 /// Finds the values of the text's `key=value` pairs whose key is covered.
-fn pairs_in<'t>(text: &'t str, key: &Key) -> Vec<Place<'t>> {
+pub(super) fn pairs_in<'t>(text: &'t str, key: &Key) -> Vec<Place<'t>> {
     let mut places = Vec::new();
     let mut from = 0;
     while let Some((before, after)) = text[from..].split_once('=') {

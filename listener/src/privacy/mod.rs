@@ -6,10 +6,11 @@
 //!
 //! The submodules apply the rules to other places where covered data can appear: `copies` to the copies of a parsed
 //! line, `members` to broken JSON, `unpacked` to the parts of a line, and `written` to the fields that intake rules
-//! write.
+//! write. `scan` applies the rules to log files that a query reads.
 mod copies;
 mod members;
 mod pattern;
+mod scan;
 mod unpacked;
 mod written;
 

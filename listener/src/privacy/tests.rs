@@ -2,6 +2,7 @@
 mod copies;
 mod damaged;
 mod forms;
+mod scan;
 mod unpacked;
 
 use super::*;

@@ -16,6 +16,7 @@ use arrow::error::ArrowError;
 use indicatif::ProgressBar;
 use metlog_engine::MessageSource;
 use metlog_logs::files::FileTable;
+use regex::Regex;
 use std::collections::BTreeSet;
 use std::io::{IsTerminal, stdin, stdout};
 use std::path::{Path, PathBuf};
@@ -93,16 +94,19 @@ fn scan(options: &QueryOptions, sources: &Sources, table: &FileTable, scratch: &
         bar.finish_and_clear();
     }
     if sources.are_small() && !table.findings().is_complete {
-        // The query has stopped early, and counting the rest takes only a moment.
+        // The query has stopped early or skipped lines, and counting the rest takes only a moment.
         table.scan(&[], None).for_each(drop);
     }
     let findings = table.findings();
     report::files(sources, &findings.summaries, &findings.failures);
     findings.warnings.iter().for_each(|warning| logs::say(warning));
-    if !findings.is_complete {
+    if !findings.is_complete && findings.has_skipped {
+        logs::say("all lines were searched, but these counts are of the first ones");
+    } else if !findings.is_complete {
         logs::say("the query ended before all lines were read, so these counts are of the first ones");
     }
-    answered.and(report::outcome(findings.failures.into_iter()))
+    let refused = findings.refused.iter().map(|(reason, count)| report::rejected(reason, *count));
+    answered.and(report::outcome(findings.failures.into_iter().chain(refused)))
 }
 
 /// The files as the engine reads them.
@@ -116,9 +120,14 @@ impl MessageSource for Messages {
         &self,
         columns: &[usize],
         keys: Option<&BTreeSet<String>>,
+        texts: Option<&Regex>,
     ) -> Box<dyn Iterator<Item = Result<RecordBatch, ArrowError>>> {
         let bar = self.bar.clone();
         let table = self.table.clone();
-        Box::new(self.table.scan(columns, keys).inspect(move |_| bar.set_position(table.bytes_read())))
+        let rows = match texts {
+            Some(texts) => table.search(columns, keys, texts),
+            None => table.scan(columns, keys),
+        };
+        Box::new(rows.inspect(move |_| bar.set_position(table.bytes_read())))
     }
 }

@@ -5,11 +5,12 @@ use crate::config;
 use crate::failure::Failure;
 use crate::output::logs;
 use metlog_listener::config::Options;
-use metlog_listener::privacy::{Action, Rule};
+use metlog_listener::privacy::{Action, Rule, Rules};
 use metlog_logs::files::{self, FileTable, Follower, Input, Naming, Tracked};
 use metlog_logs::parse::{Format, Keys};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
+use std::sync::Arc;
 
 /// How the files are read.
 pub struct Recipe {
@@ -89,13 +90,13 @@ impl Recipe {
         (self.intake.files[at].clone(), self.intake.file_keys[at].clone())
     }
 
-    /// Whether only a listener can make the rows, because privacy rules or constant fields apply to them.
+    /// Whether only a listener can make the rows, because constant fields apply to them.
     pub fn needs_listener(&self, sources: &Sources) -> bool {
         let fields = |file: &Path| self.intake.file_fields.get(self.naming.identify(file).input?);
-        !self.privacy.is_empty() || sources.files.iter().any(|file| fields(file).is_some_and(|it| !it.is_empty()))
+        sources.files.iter().any(|file| fields(file).is_some_and(|it| !it.is_empty()))
     }
 
-    /// The rows of the files, before any privacy rule, and without constant fields.
+    /// The rows of the files, without constant fields.
     ///
     /// # Errors
     /// If a directory cannot be read.
@@ -107,7 +108,9 @@ impl Recipe {
         follower.set_settings_only(self.intake.files_for_settings);
         follower.set_mentions(self.intake.mentions());
         let now = chrono::Utc::now().timestamp_micros();
-        FileTable::from_follower(follower, &self.hostname, now).map_err(Failure::failed)
+        let table = FileTable::from_follower(follower, &self.hostname, now).map_err(Failure::failed)?;
+        let rules = Rules::new(self.privacy.clone());
+        Ok(if rules.is_empty() { table } else { table.with_redaction(Arc::new(rules)) })
     }
 
     /// A text that differs for any other recipe, whatever its files, and has no secret.

@@ -74,6 +74,11 @@ fn say(name: &impl Display, summary: &Summary) {
     summary.remarks.iter().for_each(|remark| logs::say(&format!("  {remark}")));
 }
 
+/// Describes the messages that were not stored for one reason.
+pub fn rejected(reason: &str, count: u64) -> String {
+    format!("{} rejected: {reason}", counted(count, "message"))
+}
+
 /// Fails if there is a problem.
 ///
 /// # Errors

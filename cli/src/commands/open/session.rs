@@ -147,8 +147,7 @@ impl Session {
         report::files(sources, &finished.summaries, &finished.failures);
         finished.warnings.iter().for_each(|warning| logs::say(warning));
         let ledger = self.listener.ledger();
-        let rejected = ledger.rejected_by_reason.iter();
-        let rejected = rejected.map(|(reason, count)| format!("{} rejected: {reason}", counted(*count, "message")));
+        let rejected = ledger.rejected_by_reason.iter().map(|(reason, count)| report::rejected(reason, *count));
         let outcome = report::outcome(finished.failures.into_iter().chain(rejected));
         Ok(Read { messages: ledger.received, files, outcome })
     }

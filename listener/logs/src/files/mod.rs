@@ -43,7 +43,7 @@ pub(crate) use planning::Extent;
 pub use pods::{Container, ContainerName};
 pub use start::Start;
 pub use summary::{LogPlan, Summary};
-pub use table::{FileTable, Findings};
+pub use table::{FileTable, Findings, Redact, Redaction, WantedParts};
 pub use text::require_text;
 
 use crate::docker;

@@ -21,6 +21,13 @@ impl Run {
         self.start + memchr::memrchr_iter(b'\n', self.text.as_bytes()).nth(1).map_or(0, |at| at as u64 + 1)
     }
 
+    /// The run's lines, as a planner gets them.
+    pub fn lines(&self) -> impl Iterator<Item = &str> {
+        let mut from = 0;
+        let newlines = memchr::memchr_iter(b'\n', self.text.as_bytes());
+        newlines.map(move |newline| trimmed(&self.text[std::mem::replace(&mut from, newline + 1)..newline]))
+    }
+
     /// Feeds the run's lines to a planner. `position` converts each line's offset to the planner's type of position.
     /// `now` advances by 1 µs for each line, so that lines without a time keep their order.
     pub fn parse<P: Copy>(

@@ -17,7 +17,7 @@ use super::container::{self, Envelope};
 use super::head::{Head, Shown, is_usual_request};
 use super::options::{Format, Multiline};
 use super::trace::{self, Guess, Opening, Trace};
-use super::{Output, Source, Text, table};
+use super::{Output, Parser, Previous, Source, Text, lone, table};
 use crate::lines::{Encoding, LINE_BYTES_MAX, Line};
 use std::path::Path;
 
@@ -126,11 +126,9 @@ impl<P: Copy> Joiner<P> {
         let mut text = output.spare();
         text.push_str(line);
         // The largest files are JSON and access logs, whose lines need none of the decisions in `push`.
-        if self.is_in_plain_log(output) && end > output.previous.passed[0] {
+        if self.is_in_plain_log(output.parser, output.previous) && end > output.previous.passed[0] {
             let channel = &mut self.channels[0];
-            let is_object =
-                line.starts_with("{\"") && line.ends_with('}') && !line.starts_with(container::DOCKER_START);
-            if is_object && channel.record.is_none() {
+            if lone::is_object(line) && channel.record.is_none() {
                 return Held::new(Text::new(text), start, end).finish(&self.source, output);
             }
             if is_usual_request(line) {
@@ -142,14 +140,22 @@ impl<P: Copy> Joiner<P> {
         self.push(Line { text, ..Line::default() }, start, end, output);
     }
 
+    /// Whether each [`lone`] line from here on would be a message of its own.
+    pub fn takes_lone_lines(&self, parser: &Parser, previous: &Previous) -> bool {
+        let is_request = |lines: &str| is_usual_request(lines) && !lines.contains('\n');
+        self.is_in_plain_log(parser, previous)
+            && parser.pattern.is_none()
+            && self.channels[0].record.as_ref().is_none_or(|(held, _)| is_request(&held.text.lines))
+    }
+
     /// Whether earlier lines have shown that the file is neither a table nor a container's log.
     #[inline]
-    fn is_in_plain_log(&self, output: &Output<'_>) -> bool {
+    fn is_in_plain_log(&self, parser: &Parser, previous: &Previous) -> bool {
         let [first, second] = &self.channels;
-        matches!(output.parser.format, Format::Auto | Format::Json | Format::Combined)
-            && matches!(output.parser.multiline, Multiline::Auto)
-            && output.previous.dated.is_some()
-            && !output.previous.has_prefixes
+        matches!(parser.format, Format::Auto | Format::Json | Format::Combined)
+            && matches!(parser.multiline, Multiline::Auto)
+            && previous.dated.is_some()
+            && !previous.has_prefixes
             && self.source.table.is_none()
             && self.titles.is_empty()
             && first.partial.is_none()

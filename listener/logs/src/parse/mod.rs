@@ -15,6 +15,7 @@ mod json;
 mod keys;
 mod layout;
 mod logfmt;
+pub(crate) mod lone;
 mod metlog;
 mod options;
 mod otlp;

@@ -9,7 +9,7 @@ use crate::scan::objects::estimate::{self, Extent, HasJoin};
 use crate::scan::objects::{Object, Reading, TimeBounds, count_pieces, summary_of};
 use crate::scan::partition::{Hours, Pruning, WantedRows};
 use crate::scan::peers::newest::PeerPortion;
-use crate::scan::predicate::{Predicate, terms};
+use crate::scan::predicate::{Predicate, substrings, terms};
 use crate::scan::restricted::{is_of_times, may_be_visible};
 use crate::scan::snapshot::Sources;
 use crate::scan::time_range::{self, Times};
@@ -193,7 +193,8 @@ impl FactTable {
             inputs.extend(peers.scan(self.table, &self.schema, columns.as_ref(), &times, &predicates, portion)?);
         }
         if let Some(external) = external.filter(|_| self.table == Table::Messages && pruning.keeps_unpartitioned()) {
-            inputs.push(external.scan(&self.schema, columns.as_ref(), self.sources.keys().cloned())?);
+            let texts = substrings::in_payload(&predicates);
+            inputs.push(external.scan(&self.schema, columns.as_ref(), self.sources.keys().cloned(), texts)?);
         }
         let (mut within, others): (Vec<Object>, Vec<Object>) =
             objects.into_iter().partition(|object| times.hold_throughout(object.path.partition));

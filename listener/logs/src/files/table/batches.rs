@@ -1,10 +1,10 @@
 //! Runs one scan of a table. Worker threads parse blocks from a guessed start state, and the rows are returned in file
 //! order. A block whose guess was wrong is parsed again from the true state.
 use super::block::{Block, Outcome, State};
-use super::columns::Selection;
+use super::columns::{Selection, received_from};
 use super::cutter::{Cutter, RUN_BYTES};
 use super::files::{Counted, Files};
-use arrow::array::{RecordBatch, TimestampMicrosecondArray};
+use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use metlog_model::rows::MessageRows;
 use std::collections::VecDeque;
@@ -67,9 +67,9 @@ pub struct Batches {
 }
 
 impl Batches {
-    pub fn new(files: Arc<Files>, selection: Selection, block_bytes: usize) -> Batches {
+    pub fn new(files: Arc<Files>, selection: Arc<Selection>, block_bytes: usize) -> Batches {
         Batches {
-            selection: Arc::new(selection),
+            selection,
             block_bytes,
             unopened: files.entries.clone().into_iter(),
             open: None,
@@ -165,18 +165,6 @@ impl Batches {
         self.misses += 1;
         block.parse(start, &self.files, &self.selection, &mut self.rows)
     }
-
-    /// Gives each row a later `received_at` than the one before, so that queries can sort lines as they were written.
-    fn in_order(&mut self, rows: RecordBatch) -> Result<RecordBatch, ArrowError> {
-        let schema = rows.schema();
-        let Some((at, field)) = schema.column_with_name("received_at") else { return Ok(rows) };
-        let first = self.received_at;
-        self.received_at += rows.num_rows() as i64;
-        let times = TimestampMicrosecondArray::from_iter_values(first..self.received_at);
-        let mut columns = rows.columns().to_vec();
-        columns[at] = Arc::new(times.with_data_type(field.data_type().clone()));
-        RecordBatch::try_new(schema, columns)
-    }
 }
 
 impl Iterator for Batches {
@@ -189,7 +177,7 @@ impl Iterator for Batches {
             self.files.lock().is_complete = true;
             return None;
         };
-        let Outcome { rows, counted, end } = self.settle(&block, progress);
+        let Outcome { rows, messages, counted, end } = self.settle(&block, progress);
         self.counted.add(counted);
         self.files.record(block.entry, &self.counted, end.planner.plan(), block.is_last());
         if block.is_last() {
@@ -199,7 +187,9 @@ impl Iterator for Batches {
             latest.clone_from(&end);
         }
         self.state = Some(end);
-        Some(rows.and_then(|rows| self.in_order(rows)))
+        let start = self.received_at;
+        self.received_at += messages;
+        Some(rows.and_then(|rows| received_from(start, rows)))
     }
 }
 

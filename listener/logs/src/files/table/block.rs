@@ -1,5 +1,5 @@
 //! Parses one block of a file, from a start state that is known or guessed.
-use super::columns::Selection;
+use super::columns::{Collector, Selection};
 use super::files::{Counted, Files};
 use crate::files::content::Position;
 use crate::files::run::Run;
@@ -70,6 +70,8 @@ pub struct Block {
 /// The result of parsing a block: the messages that it completes, their counts, and the state at its end.
 pub struct Outcome {
     pub rows: Result<RecordBatch, ArrowError>,
+    /// The number of messages, including those without a row.
+    pub messages: i64,
     pub counted: Counted,
     pub end: State,
 }
@@ -92,11 +94,13 @@ impl Block {
     /// Parses the block from `state`. `rows` only lends its buffers, and is empty before and after the call.
     pub fn parse(&self, mut state: State, files: &Files, selection: &Selection, rows: &mut MessageRows) -> Outcome {
         let mut parser = files.parser(self.entry);
-        let mut rejected = 0;
+        let mut collector = Collector::new(selection, rows);
         for piece in &self.pieces {
-            piece.parse(&mut state, &mut parser, &mut |parsed| rejected += u64::from(!selection.push(parsed, rows)));
+            piece.parse(&mut state, &mut parser, &mut |parsed| collector.push(parsed));
         }
-        let counted = Counted { lines: self.lines, tally: parser.tally(), seen: parser.seen, rejected };
-        Outcome { rows: selection.finish(rows), counted, end: state }
+        let rows = collector.finish();
+        let Collector { messages, rejected, refused, .. } = collector;
+        let counted = Counted { lines: self.lines, tally: parser.tally(), seen: parser.seen, rejected, refused };
+        Outcome { rows, messages, counted, end: state }
     }
 }

@@ -2,6 +2,7 @@
 use crate::files::Follower;
 use crate::parse::{Parser, Plan, Seen, Tally};
 use metlog_model::time::SECOND;
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// This many of the newest files are kept open, so that a rotation during a query cannot remove them.
@@ -24,6 +25,10 @@ pub struct ScanState {
     pub follower: Follower,
     pub bytes_read: u64,
     pub is_complete: bool,
+    /// Whether a search has reached the end without parsing every line.
+    pub has_skipped: bool,
+    /// [`Counted::refused`] for each entry.
+    pub refused: BTreeMap<usize, BTreeMap<&'static str, u64>>,
 }
 
 /// The counts for a range of lines.
@@ -34,12 +39,17 @@ pub struct Counted {
     pub seen: Seen,
     /// The number of messages whose time the table cannot hold.
     pub rejected: u64,
+    /// How many messages the privacy rules have refused, by reason.
+    pub refused: BTreeMap<&'static str, u64>,
 }
 
 impl Counted {
     pub fn add(&mut self, more: Counted) {
         self.lines += more.lines;
         self.rejected += more.rejected;
+        for (reason, messages) in more.refused {
+            *self.refused.entry(reason).or_default() += messages;
+        }
         self.tally.add_between(Tally::default(), more.tally);
         for (format, messages) in more.seen.formats {
             match self.seen.formats.iter_mut().find(|(name, _)| *name == format) {
@@ -59,7 +69,8 @@ impl Files {
         // Start the clock in the past, because lines without a time would otherwise fail `timestamp < now()`.
         let bytes: u64 = entries.iter().map(|at| follower.tracked.files[*at].stamp.size).sum();
         let started_at = now - ((bytes / SHORT_LINE_BYTES) as i64).min(60 * SECOND);
-        let state = Mutex::new(ScanState { follower, bytes_read: 0, is_complete: false });
+        let refused = BTreeMap::new();
+        let state = Mutex::new(ScanState { follower, bytes_read: 0, is_complete: false, has_skipped: false, refused });
         let files = Files { entries, started_at, state };
         for at in files.oldest_first().into_iter().rev().take(OPEN_FILES) {
             let entry = &mut files.lock().follower.tracked.files[at];
@@ -96,10 +107,11 @@ impl Files {
     }
 
     /// Stores a scan's counts and plan for a file, unless another scan has already read further.
-    pub fn record(&self, entry: usize, counted: &Counted, plan: &Plan, is_at_end: bool) {
-        let follower = &mut self.lock().follower;
-        let entry = &mut follower.tracked.files[entry];
+    pub fn record(&self, at: usize, counted: &Counted, plan: &Plan, is_at_end: bool) {
+        let ScanState { follower, refused, .. } = &mut *self.lock();
+        let entry = &mut follower.tracked.files[at];
         if is_at_end || counted.lines > entry.lines {
+            refused.insert(at, counted.refused.clone());
             entry.lines = counted.lines;
             entry.tally = counted.tally;
             entry.plan.clone_from(plan);

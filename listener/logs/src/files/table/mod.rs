@@ -3,6 +3,7 @@
 //! `cutter` cuts a file into blocks at arbitrary line ends. The meaning of a line can depend on all earlier lines, so a
 //! worker *guesses* the parser's state at the start of its `block` from the few preceding lines. `batches` takes the
 //! results in order, and parses a block again if the guess differs from the true state. `columns` builds the rows.
+//! A `search` for a text parses only some of the lines.
 //!
 //! **Invariant.** The rows are the same as a [`Follower`] would yield, wherever the blocks are cut. A wrong guess costs
 //! only time.
@@ -11,8 +12,12 @@ mod block;
 mod columns;
 mod cutter;
 mod files;
+mod redaction;
+mod search;
 #[cfg(test)]
 mod tests;
+
+pub use redaction::{Redact, Redaction, WantedParts};
 
 use super::{Follower, Input, Options, Summary, Tracked};
 use crate::parse::Keys;
@@ -21,7 +26,9 @@ use arrow::error::ArrowError;
 use batches::Batches;
 use columns::Selection;
 use files::Files;
-use std::collections::BTreeSet;
+use regex::Regex;
+use search::Search;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -37,6 +44,7 @@ const SAMPLED_FILES: usize = 50;
 pub struct FileTable {
     files: Arc<Files>,
     hostname: String,
+    redaction: Option<Arc<dyn Redaction>>,
     pub(super) block_bytes: usize,
 }
 
@@ -50,8 +58,12 @@ pub struct Findings {
     pub failures: Vec<String>,
     /// Other notices for the user.
     pub warnings: Vec<String>,
-    /// Whether any scan ran to the end.
+    /// How many messages the privacy rules have refused, by reason.
+    pub refused: BTreeMap<&'static str, u64>,
+    /// Whether any scan has parsed all lines.
     pub is_complete: bool,
+    /// Whether a search has read all lines, but has counted only the first ones of each file in the summaries.
+    pub has_skipped: bool,
 }
 
 impl FileTable {
@@ -73,7 +85,13 @@ impl FileTable {
         follower.set_follow(false);
         follower.scan(Instant::now())?;
         let files = Arc::new(Files::new(follower, now));
-        Ok(FileTable { files, hostname: hostname.to_owned(), block_bytes: BLOCK_BYTES })
+        Ok(FileTable { files, hostname: hostname.to_owned(), redaction: None, block_bytes: BLOCK_BYTES })
+    }
+
+    /// Applies privacy rules to the rows of all scans.
+    #[must_use]
+    pub fn with_redaction(self, redaction: Arc<dyn Redaction>) -> FileTable {
+        FileTable { redaction: Some(redaction), ..self }
     }
 
     /// Returns the rows in file order, with the columns at the given indexes. If `keys` is set, the column `fields` may
@@ -83,8 +101,26 @@ impl FileTable {
         columns: &[usize],
         keys: Option<&BTreeSet<String>>,
     ) -> Box<dyn Iterator<Item = Result<RecordBatch, ArrowError>>> {
-        let selection = Selection::new(columns, keys, &self.hostname);
-        Box::new(Batches::new(Arc::clone(&self.files), selection, self.block_bytes))
+        let mut selection = Selection::new(columns, keys, &self.hostname);
+        selection.redaction.clone_from(&self.redaction);
+        Box::new(Batches::new(Arc::clone(&self.files), Arc::new(selection), self.block_bytes))
+    }
+
+    /// Like [`FileTable::scan`], but may leave out the rows whose payload `texts` does not match. That pattern is also
+    /// tried on whole lines, so it must be a choice of plain texts, without anchors.
+    pub fn search(
+        &self,
+        columns: &[usize],
+        keys: Option<&BTreeSet<String>>,
+        texts: &Regex,
+    ) -> Box<dyn Iterator<Item = Result<RecordBatch, ArrowError>>> {
+        // A privacy rule can put a text into a payload that its line lacks, such as the mask.
+        if self.redaction.is_some() {
+            return self.scan(columns, keys);
+        }
+        let mut selection = Selection::new(columns, keys, &self.hostname);
+        selection.search = Some(texts.clone());
+        Box::new(Search::new(Arc::clone(&self.files), Arc::new(selection), texts.clone(), self.block_bytes))
     }
 
     /// How many bytes the latest scan has read from disk.
@@ -96,11 +132,17 @@ impl FileTable {
     pub fn findings(&self) -> Findings {
         let state = self.files.lock();
         let follower = &state.follower;
+        let mut refused = BTreeMap::new();
+        for (reason, messages) in state.refused.values().flatten() {
+            *refused.entry(*reason).or_default() += messages;
+        }
         Findings {
             summaries: follower.summaries(),
             failures: follower.problems().iter().cloned().collect(),
             warnings: follower.notices.clone(),
+            refused,
             is_complete: state.is_complete,
+            has_skipped: state.has_skipped,
         }
     }
 

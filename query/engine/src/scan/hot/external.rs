@@ -12,6 +12,7 @@ use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use futures::TryStreamExt;
 use metlog_model::table::Table;
+use regex::Regex;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
@@ -22,11 +23,13 @@ const WAITING_BATCHES: usize = 2;
 /// Rows of `messages` that are neither in a warehouse nor in a listener.
 pub trait MessageSource: Send + Sync + 'static {
     /// The same rows at each call, with the columns at these ascending indexes. If there are `keys`, `fields` needs no
-    /// others. It may block, and so may the iterator.
+    /// others. If there is a choice of plain `texts`, the rows whose payload has none of them may be left out. The call
+    /// may block, and so may the iterator.
     fn read(
         &self,
         columns: &[usize],
         keys: Option<&BTreeSet<String>>,
+        texts: Option<&Regex>,
     ) -> Box<dyn Iterator<Item = Result<RecordBatch, ArrowError>>>;
 }
 
@@ -34,16 +37,17 @@ pub trait MessageSource: Send + Sync + 'static {
 pub(crate) struct External(pub(crate) Arc<dyn MessageSource>);
 
 impl External {
-    /// The plan that reads all its rows. `schema` has the table and partition columns.
+    /// The plan that reads the rows, as [`MessageSource::read`] selects them. `schema` has the table and partition columns.
     pub(crate) fn scan(
         &self,
         schema: &SchemaRef,
         projection: Option<&Vec<usize>>,
         keys: Option<BTreeSet<String>>,
+        texts: Option<Regex>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let columns = Arc::new(Columns::new(Table::Messages, schema, projection)?);
         let schema = Arc::clone(&columns.schema);
-        let partition = Arc::new(Partition { source: Arc::clone(&self.0), columns, keys });
+        let partition = Arc::new(Partition { source: Arc::clone(&self.0), columns, keys, texts });
         Ok(Arc::new(StreamingTableExec::try_new(schema, vec![partition], None, None, false, None)?))
     }
 }
@@ -53,6 +57,7 @@ struct Partition {
     source: Arc<dyn MessageSource>,
     columns: Arc<Columns>,
     keys: Option<BTreeSet<String>>,
+    texts: Option<Regex>,
 }
 
 impl fmt::Debug for Partition {
@@ -67,11 +72,11 @@ impl PartitionStream for Partition {
     }
 
     fn execute(&self, context: Arc<TaskContext>) -> SendableRecordBatchStream {
-        let Partition { source, columns, keys } = self.clone();
+        let Partition { source, columns, keys, texts } = self.clone();
         let mut stream = RecordBatchReceiverStreamBuilder::new(Arc::clone(&columns.schema), WAITING_BATCHES);
         let sender = stream.tx();
         stream.spawn_blocking(move || {
-            for batch in source.read(&columns.read, keys.as_ref()) {
+            for batch in source.read(&columns.read, keys.as_ref(), texts.as_ref()) {
                 if sender.blocking_send(columns.finish(&batch.map_err(HotError)?)).is_err() {
                     break;
                 }

@@ -7,6 +7,7 @@
 //! | [`hot`] | a pushdown | the hot rows of this listener and of its peers |
 //! | [`filter_text`] | texts in the filter language | peers, including those that know no pushdown |
 //! | [`terms`] | the terms that a row must contain | search indexes, and the pages of objects without one |
+//! | [`substrings`] | the texts that a payload must contain | log files |
 //!
 //! The filters that DataFusion pushes into Parquet come later, as physical expressions; [`physical`] reads those.
 //! Predicates also choose objects: `time_range` finds the times that they allow, `trace_index` the traces that they
@@ -18,6 +19,7 @@ pub(crate) mod filter_text;
 pub(crate) mod hot;
 pub(crate) mod pattern;
 pub(crate) mod physical;
+pub(crate) mod substrings;
 pub(crate) mod terms;
 
 use arrow::datatypes::DataType;

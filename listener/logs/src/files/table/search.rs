@@ -1,0 +1,246 @@
+//! Runs a scan for the messages whose payload has some text, and parses only the lines that can have that text.
+//!
+//! Each file's *head* is parsed as usual, which gives its plan and shows what kind of file it is. After that, every
+//! line must be [`lone`] or empty, so that a line that is skipped is known to be one whole message without the text.
+//! The other lines are parsed on their own.
+//!
+//! Where that is not enough to be sure of a row, the search gives up. It starts again as an ordinary scan, and leaves
+//! out as many rows as it has already returned.
+//!
+//! **Invariant.** The rows are those of the ordinary scan, in every column.
+#[cfg(test)]
+mod tests;
+
+use super::batches::Batches;
+use super::block::{Block, Content, Piece, State};
+use super::columns::{Collector, Selection, received_from};
+use super::cutter::Cutter;
+use super::files::Files;
+use crate::parse::Parsed;
+use crate::parse::lone::{self, LoneParser};
+use arrow::array::RecordBatch;
+use arrow::error::ArrowError;
+use metlog_model::rows::MessageRows;
+use regex::Regex;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// A head is this fraction of a block: more than a sample for a plan. The rest is read in parts of the same size, which
+/// stay in the processor's cache while they are searched.
+const PART_FRACTION: usize = 4;
+/// How many parts make a batch of rows. A batch has a cost even if it is empty.
+const PARTS_PER_BATCH: usize = 16;
+/// Once the search has parsed this many lines, and more than one in [`PARSED_FRACTION`], the ordinary scan is faster,
+/// because it runs on all cores.
+const PARSED_LINES_MIN: u64 = 4_000;
+const PARSED_FRACTION: u64 = 16;
+
+type Rows = Result<RecordBatch, ArrowError>;
+
+/// The rows of a search.
+pub struct Search {
+    files: Arc<Files>,
+    selection: Arc<Selection>,
+    block_bytes: usize,
+    /// `None` once the search has ended or given up.
+    skipper: Option<Skipper>,
+    /// The rows of the skipper's last step. They wait for the next step, whose first line may continue their last one.
+    waiting: Vec<Rows>,
+    ready: VecDeque<Rows>,
+    /// The ordinary scan, once the search has given up.
+    fallback: Option<Batches>,
+    /// How many of the rows that were returned the ordinary scan has yet to pass.
+    rows_ahead: usize,
+}
+
+impl Search {
+    /// `texts` is the selection's search.
+    pub fn new(files: Arc<Files>, selection: Arc<Selection>, texts: Regex, block_bytes: usize) -> Search {
+        let skipper = Skipper {
+            files: Arc::clone(&files),
+            texts,
+            part_bytes: block_bytes.div_ceil(PART_FRACTION),
+            unopened: files.entries.clone().into_iter(),
+            open: None,
+            now: files.started_at,
+            received_at: files.started_at,
+            bytes_done: 0,
+            lines: 0,
+            parsed_lines: 0,
+        };
+        Search {
+            files,
+            selection,
+            block_bytes,
+            skipper: Some(skipper),
+            waiting: Vec::new(),
+            ready: VecDeque::new(),
+            fallback: None,
+            rows_ahead: 0,
+        }
+    }
+
+    fn step(&mut self, mut skipper: Skipper) {
+        let is_at_end = skipper.open.is_none() && skipper.unopened.as_slice().is_empty();
+        let Some(found) = skipper.step(&self.selection) else {
+            self.fallback = Some(Batches::new(Arc::clone(&self.files), Arc::clone(&self.selection), self.block_bytes));
+            return;
+        };
+        self.ready.extend(std::mem::replace(&mut self.waiting, found));
+        if is_at_end {
+            self.files.lock().has_skipped = true;
+        } else {
+            self.skipper = Some(skipper);
+        }
+    }
+}
+
+impl Iterator for Search {
+    type Item = Rows;
+
+    fn next(&mut self) -> Option<Rows> {
+        while self.ready.is_empty()
+            && let Some(skipper) = self.skipper.take()
+        {
+            self.step(skipper);
+        }
+        if let Some(rows) = self.ready.pop_front() {
+            return Some(rows.inspect(|rows| self.rows_ahead += rows.num_rows()));
+        }
+        Some(self.fallback.as_mut()?.next()?.map(|rows| {
+            let repeated = self.rows_ahead.min(rows.num_rows());
+            self.rows_ahead -= repeated;
+            rows.slice(repeated, rows.num_rows() - repeated)
+        }))
+    }
+}
+
+/// Reads the files, and skips the lines without the texts. Its methods return `None` to give up.
+struct Skipper {
+    files: Arc<Files>,
+    texts: Regex,
+    part_bytes: usize,
+    unopened: std::vec::IntoIter<usize>,
+    open: Option<(Cutter, LoneParser)>,
+    /// The time of reading of the next line, and the `received_at` of the next message.
+    now: i64,
+    received_at: i64,
+    /// The bytes read from disk for the files before the open one.
+    bytes_done: u64,
+    /// How many lines were searched, and how many of those were parsed.
+    lines: u64,
+    parsed_lines: u64,
+}
+
+impl Skipper {
+    /// Reads some more of the open file, or else the head of the next one.
+    fn step(&mut self, selection: &Selection) -> Option<Vec<Rows>> {
+        let Some((mut cutter, mut parser)) = self.open.take() else {
+            let opened = self.unopened.next().and_then(|entry| Cutter::open(&self.files, entry));
+            return opened.map_or(Some(Vec::new()), |(cutter, start)| self.read_head(cutter, start, selection));
+        };
+        let mut rows = MessageRows::default();
+        let mut collector = Collector::new(selection, &mut rows);
+        let mut is_at_end = false;
+        let mut parts = 0;
+        // Empty lines alone do not show that the message before them has ended.
+        while !is_at_end && (parts < PARTS_PER_BATCH || collector.messages == 0) {
+            let part = cutter.cut(&self.files, self.part_bytes, &mut self.now);
+            self.search_block(&part, &mut parser, &mut collector)?;
+            is_at_end = part.is_last();
+            parts += 1;
+        }
+        self.continue_with(cutter, parser, is_at_end);
+        Some(vec![self.place(collector.messages, collector.finish())])
+    }
+
+    fn read_head(&mut self, mut cutter: Cutter, start: State, selection: &Selection) -> Option<Vec<Rows>> {
+        let entry = cutter.entry;
+        let parser = self.files.parser(entry);
+        let takes_lone_lines = |state: &State| state.planner.joiner.takes_lone_lines(&parser, &state.previous);
+        let mut rows = MessageRows::default();
+        let head = cutter.cut(&self.files, self.part_bytes, &mut self.now);
+        let mut parsed = head.parse(start, &self.files, selection, &mut rows);
+        let ends_between_messages = takes_lone_lines(&parsed.end);
+        let end = vec![Arc::new(Piece { content: Content::End, now: self.now })];
+        let end = Block { entry, lead_in: Vec::new(), pieces: end, lines: 0 };
+        let held = end.parse(parsed.end, &self.files, selection, &mut rows);
+        parsed.counted.add(held.counted);
+        if !takes_lone_lines(&held.end) || parsed.counted.rejected > 0 {
+            return None;
+        }
+        let planner = &held.end.planner;
+        self.files.record(entry, &parsed.counted, planner.plan(), false);
+        let mut parser = LoneParser::new(parser, &planner.joiner.source);
+        // The plan is incomplete if a sample reaches beyond the head, or if lines of an earlier file were skipped.
+        let has_true_plan = planner.first_open_sample().is_none() && !self.files.has_predecessor(entry);
+        let found = if ends_between_messages && has_true_plan {
+            // These rows need not be lone lines, so a file may begin with a banner.
+            vec![self.place(parsed.messages, parsed.rows), self.place(held.messages, held.rows)]
+        } else {
+            let mut collector = Collector::new(selection, &mut rows);
+            self.search_block(&head, &mut parser, &mut collector)?;
+            vec![self.place(collector.messages, collector.finish())]
+        };
+        self.continue_with(cutter, parser, head.is_last());
+        Some(found)
+    }
+
+    /// Notes the progress, and keeps the file open unless it has ended.
+    fn continue_with(&mut self, cutter: Cutter, parser: LoneParser, is_at_end: bool) {
+        self.files.lock().bytes_read = self.bytes_done + cutter.fetched_bytes();
+        if is_at_end {
+            self.bytes_done += cutter.fetched_bytes();
+        } else {
+            self.open = Some((cutter, parser));
+        }
+    }
+
+    /// Gives the rows of the next `messages` their `received_at`.
+    fn place(&mut self, messages: i64, rows: Rows) -> Rows {
+        let start = self.received_at;
+        self.received_at += messages;
+        received_from(start, rows?)
+    }
+
+    fn search_block(&mut self, block: &Block, parser: &mut LoneParser, collector: &mut Collector<'_>) -> Option<()> {
+        for piece in &block.pieces {
+            match &piece.content {
+                Content::Run(run) => self.search_lines(&run.text, run.lines(), piece.now, parser, collector)?,
+                Content::Line(line, _) => self.search_lines(&line.text, [&*line.text], piece.now, parser, collector)?,
+                Content::End => (),
+            }
+        }
+        self.lines += block.lines;
+        let is_slow = self.parsed_lines >= PARSED_LINES_MIN && self.parsed_lines * PARSED_FRACTION > self.lines;
+        (!is_slow && collector.rejected == 0).then_some(())
+    }
+
+    /// Searches the `lines` of a `text`, the first of which is read at `now`.
+    fn search_lines<'t>(
+        &mut self,
+        text: &str,
+        lines: impl IntoIterator<Item = &'t str>,
+        now: i64,
+        parser: &mut LoneParser,
+        collector: &mut Collector<'_>,
+    ) -> Option<()> {
+        let may_match = |text: &str| self.texts.is_match(text) || lone::may_change_text(text);
+        let any_may_match = may_match(text);
+        for (line, now) in lines.into_iter().zip(now..).filter(|(line, _)| !line.is_empty()) {
+            if !lone::is_lone(line) {
+                return None;
+            }
+            let mut record = None;
+            if any_may_match && may_match(line) {
+                self.parsed_lines += 1;
+                record = parser.parse(line, now).ok()?;
+            }
+            match record {
+                Some(record) => collector.push(Parsed::Text(&record)),
+                None => collector.messages += 1,
+            }
+        }
+        Some(())
+    }
+}

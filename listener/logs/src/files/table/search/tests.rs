@@ -1,0 +1,140 @@
+//! Tests that a search, which skips lines, gives the matching rows of a scan that parses them all.
+use crate::files::{FileTable, Input};
+use crate::lines::tests::gzip;
+use crate::parse::tests::NOW;
+use crate::parse::{self, Format, Keys};
+use arrow::array::{AsArray, BooleanArray, RecordBatch};
+use arrow::compute::{concat_batches, filter_record_batch};
+use arrow::error::ArrowError;
+use metlog_model::table::Table;
+use rand::prelude::*;
+use regex::Regex;
+use std::fs;
+use std::path::Path;
+
+/// Lines that a search can skip, or parse on their own. `%` stands for a word, and `TIME` for a time.
+const LONE: [&str; 13] = [
+    r#"{"time":"TIME","level":"warn","msg":"a % b"}"#,
+    r#"{"time":"TIME","msg":"%","user":"needle"}"#,
+    r#"{"time":"TIME","level":"info","what":"%"}"#,
+    r#"{"time":"TIME","level":"info","msg":"ne\u0065dle\n%"}"#,
+    r#"{"@t":"TIME","@mt":"nee{Rest} %","Rest":"dle"}"#,
+    r#"{"time":"TIME","MESSAGE":[110,101,101,100,108,101]}"#,
+    r#"{"type":"counter","payload":"1","fields":{"name":"%"}}"#,
+    r#"{"type":"t","payload":"%","tokens":["a"]}"#,
+    "10.0.0.1 - - [04/Mar/2025:05:06:07 +0000] \"GET /% HTTP/1.1\" 200 12\r",
+    "10.0.0.1 - - [04/Mar/2025:05:06:08 +0000] \"GET /nee\x1b[1mdle HTTP/1.1\" 200 12",
+    r#"10.0.0.1 - - [04/Mar/2025:05:06:09 +0000] "GET /ne\x65dle HTTP/1.1" 200 12"#,
+    "10.0.0.1 - - [04/Mar/2025:05:06:10 +0000] \"GET /%~ HTTP/1.1\" 200 12",
+    "",
+];
+
+/// Lines that are repeated without the text that is searched, and then lines whose rows depend on those.
+const DEPENDENT: [(&str, &str); 14] = [
+    (r#"{"time":"TIME","msg":"dated"}"#, r#"{"level":"warn","msg":"needle"}"#),
+    (r#"{"time":"TIME","sev":"info","msg":"a"}"#, r#"{"time":"TIME","sev":"error","msg":"needle"}"#),
+    (r#"{"log_timestamp":"TIME","msg":"a"}"#, r#"{"log_timestamp":"TIME","msg":"needle"}"#),
+    (r#"{"time":"25/04/2025 05:06:07","msg":"a"}"#, r#"{"time":"03/04/2025 05:06:07","msg":"needle"}"#),
+    (r#"{"time":"2024-10-27 02:50:00","msg":"a"}"#, r#"{"time":"2024-10-27 02:10:00","msg":"needle"}"#),
+    (r#"{"time":"TIME","level":9,"msg":"a"}"#, r#"{"time":"TIME","level":17,"msg":"needle"}"#),
+    (r#"{"time":"TIME","msg":"TIME INFO a"}"#, r#"{"time":"TIME","msg":"TIME ERROR needle"}"#),
+    ("", "10.0.0.1 - - [04/Mar/2025:05:06:07 +0000] \"GET /needle HTTP/1.1\" 500 12\n\n\tat shop.Cart(Cart.java:7)"),
+    ("TIME I started", "TIME E failed\n  with a needle"),
+    ("", "TIME stdout P nee\nTIME stdout F dle"),
+    (
+        "",
+        "{\"log\":\"nee\",\"stream\":\"stdout\",\"time\":\"TIME\"}\n{\"log\":\"dle\",\"stream\":\"stdout\",\"time\":\"TIME\"}",
+    ),
+    ("", "thread 'main' panicked at src/needle.rs:2:5:"),
+    ("", "#Fields: date time cs-method cs-uri-stem\n2025-03-04 05:06:07 GET /needle"),
+    (
+        "",
+        r#"{"resourceLogs":[{"scopeLogs":[{"logRecords":[{"body":{"stringValue":"a"}},{"body":{"stringValue":"b"}}]}]}]}"#,
+    ),
+];
+
+/// Writes a file of lone lines, with the `dependent` lines somewhere among them, in some encoding.
+fn write(path: &Path, dependent: Option<(&str, &str)>, random: &mut StdRng) {
+    let kinds = Vec::from_iter(LONE.sample(random, 4).chain(&LONE[..1]).copied());
+    let mut lines = Vec::from_iter((0..random.random_range(20..450)).map(|_| *kinds.choose(random).unwrap()));
+    if let Some((earlier, later)) = dependent {
+        let at = *[0, random.random_range(0..lines.len()), lines.len()].choose(random).unwrap();
+        lines.splice(at..at, std::iter::repeat_n(earlier, *[1, 40].choose(random).unwrap()).chain([later]));
+    }
+    let mut text = String::new();
+    for line in lines {
+        let word = if random.random_ratio(1, 20) { ["needle", "NEEDLE", "é"].choose(random).unwrap() } else { &"hay" };
+        text += &line.replace('%', word).replace("TIME", "2025-03-04T05:06:07Z");
+        text.push('\n');
+    }
+    let bytes = Vec::from_iter(text.bytes().map(|byte| if byte == b'~' { 0xff } else { byte }));
+    let bytes = match random.random_range(0..6) {
+        0 => gzip(&bytes),
+        1 => format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        _ => bytes,
+    };
+    fs::write(path, bytes).unwrap();
+}
+
+fn table(pattern: &Path, block_bytes: usize) -> FileTable {
+    let zone = "Europe/Berlin".parse().unwrap();
+    let parse = parse::Options { format: Format::Auto, zone, ..parse::Options::default() };
+    let input = Input { paths: vec![pattern.to_owned()], parse, ..Input::default() };
+    let mut table = FileTable::new(input, Keys::default(), "", NOW).unwrap();
+    table.block_bytes = block_bytes;
+    table
+}
+
+fn all_columns() -> Vec<usize> {
+    Vec::from_iter(0..Table::Messages.schema().fields().len())
+}
+
+fn collected(batches: impl Iterator<Item = Result<RecordBatch, ArrowError>>) -> RecordBatch {
+    let batches = Vec::from_iter(batches.map(Result::unwrap));
+    concat_batches(batches[0].schema_ref(), &batches).unwrap()
+}
+
+fn matching(table: &FileTable, texts: &Regex) -> RecordBatch {
+    let rows = collected(table.scan(&all_columns(), None));
+    let payloads = rows["payload"].as_string::<i32>();
+    filter_record_batch(&rows, &BooleanArray::from_unary(payloads, |payload| texts.is_match(payload))).unwrap()
+}
+
+#[test]
+fn random_searches_give_the_rows_of_a_scan() {
+    let searches = ["needle", "(?i:needle)", "needle|é"].map(|texts| Regex::new(texts).unwrap());
+    for seed in 0..metlog_test_libraries::random_cases(42, 210) {
+        let mut random = StdRng::seed_from_u64(seed as u64);
+        let directory = tempfile::tempdir().unwrap();
+        let dependent = DEPENDENT.get(seed % (DEPENDENT.len() * 3 / 2)).copied();
+        if random.random_ratio(1, 3) {
+            // The plan that the rotation hands on must not be missed either.
+            write(&directory.path().join("app.log.1"), dependent.map(|(earlier, _)| (earlier, "")), &mut random);
+            write(&directory.path().join("app.log"), dependent.map(|(_, later)| ("", later)), &mut random);
+        } else {
+            write(&directory.path().join("app.log"), dependent, &mut random);
+        }
+        let pattern = directory.path().join("app.log*");
+        let texts = searches.choose(&mut random).unwrap();
+        let expected = matching(&table(&pattern, 1 << 20), texts);
+        for bytes in [random.random_range(1..4_000), 80_000] {
+            let table = table(&pattern, bytes);
+            assert_eq!(collected(table.search(&all_columns(), None, texts)), expected, "seed {seed}, {bytes}");
+            let must_skip = dependent.is_none() && bytes == 80_000;
+            assert!(table.findings().has_skipped || !must_skip, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_search_parses_only_the_head_of_a_file_with_a_banner() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let line = |word: &str| LONE[0].replace("TIME", "2025-03-04T05:06:07Z").replace('%', word) + "\n";
+    fs::write(&file, format!("> needle 1.0\n{}{}", line("hay").repeat(2_000), line("needle"))).unwrap();
+    let texts = Regex::new("needle").unwrap();
+    let table = table(file.path(), 160_000);
+    let found = collected(table.search(&all_columns(), None, &texts));
+    let findings = table.findings();
+    assert!(findings.has_skipped && findings.summaries[0].lines < 1_000, "{findings:?}");
+    assert_eq!((found.num_rows(), &found), (2, &matching(&table, &texts)));
+}

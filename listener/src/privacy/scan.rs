@@ -1,0 +1,216 @@
+//! Applies privacy rules in a scan of log files, which returns only some parts of each message.
+//!
+//! Rewriting a message costs several times as much as parsing its line. So a [`Screen`] first checks whether the rules
+//! could change a wanted part, or refuse the message. With a rule that masks `client`, a count by `status` then needs
+//! no rewriting, unless a status contains the client's address.
+//!
+//! **Invariant.** The screen passes a record only if the rules leave its wanted parts as they are. It knows how the
+//! rules treat plain texts, and leaves every record with JSON in a text to the rules themselves.
+use super::{Action, CompiledRule, Matcher, Nothing, Rules, copies, file_among, members};
+use metlog_formats::Redactor;
+use metlog_formats::metlog_json::nested;
+use metlog_logs::files::{Redact, Redaction, WantedParts};
+use metlog_logs::parse::unpacked::{LIST_FIELD, ORIGINAL_FIELD, fields_within};
+use metlog_logs::record::Record;
+use std::cell::Cell;
+
+/// A set of a record's texts: one bit for each field by its index, and [`PAYLOAD`].
+type Texts = u64;
+const FIELDS_MAX: usize = 63;
+const PAYLOAD: Texts = 1 << FIELDS_MAX;
+/// The most values that one rule may cover in a record that passes. More values could overlap each other so often that
+/// the message is refused.
+const VALUES_MAX: usize = 3;
+/// Under a longer key, the path into a nested value could exceed its limit.
+const KEY_BYTES_MAX: usize = 1_024;
+/// How many sequences of keys a screen remembers.
+const SHAPES_MAX: usize = 32;
+
+impl Redaction for Rules {
+    fn start<'r>(&'r self, wanted: &'r WantedParts) -> Redact<'r> {
+        let mut screen = Screen::new(self, wanted);
+        Box::new(move |record| {
+            if screen.passes(record) {
+                return Ok(None);
+            }
+            let mut message = record.to_message();
+            self.message(&mut message).map(|()| Some(message))
+        })
+    }
+}
+
+/// What follows from a record's keys alone.
+struct Shape {
+    keys: Vec<String>,
+    wanted: Texts,
+    /// For each rule, the fields that it names.
+    covered: Vec<Texts>,
+    /// Whether such a record always needs the rules themselves.
+    is_special: bool,
+}
+
+impl Shape {
+    fn new(record: &Record, rules: &Rules, wanted: &WantedParts) -> Shape {
+        let keys = Vec::from_iter(record.fields.iter().map(|(key, _)| key.to_owned()));
+        let fields_where = |test: &dyn Fn(&String) -> bool| {
+            keys.iter().enumerate().map(|(at, key)| Texts::from(test(key)) << at).sum::<Texts>()
+        };
+        let covered = Vec::from_iter(rules.rules.iter().map(|compiled| match &compiled.matcher {
+            Matcher::Fields(pattern) => fields_where(&|key| pattern.matches(key)),
+            _ => 0,
+        }));
+        let wanted_fields = fields_where(&|key| is_wanted(key, wanted));
+        let is_special = keys.iter().any(|key| key == LIST_FIELD || key == ORIGINAL_FIELD || key.len() > KEY_BYTES_MAX);
+        Shape { wanted: wanted_fields | if wanted.payload { PAYLOAD } else { 0 }, covered, is_special, keys }
+    }
+
+    fn fits(&self, record: &Record) -> bool {
+        self.keys.len() == record.fields.len()
+            && self.keys.iter().zip(record.fields.iter()).all(|(own, (key, _))| own == key)
+    }
+}
+
+/// Finds the records whose wanted parts the rules cannot change.
+struct Screen<'r> {
+    rules: &'r Rules,
+    wanted: &'r WantedParts,
+    shapes: Vec<Shape>,
+    /// Whether a mask could turn a plain text into JSON.
+    has_marked_mask: bool,
+}
+
+impl<'r> Screen<'r> {
+    fn new(rules: &'r Rules, wanted: &'r WantedParts) -> Screen<'r> {
+        let has_marked_mask = rules.rules.iter().any(|compiled| match &compiled.rule.action {
+            Action::Mask(mask) => has_marks(mask.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(mask)),
+            Action::Drop | Action::Hash(_) => false,
+        });
+        Screen { rules, wanted, shapes: Vec::new(), has_marked_mask }
+    }
+
+    /// The index of the record's shape.
+    fn find_shape(&mut self, record: &Record) -> usize {
+        if let Some(at) = self.shapes.iter().position(|shape| shape.fits(record)) {
+            return at;
+        }
+        self.shapes.truncate(SHAPES_MAX - 1);
+        self.shapes.push(Shape::new(record, self.rules, self.wanted));
+        self.shapes.len() - 1
+    }
+
+    fn passes(&mut self, record: &Record) -> bool {
+        if self.has_marked_mask || record.fields.len() > FIELDS_MAX {
+            return false;
+        }
+        let at = self.find_shape(record);
+        let shape = &self.shapes[at];
+        if shape.is_special {
+            return false;
+        }
+        let rules = self.rules.rules.iter().zip(&shape.covered);
+        let mut last_first = rules.rev().filter(|(compiled, _)| may_reach(compiled, record)).peekable();
+        if last_first.peek().is_none() {
+            return true;
+        }
+        let Some(marked) = marked_texts(record) else { return false };
+        // A rule sees what the earlier rules have left, so the texts that it takes values from must stay unchanged too.
+        let mut watched = shape.wanted;
+        // The fields that were parsed from a payload change with it.
+        let source = if shape.wanted & !PAYLOAD == 0 { 0 } else { PAYLOAD };
+        let mut changes_source = false;
+        for (compiled, &covered) in last_first {
+            let Some(changed) = changed_texts(compiled, covered, record, watched | source) else { return false };
+            if changed & watched != 0 {
+                return false;
+            }
+            changes_source |= changed & source != 0;
+            watched |= marked | covered | if matches!(compiled.matcher, Matcher::Payload(_)) { PAYLOAD } else { 0 };
+        }
+        !(changes_source && self.has_wanted_field(&record.payload))
+    }
+
+    /// Whether a wanted field may have been parsed from this payload.
+    fn has_wanted_field(&self, payload: &str) -> bool {
+        payload.contains(['"', '=']) && fields_within(payload).iter().any(|(key, _)| is_wanted(key, self.wanted))
+    }
+}
+
+fn is_wanted(key: &String, wanted: &WantedParts) -> bool {
+    wanted.keys.as_ref().is_none_or(|keys| keys.contains(key))
+}
+
+/// False if the rule is for other messages. Broken JSON may have been meant as any message.
+fn may_reach(compiled: &CompiledRule, record: &Record) -> bool {
+    let rule = &compiled.rule;
+    let file = rule.logger.as_ref().and_then(|_| file_among(record.fields.iter()));
+    rule.applies_to(&record.r#type, &record.logger, file) || record.payload.contains('{')
+}
+
+/// Whether a text has a quote or an opening bracket, without which it holds no JSON, whole or broken.
+#[inline]
+fn has_marks(text: &str) -> bool {
+    // Branch-free, so that the compiler vectorises the loop.
+    text.bytes().fold(false, |found, byte| found | (byte == b'"') | (byte == b'\'') | (byte == b'{') | (byte == b'['))
+}
+
+/// The record's texts for which [`has_marks`] holds. Returns `None` if one of them holds JSON.
+fn marked_texts(record: &Record) -> Option<Texts> {
+    let mut marked = 0;
+    for (at, (_, value)) in record.fields.iter().enumerate() {
+        marked |= Texts::from(has_marks(value)) << at;
+    }
+    marked |= if has_marks(&record.payload) { PAYLOAD } else { 0 };
+    texts_in(record, marked).all(|(_, text)| is_plain(text)).then_some(marked)
+}
+
+/// Whether a text is no JSON, and has no member of broken JSON either.
+fn is_plain(text: &str) -> bool {
+    let has_member = Cell::new(false);
+    let searched = members::find(text, |_| {
+        has_member.set(true);
+        false
+    });
+    searched.is_ok() && !has_member.get() && nested::rewritten("", text, &Nothing) == Ok(None)
+}
+
+/// Each of the texts in a set, with its bit.
+fn texts_in(record: &Record, mut set: Texts) -> impl Iterator<Item = (Texts, &str)> {
+    std::iter::from_fn(move || {
+        let at = Some(set).filter(|set| *set != 0)?.trailing_zeros() as usize;
+        set &= set - 1;
+        Some((1 << at, if at == FIELDS_MAX { record.payload.as_str() } else { record.fields.iter().nth(at)?.1 }))
+    })
+}
+
+/// Those of the `examined` texts that the rule may change, in a record of plain texts. `covered` are the fields that
+/// the rule names. Returns `None` if the rule may do more, such as refuse the message.
+fn changed_texts(compiled: &CompiledRule, covered: Texts, record: &Record, examined: Texts) -> Option<Texts> {
+    let with_copies = |value: &str| -> Texts {
+        let has_copy = |text: &str| text.len() >= value.len() && copies::forms(value).any(|form| text.contains(&*form));
+        texts_in(record, examined).filter(|(_, text)| !value.is_empty() && has_copy(text)).map(|(bit, _)| bit).sum()
+    };
+    let mut changed = covered;
+    match &compiled.matcher {
+        Matcher::Message if matches!(compiled.rule.action, Action::Drop) => return None,
+        Matcher::Tokens(_) if !record.tokens.is_empty() => return None,
+        Matcher::Message | Matcher::Tokens(_) => (),
+        Matcher::Fields(_) if covered.count_ones() as usize > VALUES_MAX => return None,
+        Matcher::Fields(key) => {
+            for (_, value) in texts_in(record, covered) {
+                changed |= with_copies(value);
+            }
+            for (bit, text) in texts_in(record, examined) {
+                changed |= if copies::pairs_in(text, key).is_empty() { 0 } else { bit };
+            }
+        }
+        Matcher::Payload(pattern) => {
+            for (at, found) in pattern.find_iter(&record.payload).enumerate() {
+                if at == VALUES_MAX {
+                    return None;
+                }
+                changed |= PAYLOAD | with_copies(found.as_str());
+            }
+        }
+    }
+    Some(changed)
+}
