@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""The time and memory from a log to the first answer: `metlog query --from-files` and `open`, lnav and DuckDB."""
+"""The time and memory from a log to the first answer: `metlog query --from-files` and `open`, lnav and DuckDB.
+
+Also compares the CPU time of a search with DuckDB's, and that of a count with and without a privacy rule.
+"""
 
 import argparse
 import collections
@@ -37,15 +40,21 @@ AGENTS = [
 ]
 METLOG_SQL = "select fields['status'], count(*), sum(fields['bytes']::bigint) from messages group by 1"
 LNAV_SQL = "select sc_status, count(*), sum(sc_bytes) from access_log group by 1"
-# What DuckDB reads of each file: the status and the bytes.
+# What DuckDB reads of each file: the status, the bytes and the text.
 DUCKDB_ROWS = {
-    "access.log": "select #7, #8 from read_csv(?, delim = ' ', quote = '\"', header = false)",
-    "json.log": "select status, bytes from read_ndjson(?)",
+    "access.log": "select #7, #8, #6 from read_csv(?, delim = ' ', quote = '\"', header = false)",
+    "json.log": "select status, bytes, msg from read_ndjson(?)",
 }
+# About one request in ten thousand has this text.
+SEARCHED = "/orders/123"
+# Each line has a client, which the count does not read.
+PRIVACY_RULE = '[[privacy.rules]]\nfields = "client"\naction = "mask"\n'
 DUCKDB = """
 import csv, duckdb, sys
 duckdb.execute("set enable_progress_bar = false")
-rows = duckdb.execute(f"select #1, count(*), sum(#2) from ({sys.argv[1]}) group by 1".replace("?", repr(sys.argv[2])))
+rows = sys.argv[1].replace("?", repr(sys.argv[2]))
+condition = f"where contains(#3, '{sys.argv[3]}')" if sys.argv[3:] else ""
+rows = duckdb.execute(f"select #1, count(*), sum(#2) from ({rows}) {condition} group by 1")
 csv.writer(sys.stdout).writerows([["header"], *rows.fetchall()])
 """
 
@@ -81,8 +90,8 @@ def request(draw: random.Random, is_json: bool) -> Request:
     return Request(f'"{method} {path} HTTP/1.1" {status} {size} "{referer}" "{agent}"\n', status, size)
 
 
-def generate(path: Path, size: int) -> Answer:
-    """Writes about this many bytes in the format that the name says, and returns the right answer."""
+def generate(path: Path, size: int) -> collections.Counter[Request]:
+    """Writes about this many bytes in the format that the name says, and returns how often each request is there."""
     draw = random.Random(1)
     is_json = path.stem == "json"
     start = '{{"client":"10.{}.{}.{}",' if is_json else "10.{}.{}.{} - - "
@@ -103,10 +112,18 @@ def generate(path: Path, size: int) -> Answer:
         # Otherwise the disk would be busy with the file during the first turn.
         file.flush()
         os.fsync(file.fileno())
-    answer: Answer = {}
+    counts: collections.Counter[Request] = collections.Counter()
     for at, times in uses.items():
-        count, total = answer.get(requests[at].status, (0, 0))
-        answer[requests[at].status] = (count + times, total + times * requests[at].size)
+        counts[requests[at]] += times
+    return counts
+
+
+def right_answer(requests: collections.Counter[Request], searched: str = "") -> Answer:
+    answer: Answer = {}
+    for found, times in requests.items():
+        if searched in found.text:
+            count, total = answer.get(found.status, (0, 0))
+            answer[found.status] = (count + times, total + times * found.size)
     return answer
 
 
@@ -143,10 +160,41 @@ def run(command: list[str], expected: Answer) -> Cost:
         seconds = time.monotonic() - began
         assert process.returncode == 0, f"{command[0]} exited with {process.returncode}"
         output.seek(0)
-        _header, *rows = csv.reader(output)
+        rows = list(csv.reader(output))[1:]
     answer = {int(status): (int(count), int(total)) for status, count, total in rows}
     assert answer == expected, f"{command[0]} answered {answer}, not {expected}"
     return Cost(seconds, cpu_of_children() - cpu_before, peak_mib)
+
+
+def commands_for(binary: str, log: Path) -> dict[str, list[str]]:
+    config = log.with_name("privacy.toml")
+    config.write_text(PRIVACY_RULE)
+    query = [binary, "query", "--format", "csv", "--from-files", str(log)]
+    duckdb = [sys.executable, "-c", DUCKDB, DUCKDB_ROWS[log.name], str(log)]
+    return {
+        "metlog query": [*query, METLOG_SQL],
+        "DuckDB": duckdb,
+        "metlog query, privacy rule": [*query, "--config", str(config), METLOG_SQL],
+        "metlog query, substring": [
+            *query,
+            METLOG_SQL.replace("group by", f"where payload like '%{SEARCHED}%' group by"),
+        ],
+        "DuckDB, substring": [*duckdb, SEARCHED],
+    }
+
+
+def measure(commands: dict[str, list[str]], requests: collections.Counter[Request], turns: int) -> dict[str, Cost]:
+    """The median costs of each command."""
+    answers = {name: right_answer(requests, SEARCHED if name.endswith("substring") else "") for name in commands}
+    # The programs alternate, because the speed of a shared machine changes from minute to minute.
+    runs = [{name: run(command, answers[name]) for name, command in commands.items()} for _ in range(turns)]
+    return {name: Cost(*map(statistics.median, zip(*(turn[name] for turn in runs), strict=True))) for name in commands}
+
+
+def ratio(costs: dict[str, Cost], start_up: dict[str, Cost], one: str, other: str) -> str:
+    """The CPU time of one command over the other's: without start-up, and with it."""
+    own, others = (costs[name].cpu_seconds - start_up[name].cpu_seconds for name in (one, other))
+    return f"{own / others:.2f} ({costs[one].cpu_seconds / costs[other].cpu_seconds:.2f})"
 
 
 def main() -> None:
@@ -154,28 +202,30 @@ def main() -> None:
     parser.add_argument("binary")
     parser.add_argument("--megabytes", type=int, default=1_000, help="the size of each file")
     parser.add_argument("--turns", type=int, default=1)
+    parser.add_argument("--without-lnav", action="store_true", help="leave out the slowest program")
     options = parser.parse_args()
     rows = []
-    for name, duckdb_rows in DUCKDB_ROWS.items():
+    ratios = []
+    for name in DUCKDB_ROWS:
         with tempfile.TemporaryDirectory() as directory:
             log = Path(directory) / name
-            expected = generate(log, options.megabytes * 10**6)
-            commands = {
-                "metlog query": [options.binary, "query", "--format", "csv", "--from-files", str(log), METLOG_SQL],
-                "DuckDB": [sys.executable, "-c", DUCKDB, duckdb_rows, str(log)],
-            }
-            if name == "access.log":
+            commands = commands_for(options.binary, log)
+            # A hundred lines cost next to nothing, so this is what the programs take to start.
+            start_up = measure(commands, generate(log, 1), options.turns)
+            if name == "access.log" and not options.without_lnav:
                 commands["lnav"] = ["lnav", "-n", "-c", f";{LNAV_SQL}", "-c", ":write-csv-to -", str(log)]
-            # The programs alternate, because the speed of a shared machine changes from minute to minute.
-            turns = [[run(command, expected) for command in commands.values()] for _ in range(options.turns)]
-            for at, program in enumerate(commands):
-                costs = [turn[at] for turn in turns]
-                cost = Cost(*(statistics.median(values) for values in zip(*costs, strict=True)))
+            costs = measure(commands, generate(log, options.megabytes * 10**6), options.turns)
+            for program, cost in costs.items():
                 rows.append(
-                    f"| {name} | {program} | {cost.seconds:.1f} | {cost.cpu_seconds:.1f} | {cost.peak_mib:.0f} |"
+                    f"| {name} | {program} | {cost.seconds:.1f} | {cost.cpu_seconds:.2f} | {cost.peak_mib:.0f} |"
                 )
             rows.append(f"| {name} | metlog open, first page | {first_page_seconds(options.binary, log):.1f} | | |")
+            substring = ratio(costs, start_up, "metlog query, substring", "DuckDB, substring")
+            privacy = ratio(costs, start_up, "metlog query, privacy rule", "metlog query")
+            ratios.append(f"| {name} | {substring} | {privacy} |")
     print("| file | program | s | CPU s | peak MiB |", "|---|---|---|---|---|", *rows, sep="\n")
+    print("\nRatios of CPU time, without start-up (and with it):\n")
+    print("| file | substring, against DuckDB | privacy rule, against none |", "|---|---|---|", *ratios, sep="\n")
 
 
 if __name__ == "__main__":
