@@ -85,6 +85,49 @@ def test_privacy_rules_apply(binary, tmp_path):
         assert query(binary, "--server", address, sql) == [{"n": 1, "emails": 0}]
 
 
+def test_a_scan_with_privacy_rules_answers_as_stored_rows_do(binary, tmp_path):
+    log = tmp_path / "app.log"
+    events = [
+        {"msg": "mail to ann@example.org", "status": 200},
+        {"msg": "login of robert", "user": "robert", "status": 403},
+        {"msg": "user=robert left", "status": 200},
+        {"type": "secret", "payload": "dropped"},
+    ]
+    log.write_text("".join(json.dumps({"timestamp": "2025-03-04T05:06:07Z"} | event) + "\n" for event in events))
+    config = tmp_path / "metlog.toml"
+    rules = [
+        "payload = '\\w+@\\S+'\naction = 'mask'",
+        "fields = 'user'\naction = 'mask'",
+        "type = 'secret'\naction = 'drop'",
+    ]
+    config.write_text("".join(f"[[privacy.rules]]\n{rule}\n" for rule in rules))
+    sql = """
+        select count(*) as masks from messages where payload like '%***%';
+        select count(*) as leaks from messages where payload like '%ann@%' or payload like '%robert%';
+        select sum(fields['status']::int) as statuses from messages
+    """
+    for kept in [[], ["--data", tmp_path / "kept"]]:
+        command = [binary, "query", "--format", "ndjson", *kept, "--config", config, "--from-files", log, sql]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
+        assert [json.loads(line) for line in done.stdout.splitlines()] == [
+            {"masks": 3},
+            {"leaks": 0},
+            {"statuses": 803},
+        ]
+        assert (done.returncode, "1 message rejected: privacy" in done.stderr) == (1, True), done.stderr
+
+
+def test_a_search_in_a_large_file_parses_few_lines(binary, tmp_path):
+    line = '10.0.0.1 - - [04/Mar/2025:05:06:07 +0000] "GET /{} HTTP/1.1" 200 12 "-" "' + "x" * 200 + '"\n'
+    log = tmp_path / "access.log"
+    log.write_text(line.format("cart") * 20_000 + line.format("Needle") + line.format("ne\\x65dle"))
+    sql = "select fields['path'] as path from messages where payload ilike '%needle%' order by received_at"
+    command = [binary, "query", "--format", "csv", "--from-files", log, sql]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=True)
+    assert done.stdout.split() == ["path", "/Needle", "/needle"]
+    assert "all lines were searched" in done.stderr
+
+
 def test_counters_in_a_file_become_metrics(binary, tmp_path):
     (tmp_path / "app.log").write_text('{"type":"counter","payload":"2","fields":{"name":"sold"}}\n' * 3)
     sql = "select sum(sum) as n from metrics where name = 'sold'"
@@ -154,9 +197,29 @@ def test_rules_and_queries_may_name_a_log_or_its_rotation(binary, tmp_path):
     sql = "select distinct fields['log.file.path'] as path from messages where fields['email'] = '***' order by 1"
     for logger, masked in [("app.log", names[:3]), ("app.log.1", ["app.log.1"]), ("web.log", ["web-2025-03-04.log"])]:
         config.write_text(masking(logger))
-        rows = query(binary, "--config", config, "--from-files", logs, sql)
-        assert [row["path"] for row in rows] == [str(logs.resolve() / name) for name in masked]
+        for kept in [[], ["--data", tmp_path / "kept"]]:
+            rows = query(binary, *kept, "--config", config, "--from-files", logs, sql)
+            assert [row["path"] for row in rows] == [str(logs.resolve() / name) for name in masked]
     config.write_text(masking("app.log"))
     sql = "select fields['email'] as email from messages where logger = 'app.log.1'"
     assert query(binary, "--config", config, "--from-files", logs, sql) == [{"email": "***"}] * 2
     assert len(query(binary, "--from-files", logs, sql)) == 2
+
+
+def test_a_filter_that_names_a_rotation_finds_its_rows_on_a_server(binary, start_metlog, tmp_path):
+    names = ["app.log", "app.log.1", "app.log.2", "webapp.log.1"]
+    for name in names:
+        (tmp_path / name).write_text(login(name))
+    rule = '[[rules]]\nname = "old"\nwhere = "logger=app.log.2"\nset = { old = "yes" }\n'
+    metlog = start_metlog(extra=f'[[listener.files]]\npaths = ["{tmp_path}/*.log*"]\n{rule}')
+    until("the listener has read all", lambda: metlog.ledger()["received"] == len(names), 120)
+    address = f"127.0.0.1:{metlog.http}"
+
+    def found(text):
+        translated = requests.get(f"http://{address}/api/filter", {"table": "messages", "filter": text}, timeout=60)
+        sql = f"select logger, fields['email'] as email from messages where {translated.json()['sql']} order by 2"
+        return [(row["logger"], row["email"].split("@")[0]) for row in query(binary, "--server", address, sql)]
+
+    assert found("logger=app.log.1") == [("app.log", "app.log.1")]
+    assert found("logger=app.log logger!=app.log.1") == [("app.log", "app.log.2"), ("app.log", "app.log")]
+    assert found("fields.old=yes") == [("app.log", "app.log.2")]

@@ -103,8 +103,7 @@ pub struct Options {
     /// The number of leading entries of `files` that are not followed. Such an entry only supplies settings for the
     /// files of other entries that its pattern also matches.
     pub files_for_settings: usize,
-    /// The texts of queries that may mention a rotated log file. A rotated file that a query or a rule mentions keeps
-    /// its own name as its logger.
+    /// The texts of queries. A rotated log file that a query names keeps its own name as its logger.
     pub file_mentions: Vec<String>,
     /// True if the files are read to their ends once, and not followed: see
     /// [`FilesStatus::finished`](crate::FilesStatus).
@@ -146,10 +145,11 @@ pub struct Options {
 }
 
 impl Options {
-    /// The texts of all rules and queries that may mention a rotated log file, for [`metlog_logs::files::Naming::new`].
+    /// The texts of the queries, and of the rules with a pattern for loggers, for [`metlog_logs::files::Naming::new`].
     pub fn mentions(&self) -> Vec<String> {
         let filters = self.rules.rules.iter().map(|rule| rule.filter.to_string());
-        filters.chain(self.file_mentions.iter().cloned()).collect()
+        let with_patterns = filters.filter(|filter| filter.contains("logger~") || filter.contains("logger!~"));
+        with_patterns.chain(self.file_mentions.iter().cloned()).collect()
     }
 }
 
