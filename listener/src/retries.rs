@@ -6,8 +6,8 @@
 //!
 //! With privacy rules, the original digest could reveal a removed secret, so it is kept only in memory. After a
 //! restart, such a request is identified only by the digests of its journal records.
+use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize, Serializer};
-use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -25,18 +25,23 @@ pub struct Digest([u8; 16]);
 impl Digest {
     /// The digest of a record with this code and payload.
     pub fn new(code: u8, payload: &[u8]) -> Digest {
-        Digest::from_hasher(Sha256::new().chain_update([code]).chain_update(payload))
+        Digest::from_parts(&[&[code], payload])
     }
 
     /// The digest of a request. Equals the digest of the request's journal record, unless rules change the request.
     pub fn from_request(code: u8, request: &[u8]) -> Digest {
         let length = (request.len() as u32).to_le_bytes();
-        Digest::from_hasher(Sha256::new().chain_update([code]).chain_update(length).chain_update(request))
+        Digest::from_parts(&[&[code], &length, request])
     }
 
-    fn from_hasher(hasher: Sha256) -> Digest {
-        let digest = hasher.finalize();
-        Digest(std::array::from_fn(|at| digest[at]))
+    /// Uses `ring`, which is twice as fast as `sha2` on processors without SHA instructions.
+    fn from_parts(parts: &[&[u8]]) -> Digest {
+        let mut context = Context::new(&SHA256);
+        for part in parts {
+            context.update(part);
+        }
+        let digest = context.finish();
+        Digest(std::array::from_fn(|at| digest.as_ref()[at]))
     }
 
     /// The first 64 bits of the digest, which are enough to tell apart requests that rules have made identical.
@@ -157,6 +162,15 @@ mod tests {
 
     fn digest(nth: usize) -> Digest {
         Digest((nth as u128).to_le_bytes())
+    }
+
+    /// Digests are saved with the journal, so a retry after an upgrade must get the same one.
+    #[test]
+    fn a_digest_is_the_start_of_the_sha_256_of_the_record() {
+        use sha2::{Digest as _, Sha256};
+        let expected = Sha256::digest(b"\x32\x03\0\0\0abc");
+        assert_eq!(Digest::from_request(50, b"abc").0, expected[..16]);
+        assert_eq!(Digest::new(50, b"\x03\0\0\0abc").0, expected[..16]);
     }
 
     #[test]
