@@ -7,6 +7,7 @@ use crate::intake::connections::{Limits, serve};
 use crate::intake::remote_write::ActiveSeries;
 use crate::intake::server::BoundServer;
 use crate::intake::tls::Tls;
+use crate::pipeline::CacheAccount;
 use crate::problems::{Level, Subject};
 use crate::{Inner, Listener, files, gateway, intake, journald, kubernetes, lock};
 use axum::Router;
@@ -35,10 +36,10 @@ pub struct Inputs {
 }
 
 impl Inputs {
-    pub fn new(options: &Options, logs_worker: usize) -> Inputs {
+    pub fn new(options: &Options, logs_worker: usize, label_cache: Arc<CacheAccount>) -> Inputs {
         Inputs {
             routes: Arc::default(),
-            series: Arc::new(ActiveSeries::new(options.remote_write_series_max)),
+            series: Arc::new(ActiveSeries::new(options.remote_write_series_max, label_cache)),
             repeats: Repeats::default(),
             logs_worker,
             next_files: Mutex::default(),

@@ -237,7 +237,7 @@ impl Listener {
         let active = pipeline.active.clone();
         let following = runtime.spawn(sampling.follow(move || active.subscribe()));
         let problems = Arc::<Problems>::default();
-        let inputs = Inputs::new(&options, logs_worker);
+        let inputs = Inputs::new(&options, logs_worker, pipeline.memory.label_cache.clone());
         let mut inner = Inner {
             sockets: Vec::new(),
             addresses: sources.iter().map(|source| (source.socket.key.to_owned(), source.address.clone())).collect(),

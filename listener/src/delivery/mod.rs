@@ -138,7 +138,7 @@ async fn segment(
     };
     let unreadable = outbox.expected(number).saturating_sub(batch.fact_rows() + batch.value_count());
     set_aside_unreadable(outbox, number, sink.name(), unreadable, states)?;
-    let bytes = batch.rows.iter().flat_map(|(_, rows)| rows).map(|rows| rows.get_array_memory_size() as u64).sum();
+    let bytes = metlog_model::streams::memory_bytes(batch.rows.iter().flat_map(|(_, rows)| rows)) as u64;
     let charged = outbox.config().budget.charge(Use::Sinks, bytes);
     let written = match sink.destination() {
         Destination::Parquet(store) => store::write(outbox, syncer, store, &batch, states).await,

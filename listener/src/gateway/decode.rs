@@ -6,7 +6,7 @@ use crate::journal::envelope::{Label, Opened};
 use crate::journal::replay::{self, Collector};
 use crate::journal::state_file;
 use arrow::array::RecordBatch;
-use metlog_model::streams::shared_bytes;
+use metlog_model::streams::{Measured, Meter};
 use metlog_model::table::{Table, TableMap};
 use metlog_model::window::Window;
 use metlog_sink::Batch;
@@ -51,7 +51,15 @@ pub fn decode(
     let state = replay::state_in(segment).or_else(|| state_file::decode(state));
     let state = state.ok_or_else(|| Refusal::Unreadable("its start state is invalid".to_owned()))?;
     let is_full = Cell::new(false);
-    let mut rows = Rows { rows: TableMap::default(), room, bytes: input, series: 0, refusal: None, is_full: &is_full };
+    let mut rows = Rows {
+        rows: TableMap::default(),
+        room,
+        bytes: input,
+        meter: Meter::default(),
+        series: 0,
+        refusal: None,
+        is_full: &is_full,
+    };
     let replayed = replay::replay(
         AbortableReader { source: Cursor::new(segment), is_full: &is_full },
         state,
@@ -77,6 +85,7 @@ struct Rows<'r> {
     rows: TableMap<Vec<RecordBatch>>,
     room: &'r mut Room,
     bytes: u64,
+    meter: Meter,
     /// The largest number of series in any window so far.
     series: u64,
     refusal: Option<Refusal>,
@@ -90,7 +99,8 @@ impl Collector for Rows<'_> {
         }
         if batch.num_rows() > 0 {
             // Count the shared bytes too: the store expands compact rows if it has to compare them with stored rows.
-            self.bytes += ROW_COPIES * batch.get_array_memory_size() as u64 + shared_bytes(&batch) as u64;
+            let Measured { held, shared } = self.meter.add(&batch);
+            self.bytes += ROW_COPIES * held as u64 + shared as u64;
             self.rows[table].push(batch);
         }
         self.refusal = self.room.reach(self.bytes + self.series * SERIES_BYTES).err();

@@ -56,7 +56,7 @@ pub trait Collector {
     fn window(&mut self, window: Arc<Window>, rows: RecordBatch);
 }
 
-/// A collector that keeps everything in memory. Batches of messages and spans may be [compact](metlog_model::streams).
+/// A collector that keeps everything in memory. Its batches may be [compact](metlog_model::streams).
 #[derive(Debug, Default)]
 pub struct Collected {
     /// Rows of every table; the `metrics` rows come from the windows.

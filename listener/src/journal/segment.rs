@@ -4,6 +4,7 @@ use super::state_file;
 use crate::journal::replay::{Collector, Sealed};
 use crate::ledger::Receipts;
 use arrow::array::RecordBatch;
+use metlog_model::streams::{Measured, Meter};
 use metlog_model::table::{Table, TableMap};
 use metlog_model::window::{Metric, MetricData, Window};
 use std::collections::VecDeque;
@@ -22,10 +23,11 @@ pub struct Content {
     pub facts: u64,
     /// Approximate total memory use.
     pub memory_bytes: usize,
-    /// The additional memory that a reader needs to expand compact rows, giving each row a copy of its stream.
+    /// The additional memory that a reader needs to expand compact rows, giving each row a copy of what it shares.
     pub shared_bytes: usize,
     /// The memory that evicted content took, and will take again when it is read back.
     evicted_bytes: usize,
+    meter: Meter,
 }
 
 impl Content {
@@ -58,8 +60,9 @@ impl Content {
     }
 
     fn put(&mut self, table: Table, batch: RecordBatch) {
-        self.memory_bytes += batch.get_array_memory_size();
-        self.shared_bytes += metlog_model::streams::shared_bytes(&batch);
+        let Measured { held, shared } = self.meter.add(&batch);
+        self.memory_bytes += held;
+        self.shared_bytes += shared;
         if let Some(rows) = &mut self.rows {
             rows[table].push(batch);
         }

@@ -22,10 +22,21 @@ const SEAL_FRACTION: u64 = 4;
 const BEHIND_FACTOR: u64 = 2;
 /// The longest that intake waits for a seal.
 const BEHIND_MILLISECONDS_MAX: u32 = 1_000;
+/// Each cache of Prometheus's series may take this fraction of the memory for series, up to `CACHE_BYTES_MAX`. Remote
+/// write has one cache, and so has each worker that serves requests.
+const CACHE_FRACTION: u64 = 8;
+const CACHE_BYTES_MAX: u64 = 48 << 20;
 /// Approximate memory per sender.
 const SENDER_BYTES: u64 = 512;
 /// How long a refusal is reported as a problem, in µs.
 const RECENT: i64 = 10_000_000;
+
+/// The limit of a cache outside the pipeline, and the size that the cache reports.
+#[derive(Debug, Default)]
+pub struct CacheAccount {
+    pub bytes_max: usize,
+    pub bytes: AtomicU64,
+}
 
 /// Measures the pipeline's memory, and decides when intake must wait or drop messages.
 #[derive(Debug)]
@@ -40,12 +51,17 @@ pub struct Memory {
     refused: AtomicU64,
     /// When the number of refusals last changed, in monotonic µs.
     refused_at: AtomicI64,
+    /// The account of remote write's cache of valid labels.
+    pub label_cache: Arc<CacheAccount>,
 }
 
 impl Memory {
     pub(super) fn new(config: Arc<Config>, active: Arc<Active>) -> Memory {
         let failure = Failure::new("messages are being dropped: the memory budget is exhausted");
-        Memory { config, active, failure, is_behind: false.into(), refused: 0.into(), refused_at: i64::MIN.into() }
+        let bytes_max = (config.budget.share(Use::Series) / CACHE_FRACTION).min(CACHE_BYTES_MAX) as usize;
+        let label_cache = Arc::new(CacheAccount { bytes_max, bytes: 0.into() });
+        let refused_at = i64::MIN.into();
+        Memory { config, active, failure, is_behind: false.into(), refused: 0.into(), refused_at, label_cache }
     }
 
     pub(super) fn budget(&self) -> &Budget {
@@ -87,7 +103,7 @@ impl Memory {
             (ordered.aggregator.memory_bytes() as u64, senders)
         });
         budget.measured(Use::Rows, rows);
-        budget.measured(Use::Series, series);
+        budget.measured(Use::Series, series + self.measure_caches());
         budget.measured(Use::Senders, senders);
         let for_rows = budget.bytes_max().saturating_sub(budget.committed().saturating_sub(rows));
         let usual = self.config.journal.roll_bytes.max(MEMORY_BYTES_MIN);
@@ -111,6 +127,17 @@ impl Memory {
         }
         self.note_refusals();
         expanded >= limit
+    }
+
+    /// Gives the workers' caches of series the same limit as the cache of labels, and returns the memory of all.
+    fn measure_caches(&self) -> u64 {
+        let mut bytes = self.label_cache.bytes.load(Ordering::Relaxed);
+        for slot in &self.active.slots {
+            let rows = &mut slot.lock().decoded.rows;
+            rows.limit_caches(self.label_cache.bytes_max);
+            bytes += rows.cache_bytes() as u64;
+        }
+        bytes
     }
 
     fn note_refusals(&self) {

@@ -40,6 +40,7 @@ mod writer;
 
 pub use admission::{Inlet, Trust};
 pub use ingest::{Contents, Ingest, IngestOutcome};
+pub use memory::CacheAccount;
 pub use outbox::{ClosedWindows, Outbox, Queues};
 pub use rejects::{Rejected, Source};
 pub use sync::Syncer;

@@ -15,6 +15,7 @@ pub mod ddl;
 pub mod duration;
 pub mod fleet;
 pub mod hot;
+pub mod key_numbers;
 pub mod merge_status;
 pub mod object_path;
 mod packed;

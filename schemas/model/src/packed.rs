@@ -48,6 +48,11 @@ impl Packed {
         self.ends.len()
     }
 
+    /// The memory that the column has reserved.
+    pub fn memory_bytes(&self) -> usize {
+        self.bytes.capacity() + self.ends.capacity() * size_of::<i32>()
+    }
+
     /// The value at an index below [`Packed::len`].
     #[inline]
     pub fn get(&self, at: usize) -> &[u8] {

@@ -2,6 +2,7 @@
 pub(super) mod faulty;
 mod permissions;
 mod random;
+mod samples;
 mod strays;
 mod summaries;
 mod traces;

@@ -32,6 +32,7 @@ pub struct Writer {
     schema: SchemaRef,
     compressor: Compressor,
     arrangement: Arrangement,
+    is_detailed: bool,
     /// For each row group, the place of its section of the index, if it has one.
     sections: Vec<Option<Place>>,
 }
@@ -57,7 +58,15 @@ impl Writer {
         let writer = ArrowWriter::try_new(Vec::new(), schema.clone(), Some(properties))?;
         let (file, factory) = writer.into_serialized_writer()?;
         let arrangement = if is_indexed { Arrangement::Indexed } else { Arrangement::Plain };
-        Ok(Writer { file, factory, schema: schema.clone(), compressor, arrangement, sections: Vec::new() })
+        let schema = schema.clone();
+        Ok(Writer { file, factory, schema, compressor, arrangement, is_detailed: false, sections: Vec::new() })
+    }
+
+    /// Also records the unpacked size of each page of strings, and whether the pages' bounds ascend, as the `parquet`
+    /// crate does. Readers size their batches by the unpacked sizes, which matters if long texts repeat many times.
+    #[must_use]
+    pub fn with_details(self) -> Writer {
+        Writer { is_detailed: true, ..self }
     }
 
     /// Writes a table's objects with an index. Messages are cut into row groups by time, and each is sorted by logger,
@@ -109,7 +118,8 @@ impl Writer {
         for runs in split(runs, group_rows) {
             let writers = self.factory.create_column_writers(self.sections.len())?;
             let rows = group::Input::new(&self.schema, batches, runs);
-            let section = rows.write(self.arrangement, &mut self.file, writers, &mut self.compressor)?;
+            let section =
+                rows.write(self.arrangement, self.is_detailed, &mut self.file, writers, &mut self.compressor)?;
             self.add_section(section.as_deref())?;
         }
         Ok(())

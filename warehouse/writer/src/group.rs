@@ -4,10 +4,11 @@ use crate::index::{self, Index};
 use crate::maps::Maps;
 use crate::order::{Run, split};
 use crate::rows::Rows;
-use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringArray};
 use arrow::compute::interleave;
 use arrow::datatypes::{Field, Int32Type, Int64Type, Schema};
 use arrow::error::ArrowError;
+use metlog_model::streams::TextColumn;
 use metlog_model::table::map_type;
 use metlog_search::ROWS_MIN;
 use parquet::arrow::arrow_writer::{ArrowColumnWriter, compute_leaves};
@@ -16,6 +17,7 @@ use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::{ColumnDescPtr, SchemaDescriptor};
 use std::cell::LazyCell;
+use std::sync::Arc;
 
 /// How many out-of-order rows are gathered at a time.
 const GATHERED_ROWS: usize = 4 * 1024;
@@ -56,6 +58,7 @@ impl<'b> Input<'b> {
     pub fn write(
         mut self,
         arrangement: Arrangement,
+        is_detailed: bool,
         file: &mut SerializedFileWriter<Vec<u8>>,
         writers: Vec<ArrowColumnWriter>,
         compressor: &mut Compressor,
@@ -84,7 +87,7 @@ impl<'b> Input<'b> {
             let column = Column::new(field, arrays, &leaves, &layout);
             if let Some(strings) = &column.strings {
                 for (leaf, batches) in leaves.iter().zip(strings) {
-                    let (pages, metadata) = encode::strings(leaf, batches, runs, &layout, compressor)?;
+                    let (pages, metadata) = encode::strings(leaf, batches, runs, &layout, is_detailed, compressor)?;
                     group.append_column(&pages, metadata)?;
                 }
             } else if let Some(value) = column.constant_integer() {
@@ -163,6 +166,14 @@ impl Piece {
         let rows = runs.into_iter().flat_map(|Run { batch, rows }| rows.map(move |row| (batch, row))).collect();
         Piece::Gathered { sources, rows }
     }
+
+    /// The batch of each row, and the row's place there.
+    fn places(&self) -> Vec<(usize, usize)> {
+        match self {
+            Piece::Sliced(runs) => runs.iter().flat_map(|run| run.rows.clone().map(|row| (run.batch, row))).collect(),
+            Piece::Gathered { sources, rows } => rows.iter().map(|(source, row)| (sources[*source], *row)).collect(),
+        }
+    }
 }
 
 /// One column of all batches.
@@ -173,6 +184,8 @@ struct Column<'b> {
     strings: Option<Vec<Vec<Leaf<'b>>>>,
     /// If all rows are equal, as in most columns of a span, its longest array. Any rows of that can then be written.
     constant: Option<&'b dyn Array>,
+    /// By batch, if the rows of any batch share their texts. The `parquet` crate is given copies of such texts.
+    shared_texts: Option<Vec<TextColumn<'b>>>,
 }
 
 impl<'b> Column<'b> {
@@ -189,7 +202,9 @@ impl<'b> Column<'b> {
         let strings: Option<_> = leaves.iter().enumerate().map(of_leaf).collect();
         let longest = arrays.iter().copied().max_by_key(|array| array.len());
         let constant = longest.filter(|first| strings.is_none() && arrays.iter().all(|array| repeats(*array, *first)));
-        Column { field, arrays, strings, constant }
+        let texts: Option<Vec<_>> = arrays.iter().map(|array| TextColumn::new(*array)).collect();
+        let shared_texts = texts.filter(|texts| texts.iter().any(|texts| texts.indexes.is_some()));
+        Column { field, arrays, strings, constant, shared_texts }
     }
 
     fn constant_integer(&self) -> Option<Vec<u8>> {
@@ -205,6 +220,10 @@ impl<'b> Column<'b> {
                 .zip(&mut *writers)
                 .try_for_each(|(leaf, writer)| writer.write(leaf))
         };
+        if let Some(texts) = &self.shared_texts {
+            let copies = piece.places().into_iter().map(|(batch, row)| texts[batch].text(row));
+            return put(Arc::new(StringArray::from_iter_values(copies)));
+        }
         let (sources, rows) = match piece {
             Piece::Sliced(runs) => {
                 return runs

@@ -24,6 +24,7 @@ mod encode;
 mod file;
 mod group;
 mod index;
+mod keys;
 mod maps;
 pub mod order;
 mod rows;

@@ -1,11 +1,9 @@
 //! Row ordering, expressed as runs of rows that are already contiguous.
+use crate::keys::Keys;
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::TimestampMicrosecondType;
 use arrow::error::ArrowError;
-use arrow::row::{Row, RowConverter, SortField};
-use hashbrown::HashMap;
 use metlog_model::time::Hour;
-use metlog_store::parquet::ORDER;
 use std::ops::Range;
 
 /// Rows that are consecutive both in their batch and in sort order.
@@ -101,12 +99,17 @@ pub(crate) fn split(runs: &[Run], rows_max: usize) -> Vec<Vec<Run>> {
     parts
 }
 
+/// A row's rank, its batch, and its place there.
+type RankedRow = (u32, u32, u32);
+
 /// The rank of every row's sort key among the distinct keys of a table's batches.
 ///
 /// Keys such as service and operation repeat, so only the few distinct ones are compared; rows are sorted as numbers.
 pub struct Ranks {
     /// The ranks, by batch and row.
     ranks: Vec<Vec<u32>>,
+    /// The number of distinct keys.
+    distinct: usize,
     /// The order ends with the time column. It is left out of the key, since [`by_time`] has sorted by it already.
     ends_with_time: bool,
 }
@@ -118,39 +121,50 @@ impl Ranks {
     /// If a column is missing, or its type has no order.
     pub fn new(batches: &[RecordBatch], columns: &[&str], time: &str) -> Result<Ranks, ArrowError> {
         let ends_with_time = columns.last() == Some(&time);
-        let Some(schema) = batches.first().map(RecordBatch::schema) else {
-            return Ok(Ranks { ranks: Vec::new(), ends_with_time });
+        let Some(first) = batches.first() else {
+            return Ok(Ranks { ranks: Vec::new(), distinct: 0, ends_with_time });
         };
         let columns = &columns[..columns.len() - usize::from(ends_with_time)];
-        let columns = columns.iter().map(|name| schema.index_of(name)).collect::<Result<Vec<_>, _>>()?;
-        let field = |at: &usize| SortField::new_with_options(schema.field(*at).data_type().clone(), ORDER);
-        let converter = RowConverter::new(columns.iter().map(field).collect())?;
-        let mut ids: HashMap<Vec<u8>, u32> = HashMap::new();
+        let columns = columns.iter().map(|name| first.schema_ref().index_of(name)).collect::<Result<Vec<_>, _>>()?;
+        let mut keys = Keys::new(&first.project(&columns)?)?;
         let mut ranks: Vec<Vec<u32>> = Vec::with_capacity(batches.len());
         for batch in batches {
-            let keys = converter.convert_columns(batch.project(&columns)?.columns())?;
-            let id = |key: Row<'_>| {
-                let next = ids.len() as u32;
-                *ids.entry_ref(key.data()).or_insert(next)
-            };
-            ranks.push(keys.iter().map(id).collect());
+            ranks.push(keys.number_rows(&batch.project(&columns)?)?);
         }
-        let mut distinct: Vec<_> = ids.into_iter().collect();
-        distinct.sort_unstable();
-        let mut rank_of_id = vec![0; distinct.len()];
-        distinct.iter().enumerate().for_each(|(rank, (_, id))| rank_of_id[*id as usize] = rank as u32);
-        ranks.iter_mut().flatten().for_each(|id| *id = rank_of_id[*id as usize]);
-        Ok(Ranks { ranks, ends_with_time })
+        let rank_of_number = keys.into_ranks();
+        for number in ranks.iter_mut().flatten() {
+            *number = rank_of_number[*number as usize];
+        }
+        Ok(Ranks { ranks, distinct: rank_of_number.len(), ends_with_time })
+    }
+
+    /// Stably sorts rows by their ranks, with a counting sort.
+    fn by_counting(&self, rows: impl Iterator<Item = RankedRow> + Clone) -> Vec<RankedRow> {
+        let mut places = vec![0_u32; self.distinct];
+        for (rank, ..) in rows.clone() {
+            places[rank as usize] += 1;
+        }
+        let count = places.iter_mut().fold(0, |start, place| start + std::mem::replace(place, start));
+        let mut sorted = vec![(0, 0, 0); count as usize];
+        for row in rows {
+            let place = &mut places[row.0 as usize];
+            sorted[*place as usize] = row;
+            *place += 1;
+        }
+        sorted
     }
 
     /// Sorts rows that [`by_time`] has ordered. Rows with equal keys stay in the order of the batches.
     pub fn sort(&self, runs: &[Run]) -> Vec<Run> {
         let places = runs.iter().flat_map(|run| run.rows.clone().map(|row| (run.batch, row)));
-        let mut rows: Vec<_> = places.map(|(batch, row)| (self.ranks[batch][row], batch as u32, row as u32)).collect();
-        match self.ends_with_time {
-            true => rows.sort_by_key(|(rank, ..)| *rank),
-            false => rows.sort_unstable(),
-        }
+        let ranked = places.map(|(batch, row)| (self.ranks[batch][row], batch as u32, row as u32));
+        let rows = if self.ends_with_time {
+            self.by_counting(ranked)
+        } else {
+            let mut rows = Vec::from_iter(ranked);
+            rows.sort_unstable();
+            rows
+        };
         let mut sorted: Vec<Run> = Vec::new();
         for (_, batch, row) in rows {
             let batch = batch as usize;

@@ -1,15 +1,17 @@
 //! The state that remote write keeps between requests: the active series, to enforce their limit and to notice when
 //! privacy rules merge two series, and the metadata that was stored recently.
 //!
-//! The state consists of hashes, and is kept only in memory. It only decides what is journaled, so a replay does not
-//! need it.
+//! The state consists of hashes and a cache, and is kept only in memory. It only decides what is journaled, so a replay
+//! does not need it.
+use super::valid::{Parsed, ValidLabels};
+use crate::pipeline::CacheAccount;
 use crate::privacy::Rules;
 use hashbrown::{DefaultHashBuilder, HashMap, HashSet};
 use metlog_formats::Redactor;
 use metlog_formats::prometheus::{Receiver, TOO_MANY_SERIES};
 use metlog_model::time::SECOND;
 use std::hash::BuildHasher;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 /// The rejection reason for a series that has the same labels as another series after privacy rules.
@@ -39,6 +41,7 @@ struct Tracked {
     /// For each set of labels that privacy rules produced, the original series that is stored under those labels.
     rewritten: HashMap<u64, Holder>,
     metadata: HashSet<u64>,
+    valid: ValidLabels,
     /// Minutes since the start, as of the last request.
     minute: u32,
 }
@@ -63,9 +66,9 @@ pub struct Admission<'a> {
 }
 
 impl ActiveSeries {
-    pub fn new(series_max: Option<usize>) -> ActiveSeries {
+    pub fn new(series_max: Option<usize>, cache: Arc<CacheAccount>) -> ActiveSeries {
         let hasher = Default::default();
-        let known = Default::default();
+        let known = Mutex::new(Tracked { valid: ValidLabels::new(cache), ..Tracked::default() });
         ActiveSeries { series_max: series_max.unwrap_or(SERIES_MAX), hasher, started: Instant::now(), known }
     }
 
@@ -81,6 +84,9 @@ impl ActiveSeries {
             rewritten.retain(|_, holder| minute - holder.minute <= ACTIVE_MINUTES);
             if minute / METADATA_MINUTES > known.minute / METADATA_MINUTES {
                 known.metadata.clear();
+            }
+            if minute / ACTIVE_MINUTES > known.minute / ACTIVE_MINUTES {
+                known.valid.clear();
             }
             known.minute = minute;
         }
@@ -103,23 +109,17 @@ impl Admission<'_> {
         Some(self.active.hasher.hash_one((others, covered)))
     }
 
-    /// Records that the request's metadata is in the journal.
-    pub fn commit_metadata(self) {
-        let metadata = &mut crate::lock(&self.active.known).metadata;
-        metadata.extend(self.new_metadata.into_iter().take(METADATA_MAX.saturating_sub(metadata.len())));
-    }
-}
-
-impl Receiver for Admission<'_> {
-    fn admit(&mut self, labels: &[(&str, &str)], ends: bool) -> Result<(), &'static str> {
-        self.admit_as_of(labels, ends, i64::MAX)
-    }
-
-    fn admit_as_of(&mut self, labels: &[(&str, &str)], ends: bool, newest: i64) -> Result<(), &'static str> {
+    /// Applies the limit to the series `id`, and records the series if it is accepted. `stored_as` comes from
+    /// [`Admission::rewritten`].
+    fn track(
+        &self,
+        Tracked { series, rewritten, minute, .. }: &mut Tracked,
+        id: u64,
+        stored_as: Option<u64>,
+        ends: bool,
+        newest: i64,
+    ) -> Result<(), &'static str> {
         let is_active = newest >= self.active_since;
-        let id = self.active.hasher.hash_one(labels);
-        let stored_as = self.rewritten(labels);
-        let Tracked { series, rewritten, minute, .. } = &mut *crate::lock(&self.active.known);
         // The samples of two counters in one series would look like a reset at every scrape.
         let holder = stored_as.and_then(|stored_as| rewritten.get(&stored_as));
         if holder.is_some_and(|holder| holder.series != id) {
@@ -149,6 +149,41 @@ impl Receiver for Admission<'_> {
         Ok(())
     }
 
+    /// Records that the request's metadata is in the journal.
+    pub fn commit_metadata(self) {
+        let metadata = &mut crate::lock(&self.active.known).metadata;
+        metadata.extend(self.new_metadata.into_iter().take(METADATA_MAX.saturating_sub(metadata.len())));
+    }
+}
+
+impl Receiver for Admission<'_> {
+    fn admit(&mut self, labels: &[(&str, &str)], ends: bool) -> Result<(), &'static str> {
+        self.admit_as_of(labels, ends, i64::MAX)
+    }
+
+    fn admit_as_of(&mut self, labels: &[(&str, &str)], ends: bool, newest: i64) -> Result<(), &'static str> {
+        let id = self.active.hasher.hash_one(labels);
+        let stored_as = self.rewritten(labels);
+        self.track(&mut crate::lock(&self.active.known), id, stored_as, ends, newest)
+    }
+
+    // Privacy rules must see every series' labels, so the cache is neither filled nor used while there are any.
+    fn remember(&mut self, encoded: &[u8], labels: &[(&str, &str)], label_bytes: usize) {
+        if self.rules.is_empty() {
+            let parse = || Parsed { id: self.active.hasher.hash_one(labels), label_bytes };
+            crate::lock(&self.active.known).valid.add(encoded, parse);
+        }
+    }
+
+    fn admit_again(&mut self, encoded: &[u8], ends: bool, newest: i64) -> Option<usize> {
+        if !self.rules.is_empty() {
+            return None;
+        }
+        let mut known = crate::lock(&self.active.known);
+        let Parsed { id, label_bytes } = known.valid.find(encoded)?;
+        self.track(&mut known, id, None, ends, newest).ok().map(|()| label_bytes)
+    }
+
     fn wants_metadata(&mut self, metadata: [&str; 4]) -> bool {
         let id = self.active.hasher.hash_one(metadata);
         let is_new = !crate::lock(&self.active.known).metadata.contains(&id);
@@ -162,10 +197,16 @@ impl Receiver for Admission<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::privacy::{Action, Rule, Target};
+    use metlog_formats::otlp::proto::{put_bytes, put_fixed64, put_number};
+    use metlog_formats::prometheus::{Version, prepare};
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
+    use std::sync::atomic::Ordering;
 
     #[test]
     fn a_series_holds_its_place_until_it_ends_or_is_idle() {
-        let active = ActiveSeries::new(Some(2));
+        let active = ActiveSeries::new(Some(2), Arc::default());
         let rules = Rules::new(Vec::new());
         let admits = |minute, name, ends| active.begin_at(minute, &rules).admit(&[("__name__", name)], ends).is_ok();
         assert_eq!(["a", "b", "c", "a"].map(|name| admits(0, name, false)), [true, true, false, true]);
@@ -176,7 +217,7 @@ mod tests {
 
     #[test]
     fn history_neither_takes_a_place_nor_needs_one_nor_frees_one() {
-        let active = ActiveSeries::new(Some(1));
+        let active = ActiveSeries::new(Some(1), Arc::default());
         let rules = Rules::new(Vec::new());
         let mut admission = active.begin(&rules);
         let recent = admission.active_since;
@@ -193,9 +234,59 @@ mod tests {
         }
     }
 
+    /// A request with a few series, some of which end, are history, have no name or are out of order.
+    fn random_request(random: &mut StdRng, now: u64) -> Vec<u8> {
+        let mut request = Vec::new();
+        for _ in 0..random.random_range(1..6) {
+            let user = "u".repeat(random.random_range(1..4) * 60);
+            let mut labels = vec![("__name__", ["a", "b", "c", ""][random.random_range(0..4)]), ("user", &user)];
+            labels.rotate_left(random.random_bool(0.1).into());
+            let mut series = Vec::new();
+            for (name, value) in labels {
+                let mut label = Vec::new();
+                put_bytes(1, name.as_bytes(), &mut label);
+                put_bytes(2, value.as_bytes(), &mut label);
+                put_bytes(1, &label, &mut series);
+            }
+            for _ in 0..random.random_range(0..3) {
+                let mut sample = Vec::new();
+                put_fixed64(1, if random.random_bool(0.3) { 0x7ff0_0000_0000_0002 } else { 0 }, &mut sample);
+                put_number(2, [now, now, now, 1, u64::MAX][random.random_range(0..5)], &mut sample);
+                put_bytes(2, &sample, &mut series);
+            }
+            put_bytes(1, &series, &mut request);
+        }
+        request
+    }
+
+    #[test]
+    fn the_cache_changes_no_outcome_even_as_rules_change() {
+        let target = Target::Fields(regex::Regex::new("user").unwrap());
+        let masking = Rules::new(vec![Rule { r#type: None, logger: None, target, action: Action::Mask("*".into()) }]);
+        let no_rules = Rules::new(Vec::new());
+        let accounts = [0, 2_000, 1 << 20].map(|bytes_max| Arc::new(CacheAccount { bytes_max, bytes: 0.into() }));
+        let listeners = accounts.clone().map(|account| ActiveSeries::new(Some(4), account));
+        let now = UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
+        let mut random = StdRng::seed_from_u64(1);
+        let mut reasons = HashSet::new();
+        for nth in 0..1_000 {
+            let rules = if nth / 50 % 3 == 2 { &masking } else { &no_rules };
+            let request = random_request(&mut random, now);
+            let [cold, small, warm] = listeners
+                .each_ref()
+                .map(|active| prepare(Version::First, &request, &mut active.begin_at(nth / 10, rules)).unwrap());
+            assert_eq!(format!("{small:?}"), format!("{cold:?}"), "request {nth}");
+            assert_eq!(format!("{warm:?}"), format!("{cold:?}"), "request {nth}");
+            reasons.extend(cold.counts.rejected.iter().map(|(reason, _)| *reason));
+        }
+        assert!(reasons.contains(TOO_MANY_SERIES) && reasons.contains(MERGED_BY_PRIVACY), "{reasons:?}");
+        let [cold, small, warm] = accounts.map(|account| account.bytes.load(Ordering::Relaxed));
+        assert!(cold == 0 && (1..=2_000).contains(&small) && warm > small, "{cold}, {small}, {warm}");
+    }
+
     #[test]
     fn metadata_is_wanted_until_it_is_journaled_and_again_each_hour() {
-        let active = ActiveSeries::new(None);
+        let active = ActiveSeries::new(None, Arc::default());
         let rules = Rules::new(Vec::new());
         for (minute, is_journaled, is_wanted) in
             [(0, false, true), (0, true, true), (59, true, false), (60, true, true)]

@@ -3,6 +3,7 @@
 //! 204 means that every sample is on disk. After 400 the valid samples are on disk, and the `…-Written` headers count
 //! them. Senders must retry 5xx, but Prometheus by default drops a request after 429, so all back-pressure uses 503.
 mod active;
+mod valid;
 
 pub use active::{ActiveSeries, Admission};
 

@@ -1,4 +1,6 @@
 //! Remote write: its statuses and headers, the ledger, the limit on series, privacy rules, and kills.
+mod cache;
+
 use super::damage::killed;
 use super::otlp::post;
 use super::privacy::{files_below, objects};

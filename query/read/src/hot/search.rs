@@ -10,7 +10,7 @@ use arrow::datatypes::{
 };
 use arrow::error::ArrowError;
 use metlog_catalog::search::fields::is_exception_key;
-use metlog_model::streams::{FieldsColumn, expand};
+use metlog_model::streams::{FieldsColumn, TextColumn, expand};
 use metlog_model::wire::short::equal;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -153,6 +153,10 @@ fn of_column(column: &dyn Array, test: &CompiledTest, rows: &BooleanBuffer) -> O
                 Some(found) => among(rows, found),
                 None => keep(rows, |row| test.passes_text(text_at(texts, row))),
             });
+        }
+        DataType::Dictionary(..) => {
+            let texts = TextColumn::new(column)?;
+            return Some(keep(rows, |row| test.passes_text(Some(texts.text(row)))));
         }
         DataType::Int32 => of_values(column.as_primitive::<Int32Type>().values(), rows, |it| integer(it.into())),
         DataType::Int64 => of_values(column.as_primitive::<Int64Type>().values(), rows, integer),
@@ -300,4 +304,28 @@ fn with_keys(column: &dyn Array, wanted: &BTreeSet<String>) -> Option<Result<Arr
         entries
             .and_then(|entries| Ok(Arc::new(MapArray::try_new(entry, offsets, entries, None, is_sorted)?) as ArrayRef)),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::hot::pushdown::{Test, TextTest};
+    use metlog_model::table::{RowBuilder, Table, samples};
+
+    #[test]
+    fn samples_that_share_their_texts_are_selected_by_them() {
+        let mut rows = samples::Rows::default();
+        let series = ["up", "load"].map(|name| rows.add_series(name.as_bytes(), [name, "", "", "{}"]));
+        for time in 0..5 {
+            rows.push_sample(series[time as usize % 2], time, None);
+        }
+        let batch = rows.finish_compact().unwrap().slice(1, 4);
+        assert_ne!(batch.schema(), Table::Samples.schema());
+        let is_up = Condition::Is(Operand::Column("name".into()), Test::Text(TextTest::OneOf(["up".into()].into())));
+        let compiled = CompiledPushdown::new(&Pushdown { conditions: vec![is_up], keys: None });
+        assert_eq!(Vec::from_iter(compiled.select(&batch).set_indices()), [1, 3]);
+        let finished = compiled.finish(&batch).unwrap();
+        assert_eq!(finished.schema(), Table::Samples.schema());
+        assert_eq!(finished["name"].as_string::<i32>(), &StringArray::from(vec!["load", "up", "load", "up"]));
+    }
 }

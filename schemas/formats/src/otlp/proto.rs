@@ -139,6 +139,12 @@ impl<'a> Cursor<'a> {
         self.rest.is_empty()
     }
 
+    /// The number of bytes that are left.
+    #[inline]
+    pub(crate) fn remaining(&self) -> usize {
+        self.rest.len()
+    }
+
     /// The next field's number and value; `None` at the end. Groups, which OTLP does not use, count as malformed.
     ///
     /// # Errors

@@ -37,6 +37,19 @@ pub(crate) struct Series<'a> {
     message: &'a [u8],
 }
 
+/// A `TimeSeries` of version 1.0 whose labels are not parsed. It has only labels and samples, all with valid times.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Outline<'a> {
+    /// See [`encoded_labels`].
+    pub labels: &'a [u8],
+    /// The number of samples, which is at least 1.
+    pub samples: usize,
+    /// True if the last sample is a staleness marker.
+    pub ends: bool,
+    /// The time of the newest sample, in µs.
+    pub newest: i64,
+}
+
 /// A `Sample`.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Sample {
@@ -116,20 +129,8 @@ impl<'a> Series<'a> {
         self.labels.iter().find(|(other, _)| *other == name).map_or("", |(_, value)| *value)
     }
 
-    pub fn each_sample(&self, mut visit: impl FnMut(Sample)) -> Result<(), Malformed> {
-        crate::otlp::each(self.message, 2, |message| {
-            let mut fields = Cursor::new(message);
-            let mut sample = Sample::default();
-            while let Some((number, value)) = fields.next()? {
-                match number {
-                    1 => sample.bits = value.fixed64()?,
-                    2 => sample.milliseconds = value.varint()?.cast_signed(),
-                    _ => (),
-                }
-            }
-            visit(sample);
-            Ok(())
-        })
+    pub fn each_sample(&self, visit: impl FnMut(Sample)) -> Result<(), Malformed> {
+        each_sample(self.message, visit)
     }
 
     /// Appends the series' original bytes to a `WriteRequest`. Only valid if `is_plain` is true.
@@ -152,10 +153,46 @@ impl<'a> Series<'a> {
     }
 }
 
+impl<'a> Outline<'a> {
+    /// `None` for any other series, and for a malformed one.
+    #[inline]
+    pub fn read(message: &'a [u8]) -> Option<Outline<'a>> {
+        let mut outline = Outline { labels: &[], samples: 0, ends: false, newest: i64::MIN };
+        let mut fields = Cursor::new(message);
+        while let Some((number, value)) = fields.next().ok()? {
+            match number {
+                1 => outline.labels = &message[..message.len() - fields.remaining()],
+                2 => {
+                    let sample = value.bytes().and_then(Sample::read).ok()?;
+                    outline.samples += 1;
+                    outline.ends = sample.value().is_none();
+                    outline.newest = outline.newest.max(sample.time()?);
+                }
+                _ => return None,
+            }
+        }
+        (outline.samples > 0).then_some(outline)
+    }
+}
+
 impl Sample {
     /// Creates a sample, or a staleness marker if `value` is `None`.
     pub fn new(milliseconds: i64, value: Option<f64>) -> Sample {
         Sample { milliseconds, bits: value.map_or(STALE, f64::to_bits) }
+    }
+
+    #[inline]
+    fn read(message: &[u8]) -> Result<Sample, Malformed> {
+        let mut fields = Cursor::new(message);
+        let mut sample = Sample::default();
+        while let Some((number, value)) = fields.next()? {
+            match number {
+                1 => sample.bits = value.fixed64()?,
+                2 => sample.milliseconds = value.varint()?.cast_signed(),
+                _ => (),
+            }
+        }
+        Ok(sample)
     }
 
     /// Appends the sample to a `TimeSeries`.
@@ -242,6 +279,26 @@ impl<'a> Metadata<'a> {
             }
         });
     }
+}
+
+/// Visits the samples of a `TimeSeries` of either version.
+#[inline]
+pub(crate) fn each_sample(series: &[u8], mut visit: impl FnMut(Sample)) -> Result<(), Malformed> {
+    crate::otlp::each(series, 2, |message| Sample::read(message).map(&mut visit))
+}
+
+/// The bytes of a `TimeSeries` of version 1.0 up to the end of its last label. Equal bytes mean equal labels. Senders
+/// write the labels first, so the bytes are the same in each request.
+#[inline]
+pub(crate) fn encoded_labels(series: &[u8]) -> Result<&[u8], Malformed> {
+    let mut fields = Cursor::new(series);
+    let mut end = 0;
+    while let Some((number, _)) = fields.next()? {
+        if number == 1 {
+            end = series.len() - fields.remaining();
+        }
+    }
+    Ok(&series[..end])
 }
 
 /// Appends a label to a `TimeSeries`.

@@ -11,8 +11,8 @@ mod tests;
 
 use super::Counts;
 use super::otlp::each;
-use super::otlp::proto::Malformed;
-use messages::{METADATA, Metadata, NAME, SERIES, Series};
+use super::otlp::proto::{Malformed, put_bytes};
+use messages::{METADATA, Metadata, NAME, Outline, SERIES, Series};
 use std::collections::HashSet;
 
 /// The journal record code of the format `remote_write`.
@@ -77,6 +77,19 @@ pub trait Receiver {
         self.admit(labels, ends)
     }
 
+    /// Reports the bytes that encode these valid labels, and the size that the labels count for. A receiver may
+    /// remember them for [`Receiver::admit_again`].
+    fn remember(&mut self, encoded: &[u8], labels: &[(&str, &str)], label_bytes: usize) {
+        let _ = (encoded, labels, label_bytes);
+    }
+
+    /// Like [`Receiver::admit_as_of`], for labels that are not parsed. If the receiver remembers the bytes and accepts
+    /// the series, returns the `label_bytes` that it was given. After `None`, the series is parsed and offered again.
+    fn admit_again(&mut self, encoded: &[u8], ends: bool, newest: i64) -> Option<usize> {
+        let _ = (encoded, ends, newest);
+        None
+    }
+
     /// False if this name, type, help text and unit were stored recently.
     fn wants_metadata(&mut self, metadata: [&str; 4]) -> bool;
 }
@@ -123,8 +136,13 @@ pub fn prepare(version: Version, request: &[u8], receiver: &mut impl Receiver) -
     while let Some((number, value)) = fields.next()? {
         match (number, version) {
             _ if number == field => {
-                series.read(value.bytes()?, symbols.as_deref())?;
-                reader.add_series(&mut series)?;
+                let message = value.bytes()?;
+                let outline = if version == Version::First { Outline::read(message) } else { None };
+                if outline.is_some_and(|outline| reader.add_known(outline, message)) {
+                    continue;
+                }
+                series.read(message, symbols.as_deref())?;
+                reader.add_series(&mut series, outline)?;
             }
             (METADATA, Version::First) => reader.add_metadata(Metadata::read(value.bytes()?)?)?,
             // These fields belong to the other version. Such a request would otherwise be accepted as empty.
@@ -156,7 +174,20 @@ struct Reader<'a, 'r, R> {
 }
 
 impl<'a, R: Receiver> Reader<'a, '_, R> {
-    fn add_series(&mut self, series: &mut Series<'a>) -> Result<(), Invalid> {
+    /// Keeps a series as it is, if the receiver knows its labels and accepts it. Otherwise changes nothing.
+    fn add_known(&mut self, Outline { labels, samples, ends, newest }: Outline<'_>, message: &[u8]) -> bool {
+        // Labels count for no more than their encoding, so a series that might be too large is parsed instead.
+        let row_bytes = |label_bytes: usize| (label_bytes + ROW_BYTES).saturating_mul(samples);
+        if row_bytes(labels.len()) > ROW_BYTES_MAX - self.prepared.row_bytes {
+            return false;
+        }
+        let Some(label_bytes) = self.receiver.admit_again(labels, ends, newest) else { return false };
+        self.prepared.row_bytes += row_bytes(label_bytes);
+        put_bytes(SERIES, message, &mut self.prepared.samples);
+        true
+    }
+
+    fn add_series(&mut self, series: &mut Series<'a>, outline: Option<Outline<'_>>) -> Result<(), Invalid> {
         self.spend((series.label_bytes.min(LABEL_BYTES_MAX) + ROW_BYTES) * series.samples.max(1) as usize)?;
         let mut valid = 0;
         let mut ends = false;
@@ -178,6 +209,9 @@ impl<'a, R: Receiver> Reader<'a, '_, R> {
         }
         if valid > 0 && valid == series.samples && series.is_plain {
             series.copy(&mut self.prepared.samples);
+            if let Some(outline) = outline {
+                self.receiver.remember(outline.labels, &series.labels, series.label_bytes);
+            }
         } else if valid > 0 {
             series.write(&series.labels, &mut self.prepared.samples)?;
         }

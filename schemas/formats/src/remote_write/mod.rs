@@ -2,7 +2,7 @@
 //! Samples become rows of `samples`, and metadata becomes rows of `sample_metadata`.
 use super::otlp::each;
 use super::otlp::proto::Malformed;
-use super::prometheus::messages::{METADATA, Metadata, NAME, SERIES, Series};
+use super::prometheus::messages::{METADATA, Metadata, NAME, SERIES, Series, each_sample, encoded_labels};
 use super::prometheus::{CODE, OUT_OF_RANGE};
 use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
 use metlog_model::table::{sample_metadata, samples};
@@ -18,9 +18,13 @@ const MALFORMED: &str = "remote_write_unreadable";
 #[derive(Debug)]
 pub struct RemoteWrite;
 
-/// A reusable buffer for the labels of the current series, as JSON.
+/// Reusable buffers for the current series.
 #[derive(Debug, Default)]
-pub struct Scratch(Vec<u8>);
+pub struct Scratch {
+    /// The record's constant fields, followed by the bytes of the labels. The two determine the series' texts.
+    key: Vec<u8>,
+    json: Vec<u8>,
+}
 
 impl Scratch {
     pub(super) fn begin(&mut self) {}
@@ -61,7 +65,7 @@ impl Format for RemoteWrite {
     fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(request: &[u8], at: Entry, scratch: &mut super::Scratch, out: &mut Decoded) {
-        if decode(request, at, &scratch.constants, &mut scratch.remote_write.0, out).is_err() {
+        if decode(request, at, &scratch.constants, &mut scratch.remote_write, out).is_err() {
             out.reject(at, MALFORMED, 1, request);
         }
     }
@@ -103,13 +107,12 @@ fn each_metadata<'a>(request: &'a [u8], mut visit: impl FnMut(Metadata<'a>)) -> 
     })
 }
 
-/// Decodes a request into rows. Each constant field becomes a label of every series that lacks such a label. The
-/// label's name is the key with underscores, as PromQL also names the tags of OTLP and statsd.
+/// Decodes a request into rows. The labels of a series are parsed only if the row builder does not know their bytes.
 fn decode(
     request: &[u8],
     at: Entry,
     constants: &[(String, String)],
-    json: &mut Vec<u8>,
+    Scratch { key, json }: &mut Scratch,
     out: &mut Decoded,
 ) -> Result<(), Malformed> {
     let rows = out.rows.of::<samples::Rows>();
@@ -117,21 +120,27 @@ fn decode(
     let named: Vec<_> = constants
         .iter()
         .filter(|(key, value)| !key.is_empty() && !value.is_empty())
-        .map(|(key, value)| (key, underscored(key), value))
+        .map(|(key, value)| Constant { key, name: underscored(key), value })
         .collect();
-    each_series(request, |series| {
-        for (key, name, value) in &named {
-            if let Err(place) = series.labels.binary_search_by_key(&name.as_str(), |(name, _)| name)
-                && (*key == name || series.label(key).is_empty())
-            {
-                series.labels.insert(place, (name.as_str(), value.as_str()));
+    key.clear();
+    serde_json::to_writer(&mut *key, constants).map_err(|_| Malformed)?;
+    let constants_end = key.len();
+    let mut series = Series::default();
+    each(request, SERIES, |message| {
+        key.truncate(constants_end);
+        key.extend_from_slice(encoded_labels(message)?);
+        let index = match rows.find_series(key) {
+            Some(index) => index,
+            None => {
+                series.read(message, None)?;
+                add_constants(&mut series, &named);
+                let labels = write_labels(&series.labels, json)?;
+                rows.add_series(key, [series.label(NAME), series.label("job"), series.label("instance"), labels])
             }
-        }
-        write_labels(&series.labels, json).map_err(|_| Malformed)?;
-        let [name, job, instance] = [NAME, "job", "instance"].map(|name| series.label(name).as_bytes());
-        series.each_sample(|sample| match sample.time() {
+        };
+        each_sample(message, |sample| match sample.time() {
             Some(time) => {
-                rows.push(time, [name, job, instance, json.as_slice()], sample.value());
+                rows.push_sample(index, time, sample.value());
                 counts.fact();
             }
             None => counts.reject(OUT_OF_RANGE, 1),
@@ -141,21 +150,40 @@ fn decode(
     each_metadata(request, |entry| rows.push(at.received_at, [entry.name, entry.kind(), entry.help, entry.unit]))
 }
 
+/// A constant field of the record.
+struct Constant<'c> {
+    key: &'c str,
+    /// The name of the field's label: the key with underscores, as PromQL also names the tags of OTLP and statsd.
+    name: String,
+    value: &'c str,
+}
+
+/// Adds a label for each constant field, unless the series has such a label.
+fn add_constants<'a>(series: &mut Series<'a>, constants: &'a [Constant<'_>]) {
+    for Constant { key, name, value } in constants {
+        if let Err(place) = series.labels.binary_search_by_key(&name.as_str(), |(name, _)| name)
+            && (key == name || series.label(key).is_empty())
+        {
+            series.labels.insert(place, (name, value));
+        }
+    }
+}
+
 /// Writes the value of the `labels` column. The text identifies a series in stored rows, so equal labels must always
 /// give the same text.
-fn write_labels(labels: &[(&str, &str)], json: &mut Vec<u8>) -> serde_json::Result<()> {
+fn write_labels<'j>(labels: &[(&str, &str)], json: &'j mut Vec<u8>) -> Result<&'j str, Malformed> {
     json.clear();
     json.push(b'{');
     for (name, value) in labels.iter().filter(|(name, _)| *name != NAME) {
         if json.len() > 1 {
             json.push(b',');
         }
-        serde_json::to_writer(&mut *json, name)?;
+        serde_json::to_writer(&mut *json, name).map_err(|_| Malformed)?;
         json.push(b':');
-        serde_json::to_writer(&mut *json, value)?;
+        serde_json::to_writer(&mut *json, value).map_err(|_| Malformed)?;
     }
     json.push(b'}');
-    Ok(())
+    metlog_wire::short::utf8(json).map_err(|_| Malformed)
 }
 
 /// Applies the privacy rules for tags to each series' labels. `__name__` is never changed, like any metric's name.

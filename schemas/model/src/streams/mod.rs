@@ -14,12 +14,17 @@
 //! which no row has a stream has the table's schema.
 //!
 //! For spans, the compact column is `resource_attributes`. Each resource is a stream, and the `own` part is empty.
+//! For samples, the four text columns are compact: each row is an index into the [texts](TextColumn) of the series.
 mod builder;
+mod memory;
 #[cfg(test)]
 mod tests;
+mod texts;
 
 pub(crate) use builder::StreamColumn;
 pub use builder::StreamId;
+pub use memory::{Measured, Meter, memory_bytes};
+pub use texts::{TextColumn, with_shared_texts};
 
 use crate::packed::{Packed, map};
 use arrow::array::{Array, ArrayRef, AsArray, MapArray, RecordBatch, StringArray};
@@ -68,13 +73,15 @@ fn compact_column(batch: &RecordBatch) -> Option<(usize, &MapArray, SharedColumn
     })
 }
 
-/// Converts a compact batch to the table's types, by copying each stream's fields into its rows. Any other batch is
-/// returned as it is, at no cost. The batch may have any subset of the table's columns.
+/// Converts a compact batch to the table's types, by copying what rows share into each row. Any other batch is returned
+/// as it is, at no cost. The batch may have any subset of the table's columns.
 ///
 /// # Errors
 /// If the fields take more than 2 GiB.
 pub fn expand(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
-    let Some((at, own, shared)) = compact_column(batch) else { return Ok(batch.clone()) };
+    let Some((at, own, shared)) = compact_column(batch) else {
+        return Ok(texts::expand(batch)?.unwrap_or_else(|| batch.clone()));
+    };
     let own = Entries::new(own);
     let streams = Entries::new(shared.streams);
     let mut keys = Packed::default();
@@ -94,7 +101,13 @@ pub fn expand(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
 
 /// About how much memory [`expand`] adds to a batch.
 pub fn shared_bytes(batch: &RecordBatch) -> usize {
-    let Some((_, _, shared)) = compact_column(batch) else { return 0 };
+    batch.columns().iter().map(|column| shared_column_bytes(column)).sum()
+}
+
+fn shared_column_bytes(column: &dyn Array) -> usize {
+    let Some(shared) = FieldsColumn::of(column).and_then(|fields| fields.shared) else {
+        return TextColumn::new(column).map_or(0, |texts| texts.shared_bytes());
+    };
     let streams = Entries::new(shared.streams);
     let bytes = Vec::from_iter((0..shared.streams.len()).map(|stream| streams.bytes(stream)));
     shared.of_rows.iter().map(|stream| bytes[*stream as usize]).sum()

@@ -128,3 +128,27 @@ fn streams_are_numbered_across_batches_by_their_fields() {
     assert_eq!(numbers, [3, 0, 1, 0, 2, 3]);
     assert_eq!((streams.count(), streams.fields(0), streams.fields(2)), (4, &[][..], &[("pod", "b")][..]));
 }
+
+#[cfg(feature = "samples")]
+#[test]
+fn the_texts_of_series_count_once_and_for_no_more_than_their_copies() {
+    let mut rows = crate::table::samples::Rows::default();
+    let labels = "x".repeat(1_000);
+    let mut scrape = |series: usize| {
+        for key in (0..series).map(usize::to_le_bytes) {
+            let series = rows.find_series(&key).unwrap_or_else(|| rows.add_series(&key, ["m", "", "", &labels]));
+            rows.push_sample(series, 1, None);
+        }
+        rows.finish_compact().unwrap()
+    };
+    let batches = [scrape(1_000), scrape(1_000), scrape(1_000)];
+    assert!((1_060_000..1_120_000).contains(&memory_bytes(&batches)), "{}", memory_bytes(&batches));
+    let few = scrape(10);
+    assert!((10_000..30_000).contains(&memory_bytes([&few])), "{}", memory_bytes([&few]));
+    assert!(rows.cache_bytes() > 1_000_000);
+    let mut meter = Meter::default();
+    for batch in &batches {
+        let Measured { held, shared } = meter.add(batch);
+        assert!((1_030_000..1_050_000).contains(&(held + shared)), "{held} + {shared}");
+    }
+}

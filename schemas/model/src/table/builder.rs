@@ -33,6 +33,14 @@ pub trait RowBuilder: Any + Send + Debug {
     fn finish_compact(&mut self) -> Result<RecordBatch, ArrowError> {
         self.finish()
     }
+
+    /// The memory of what the builder remembers from one batch to the next.
+    fn cache_bytes(&self) -> usize {
+        0
+    }
+
+    /// Lowers the limit of [`RowBuilder::cache_bytes`], from the end of the batch on. The rows do not depend on it.
+    fn limit_cache(&mut self, _bytes_max: usize) {}
 }
 
 /// A row builder for a statically known table.
@@ -82,6 +90,18 @@ impl Builders {
     /// The bytes of text in all builders, as a measure of their size.
     pub fn text_bytes(&self) -> usize {
         self.0.iter().map(|(_, builder)| builder.text_bytes()).sum()
+    }
+
+    /// The sum of [`RowBuilder::cache_bytes`].
+    pub fn cache_bytes(&self) -> usize {
+        self.0.iter().map(|(_, builder)| builder.cache_bytes()).sum()
+    }
+
+    /// See [`RowBuilder::limit_cache`].
+    pub fn limit_caches(&mut self, bytes_max: usize) {
+        for (_, builder) in self.0.iter_mut() {
+            builder.limit_cache(bytes_max);
+        }
     }
 
     /// Drains the rows into batches; `None` for a table without rows.

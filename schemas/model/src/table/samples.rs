@@ -1,11 +1,17 @@
 //! The `samples` table: one row per sample of Prometheus's remote write, as it was sent.
-use super::pings::times;
+mod cache;
+
 use super::{Column, ColumnEncoding, Definition, Owner, RowBuilder, Table, TableRows, timestamp_type};
-use crate::packed::Packed;
-use arrow::array::{Float64Builder, RecordBatch};
+use crate::packed::filled;
+use crate::streams::{expand, with_shared_texts};
+use arrow::array::{ArrayRef, Float64Builder, RecordBatch, TimestampMicrosecondArray};
 use arrow::datatypes::DataType::{Float64, Utf8};
 use arrow::error::ArrowError;
+use cache::SeriesCache;
 use std::sync::Arc;
+
+/// The most memory that a builder's series keep between two batches.
+const CACHE_BYTES_MAX: usize = 48 << 20;
 
 /// See [`super::Table::definition`].
 pub(super) fn definition() -> Definition {
@@ -31,24 +37,63 @@ pub(super) fn definition() -> Definition {
         .owned_by(Owner::Column("job"))
 }
 
-/// Builds a batch for the `samples` table.
-#[derive(Debug, Default)]
+/// Identifies a series within the [`Rows`] that found or added it, until that builder's next batch.
+#[derive(Debug, Clone, Copy)]
+pub struct SeriesIndex(u32);
+
+/// Builds a batch for the `samples` table. A row is a series' index, a time and a value.
+#[derive(Debug)]
 pub struct Rows {
     timestamp: Vec<i64>,
-    texts: [Packed; 4],
+    series: Vec<u32>,
     value: Float64Builder,
+    /// The bytes of text in the series, counted once for each row.
+    text_bytes: usize,
+    cache: SeriesCache,
+    cache_bytes_max: usize,
+}
+
+impl Default for Rows {
+    fn default() -> Rows {
+        Rows {
+            timestamp: Vec::new(),
+            series: Vec::new(),
+            value: Float64Builder::default(),
+            text_bytes: 0,
+            cache: SeriesCache::default(),
+            cache_bytes_max: CACHE_BYTES_MAX,
+        }
+    }
 }
 
 impl Rows {
-    /// Appends a row. `texts` holds the columns `name`, `job`, `instance` and `labels`, in UTF-8.
+    /// The series that was added with this key, unless the builder has forgotten the series.
     #[inline]
+    pub fn find_series(&mut self, key: &[u8]) -> Option<SeriesIndex> {
+        self.cache.find(key).map(SeriesIndex)
+    }
+
+    /// Adds a series that [`Rows::find_series`] did not find. `texts` holds the columns `name`, `job`, `instance` and
+    /// `labels`. Equal keys must stand for equal texts. A series with an empty key is never found.
+    pub fn add_series(&mut self, key: &[u8], texts: [&str; 4]) -> SeriesIndex {
+        SeriesIndex(self.cache.add(key, texts))
+    }
+
+    /// Appends a row.
+    #[inline]
+    pub fn push_sample(&mut self, series: SeriesIndex, timestamp: i64, value: Option<f64>) {
+        self.timestamp.push(timestamp);
+        self.series.push(series.0);
+        self.value.append_option(value);
+        self.text_bytes += self.cache.text_bytes(series.0);
+    }
+
+    /// Appends a row of a series that has no key. `texts` holds the same columns as for [`Rows::add_series`], in UTF-8.
     #[doc(hidden)]
     pub fn push(&mut self, timestamp: i64, texts: [&[u8]; 4], value: Option<f64>) {
-        self.timestamp.push(timestamp);
-        for (column, text) in self.texts.iter_mut().zip(texts) {
-            column.push(text);
-        }
-        self.value.append_option(value);
+        let texts = texts.map(String::from_utf8_lossy);
+        let series = self.add_series(b"", texts.each_ref().map(|text| &**text));
+        self.push_sample(series, timestamp, value);
     }
 }
 
@@ -58,16 +103,35 @@ impl RowBuilder for Rows {
     }
 
     fn text_bytes(&self) -> usize {
-        self.texts.iter().map(|column| column.bytes.len()).sum()
+        self.text_bytes
     }
 
     fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
-        let mut columns = vec![times(&mut self.timestamp)];
-        for column in &mut self.texts {
-            columns.push(Arc::new(column.texts()?));
+        expand(&self.finish_compact()?)
+    }
+
+    fn finish_compact(&mut self) -> Result<RecordBatch, ArrowError> {
+        let times = TimestampMicrosecondArray::from(filled(&mut self.timestamp)).with_data_type(timestamp_type());
+        let values = self.value.finish();
+        let texts = self.cache.columns(filled(&mut self.series), std::mem::take(&mut self.text_bytes));
+        if self.cache.memory_bytes() > self.cache_bytes_max {
+            self.cache = SeriesCache::default();
         }
-        columns.push(Arc::new(self.value.finish()));
-        RecordBatch::try_new(Table::Samples.schema(), columns)
+        let texts = texts?;
+        let schema = Table::Samples.schema();
+        let schema = if *texts[0].data_type() == Utf8 { schema } else { with_shared_texts(&schema) };
+        let mut columns: Vec<ArrayRef> = vec![Arc::new(times)];
+        columns.extend(texts);
+        columns.push(Arc::new(values));
+        RecordBatch::try_new(schema, columns)
+    }
+
+    fn cache_bytes(&self) -> usize {
+        self.cache.memory_bytes()
+    }
+
+    fn limit_cache(&mut self, bytes_max: usize) {
+        self.cache_bytes_max = bytes_max.min(CACHE_BYTES_MAX);
     }
 }
 

@@ -2,7 +2,7 @@
 use super::compressor::Compressor;
 use bytes::Bytes;
 use metlog_search::hybrid::{Lengths, write_indices};
-use parquet::basic::{Compression, Encoding, PageType, Type};
+use parquet::basic::{BoundaryOrder, Compression, Encoding, PageType, Type};
 use parquet::bloom_filter::Sbbf;
 use parquet::column::page::{CompressedPage, Page, PageWriter};
 use parquet::column::writer::ColumnCloseResult;
@@ -23,6 +23,8 @@ pub struct DataPage {
     /// True if its strings are in `indices`, false if in `plain`.
     pub is_indexed: bool,
     pub rows: usize,
+    /// The bytes of the strings, counted once for each row.
+    pub text_bytes: usize,
     pub lengths: Lengths,
     pub indices: Vec<u32>,
     pub plain: Vec<u8>,
@@ -44,6 +46,7 @@ struct FinishedPage {
     page: CompressedPage,
     /// 0 for the dictionary page.
     rows: usize,
+    text_bytes: usize,
 }
 
 struct BloomFilter {
@@ -61,6 +64,7 @@ pub struct Chunk<'a, 'c> {
     /// The least and greatest string of each page, if the column has statistics.
     bounds: Option<Vec<(&'a [u8], &'a [u8])>>,
     bloom_filter: Option<BloomFilter>,
+    is_detailed: bool,
     encoded: Vec<u8>,
     compressed: Vec<u8>,
 }
@@ -85,9 +89,15 @@ impl<'a, 'c> Chunk<'a, 'c> {
             pages: Vec::new(),
             bounds: (properties.statistics_enabled(column.path()) != EnabledStatistics::None).then(Vec::new),
             bloom_filter,
+            is_detailed: false,
             encoded: Vec::new(),
             compressed: Vec::new(),
         })
+    }
+
+    /// See [`crate::Writer::with_details`].
+    pub fn with_details(self, is_detailed: bool) -> Self {
+        Chunk { is_detailed, ..self }
     }
 
     /// The number of finished data pages.
@@ -137,6 +147,7 @@ impl<'a, 'c> Chunk<'a, 'c> {
         self.pages.push(FinishedPage {
             page: CompressedPage::new(data, encoded.len()),
             rows: std::mem::take(&mut page.rows),
+            text_bytes: std::mem::take(&mut page.text_bytes),
         });
         self.encoded = encoded;
         Ok(())
@@ -155,7 +166,8 @@ impl<'a, 'c> Chunk<'a, 'c> {
             let buf = self.compress(dictionary)?;
             let num_values = distinct as u32;
             let page = Page::DictionaryPage { buf, num_values, encoding: Encoding::PLAIN, is_sorted: false };
-            self.pages.insert(0, FinishedPage { page: CompressedPage::new(page, dictionary.len()), rows: 0 });
+            let page = CompressedPage::new(page, dictionary.len());
+            self.pages.insert(0, FinishedPage { page, rows: 0, text_bytes: 0 });
         }
         let encodings = self.encodings();
         let statistics = self.statistics();
@@ -168,7 +180,8 @@ impl<'a, 'c> Chunk<'a, 'c> {
         let mut levels = 0;
         let mut uncompressed = 0;
         let mut data_start = 0;
-        for FinishedPage { page, rows } in self.pages {
+        let all_text_bytes: usize = self.pages.iter().map(|page| page.text_bytes).sum();
+        for FinishedPage { page, rows, text_bytes } in self.pages {
             let written = SerializedPageWriter::new(&mut bytes).write_page(page)?;
             uncompressed += written.uncompressed_size as i64;
             if written.page_type == PageType::DICTIONARY_PAGE {
@@ -177,6 +190,7 @@ impl<'a, 'c> Chunk<'a, 'c> {
             }
             offsets.append_row_count(rows as i64);
             offsets.append_offset_and_size(written.offset as i64, written.compressed_size as i32);
+            offsets.append_unencoded_byte_array_data_bytes(self.is_detailed.then_some(text_bytes as i64));
             rows_written += rows as u64;
             levels += i64::from(written.num_values);
         }
@@ -188,6 +202,7 @@ impl<'a, 'c> Chunk<'a, 'c> {
             .set_total_compressed_size(bytes_written as i64)
             .set_total_uncompressed_size(uncompressed)
             .set_num_values(levels)
+            .set_unencoded_byte_array_data_bytes(self.is_detailed.then_some(all_text_bytes as i64))
             .set_dictionary_page_offset(has_dictionary.then_some(0))
             .set_data_page_offset(data_start);
         if let Some(statistics) = statistics {
@@ -225,6 +240,9 @@ impl<'a, 'c> Chunk<'a, 'c> {
         let Some(bounds) = &self.bounds else { return Ok(None) };
         let mut index = ColumnIndexBuilder::new(self.column.physical_type());
         bounds.iter().for_each(|(min, max)| index.append(false, min.to_vec(), max.to_vec(), 0));
+        if self.is_detailed && bounds.is_sorted_by(|a, b| a.0 <= b.0 && a.1 <= b.1) {
+            index.set_boundary_order(BoundaryOrder::ASCENDING);
+        }
         index.build().map(Some)
     }
 }

@@ -1,13 +1,21 @@
-//! One view of the Arrow arrays that hold strings: a plain column, the items of a list, and the keys or values of a map.
+//! One view of the Arrow arrays that hold strings: a plain column, one whose rows share their texts, the items of a
+//! list, and the keys or values of a map.
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::DataType;
+use metlog_model::streams::TextColumn;
 use metlog_model::wire::short::equal;
+use std::ops::Range;
+
+/// If a batch has less than one row for this many shared strings, visiting its rows is quicker than scanning all.
+const FEW_ROWS_NTH: usize = 4;
 
 /// The strings of one Parquet leaf in one batch.
 #[derive(Debug)]
 pub struct Leaf<'a> {
     /// Where each row's strings start; `None` if every row has exactly one.
     entries: Option<&'a [i32]>,
+    /// Each row's place among the strings, if rows share them.
+    indexes: Option<&'a [u32]>,
     offsets: &'a [i32],
     bytes: &'a [u8],
     /// What every row holds, if they are all equal.
@@ -26,6 +34,10 @@ pub(super) struct Cell<'a> {
 impl<'a> Leaf<'a> {
     /// The `nth` leaf of a column; `None` if it has nulls, or is not one of the shapes above.
     pub fn of(column: &'a dyn Array, nth: usize) -> Option<Leaf<'a>> {
+        if let Some(TextColumn { texts, indexes: indexes @ Some(_) }) = TextColumn::new(column) {
+            let offsets = texts.value_offsets();
+            return Some(Leaf { entries: None, indexes, offsets, bytes: texts.value_data(), constant: None });
+        }
         let (entries, strings) = match column.data_type() {
             DataType::List(_) => (Some(column.as_list().value_offsets()), column.as_list::<i32>().values().as_ref()),
             DataType::Map(..) => {
@@ -39,7 +51,7 @@ impl<'a> Leaf<'a> {
             DataType::Binary => (strings.as_binary().value_offsets(), strings.as_binary::<i32>().value_data()),
             _ => return None,
         };
-        let leaf = Leaf { entries, offsets, bytes, constant: None };
+        let leaf = Leaf { entries, indexes: None, offsets, bytes, constant: None };
         let rows = column.len();
         // All rows are equal if the column equals itself, shifted by one row.
         let is_constant = rows > 0
@@ -49,8 +61,21 @@ impl<'a> Leaf<'a> {
         Some(Leaf { constant: is_constant.then(|| leaf.cell(0)), ..leaf })
     }
 
+    /// The first of some rows, and how many rows from there on are known to equal it without comparing strings.
     #[inline(always)]
-    pub(super) fn cell(&self, row: usize) -> Cell<'a> {
+    pub(super) fn first_run(&self, rows: Range<usize>) -> (Cell<'a>, usize) {
+        match (self.constant, self.indexes) {
+            (Some(cell), _) => (cell, rows.len()),
+            (None, Some(indexes)) => {
+                let first = indexes[rows.start];
+                (self.cell(first as usize), indexes[rows].iter().take_while(|index| **index == first).count())
+            }
+            (None, None) => (self.cell(rows.start), 1),
+        }
+    }
+
+    #[inline(always)]
+    fn cell(&self, row: usize) -> Cell<'a> {
         self.rows(row, row + 1)
     }
 
@@ -62,8 +87,11 @@ impl<'a> Leaf<'a> {
         Cell { offsets: &self.offsets[first..=last], bytes }
     }
 
-    /// Bytes of its longest string.
+    /// An upper bound on the bytes of a row's string.
     pub(super) fn longest(&self) -> usize {
+        if let Some(indexes) = self.indexes.filter(|indexes| indexes.len() < self.offsets.len() / FEW_ROWS_NTH) {
+            return indexes.iter().map(|index| self.cell(*index as usize).bytes.len()).max().unwrap_or_default();
+        }
         let offsets = self.constant.map_or(self.offsets, |cell| cell.offsets);
         offsets.iter().zip(&offsets[1..]).fold(0, |longest, (start, end)| longest.max(end - start)) as usize
     }
@@ -88,6 +116,12 @@ impl<'a> Cell<'a> {
     pub fn strings(self) -> impl Iterator<Item = &'a [u8]> {
         let base = self.offsets[0];
         self.offsets.windows(2).map(move |ends| &self.bytes[(ends[0] - base) as usize..(ends[1] - base) as usize])
+    }
+
+    /// True if both cells are the same place in memory, as for two rows that share a string.
+    #[inline(always)]
+    pub fn is_same(self, other: Cell<'_>) -> bool {
+        std::ptr::eq(self.offsets, other.offsets) && std::ptr::eq(self.bytes, other.bytes)
     }
 
     #[inline(always)]

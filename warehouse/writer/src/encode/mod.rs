@@ -52,7 +52,7 @@ pub fn is_supported(column: &ColumnDescPtr, batches: &[Leaf<'_>], properties: &W
     }
 }
 
-/// Encodes the rows of `runs`, which index `batches`.
+/// Encodes the rows of `runs`, which index `batches`. `is_detailed` is explained by [`crate::Writer::with_details`].
 ///
 /// # Errors
 /// If the codec or Parquet refuses a page, which would be a bug.
@@ -61,6 +61,7 @@ pub fn strings(
     batches: &[Leaf<'_>],
     runs: &[Run],
     properties: &WriterProperties,
+    is_detailed: bool,
     compressor: &mut Compressor,
 ) -> Result<Encoded, ParquetError> {
     let constant = leaf::constant(batches);
@@ -68,7 +69,7 @@ pub fn strings(
     let is_one_run = constant.is_some_and(|cell| cell.len() <= 1) && properties.dictionary_enabled(column.path());
     let block_rows = if is_one_run { usize::MAX } else { properties.data_page_row_count_limit() };
     let mut encoder = Encoder {
-        chunk: Chunk::new(column, properties, compressor)?,
+        chunk: Chunk::new(column, properties, compressor)?.with_details(is_detailed),
         dictionary: Dictionary::default(),
         page: DataPage::new(properties.dictionary_enabled(column.path())),
         previous: Cell::NONE,
@@ -119,15 +120,19 @@ struct Encoder<'a, 'c> {
 
 impl<'a> Encoder<'a, '_> {
     fn push_runs(&mut self, batches: &[Leaf<'a>], runs: &[Run]) -> Result<(), ParquetError> {
-        let mut located = Vec::with_capacity(LOCATED_ROWS);
+        let mut located: Vec<(Cell<'a>, usize)> = Vec::with_capacity(LOCATED_ROWS);
         for run in runs {
             let leaf = &batches[run.batch];
             let mut rows = run.rows.clone();
             while !rows.is_empty() {
-                let (cell, times) = leaf.constant.map_or_else(|| (leaf.cell(rows.start), 1), |cell| (cell, rows.len()));
+                let (cell, times) = leaf.first_run(rows.clone());
+                rows.start += times;
+                if let Some((_, last_times)) = located.last_mut().filter(|(last, _)| last.is_same(cell)) {
+                    *last_times += times;
+                    continue;
+                }
                 std::hint::black_box(cell.bytes.last().copied());
                 located.push((cell, times));
-                rows.start += times;
                 if located.len() == LOCATED_ROWS {
                     located.drain(..).try_for_each(|(cell, times)| self.push(cell, times))?;
                 }
@@ -145,6 +150,7 @@ impl<'a> Encoder<'a, '_> {
                 self.page.lengths.push(cell.len(), rows);
             }
             self.page.rows += rows;
+            self.page.text_bytes += rows * cell.bytes.len();
             times -= rows;
             if self.page.rows >= self.page_rows_max
                 || self.page.bytes() >= self.page_bytes_max

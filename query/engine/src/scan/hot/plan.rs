@@ -74,7 +74,7 @@ impl HotView {
                 rows.clone_from(&batches);
             }
             let pool = context.memory_pool();
-            let bytes: usize = batches.iter().map(RecordBatch::get_array_memory_size).sum();
+            let bytes = metlog_model::streams::memory_bytes(&batches);
             if is_wanted(of) && pool.reserved() + bytes <= memory_bytes(context) / KEPT_FRACTION {
                 let held = MemoryConsumer::new("journal segment").register(pool);
                 held.grow(bytes);

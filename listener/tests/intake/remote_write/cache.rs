@@ -1,0 +1,149 @@
+//! Samples become the same rows whatever the cache of series holds, and after a replay.
+use super::*;
+use arrow::datatypes::TimestampMicrosecondType;
+use metlog_formats::prometheus::CODE;
+use metlog_formats::{Decoded, Entry, Scratch};
+use metlog_model::streams::{expand, memory_bytes};
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+
+type Labels = BTreeMap<String, String>;
+/// A row's time in ms, its four texts, and its value.
+type Row = (u64, [String; 4], f64);
+
+struct Request {
+    bytes: Vec<u8>,
+    samples: Vec<(Labels, u64, f64)>,
+}
+
+fn random_labels(random: &mut StdRng, names: usize) -> Labels {
+    let mut labels = Labels::from([("__name__".to_owned(), format!("m{}", random.random_range(0..names)))]);
+    for name in ["instance", "job", "zone"] {
+        if let Some(value) = [None, Some("a"), Some("a \"é\"\n")].choose(random).unwrap() {
+            labels.insert(name.to_owned(), (*value).to_owned());
+        }
+    }
+    labels
+}
+
+/// Requests that mostly repeat their series. The second half also brings new ones.
+fn random_requests(random: &mut StdRng) -> Vec<Request> {
+    let mut requests = Vec::new();
+    let mut value = 0.0;
+    for nth in 0..120 {
+        let mut request = Request { bytes: Vec::new(), samples: Vec::new() };
+        for _ in 0..random.random_range(1..40) {
+            let labels = random_labels(random, if nth < 60 { 1 } else { 3 });
+            let label = |(name, text): (&String, &String)| {
+                field(1, &[field(1, name.as_bytes()), field(2, text.as_bytes())].concat())
+            };
+            let mut fields = Vec::from_iter(labels.iter().map(label));
+            // Protobuf allows the samples between the labels.
+            let first = if random.random_bool(0.01) { random.random_range(0..fields.len()) } else { fields.len() };
+            for place in first..first + random.random_range(1..4) {
+                let time = random.random_range(1..1_000);
+                value += 1.0;
+                fields.insert(place, sample(&(time, value)));
+                request.samples.push((labels.clone(), time, value));
+            }
+            request.bytes.extend(field(1, &fields.concat()));
+        }
+        requests.push(request);
+    }
+    requests
+}
+
+fn expected_rows(request: &Request, constants: &[(String, String)]) -> Vec<Row> {
+    let row = |(labels, time, value): &(Labels, u64, f64)| {
+        let mut labels: Labels = constants.iter().cloned().chain(labels.clone()).collect();
+        let name = labels.remove("__name__").unwrap();
+        let [job, instance] = ["job", "instance"].map(|name| labels.get(name).cloned().unwrap_or_default());
+        (*time, [name, job, instance, serde_json::to_string(&labels).unwrap()], *value)
+    };
+    request.samples.iter().map(row).collect()
+}
+
+fn found_rows(batches: &[RecordBatch]) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for batch in batches {
+        let batch = expand(batch).unwrap();
+        assert_eq!(batch.schema(), Table::Samples.schema());
+        for row in 0..batch.num_rows() {
+            let time = batch["timestamp"].as_primitive::<TimestampMicrosecondType>().value(row) as u64 / 1_000;
+            let text = |name: &str| batch[name].as_string::<i32>().value(row).to_owned();
+            let value = batch["value"].as_primitive::<Float64Type>().value(row);
+            rows.push((time, ["name", "job", "instance", "labels"].map(text), value));
+        }
+    }
+    rows
+}
+
+#[test]
+fn a_warm_a_cold_and_an_overflowing_cache_give_the_same_rows() {
+    const SMALL: usize = 8 << 10;
+    let constants = [vec![], vec![("job".to_owned(), "b".to_owned())], vec![("zone".to_owned(), "c".to_owned())]];
+    for seed in 0..3 {
+        let mut memory = Vec::new();
+        for cache_bytes_max in [usize::MAX, 0, SMALL] {
+            let mut random = StdRng::seed_from_u64(seed);
+            let mut scratch = Scratch::default();
+            let mut decoded = Decoded::default();
+            decoded.rows.limit_caches(cache_bytes_max);
+            let mut expected = Vec::new();
+            let mut batches = Vec::new();
+            let mut cache_sizes = Vec::new();
+            for request in random_requests(&mut random) {
+                scratch.constants.clone_from(constants.choose(&mut random).unwrap());
+                expected.extend(expected_rows(&request, &scratch.constants));
+                let at = Entry { index: 0, received_at: 7 };
+                metlog_formats::decode(CODE, &request.bytes, at, &mut scratch, &mut decoded);
+                if random.random_bool(0.7) {
+                    batches.extend(decoded.rows.compact_batches().unwrap()[Table::Samples].take());
+                    cache_sizes.push(decoded.rows.cache_bytes());
+                }
+            }
+            batches.extend(decoded.rows.batches().unwrap()[Table::Samples].take());
+            assert!(found_rows(&batches) == expected, "seed {seed}, a cache of {cache_bytes_max} bytes");
+            assert_eq!(decoded.counts.facts, expected.len() as u64);
+            assert!(cache_sizes.iter().all(|bytes| *bytes <= cache_bytes_max));
+            assert_eq!(cache_sizes.contains(&0), cache_bytes_max <= SMALL, "only a limited cache is emptied");
+            assert_eq!(cache_sizes.iter().any(|bytes| *bytes > 0), cache_bytes_max > 0);
+            memory.push(memory_bytes(&batches));
+        }
+        assert!(memory[0] < memory[1], "seed {seed}: a warm cache saves no memory: {memory:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hot_stored_and_replayed_rows_are_those_that_were_sent() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let copy = folder.path().join("copy");
+    let store = Store::default();
+    store.down.store(true, Ordering::Relaxed);
+    let listener = start(with_http(&data), &store);
+    let by_value = |mut rows: Vec<Row>| {
+        rows.sort_by(|a, b| a.2.total_cmp(&b.2));
+        rows
+    };
+    let mut random = StdRng::seed_from_u64(1);
+    let mut expected = Vec::new();
+    for request in random_requests(&mut random) {
+        assert_eq!(write(&listener, FIRST, &request.bytes), (204, request.samples.len() as u64, String::new()));
+        expected.extend(expected_rows(&request, &[]));
+        // A query ends the workers' batches.
+        if random.random_bool(0.2) {
+            assert!(by_value(found_rows(&listener.compact_hot().batches[Table::Samples])) == expected);
+        }
+    }
+    killed(&data, &copy);
+    store.down.store(false, Ordering::Relaxed);
+    let replayed = Store::default();
+    for (listener, store) in [(listener, &store), (start(with_http(&copy), &replayed), &replayed)] {
+        stop(&listener).await;
+        let ledger = listener.ledger();
+        assert_eq!((ledger.stored, ledger.is_balanced()), (expected.len() as u64, true));
+        assert!(by_value(found_rows(&store.rows(Table::Samples))) == expected);
+    }
+}
