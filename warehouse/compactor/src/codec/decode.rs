@@ -5,6 +5,7 @@ use arrow::array::{RecordBatch, new_null_array};
 use arrow::compute::{CastOptions, cast_with_options};
 use arrow::datatypes::{FieldRef, Fields, Schema, SchemaRef};
 use bytes::Bytes;
+use metlog_model::streams::with_shared_texts;
 use metlog_model::table::Table;
 use metlog_store::checksum::{Integrity, check_parquet};
 use parquet::arrow::ProjectionMask;
@@ -76,6 +77,13 @@ impl Decoder {
     pub(super) fn only(&self, is_wanted: impl Fn(&str) -> bool) -> Decoder {
         let fields: Fields = self.schema.fields().iter().filter(|field| is_wanted(field.name())).cloned().collect();
         Decoder { schema: Arc::new(Schema::new(fields)), ..self.clone() }
+    }
+
+    /// A decoder of this object whose rows share their texts, as the object's dictionaries do.
+    pub(super) fn sharing_texts(&self) -> Result<Decoder> {
+        let options = ArrowReaderOptions::new().with_schema(with_shared_texts(self.metadata.schema()));
+        let metadata = ArrowReaderMetadata::try_new(self.metadata.metadata().clone(), options)?;
+        Ok(Decoder { metadata, schema: with_shared_texts(&self.schema), ..self.clone() })
     }
 
     pub(super) fn read(&self, mut groups: Range<usize>) -> impl Iterator<Item = Result<RecordBatch>> + use<> {

@@ -21,7 +21,7 @@ use parquet::errors::ParquetError;
 use parquet::file::metadata::ParquetMetaData;
 use parquet::file::properties::WriterPropertiesBuilder;
 
-/// A row group ends at this many encoded bytes; one that gets an index, at this many decoded bytes.
+/// A row group ends at this many encoded bytes; one that is written as a whole, at this many decoded bytes.
 pub(super) const GROUP_BYTES_MAX: usize = 32 << 20;
 /// The memory of a batch besides its values, which counts if inputs are tiny.
 const BATCH_BYTES: usize = 4 << 10;
@@ -82,14 +82,14 @@ pub(super) struct Encoder {
 
 enum File {
     Plain(Box<ArrowWriter<Vec<u8>>>),
-    Indexed(Box<Groups>),
+    Grouped(Box<Groups>),
 }
 
-/// Collects rows into row groups, since each is sorted and indexed as a whole.
+/// Collects rows into row groups, since the writer takes each as a whole.
 struct Groups {
     writer: Writer,
     /// The order in which each row group is sorted. Only spans need one: the writer sorts messages itself, and metrics
-    /// come in order.
+    /// and samples come in order.
     order: Option<Order>,
     rows_max: usize,
     batches: Vec<RecordBatch>,
@@ -103,9 +103,10 @@ impl File {
         Ok(File::Plain(Box::new(ArrowWriter::try_new(Vec::new(), table.schema(), Some(properties))?)))
     }
 
-    fn indexed(table: Table, writer: Writer, rows_max: usize) -> Result<File> {
-        let order = layout::has_traces(table).then(|| Order::new(table, table.definition().order)).transpose()?;
-        Ok(File::Indexed(Box::new(Groups { writer, order, rows_max, batches: Vec::new(), rows: 0, bytes: 0 })))
+    fn grouped(table: Table, writer: Writer, rows_max: usize) -> Result<File> {
+        let order =
+            layout::has_traces(table).then(|| Order::new(&table.schema(), table.definition().order)).transpose()?;
+        Ok(File::Grouped(Box::new(Groups { writer, order, rows_max, batches: Vec::new(), rows: 0, bytes: 0 })))
     }
 }
 
@@ -126,14 +127,23 @@ impl Encoder {
             // Row groups are made equally long, because a short last one would compress badly.
             let rows = (rows as usize).max(1);
             let rows_max = rows.div_ceil(rows.div_ceil(config.row_group_rows));
-            File::indexed(table, Writer::indexing(table, &config)?, rows_max)?
+            File::grouped(table, Writer::indexing(table, &config)?, rows_max)?
         } else if Side::of(table).any(|side| side == Side::Search) {
             let rows_max = properties.max_row_group_row_count().unwrap_or(GROUP_ROWS_MAX);
-            File::indexed(table, Writer::new(&table.schema(), properties, true)?, rows_max)?
+            File::grouped(table, Writer::new(&table.schema(), properties, true)?, rows_max)?
         } else {
             File::plain(table, builder)?
         };
         Ok(Encoder { file, sides })
+    }
+
+    /// Like [`Encoder::merged`], for a table with series whose rows come in compact batches.
+    pub(super) fn merged_series(table: Table, rows: u64, sides: &[Side], compression_level: i32) -> Result<Encoder> {
+        let properties = merged_properties(table, rows, compression_level)?.build();
+        let sides = Sides::new(table, sides, &properties, compression_level)?;
+        let rows_max = properties.max_row_group_row_count().unwrap_or(GROUP_ROWS_MAX);
+        let writer = Writer::new(&table.schema(), properties, false)?.with_details();
+        Ok(Encoder { file: File::grouped(table, writer, rows_max)?, sides })
     }
 
     /// Writes some of the rows of an existing object, which come in their order there.
@@ -160,7 +170,7 @@ impl Encoder {
                     writer.flush()?;
                 }
             }
-            File::Indexed(groups) => {
+            File::Grouped(groups) => {
                 while batch.num_rows() > 0 {
                     let taken = batch.slice(0, batch.num_rows().min(groups.rows_max - groups.rows));
                     batch = batch.slice(taken.num_rows(), batch.num_rows() - taken.num_rows());
@@ -180,7 +190,7 @@ impl Encoder {
     pub(super) fn end_group(&mut self) -> Result<()> {
         match &mut self.file {
             File::Plain(_) => Ok(()),
-            File::Indexed(groups) => groups.flush(&mut self.sides),
+            File::Grouped(groups) => groups.flush(&mut self.sides),
         }
     }
 
@@ -192,7 +202,7 @@ impl Encoder {
         decoder: &Decoder,
         group: usize,
     ) -> Result<()> {
-        let File::Indexed(groups) = &mut self.file else {
+        let File::Grouped(groups) = &mut self.file else {
             return Err(ParquetError::General("only row groups with an index are copied".to_owned()).into());
         };
         groups.writer.copy(object, footer, group)?;
@@ -203,7 +213,7 @@ impl Encoder {
     pub(super) fn reserve(&mut self, bytes: usize) {
         match &mut self.file {
             File::Plain(writer) => writer.inner_mut().reserve_exact(bytes),
-            File::Indexed(groups) => groups.writer.reserve(bytes),
+            File::Grouped(groups) => groups.writer.reserve(bytes),
         }
     }
 
@@ -214,7 +224,7 @@ impl Encoder {
                 let flushed: u64 = writer.flushed_row_groups().iter().map(|it| it.num_rows().unsigned_abs()).sum();
                 (flushed + writer.in_progress_rows() as u64, writer.bytes_written() + writer.in_progress_size())
             }
-            File::Indexed(groups) => (groups.writer.rows_written(), groups.writer.bytes_written()),
+            File::Grouped(groups) => (groups.writer.rows_written(), groups.writer.bytes_written()),
         };
         (bytes as u64 > bytes_max).then(|| (bytes as f64 * rows as f64 / written.max(1) as f64) as u64)
     }
@@ -227,7 +237,7 @@ impl Encoder {
                 let written = writer.finish()?.file_metadata().num_rows().unsigned_abs();
                 (written, add_to_parquet(std::mem::take(writer.inner_mut()), &[])?)
             }
-            File::Indexed(groups) => (groups.writer.rows_written(), groups.writer.finish(&[])?),
+            File::Grouped(groups) => (groups.writer.rows_written(), groups.writer.finish(&[])?),
         };
         if written != rows {
             return Err(ParquetError::General(format!("{written} of {rows} rows were written")).into());

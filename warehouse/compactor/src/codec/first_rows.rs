@@ -1,4 +1,5 @@
 //! The summary of merged samples: the first row of each series. Real rows keep the table's columns and permissions.
+use super::series_runs::first_of_runs;
 use super::side::SideWriter;
 use crate::error::Result;
 use arrow::array::{BooleanArray, BooleanBufferBuilder, RecordBatch};
@@ -31,6 +32,7 @@ impl FirstRows {
 
 impl SideWriter for FirstRows {
     fn add(&mut self, rows: &RecordBatch) -> Result<()> {
+        let rows = &first_of_runs(rows)?;
         let Some(others) = rows.num_rows().checked_sub(1) else { return Ok(()) };
         let last = self.last.replace(rows.slice(others, 1));
         let rest = rows.slice(1, others);

@@ -8,6 +8,7 @@ mod join;
 mod mend;
 mod rollup;
 mod series;
+mod series_runs;
 mod side;
 mod size;
 mod sort;
@@ -37,6 +38,7 @@ use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
 use metlog_store::checksum::{self, Integrity};
 use parquet::errors::ParquetError;
+use series_runs::Packing;
 use side::Sides;
 use sort::Sorter;
 
@@ -188,8 +190,13 @@ impl Codec for Parquet {
             return Ok(Box::new(join::Joiner::new(*self, table, reading)?));
         }
         let lazy_inputs = if reading == Reading::Lazy { LAZY_INPUTS_MAX } else { 0 };
-        let sorter = Sorter::new(table, encode::merged_order(table), self.chunk_bytes)?;
-        Ok(Box::new(ParquetMerger { codec: *self, table, sorter, lazy_inputs, rows: 0, bytes: 0, is_spoiled: false }))
+        let packing = table.definition().series().map(|_| Packing::new(table, self.chunk_bytes)).transpose()?;
+        let sorter = match &packing {
+            Some(packing) => packing.sorter()?,
+            None => Sorter::new(&table.schema(), encode::merged_order(table), self.chunk_bytes)?,
+        };
+        let codec = *self;
+        Ok(Box::new(ParquetMerger { codec, table, packing, sorter, lazy_inputs, rows: 0, bytes: 0, is_spoiled: false }))
     }
 
     fn count(&self, table: Table, object: Bytes, filter: &dyn RowFilter) -> Result<u64> {
@@ -245,6 +252,8 @@ impl Codec for Parquet {
 struct ParquetMerger {
     codec: Parquet,
     table: Table,
+    /// Set if the sorter holds runs of samples instead of rows.
+    packing: Option<Packing>,
     sorter: Sorter,
     /// How many more inputs may be read lazily.
     lazy_inputs: usize,
@@ -270,18 +279,24 @@ impl Merger for ParquetMerger {
         self.bytes += bytes;
         let decoder = Decoder::open(self.table.schema(), object)?;
         let rows = decoder.rows();
+        let decoder = if self.packing.is_some() { decoder.sharing_texts()? } else { decoder };
         let batches = decoder.read(decoder.groups());
+        let packing = self.packing.clone();
+        let pack = move |rows: RecordBatch| match &packing {
+            Some(packing) => packing.pack(&rows),
+            None => Ok(rows),
+        };
         if self.reads_lazily(bytes, &decoder) {
             self.rows += rows;
             self.lazy_inputs -= 1;
-            return self.sorter.push_sorted(Box::new(batches));
+            return self.sorter.push_sorted(Box::new(batches.map(move |rows| pack(rows?))));
         }
         let mut decoded = 0;
         for batch in batches {
             let batch = batch?;
             self.is_spoiled = true;
             decoded += batch.num_rows() as u64;
-            self.sorter.push(batch)?;
+            self.sorter.push(pack(batch)?)?;
         }
         if decoded != rows {
             return Err(ParquetError::General(format!("it has {decoded} rows, but its footer counts {rows}")).into());
@@ -305,9 +320,14 @@ impl Merger for ParquetMerger {
 
     fn finish_within(self: Box<Self>, bytes_max: u64) -> Result<Fit> {
         let sides: Vec<Side> = Side::of(self.table).collect();
-        let mut encoder = Encoder::merged(self.table, self.rows, &sides, self.codec.compression_level)?;
+        let new_encoder = if self.packing.is_some() { Encoder::merged_series } else { Encoder::merged };
+        let mut encoder = new_encoder(self.table, self.rows, &sides, self.codec.compression_level)?;
         encoder.reserve(self.bytes + self.bytes / 4);
-        for batch in self.sorter.finish()? {
+        let mut sorted = self.sorter.finish()?;
+        if let Some(packing) = self.packing {
+            sorted = packing.unpack(sorted);
+        }
+        for batch in sorted {
             encoder.write(batch?)?;
             if let Some(forecast) = encoder.excess(self.rows, bytes_max) {
                 return Ok(Fit::Beyond(forecast));

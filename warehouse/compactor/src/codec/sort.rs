@@ -3,11 +3,11 @@
 use crate::error::Result;
 use arrow::array::{ArrayRef, RecordBatch, UInt32Array};
 use arrow::compute::{SortOptions, concat_batches, interleave_record_batch, take_record_batch};
+use arrow::datatypes::Schema;
 use arrow::error::ArrowError;
 use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
 use arrow::row::{Row, RowConverter, Rows, SortField};
-use metlog_model::table::Table;
 use metlog_store::size::batch_bytes;
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -25,15 +25,14 @@ const RUN_BYTES_MAX: usize = 64 << 20;
 /// Sorted rows.
 pub(super) type Run = Box<dyn Iterator<Item = Result<RecordBatch>>>;
 
-/// An order of a table's rows: ascending, nulls last.
+/// An order of rows: ascending, nulls last.
 pub(super) struct Order {
     columns: Vec<usize>,
     converter: RowConverter,
 }
 
 impl Order {
-    pub(super) fn new(table: Table, names: &[&str]) -> Result<Order> {
-        let schema = table.schema();
+    pub(super) fn new(schema: &Schema, names: &[&str]) -> Result<Order> {
         let columns = names.iter().map(|name| schema.index_of(name)).collect::<std::result::Result<Vec<_>, _>>()?;
         let options = SortOptions { descending: false, nulls_first: false };
         let fields =
@@ -122,9 +121,9 @@ pub(super) struct Sorter {
 }
 
 impl Sorter {
-    pub(super) fn new(table: Table, order: &[&str], chunk_bytes_max: usize) -> Result<Sorter> {
+    pub(super) fn new(schema: &Schema, order: &[&str], chunk_bytes_max: usize) -> Result<Sorter> {
         Ok(Sorter {
-            order: Rc::new(Order::new(table, order)?),
+            order: Rc::new(Order::new(schema, order)?),
             chunk: Vec::new(),
             chunk_bytes: 0,
             chunk_bytes_max,

@@ -31,7 +31,7 @@ pub(crate) fn times(table: Table, rows: &RecordBatch) -> std::result::Result<&[i
 }
 
 pub(super) fn by_hour(codec: Parquet, table: Table, objects: Vec<Bytes>, days: Vec<i64>) -> Result<Pieces> {
-    let mut sorter = Sorter::new(table, &[table.definition().time], codec.chunk_bytes)?;
+    let mut sorter = Sorter::new(&table.schema(), &[table.definition().time], codec.chunk_bytes)?;
     for object in objects {
         decode(table, object)?.1.try_for_each(|rows| sorter.push(rows?))?;
     }
@@ -91,7 +91,7 @@ impl Splitter {
     }
 
     fn encode(&mut self, hour: Hour) -> Result<Bytes> {
-        let mut sorter = Sorter::new(self.table, self.table.definition().order, self.codec.chunk_bytes)?;
+        let mut sorter = Sorter::new(&self.table.schema(), self.table.definition().order, self.codec.chunk_bytes)?;
         let mut count = 0;
         while let Some(rows) = self.take(hour)? {
             count += rows.num_rows();

@@ -4,6 +4,7 @@ use crate::tests::{Logger, messages, read, spans, strings};
 use arrow::array::{ArrayRef, AsArray, Float64Array, Int64Array, StringArray, TimestampMicrosecondArray};
 use arrow::compute::{concat_batches, take_record_batch};
 use arrow::datatypes::Int64Type;
+use metlog_model::table::RowBuilder;
 use metlog_model::time::Hour;
 use metlog_sink::conformance::sample_rows;
 use metlog_store::size::batch_bytes;
@@ -87,7 +88,7 @@ fn batches_are_small_however_far_and_wherever_rows_unpack() {
 
 #[test]
 fn sorter_holds_and_gives_few_unpacked_rows_however_many_it_takes() {
-    let mut sorter = Sorter::new(Table::Messages, &["timestamp"], 1).unwrap();
+    let mut sorter = Sorter::new(&Table::Messages.schema(), &["timestamp"], 1).unwrap();
     sorter.open_bytes_max = 2 << 20;
     let mut rows = Vec::new();
     for input in 0..40 {
@@ -107,10 +108,15 @@ fn sorter_holds_and_gives_few_unpacked_rows_however_many_it_takes() {
 }
 
 /// An object that declares the order of originals, whatever that of its rows.
-fn original(rows: &[(i64, usize)]) -> Bytes {
+fn original_of(rows: RecordBatch) -> Bytes {
+    let count = rows.num_rows() as u64;
     let mut encoder = Encoder::original(Table::Samples, Hour(0).into(), 1).unwrap();
-    encoder.write(samples(rows)).unwrap();
-    encoder.finish(rows.len() as u64).unwrap().object
+    encoder.write(rows).unwrap();
+    encoder.finish(count).unwrap().object
+}
+
+fn original(rows: &[(i64, usize)]) -> Bytes {
+    original_of(samples(rows))
 }
 
 fn merge_lazily(inputs: impl IntoIterator<Item = Bytes>) -> Result<Output> {
@@ -145,9 +151,80 @@ fn sorted_and_unsorted_inputs_merge_into_one_stable_order() {
 fn input_that_only_claims_to_be_sorted_fails_a_lazy_merge() {
     // Within a block, and from one to the next.
     for fall in [1, 2_048] {
-        let rows: Vec<_> = (0..3_000).map(|nth| (if nth < fall { 9 } else { 8 }, nth)).collect();
-        let error = merge_lazily([original(&rows)]).unwrap_err();
+        let (schema, mut columns, _) = samples(&[(0, 0); 3_000]).into_parts();
+        columns[1] = Arc::new(StringArray::from_iter_values((0..3_000).map(|nth| if nth < fall { "b" } else { "a" })));
+        let error = merge_lazily([original_of(RecordBatch::try_new(schema, columns).unwrap())]).unwrap_err();
         assert!(matches!(error, Error::Parquet(_)) && error.to_string().contains("declared order"), "{error}");
+    }
+}
+
+#[test]
+fn lazy_merge_sorts_the_times_of_a_series_whatever_its_input_claims() {
+    let mut rows: Vec<_> = (0..3_000).map(|nth| (if nth < 2_048 { 9 } else { 8 }, nth)).collect();
+    let merged = merge_lazily([original(&rows)]).unwrap();
+    rows.sort_by_key(|(time, ..)| *time);
+    assert!(read(merged.object).columns() == samples(&rows).columns());
+}
+
+/// Samples of series whose lengths differ widely, with repeated times. A few rows differ from their series in `job`.
+fn random_samples(random: &mut SmallRng, rows: usize, name_bytes: usize) -> RecordBatch {
+    let mut builder = metlog_model::table::samples::Rows::default();
+    for _ in 0..rows {
+        let series = random.random_range(0..1_u32 << 10) >> random.random_range(0..12);
+        let job = if random.random_bool(0.01) { "other" } else { "job" };
+        let texts = [format!("{:>name_bytes$}", series % 3), job.into(), (series % 5).to_string(), series.to_string()];
+        let value = random.random_bool(0.9).then(|| random.random());
+        builder.push(random.random_range(0..500), texts.each_ref().map(String::as_bytes), value);
+    }
+    builder.finish().unwrap()
+}
+
+fn sorted_samples(rows: &RecordBatch) -> RecordBatch {
+    let texts = ["name", "instance", "labels"].map(|name| rows[name].as_string::<i32>());
+    let times = times(Table::Samples, rows).unwrap();
+    let mut order = Vec::from_iter(0..rows.num_rows());
+    order.sort_by_key(|row| (texts.map(|column| column.value(*row)), times[*row]));
+    take_record_batch(rows, &Int64Array::from_iter_values(order.into_iter().map(|row| row as i64))).unwrap()
+}
+
+/// What readers prune by, and size their batches by, for each column chunk.
+fn statistics(object: &Bytes) -> Vec<impl PartialEq + std::fmt::Debug + use<>> {
+    let footer = metlog_writer::footer(object).unwrap();
+    let mut chunks = Vec::new();
+    for (group, indexes) in footer.row_groups().iter().zip(footer.column_index().unwrap()) {
+        for (chunk, index) in group.columns().iter().zip(indexes) {
+            let sizes = (chunk.num_values(), chunk.unencoded_byte_array_data_bytes());
+            let filters = (chunk.bloom_filter_offset().is_some(), chunk.dictionary_page_offset().is_some());
+            let order = (group.sorting_columns().cloned(), index.get_boundary_order());
+            chunks.push((sizes, filters, order, chunk.statistics().cloned()));
+        }
+    }
+    chunks
+}
+
+#[test]
+fn merging_by_runs_equals_a_plain_sort() {
+    // With the small chunks, some series are too long to be held. The bounds of the longer names are truncated.
+    for (seed, chunk_bytes, name_bytes) in [(1, 16 << 20, 4), (2, 64 << 10, 4), (3, 16 << 20, 70), (4, 64 << 10, 70)] {
+        let mut random = SmallRng::seed_from_u64(seed);
+        let codec = Parquet { chunk_bytes, lazy_bytes_min: 0, ..Parquet::new(1) };
+        let mut merger = codec.merger(Table::Samples, Reading::Lazy).unwrap();
+        let mut inputs = Vec::new();
+        for input in 0..16 {
+            let rows = random_samples(&mut random, [2_500, 0, 300][input % 3], name_bytes);
+            let rows = if input % 5 == 4 { rows } else { sorted_samples(&rows) };
+            merger.add(if input % 5 == 4 { object(&rows) } else { original_of(rows.clone()) }).unwrap();
+            inputs.push(rows);
+        }
+        let merged = merger.finish().unwrap();
+        let expected = sorted_samples(&concat_batches(&Table::Samples.schema(), &inputs).unwrap());
+        assert!(read(merged.object.clone()).columns() == expected.columns(), "seed {seed}");
+        let count = expected.num_rows() as u64;
+        let mut by_rows = Encoder::merged(Table::Samples, count, &[Side::Summary], 1).unwrap();
+        by_rows.write(expected).unwrap();
+        let by_rows = by_rows.finish(count).unwrap();
+        assert_eq!(statistics(&merged.object), statistics(&by_rows.object), "seed {seed}");
+        assert!(read(merged.sides[0].1.clone()) == read(by_rows.sides[0].1.clone()), "seed {seed}");
     }
 }
 

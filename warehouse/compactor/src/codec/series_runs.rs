@@ -1,0 +1,222 @@
+//! Sorts samples by runs, so that a series' texts are copied and compared once for each run, not once for each sample.
+//!
+//! A *run* is adjacent rows with the same texts. It is packed into one row, whose other columns are lists:
+//!
+//! ```text
+//! timestamp  name  value        timestamp  name  value
+//! 10         up    1            [10, 25]   up    [1, 0]
+//! 25         up    0       ->   [10]       load  [7]
+//! 10         load  7
+//! ```
+//!
+//! A [`Sorter`] sorts the packed rows by series. Unpacking then sorts each series' samples by time. Both sorts are
+//! stable, so the result is that of a stable sort of the rows.
+use super::sort::{Run, Sorter};
+use crate::error::Result;
+use arrow::array::{Array, ArrayRef, AsArray, DictionaryArray, ListArray, RecordBatch, UInt32Array};
+use arrow::buffer::OffsetBuffer;
+use arrow::compute::{TakeOptions, concat_batches, partition, take, take_record_batch};
+use arrow::datatypes::{DataType, Field, FieldRef, Fields, Schema, SchemaRef, TimestampMicrosecondType, UInt32Type};
+use arrow::error::ArrowError;
+use metlog_model::streams::{expand, with_shared_texts};
+use metlog_model::table::Table;
+use metlog_store::size::batch_bytes;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// A series whose runs take more than this fraction of a chunk is sorted row by row, in bounded memory.
+const LONG_SERIES_FRACTION: usize = 8;
+
+/// Packs and unpacks the rows of a table with series. The table's order is some text columns, and then its time.
+#[derive(Clone)]
+pub(super) struct Packing {
+    table: Table,
+    chunk_bytes: usize,
+    packed: SchemaRef,
+    /// The table's columns, with shared texts.
+    compact: SchemaRef,
+    /// The indexes of the text columns, and of those among them that the table is sorted by.
+    texts: Vec<usize>,
+    series: Vec<usize>,
+    time: usize,
+}
+
+/// The rows at which a run begins. Only shared texts are recognised as equal: without any, each row begins a run.
+fn run_starts(rows: &RecordBatch) -> Vec<u32> {
+    let shared = rows.columns().iter().filter_map(|column| column.as_dictionary_opt::<UInt32Type>());
+    let columns = Vec::from_iter(shared.map(|column| column.keys().values()));
+    let mut is_start = vec![columns.is_empty(); rows.num_rows()];
+    for indexes in columns {
+        for (is_start, pair) in is_start.iter_mut().skip(1).zip(indexes.windows(2)) {
+            *is_start |= pair[0] != pair[1];
+        }
+    }
+    (0..).zip(is_start).filter(|(row, is_start)| *row == 0 || *is_start).map(|(row, _)| row).collect()
+}
+
+fn item(field: &Field) -> FieldRef {
+    Arc::new(Field::new_list_field(field.data_type().clone(), field.is_nullable()))
+}
+
+/// The columns that a table's series are sorted by: its order without the time.
+fn series_order(table: Table) -> &'static [&'static str] {
+    table.definition().order.split_last().map_or(&[], |(_, series)| series)
+}
+
+impl Packing {
+    pub(super) fn new(table: Table, chunk_bytes: usize) -> Result<Packing> {
+        let schema = table.schema();
+        let is_text = |field: &Field| *field.data_type() == DataType::Utf8;
+        let packed_field = |field: &FieldRef| match is_text(field) {
+            true => field.clone(),
+            false => Arc::new(Field::new(field.name(), DataType::List(item(field)), false)),
+        };
+        let series = series_order(table).iter().map(|name| schema.index_of(name));
+        Ok(Packing {
+            table,
+            chunk_bytes,
+            packed: Arc::new(Schema::new(schema.fields().iter().map(packed_field).collect::<Fields>())),
+            compact: with_shared_texts(&schema),
+            texts: (0..schema.fields().len()).filter(|at| is_text(schema.field(*at))).collect(),
+            series: series.collect::<std::result::Result<_, _>>()?,
+            time: schema.index_of(table.definition().time)?,
+        })
+    }
+
+    /// A sorter for packed rows.
+    pub(super) fn sorter(&self) -> Result<Sorter> {
+        Sorter::new(&self.packed, series_order(self.table), self.chunk_bytes)
+    }
+
+    /// Packs rows that were decoded with shared texts.
+    pub(super) fn pack(&self, rows: &RecordBatch) -> Result<RecordBatch> {
+        let starts = UInt32Array::from(run_starts(rows));
+        let offsets = starts.values().iter().map(|start| *start as i32).chain([rows.num_rows() as i32]);
+        let offsets = OffsetBuffer::new(offsets.collect());
+        let mut columns: Vec<ArrayRef> = Vec::new();
+        for (field, column) in self.compact.fields().iter().zip(rows.columns()) {
+            columns.push(match column.as_dictionary_opt::<UInt32Type>() {
+                // The decoder does not check the indexes into an empty dictionary, which a damaged object may have.
+                Some(shared) => {
+                    let indexes = take(shared.keys(), &starts, None)?;
+                    take(shared.values(), &indexes, Some(TakeOptions { check_bounds: true }))?
+                }
+                None => Arc::new(ListArray::try_new(item(field), offsets.clone(), column.clone(), None)?),
+            });
+        }
+        Ok(RecordBatch::try_new(self.packed.clone(), columns)?)
+    }
+
+    /// Turns the output of [`Packing::sorter`] into rows in the table's order, in batches that may be compact.
+    pub(super) fn unpack(self, sorted: Run) -> Run {
+        let mut unpacker = Unpacker { packing: self, sorted, open: None, long: None };
+        let parts = std::iter::from_fn(move || unpacker.next_part().transpose());
+        Box::new(parts.flat_map(|part| part.unwrap_or_else(|error| Box::new(std::iter::once(Err(error))))))
+    }
+
+    /// The rows of some sorted runs, with each series' samples in the order of their times.
+    fn flatten(&self, runs: &RecordBatch) -> Result<RecordBatch> {
+        let offsets = runs.column(self.time).as_list::<i32>().value_offsets();
+        let rows = |runs: &Range<usize>| {
+            (offsets[runs.start] - offsets[0]) as usize..(offsets[runs.end] - offsets[0]) as usize
+        };
+        let times = items(runs.column(self.time));
+        let times = times.as_primitive::<TimestampMicrosecondType>().values();
+        let mut order = Vec::from_iter(0..times.len() as u32);
+        for series in equal_ranges(runs, &self.series)? {
+            order[rows(&series)].sort_by_key(|row| times[*row as usize]);
+        }
+        let alike = equal_ranges(runs, &self.texts)?;
+        let mut indexes = Vec::with_capacity(order.len());
+        for (index, runs) in (0_u32..).zip(&alike) {
+            indexes.resize(rows(runs).end, index);
+        }
+        let indexes = UInt32Array::from_iter_values(order.iter().map(|row| indexes[*row as usize]));
+        let order = UInt32Array::from(order);
+        let firsts = UInt32Array::from_iter_values(alike.iter().map(|runs| runs.start as u32));
+        let mut columns: Vec<ArrayRef> = Vec::new();
+        for (at, column) in runs.columns().iter().enumerate() {
+            columns.push(if self.texts.contains(&at) {
+                Arc::new(DictionaryArray::try_new(indexes.clone(), take(column, &firsts, None)?)?)
+            } else {
+                take(&items(column), &order, None)?
+            });
+        }
+        Ok(RecordBatch::try_new(self.compact.clone(), columns)?)
+    }
+}
+
+/// The items of all rows of a column of lists.
+fn items(column: &dyn Array) -> ArrayRef {
+    let lists = column.as_list::<i32>();
+    let start = lists.value_offsets()[0] as usize;
+    lists.values().slice(start, lists.value_offsets()[lists.len()] as usize - start)
+}
+
+/// The ranges of adjacent rows that are equal in these columns.
+fn equal_ranges(rows: &RecordBatch, columns: &[usize]) -> std::result::Result<Vec<Range<usize>>, ArrowError> {
+    Ok(partition(rows.project(columns)?.columns())?.ranges())
+}
+
+/// The first row of each run, with the table's types.
+pub(super) fn first_of_runs(rows: &RecordBatch) -> Result<RecordBatch> {
+    let starts = run_starts(rows);
+    if starts.len() == rows.num_rows() {
+        return Ok(expand(rows)?);
+    }
+    Ok(expand(&take_record_batch(rows, &UInt32Array::from(starts))?)?)
+}
+
+struct Unpacker {
+    packing: Packing,
+    sorted: Run,
+    /// Runs of the last series so far, which the next block may continue.
+    open: Option<RecordBatch>,
+    /// The rows of that series' earlier runs, if the series is too long to hold.
+    long: Option<Sorter>,
+}
+
+impl Unpacker {
+    /// The rows of the series that end in the next block.
+    fn next_part(&mut self) -> Result<Option<Run>> {
+        let Some(block) = self.sorted.next().transpose()? else {
+            return self.open.take().map(|runs| self.close(&runs)).transpose();
+        };
+        let runs = concat_batches(&self.packing.packed, self.open.take().iter().chain([&block]))?;
+        let last = equal_ranges(&runs, &self.packing.series)?.pop().unwrap_or_default();
+        let part = if last.start > 0 { self.close(&runs.slice(0, last.start))? } else { Box::new(std::iter::empty()) };
+        let mut open = runs.slice(last.start, last.len());
+        if last.len() > 1 && batch_bytes(&open) > self.packing.chunk_bytes / LONG_SERIES_FRACTION {
+            // One run stays, to tell where the series ends.
+            self.add_to_long(&open.slice(0, last.len() - 1))?;
+            open = open.slice(last.len() - 1, 1);
+        }
+        self.open = Some(open);
+        Ok(Some(part))
+    }
+
+    /// The rows of these runs, whose series have no later runs.
+    fn close(&mut self, runs: &RecordBatch) -> Result<Run> {
+        if self.long.is_some() {
+            self.add_to_long(runs)?;
+        }
+        match self.long.take() {
+            Some(sorter) => sorter.finish(),
+            None => Ok(Box::new(std::iter::once(self.packing.flatten(runs)))),
+        }
+    }
+
+    fn add_to_long(&mut self, runs: &RecordBatch) -> Result<()> {
+        let Packing { table, chunk_bytes, .. } = self.packing;
+        let mut sorter = match self.long.take() {
+            Some(sorter) => sorter,
+            None => Sorter::new(&table.schema(), table.definition().order, chunk_bytes)?,
+        };
+        // Only a single run is known to be small once each of its rows has a copy of the texts.
+        for run in 0..runs.num_rows() {
+            sorter.push(expand(&self.packing.flatten(&runs.slice(run, 1))?)?)?;
+        }
+        self.long = Some(sorter);
+        Ok(())
+    }
+}
