@@ -57,7 +57,7 @@ pub trait Collector {
     fn window(&mut self, window: Arc<Window>, rows: RecordBatch);
 }
 
-/// A collector that keeps everything in memory. Batches of messages and spans may be [compact](metlog_model::streams).
+/// A collector that keeps everything in memory. Its batches may be [compact](metlog_model::streams).
 #[derive(Debug, Default)]
 pub struct Collected {
     /// The rows of every table. The `metrics` rows include those of the closed windows.

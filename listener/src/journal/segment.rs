@@ -4,6 +4,7 @@ use super::state_file;
 use crate::journal::replay::{Collector, Sealed};
 use crate::ledger::Receipts;
 use arrow::array::RecordBatch;
+use metlog_model::streams::{Measured, Meter};
 use metlog_model::table::{Table, TableMap};
 use metlog_model::window::{Metric, MetricData, Window};
 use std::collections::VecDeque;
@@ -30,6 +31,7 @@ pub struct Content {
     pub evicted_bytes: usize,
     /// True if the segment is known to have no row. Rows of losses and of metadata are not facts.
     has_no_rows: bool,
+    meter: Meter,
 }
 
 impl Content {
@@ -67,9 +69,10 @@ impl Content {
     }
 
     fn put(&mut self, table: Table, batch: RecordBatch) {
+        let Measured { held, shared } = self.meter.add(&batch);
         self.has_no_rows = false;
-        self.add_bytes(batch.get_array_memory_size());
-        self.shared_bytes += metlog_model::streams::shared_bytes(&batch);
+        self.add_bytes(held);
+        self.shared_bytes += shared;
         if let Some(rows) = &mut self.rows {
             rows[table].push(batch);
         }
