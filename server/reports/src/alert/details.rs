@@ -1,7 +1,7 @@
 //! What a rule says about its alerts besides their values: its description, its runbook, and labels of its own.
 //!
 //! These are no fields of [`super::Rule`], because programs build that with a literal.
-use super::instances::{Evaluation, Labels};
+use super::instances::{Evaluation, Labels, label_name};
 use crate::chart;
 use crate::number::{rounded, short, span};
 use regex::{Captures, Regex};
@@ -72,15 +72,10 @@ impl Details {
     }
 
     /// The evaluation with the rule's labels on each breach. As in Prometheus, they replace those of the row.
-    ///
-    /// A query's own column `severity` sets the alert's severity, but a chart's group of that name does not.
     pub(super) fn label(&self, evaluation: Evaluation) -> Evaluation {
-        let labelled = evaluation.breaches.into_iter().map(|(mut of_row, value)| {
-            if self.is_chart
-                && let Some(group) = of_row.remove("severity")
-            {
-                of_row.insert("exported_severity".to_owned(), group);
-            }
+        let labelled = evaluation.breaches.into_iter().map(|(of_row, value)| {
+            let of_row: Labels =
+                of_row.into_iter().map(|(name, text)| (label_name(&name, self.is_chart), text)).collect();
             let own = self.labels.iter().map(|(name, text)| (name.clone(), expand(text, &of_row, value)));
             (of_row.clone().into_iter().chain(own).collect(), value)
         });

@@ -121,15 +121,16 @@ fn label_columns(batch: &RecordBatch) -> Vec<(String, arrow::array::StringArray)
             _ => return None,
         };
         let texts = cast(column, &DataType::Utf8).ok()?;
-        Some((label_name(field.name()), texts.as_string_opt::<i32>()?.clone()))
+        Some((label_name(field.name(), false), texts.as_string_opt::<i32>()?.clone()))
     });
     texts.collect()
 }
 
 /// Letters, digits and `_`, as Alertmanager requires. A name that every alert already has gets a prefix, or the rows
-/// that it tells apart would share a fingerprint.
-pub(super) fn label_name(name: &str) -> String {
-    if matches!(name, "alertname" | "rule") {
+/// that it tells apart would share a fingerprint. Whoever writes `severity` in a query or a rule means to set it, but a
+/// chart's group only happens to have that name.
+pub(super) fn label_name(name: &str, is_group_of_chart: bool) -> String {
+    if matches!(name, "alertname" | "rule") || (is_group_of_chart && name == "severity") {
         return format!("exported_{name}");
     }
     let name = underscored(name);

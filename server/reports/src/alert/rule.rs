@@ -325,7 +325,7 @@ fn check_labels(alert: &Table) -> Result<(), InvalidKey> {
     let labels = labels.as_table().ok_or(InvalidKey::LabelsNotTable)?;
     for name in labels.keys() {
         text_of(labels, "alert.labels.", name)?;
-        if label_name(name) != *name {
+        if label_name(name, false) != *name {
             return Err(InvalidKey::LabelName(name.clone()));
         }
     }
