@@ -1,6 +1,6 @@
 //! Sends each receiver the notifications that are due, and test notifications.
 use super::pacing::Pacing;
-use super::receiver::{DEFAULT_RECEIVER, Outcome, Receiver, ReceiverKind, ReceiverStatus};
+use super::receiver::{DEFAULT_RECEIVER, Outcome, Receiver, ReceiverStatus};
 use super::runner::{Alerts, lock};
 use super::shared::{Notification, NotificationLog, Turn};
 use super::state::{Audience, Group};
@@ -10,7 +10,6 @@ use futures::future::join_all;
 use metlog_engine::Permissions;
 use metlog_runtime::boxed;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Why a test notification was not accepted.
 #[derive(Debug, thiserror::Error)]
@@ -28,8 +27,6 @@ pub enum TestError {
 
 /// What restricted users are told instead of an error, which may name hosts.
 const HIDDEN: &str = "the receiver did not accept it";
-/// Slack takes one message a second, and Teams few more.
-const CHAT_PAUSE: Duration = Duration::from_secs(1);
 
 impl Alerts {
     pub(super) fn receivers(&self) -> Vec<Arc<Receiver>> {
@@ -128,16 +125,16 @@ impl Alerts {
         let repeat = receiver.repeat_interval();
         let expires = receiver.is_alertmanager();
         let to = Audience { receiver: &receiver.name, repeat, expires };
-        let due = self.due_and_unsilenced(to, now).await;
-        let ready = pacing.ready(due, &lock(&self.state), to, now);
+        self.apply_silences(to, now).await;
+        let ready = pacing.ready(&lock(&self.state), to, now);
         let mut rules = ready.into_iter().peekable();
         while let Some(rule) = rules.next().filter(|_| !pacing.is_paused()) {
             if !self.notify(receiver, pacing, to, &rule, now).await {
                 continue;
             }
-            if matches!(receiver.kind, ReceiverKind::Slack | ReceiverKind::Teams) && rules.peek().is_some() {
-                tokio::time::sleep(CHAT_PAUSE).await;
-                now += CHAT_PAUSE.as_micros() as Micros;
+            if let Some(pause) = receiver.rate().pause.filter(|_| rules.peek().is_some()) {
+                tokio::time::sleep(pause).await;
+                now += pause.as_micros() as Micros;
             }
             if pacing.is_round_over() {
                 break;
@@ -193,13 +190,13 @@ async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audien
     let mut accepted = Group { rule: rule.clone(), ..Group::default() };
     let mut shortfall = None;
     let mut failure = None;
-    for part in requests(receiver, group, to, now) {
-        if receiver.kind == ReceiverKind::PagerDuty {
-            if !part.alerts.iter().all(|(key, tracked)| pacing.admits(&rule, key, tracked)) {
-                continue;
-            }
-            pacing.count_event();
+    let rate = receiver.rate();
+    let parts = if rate.takes_single_alerts { single_alerts(group, to, now) } else { vec![group] };
+    for part in parts {
+        if !part.alerts.iter().any(|(key, tracked)| pacing.admits(&rule, key, tracked)) {
+            continue;
         }
+        pacing.count_request(rate);
         match receiver.post(&part, now).await {
             Ok(()) => accepted.alerts.extend(part.alerts),
             Err(error) => {
@@ -232,12 +229,8 @@ async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audien
     accepted
 }
 
-/// What each request of a notification holds. PagerDuty takes one alert at a time, so it gets only those that are due,
-/// the most urgent first.
-fn requests(receiver: &Receiver, group: Group, to: Audience<'_>, now: Micros) -> Vec<Group> {
-    if receiver.kind != ReceiverKind::PagerDuty {
-        return vec![group];
-    }
+/// A group for each of a notification's alerts that are due, the most urgent first.
+fn single_alerts(group: Group, to: Audience<'_>, now: Micros) -> Vec<Group> {
     let Group { rule, title, alerts } = group;
     let mut due = Vec::from_iter(alerts.into_iter().filter(|(_, tracked)| tracked.is_due(to, now)));
     due.sort_by_key(|(_, tracked)| Urgency::from_alert(tracked));

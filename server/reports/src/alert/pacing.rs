@@ -1,6 +1,6 @@
 //! What one receiver is sent next, and when: the most urgent alerts first, within the receiver's rate, after its
 //! failures, and to repeat resolutions.
-use super::receiver::ReceiverError;
+use super::receiver::{Rate, ReceiverError};
 use super::state::{Audience, Group, Phase, State, Tracked};
 use super::urgency::Urgency;
 use crate::range::Micros;
@@ -14,8 +14,7 @@ use tokio::time::Instant;
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(60));
 /// For how long an Alertmanager expects a resolution to be repeated.
 const RESOLUTION_TIME: Micros = 5 * MINUTE;
-/// PagerDuty takes 120 events in any minute. Beyond this many, the rest are kept for pages.
-const EVENTS_FOR_ALL: usize = 80;
+/// The time in which a [`Rate`] counts requests.
 const RATE_WINDOW: Duration = Duration::from_mins(1);
 /// A round ends after this time, so that a new page need not wait for the warnings that were due before it.
 const ROUND_TIME: Duration = Duration::from_secs(1);
@@ -25,8 +24,10 @@ const ROUND_TIME: Duration = Duration::from_secs(1);
 pub(super) struct Pacing {
     /// When the current round ends; `None` if a round sends all that is due.
     round_end: Option<Instant>,
-    /// When the last minute's events were sent to PagerDuty.
-    events: VecDeque<Instant>,
+    /// When the latest requests were made, if the receiver limits them.
+    requests: VecDeque<Instant>,
+    /// Until when the rest of the receiver's rate is kept for pages.
+    busy_until: Option<Instant>,
     /// Set while the receiver cannot be reached, or wants fewer requests.
     of_receiver: Option<Failure>,
     /// The rules whose last notification failed. Each waits by itself, so that it delays no other.
@@ -74,16 +75,17 @@ impl Pacing {
         self.round_end.is_some_and(|end| end <= Instant::now())
     }
 
-    pub(super) fn count_event(&mut self) {
-        self.events.push_back(Instant::now());
-        if self.events.len() > EVENTS_FOR_ALL {
-            self.events.pop_front();
+    pub(super) fn count_request(&mut self, rate: Rate) {
+        let Some(limit) = rate.shared_per_minute else { return };
+        self.requests.push_back(Instant::now());
+        if self.requests.len() >= limit {
+            self.busy_until = self.requests.pop_front().map(|oldest| oldest + RATE_WINDOW);
         }
     }
 
     /// True if an alert that is due may be sent now: it was not rejected, and the rate leaves room for it.
     pub(super) fn admits(&self, rule: &str, key: &str, tracked: &Tracked) -> bool {
-        let is_busy = self.events.len() == EVENTS_FOR_ALL && self.events[0].elapsed() < RATE_WINDOW;
+        let is_busy = self.busy_until.is_some_and(|end| Instant::now() < end);
         (!is_busy || Urgency::from_alert(tracked) == Urgency::Page)
             && !self.rejected.contains_key(&(rule.to_owned(), key.to_owned()))
     }
@@ -95,15 +97,15 @@ impl Pacing {
 
     /// Of the rules that are due, those whose turn it is, by their most urgent alert. Among equals, a rule that has
     /// failed comes last, and one with few alerts before one with many.
-    pub(super) fn ready(&mut self, due: Vec<String>, state: &State, to: Audience<'_>, now: Micros) -> Vec<String> {
+    pub(super) fn ready(&mut self, state: &State, to: Audience<'_>, now: Micros) -> Vec<String> {
         self.forget_rejections(state, to, now);
-        self.of_rules.retain(|rule, _| due.contains(rule));
+        let due = state.due(to, now);
+        self.of_rules.retain(|rule, _| due.contains_key(rule.as_str()));
         let mut ready = Vec::new();
-        for rule in due {
-            let alerts = state.rules.get(&rule).into_iter().flat_map(|known| &known.alerts);
-            let alerts = alerts.filter(|(key, tracked)| tracked.is_due(to, now) && self.admits(&rule, key, tracked));
-            let urgencies = Vec::from_iter(alerts.map(|(_, tracked)| Urgency::from_alert(tracked)));
-            let failure = self.of_rules.get(&rule);
+        for (rule, alerts) in due {
+            let admitted = alerts.into_iter().filter(|(key, tracked)| self.admits(rule, key, tracked));
+            let urgencies = Vec::from_iter(admitted.map(|(_, tracked)| Urgency::from_alert(tracked)));
+            let failure = self.of_rules.get(rule);
             if let Some(urgency) = urgencies.iter().min()
                 && !failure.is_some_and(Failure::is_waiting)
             {
@@ -111,7 +113,7 @@ impl Pacing {
             }
         }
         ready.sort();
-        ready.into_iter().map(|(.., rule)| rule).collect()
+        ready.into_iter().map(|(.., rule)| rule.to_owned()).collect()
     }
 
     pub(super) fn succeeded(&mut self, rule: &str, shortfall: Option<String>) {
@@ -200,7 +202,7 @@ mod tests {
     }
 
     fn ready(pacing: &mut Pacing, state: &State) -> Vec<String> {
-        pacing.ready(state.due(TO, 0), state, TO, 0)
+        pacing.ready(state, TO, 0)
     }
 
     #[tokio::test(start_paused = true)]
@@ -225,9 +227,9 @@ mod tests {
     async fn pages_go_first_and_keep_a_share_of_the_rate() {
         let state = firing(&[("a", "info", 1), ("b", "warning", 300), ("c", "warning", 1), ("d", "page", 9)]);
         let mut pacing = Pacing::default();
-        for _ in 0..EVENTS_FOR_ALL {
+        for _ in 0..5 {
             assert_eq!(ready(&mut pacing, &state), ["d", "c", "b", "a"]);
-            pacing.count_event();
+            pacing.count_request(Rate { shared_per_minute: Some(5), ..Rate::default() });
         }
         tokio::time::advance(RATE_WINDOW - Duration::from_secs(1)).await;
         assert_eq!(ready(&mut pacing, &state), ["d"]);

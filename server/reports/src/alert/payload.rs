@@ -269,3 +269,13 @@ pub fn for_mail(url: &str, group: &Group) -> Mail {
     }
     Mail { subject, text: format!("{}\n\n{link}\n", lines.join("\n")) }
 }
+
+/// What tells a notification from the rule's others, and stays the same while it is retried. An alert's value does not
+/// count. The time at which the alert was last told does, so a reminder is a new mail, and so is a worse incident.
+pub fn news(group: &Group) -> String {
+    let mut alerts = Vec::new();
+    for (key, tracked) in &group.alerts {
+        alerts.push((key, tracked.alert.phase, tracked.alert.since, tracked.alert.told, tracked.outdated()));
+    }
+    json!([group.rule, alerts]).to_string()
+}

@@ -26,6 +26,10 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const WAIT_MAX: Duration = Duration::from_secs(3_600);
 /// The wait that PagerDuty advises after status 429.
 const PAGERDUTY_WAIT: Duration = Duration::from_secs(30);
+/// PagerDuty takes 120 events in any minute. Beyond this many, the rest are kept for pages.
+const PAGERDUTY_SHARED_EVENTS: usize = 80;
+/// Slack takes one message a second, and Teams few more.
+const CHAT_PAUSE: Duration = Duration::from_secs(1);
 /// The wait after a mail server has refused a login for good. Many attempts in a row can lock the account.
 const REFUSED_LOGIN_WAIT: Duration = Duration::from_mins(5);
 /// The most characters of PagerDuty's explanation that an error repeats.
@@ -45,6 +49,17 @@ fn kind_of(url: &Url) -> ReceiverKind {
         path if url.host_str() == Some("hooks.slack.com") && path.starts_with("/services/") => ReceiverKind::Slack,
         _ => ReceiverKind::Webhook,
     }
+}
+
+/// How much a receiver takes, and how often. By default, it takes whole notifications without a limit.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Rate {
+    /// True if each alert needs a request of its own.
+    pub(super) takes_single_alerts: bool,
+    /// After this many requests in a minute, only pages are sent.
+    pub(super) shared_per_minute: Option<usize>,
+    /// The wait between two notifications.
+    pub(super) pause: Option<Duration>,
 }
 
 /// What users may know of a receiver.
@@ -317,6 +332,16 @@ impl Receiver {
     /// True for an Alertmanager, which merges what several servers send, and resolves what is not sent again.
     pub(super) fn is_alertmanager(&self) -> bool {
         self.kind == ReceiverKind::Alertmanager
+    }
+
+    pub(super) fn rate(&self) -> Rate {
+        match self.kind {
+            ReceiverKind::PagerDuty => {
+                Rate { takes_single_alerts: true, shared_per_minute: Some(PAGERDUTY_SHARED_EVENTS), pause: None }
+            }
+            ReceiverKind::Slack | ReceiverKind::Teams => Rate { pause: Some(CHAT_PAUSE), ..Rate::default() },
+            ReceiverKind::Webhook | ReceiverKind::Alertmanager | ReceiverKind::Email => Rate::default(),
+        }
     }
 
     /// How often alerts that are still firing must be resent.

@@ -240,11 +240,12 @@ fn adopt(state: &mut State, record: &Record, due: &Notification<'_>) -> Option<G
             state.rules.get_mut(due.rule)?.alerts.remove(&key);
             continue;
         }
-        let is_of_this_breach = if phase == Phase::Firing { !tracked.is_outdated(at) } else { at >= alert.since };
+        let is_of_this_breach = if phase == Phase::Firing { tracked.outdated() < Some(at) } else { at >= alert.since };
         if phase == alert.phase && is_of_this_breach && alert.told.is_none_or(|(_, own)| own < at) {
             let one = Group { rule: group.rule.clone(), alerts: [(key, tracked)].into(), ..Group::default() };
             state.accepted(&one, at.min(due.now));
         }
     }
-    state.due(due.to, due.now).iter().any(|rule| rule == due.rule).then(|| state.prepare(due.rule, due.to.receiver))?
+    let is_due = state.due(due.to, due.now).contains_key(due.rule);
+    is_due.then(|| state.prepare(due.rule, due.to.receiver))?
 }

@@ -144,8 +144,8 @@ impl Alerts {
         lock(&self.state).silence(|rule, state, labels| known.all.iter().any(|it| it.covers(rule, state, labels, now)));
     }
 
-    /// The rules that need a notification. The store is read only while alerts fire, and again before any is sent.
-    pub(super) async fn due_and_unsilenced(&self, to: Audience<'_>, now: Micros) -> Vec<String> {
+    /// Marks the silenced alerts. The store is read only while alerts fire, and again before any is sent.
+    pub(super) async fn apply_silences(&self, to: Audience<'_>, now: Micros) {
         let is_firing = lock(&self.state).is_firing(to.receiver);
         if is_firing {
             self.read_silences(REMOTE_INTERVAL, now).await;
@@ -154,7 +154,6 @@ impl Alerts {
                 self.read_silences(Duration::ZERO, now).await;
             }
         }
-        lock(&self.state).due(to, now)
     }
 
     /// The silences in force for the rules that this user may see, by their end; and why there may be others.

@@ -375,10 +375,15 @@ impl State {
         alerts.any(|tracked| tracked.alert.phase == Phase::Firing && tracked.receiver() == receiver)
     }
 
-    /// The rules that need a notification: an alert has changed, or the receiver needs a reminder of one.
-    pub fn due(&self, to: Audience<'_>, now: Micros) -> Vec<String> {
-        let is_due = |known: &RuleState| known.alerts.values().any(|tracked| tracked.is_due(to, now));
-        self.rules.iter().filter(|(_, known)| is_due(known)).map(|(name, _)| name.clone()).collect()
+    /// By rule, the alerts that have changed or that the receiver needs a reminder of, each with its key.
+    pub fn due(&self, to: Audience<'_>, now: Micros) -> BTreeMap<&str, Vec<(&String, &Tracked)>> {
+        let mut due: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+        for (name, known) in &self.rules {
+            for alert in known.alerts.iter().filter(|(_, tracked)| tracked.is_due(to, now)) {
+                due.entry(name).or_default().push(alert);
+            }
+        }
+        due
     }
 
     /// Records that a rule's notification is about to be posted, and returns it; `None` if it would be empty.

@@ -1,6 +1,6 @@
 //! Mails a notification so that each recipient gets it once, however slow the server is and whomever it refuses.
 use super::smtp::{Answers, Refusal, Server};
-use crate::alert::payload::{Mail, for_mail};
+use crate::alert::payload::{Mail, for_mail, news};
 use crate::alert::runner::lock;
 use crate::alert::state::Group;
 use lettre::message::header::{HeaderName, HeaderValue};
@@ -169,13 +169,6 @@ impl Mailer {
 
 fn local_failure(error: impl ToString) -> Refusal {
     Refusal { why: error.to_string(), is_permanent: false }
-}
-
-/// What tells a notification from the rule's others, and stays the same while it is retried. An alert's value does not
-/// count. The time at which the alert was last told does, so a reminder is a new mail.
-fn news(group: &Group) -> String {
-    let alerts = group.alerts.iter().map(|(key, it)| (key, it.alert.phase, it.alert.since, it.alert.told));
-    serde_json::json!([group.rule, Vec::from_iter(alerts)]).to_string()
 }
 
 /// A label such as `=?utf-8?q?RESOLVED?=` would be decoded by mail programs, so such a subject is encoded whole.

@@ -102,9 +102,9 @@ pub(super) fn named<'i>(incidents: &'i [Incident], labels: &Labels) -> Option<&'
 }
 
 impl Tracked {
-    /// True if a notification that was accepted at this time did not say how bad its fault has become.
-    pub(in crate::alert) fn is_outdated(&self, told_at: Micros) -> bool {
-        self.course.as_ref().and_then(|course| course.outdated).is_some_and(|outdated| told_at <= outdated)
+    /// When the receiver accepted the last notification that did not say how bad its fault has become.
+    pub(in crate::alert) fn outdated(&self) -> Option<Micros> {
+        self.course.as_ref()?.outdated
     }
 
     /// True if it is open, and speaks for an incident.

@@ -1,6 +1,7 @@
 //! The alerts of the rule for incidents, from made-up incidents to what a receiver gets.
 use crate::alert::details::Details;
 use crate::alert::instances::{Evaluation, Labels};
+use crate::alert::payload::news;
 use crate::alert::rule::Rule;
 use crate::alert::saved::incident_rule;
 use crate::alert::shared::{Notification, NotificationLog, Turn};
@@ -127,6 +128,24 @@ fn a_fault_is_told_again_only_when_it_is_clearly_worse() {
     assert_eq!(pager.news(11, &web(0, Severity::Warning, 2.0)), NOTHING);
     let resolution = |severity| format!("Resolved {severity}: From 00:00 UTC to 00:11 UTC, for 11 min, web suffered.");
     assert_eq!(pager.news(26, &[]), ["critical", "error", "warning"].map(resolution));
+}
+
+/// Mail programs hide a mail with the `Message-ID` of an earlier one.
+#[test]
+fn a_worse_fault_is_a_new_mail_and_a_retry_is_not() {
+    let mut pager = Pager::new();
+    let mut attempt = |minute: i64, size: f64, is_accepted: bool| {
+        pager.record(web(0, Severity::Warning, size).to_vec(), minute * MINUTE);
+        let group = pager.state.prepare(&pager.rule.name, RECEIVER.receiver).unwrap();
+        if is_accepted {
+            pager.state.accepted(&group, minute * MINUTE);
+        }
+        news(&group)
+    };
+    let first = attempt(5, 2.0, true);
+    let worse = attempt(6, 20.0, false);
+    assert_ne!(worse, first);
+    assert_eq!(attempt(7, 21.0, true), worse);
 }
 
 #[test]

@@ -25,7 +25,7 @@ const WEBHOOK: Audience<'_> = Audience { receiver: "default", repeat: SECOND, ex
 /// The rules that are due for the default receiver, when nothing is silenced.
 fn due(state: &mut State) -> Vec<String> {
     state.silence(|_, _, _| false);
-    state.due(WEBHOOK, 0)
+    state.due(WEBHOOK, 0).into_keys().map(str::to_owned).collect()
 }
 
 fn rule(alert: &str) -> Rule {
