@@ -339,6 +339,46 @@ def test_prometheus_histograms_are_judged(start):
     assert b"data-chart" in metlog.get(dict(links(well))["25 ms"])
 
 
+def test_silence_pages_after_two_minutes_unless_its_rows_may_be_late(start, clock):
+    def export(service, times):
+        points = [
+            {"startTimeUnixNano": str((at - 15) * 10**9), "timeUnixNano": str(at * 10**9), "count": 30}
+            | {"bucketCounts": [30, 0], "explicitBounds": [10]}
+            for at in times
+        ]
+        metric = {"name": f"{service}.request", "histogram": {"aggregationTemporality": 1, "dataPoints": points}}
+        sent = {"resource": {"attributes": attributes({"service.name": service})}}
+        send_otlp(metlog, "metrics", {"resourceMetrics": [sent | {"scopeMetrics": [{"metrics": [metric]}]}]})
+
+    def scrape(job, answered, failed):
+        counts = series("http_request_duration_seconds_count", [(at, 2 * at) for at in answered], job=job)
+        write(port, counts + series("up", [(at, int(at in answered)) for at in [*answered, *failed]], job=job))
+
+    def alive(service):
+        return [*yesterday, *range(deaths[service] - 1200, deaths[service] + 1, 15)]
+
+    port = free_port()
+    metlog = start(listener=f'http = "127.0.0.1:{port}"\n', environment=clock.environment)
+    # Services that stop together would be one incident.
+    deaths = {name: LAST_MINUTE + 600 * n + 5 for n, name in enumerate(["statsd", "otlp", "down", "behind"])}
+    yesterday = range(LAST_MINUTE - 86_400 - 4500, LAST_MINUTE - 86_400 + 6300, 15)
+    metlog.send(metlog.statsd, ["\n".join(["statsd.request:7|ms"] * 40)] * 50)
+    until("the windows", lambda: metlog.one("select sum(count) from metrics") == 2000)
+    deaths["statsd"] = metlog.one("select cast(max(timestamp) as bigint) / 1000000 from metrics")
+    clock.set(LAST_MINUTE + 3600)
+    export("statsd", yesterday)
+    export("otlp", alive("otlp"))
+    scrape("down", alive("down"), range(deaths["down"] + 15, deaths["down"] + 600, 15))
+    scrape("behind", alive("behind"), [])
+
+    def severities(service, seconds):
+        found = incidents(metlog, f"from={deaths[service] - 300}&to={deaths[service] + seconds}")
+        return [it["severity"] for it in found if it["cause"] == service]
+
+    assert severities("statsd", 120) == severities("down", 120) == ["critical"]
+    assert severities("otlp", 280) == severities("behind", 280) == [None]
+
+
 def test_incidents_that_nobody_looked_at_outlast_their_past_and_a_restart(start, clock):
     def send(end, seconds):
         traffic = Traffic(end)

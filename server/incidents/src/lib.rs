@@ -26,5 +26,5 @@ pub use judge::system::{Charts, Earlier, Node, Operation, Operations, Peer, Sent
 pub use judge::{activity, deploys, figures};
 pub use read::cache::Cache;
 pub use read::peers::dependencies;
-pub use read::warehouse::{Error, NewException, Warehouse};
+pub use read::warehouse::{Error, NewException, SqlForTime, Warehouse};
 pub use report::Report;

@@ -2,7 +2,7 @@
 use super::baseline;
 use super::figures::{Figures, Micros, Minutes, during, merged};
 use super::findings::{Extent, Finding, Measure, Usually};
-use super::harm::{Harm, LASTING, Severity};
+use super::harm::{CLEAR_OUTAGE, Harm, LASTING, Severity};
 use super::rules::{self, CALM, Episode, Known, Past, Shares, Symptom};
 use super::series::{Series, counted_time};
 use super::silence::{Silence, Traffic};
@@ -30,9 +30,9 @@ pub(crate) fn find(system: &System, recalled: &[Finding]) -> Vec<Finding> {
         findings.extend(judge(service, Measure::Waits));
         if !system.is_partial {
             // Scrapes may be a minute apart, and one may fail.
-            let is_clear = |it: &Finding| it.episode.until.unwrap_or(end) - it.episode.since > CALM;
-            findings
-                .extend(silences(system, service, sent).into_iter().filter(|it| sent.charts.is_none() || is_clear(it)));
+            let is_long = |it: &Finding| it.episode.until.unwrap_or(end) - it.episode.since > CALM;
+            let is_certain = |it: &Finding| sent.charts.is_none() || is_long(it) || is_clear_outage(system, it);
+            findings.extend(silences(system, service, sent).into_iter().filter(is_certain));
         }
         findings.extend(more_errors(system, service, sent, None));
     }
@@ -48,7 +48,7 @@ pub(crate) fn find(system: &System, recalled: &[Finding]) -> Vec<Finding> {
         continue_finding(system, earlier, &mut findings);
     }
     for silence in findings.iter_mut().filter(|it| it.episode.symptom == Symptom::Silent) {
-        silence.harm = silence.episode.until.is_none().then(|| harm_of_silence(silence, end));
+        silence.harm = silence.episode.until.is_none().then(|| harm_of_silence(system, silence));
     }
     // Errors in the log are no news while something else is wrong with the service.
     let mut logging = Vec::from_iter(findings.extract_if(.., |it| it.episode.symptom == Symptom::MoreErrors));
@@ -107,8 +107,24 @@ fn resume_silence(sent: &Sent, earlier: &Finding) -> Option<Finding> {
     (!was_brief).then(|| Finding { episode: Episode { until, ..earlier.episode }, ..earlier.clone() })
 }
 
-fn harm_of_silence(silence: &Finding, end: Micros) -> Harm {
-    let pages = !silence.may_be_daily && end - silence.episode.since >= LASTING;
+/// True if a service has had no requests for a [`CLEAR_OUTAGE`], and their rows cannot merely be late: its source has
+/// reported on that time, or its health checks, whose rows take the same way, have arrived.
+fn is_clear_outage(system: &System, silence: &Finding) -> bool {
+    let Some(sent) = system.services.get(&silence.service) else { return false };
+    let mut reported_until = sent.reported_until;
+    // A trickle may come from the one instance whose rows are on time.
+    if silence.trickle_max.is_none() {
+        let own = sent.requests.iter().filter(|(it, _)| silence.environment.as_ref() == Some(&it.environment));
+        let latest = own.filter_map(|(_, minutes)| minutes.values().next_back());
+        reported_until = latest.map(|figures| figures.last).fold(reported_until, Micros::max);
+    }
+    let is_whole = silence.operation.is_none() && silence.episode.until.is_none();
+    is_whole && reported_until.min(system.observed.end) - silence.episode.since >= CLEAR_OUTAGE
+}
+
+fn harm_of_silence(system: &System, silence: &Finding) -> Harm {
+    let has_lasted = system.observed.end - silence.episode.since >= LASTING;
+    let pages = !silence.may_be_daily && (has_lasted || is_clear_outage(system, silence));
     match silence.operation {
         Some(_) => Harm { severity: Severity::Error, size: MISSED_SHARE, pages },
         None => Harm { severity: Severity::Critical, size: 1.0, pages },

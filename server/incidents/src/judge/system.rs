@@ -55,6 +55,9 @@ pub struct Sent {
     pub lacks_statuses: bool,
     /// What shows that source, if it is a histogram of Prometheus's.
     pub charts: Option<Charts>,
+    /// That source has reported all requests up to this time, even if there were none. It is 0 for a source that says
+    /// nothing without requests, and whose rows may be late.
+    pub reported_until: Micros,
     /// Its messages, whose errors are those of that severity.
     pub messages: Minutes,
     /// How long a sample of its jobs waited in a queue, by the minute in which they began to run.
@@ -93,6 +96,7 @@ impl Sent {
             self.source = other.source;
             self.lacks_statuses = other.lacks_statuses;
             self.charts = other.charts;
+            self.reported_until = other.reported_until;
         }
     }
 

@@ -1,6 +1,9 @@
 //! Keeps the results of queries from one judgement to the next, within a limit on memory.
-use arrow::array::{RecordBatch, UInt32Array};
+use super::warehouse::Error;
+use crate::judge::figures::Micros;
+use arrow::array::{AsArray, RecordBatch, UInt32Array};
 use arrow::compute::take_record_batch;
+use arrow::datatypes::TimestampMicrosecondType;
 use arrow::error::ArrowError;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -8,8 +11,10 @@ use std::time::{Duration, Instant};
 const BYTES_MAX: usize = 16 << 20;
 /// This frees the results that nobody asks for any more.
 const AGE_MAX: Duration = Duration::from_mins(10);
-/// The queries about earlier days change each hour.
-const PAST_AGE_MAX: Duration = Duration::from_mins(60);
+/// The digest of the past changes each hour.
+const PAST_AGE_MAX: Duration = Duration::from_hours(1);
+/// The rule for incidents looks at an hour of an earlier day for this long.
+const HOUR_AGE_MAX: Duration = Duration::from_hours(5);
 
 /// The results of recent queries.
 #[derive(Debug, Default)]
@@ -18,8 +23,8 @@ pub struct Cache(Mutex<Vec<Entry>>);
 #[derive(Debug)]
 struct Entry {
     sql: String,
-    /// Identifies the rows that the query read.
-    digest: u64,
+    /// Identifies the rows that the query read; `None` if they are taken not to change.
+    digest: Option<u64>,
     batches: Vec<RecordBatch>,
     bytes: usize,
     expires: Instant,
@@ -28,28 +33,28 @@ struct Entry {
 impl Cache {
     fn entries(&self) -> MutexGuard<'_, Vec<Entry>> {
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        entries.retain(|entry| Instant::now() < entry.expires);
+        let now = Instant::now();
+        entries.retain(|entry| now < entry.expires);
         entries
     }
 
     pub(super) fn get(&self, sql: &str, digest: u64) -> Option<Vec<RecordBatch>> {
-        self.entries().iter().find(|entry| entry.digest == digest && entry.sql == sql).map(|it| it.batches.clone())
+        let is_wanted = |entry: &&Entry| entry.digest.is_none_or(|own| own == digest) && entry.sql == sql;
+        self.entries().iter().find(is_wanted).map(|entry| entry.batches.clone())
     }
 
     pub(super) fn put(&self, sql: String, digest: u64, batches: Vec<RecordBatch>) {
-        self.insert(sql, digest, batches, AGE_MAX);
+        self.insert(sql, Some(digest), batches, AGE_MAX);
     }
 
-    /// Keeps a copy of a result about earlier days.
-    pub(super) fn put_past(&self, sql: String, digest: u64, batches: &[RecordBatch]) -> Result<(), ArrowError> {
-        let copies = batches.iter().map(|batch| copy(batch, |_| true)).collect::<Result<_, _>>()?;
-        self.insert(sql, digest, copies, PAST_AGE_MAX);
-        Ok(())
+    /// Keeps a result about earlier days. Without a digest, it holds whatever rows arrive.
+    pub(super) fn put_past(&self, sql: String, digest: Option<u64>, batches: Vec<RecordBatch>) {
+        self.insert(sql, digest, batches, if digest.is_some() { PAST_AGE_MAX } else { HOUR_AGE_MAX });
     }
 
     /// A full cache takes nothing more. If it made room instead, a judgement with more results than fit would evict
     /// each one before the next judgement asks for it.
-    fn insert(&self, sql: String, digest: u64, batches: Vec<RecordBatch>, age_max: Duration) {
+    fn insert(&self, sql: String, digest: Option<u64>, batches: Vec<RecordBatch>, age_max: Duration) {
         let bytes = sql.len() + batches.iter().map(RecordBatch::get_array_memory_size).sum::<usize>();
         let mut entries = self.entries();
         entries.retain(|entry| entry.sql != sql);
@@ -57,6 +62,12 @@ impl Cache {
             entries.push(Entry { sql, digest, batches, bytes, expires: Instant::now() + age_max });
         }
     }
+}
+
+/// The values of a column of times, in a normalised batch.
+pub(super) fn times_in<'b>(batch: &'b RecordBatch, name: &str) -> Result<&'b [Micros], Error> {
+    let column = batch.column_by_name(name).and_then(|column| column.as_primitive_opt::<TimestampMicrosecondType>());
+    Ok(column.ok_or_else(|| Error::from_column(name))?.values())
 }
 
 /// A result's columns share the buffer in which it arrived. Those of a copy take only their own memory.

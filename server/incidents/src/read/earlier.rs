@@ -1,19 +1,17 @@
 //! Reads what the services sent at the same time of day on earlier days.
 //!
-//! Each query covers whole hours and all days, in coarse buckets. Its result is kept until the hour is over, so most
-//! judgements run none of these queries.
-use super::cache::Cache;
+//! Each query covers whole hours, in coarse buckets. Their results are [`Kept`], so most judgements run none of these
+//! queries, and the first of an hour reads one more hour of each day.
 use super::figures::{self, Counted};
 use super::histograms::Names;
+use super::kept::Kept;
 use super::operations::{Chosen, SPANS_MIN};
-use super::warehouse::{Error, NewException, Warehouse, condition, normalised, select, union};
+use super::warehouse::{Error, Warehouse, condition, rows, within};
 use super::{histograms, messages, queues, timers};
 use crate::judge::baseline::{DAYS, on_earlier_days};
 use crate::judge::figures::Micros;
 use crate::judge::system::{Sent, Source, System};
 use crate::requests::REQUESTS;
-use arrow::array::RecordBatch;
-use futures::future::BoxFuture;
 use futures::try_join;
 use metlog_model::table::Table;
 use metlog_model::time::{HOUR, MINUTE};
@@ -25,80 +23,7 @@ const BUCKET: Micros = 10 * MINUTE;
 /// them all.
 const EARLIER_HOURS: [Micros; 2] = [3 * HOUR, 12 * HOUR];
 /// An earlier day may have had IDs in its spans' names. The fullest rows are then enough.
-const ROWS_MAX: usize = 40_000;
-
-/// A warehouse whose results are kept for an hour, for queries about the past.
-pub(super) struct Kept<'w> {
-    warehouse: &'w dyn Warehouse,
-    /// Changes when old rows arrive, as when a history is imported.
-    digest: u64,
-}
-
-impl<'w> Kept<'w> {
-    /// `first` is the time of the first recent row.
-    pub(super) fn new(warehouse: &'w dyn Warehouse, first: Micros) -> Kept<'w> {
-        Kept { warehouse, digest: first.cast_unsigned() }
-    }
-
-    fn keep<'k>(
-        &'k self,
-        query: String,
-        run: impl FnOnce() -> BoxFuture<'k, Result<Vec<RecordBatch>, Error>> + Send + 'k,
-    ) -> BoxFuture<'k, Result<Vec<RecordBatch>, Error>> {
-        Box::pin(async move {
-            let Some((cache, reader)) = self.warehouse.cache_of_past() else { return run().await };
-            let key = format!("{reader}\n{query}");
-            if let Some(batches) = cache.get(&key, self.digest) {
-                return Ok(batches);
-            }
-            let batches: Vec<RecordBatch> = run().await?.iter().map(normalised).collect::<Result<_, _>>()?;
-            if !self.warehouse.is_partial() {
-                cache.put_past(key, self.digest, &batches).map_err(Error::new)?;
-            }
-            Ok(batches)
-        })
-    }
-}
-
-impl Warehouse for Kept<'_> {
-    fn query(&self, sql: String) -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>> {
-        self.keep(sql.clone(), move || self.warehouse.query(sql))
-    }
-
-    fn promql(
-        &self,
-        expression: String,
-        first: Micros,
-        last: Micros,
-    ) -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>> {
-        self.keep(format!("{first} {last} {expression}"), move || self.warehouse.promql(expression, first, last))
-    }
-
-    fn cache(&self) -> Option<&Cache> {
-        None
-    }
-
-    fn cache_of_past(&self) -> Option<(&Cache, String)> {
-        None
-    }
-
-    fn is_partial(&self) -> bool {
-        self.warehouse.is_partial()
-    }
-
-    fn may_see(&self, service: &str) -> bool {
-        self.warehouse.may_see(service)
-    }
-
-    fn new_exception(
-        &self,
-        service: String,
-        time: Range<Micros>,
-        start: Micros,
-    ) -> BoxFuture<'_, Result<Option<NewException>, Error>> {
-        self.warehouse.new_exception(service, time, start)
-    }
-}
+const ROWS_PER_HOUR_MAX: Micros = 3_000;
 
 /// The times that are read: from the start of the recent minutes to the end of their last hour, on each earlier day.
 fn times(system: &System) -> [Range<Micros>; DAYS.len()] {
@@ -160,11 +85,12 @@ fn lacks_days(sent: &Sent) -> bool {
 async fn requests(kept: &Kept<'_>, times: &[Range<Micros>], chosen: &Chosen) -> Result<Vec<Counted>, Error> {
     let is_request = condition(Table::Spans, REQUESTS)?;
     let columns = figures::of_span("true", chosen);
-    let all = union(times, |time| {
-        figures::sql(&format!("select {columns} from spans where {time} and {is_request}"), &[], chosen, BUCKET)
-    });
-    let sql = format!("select * from ({all}) order by stored desc limit {ROWS_MAX}");
-    select(kept, sql, |row| Counted::from_row(row, &Chosen::default())).await
+    let sql = |time: &Range<Micros>| {
+        let spans = format!("select {columns} from spans where {} and {is_request}", within(time));
+        let limit = ROWS_PER_HOUR_MAX * (time.end - time.start).max(HOUR) / HOUR;
+        format!("select * from ({}) order by stored desc limit {limit}", figures::sql(&spans, &[], chosen, BUCKET))
+    };
+    rows(&kept.query_buckets(times, &sql).await?, |row| Counted::from_row(row, &Chosen::default()))
 }
 
 /// A name is an operation if it is one now, or was busy then. The others are the rare ones, as they are now.

@@ -1,8 +1,9 @@
 //! The requests of services as Prometheus's histograms show them. PromQL reads them, since it knows of counters that
 //! begin anew and of samples that arrived twice.
-use super::warehouse::{Error, Row, Warehouse, one_of, rows, select};
+use super::warehouse::{Error, Row, Warehouse, one_of, rows, select, within};
 use crate::conventions::{self, COUNTERS, HISTOGRAMS};
 use crate::judge::figures::{Bin, Figures, Micros, Minutes, during};
+use crate::judge::harm::LASTING;
 use crate::judge::system::{Charts, Operation, Operations, Sent, Source, System};
 use crate::requests::{PROBES, is_more_complete};
 use futures::future::try_join_all;
@@ -76,6 +77,45 @@ pub(super) async fn add(
                 *figures = Figures { last: end - 1, ..figures.scaled(part) };
             }
             system.services.entry(job).or_default().offer(sent);
+        }
+        add_scrapes(warehouse, system, &series.histogram, &jobs, end).await?;
+    }
+    Ok(())
+}
+
+/// Looks up the last scrapes of the jobs whose requests have just stopped. A scraper writes `up` even if a scrape fails,
+/// which tells a dead job from late samples.
+async fn add_scrapes(
+    warehouse: &dyn Warehouse,
+    system: &mut System,
+    histogram: &str,
+    jobs: &[&str],
+    end: Micros,
+) -> Result<(), Error> {
+    let has_just_stopped = |job: &&&str| {
+        let sent = system.services.get(**job).filter(|sent| sent.charts.is_some());
+        let latest = sent.and_then(|sent| sent.requests.values().next()?.values().next_back());
+        latest.is_some_and(|figures| (MINUTE..LASTING).contains(&(end - figures.last)))
+    };
+    let stopped = Vec::from_iter(jobs.iter().filter(has_just_stopped));
+    if stopped.is_empty() {
+        return Ok(());
+    }
+    let sql = format!(
+        "select job, max(timestamp) as tried, max(timestamp) filter (where name != 'up') as answered from samples \
+         where {} and {} and {} group by 1",
+        within(&(end - LASTING - MINUTE..end)),
+        one_of("name", ["up".to_owned(), format!("{histogram}_count")]),
+        one_of("job", stopped)
+    );
+    let read = |row: &Row<'_>| Ok((row.text("job")?, row.time("tried")?, row.optional_time("answered")?));
+    for (job, tried, answered) in select(warehouse, sql, read).await? {
+        let Some(sent) = system.services.get_mut(&job) else { continue };
+        sent.reported_until = tried;
+        // The job's last minute was busy only until its last answer.
+        let latest = sent.requests.values_mut().find_map(|minutes| minutes.values_mut().next_back());
+        if let Some((figures, answered)) = latest.zip(answered) {
+            figures.last = answered.clamp(figures.first, figures.last);
         }
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! The figures of messages: of all, and of those that are the lines of an access log.
 use super::figures::{self, Counted};
 use super::operations::Chosen;
-use super::warehouse::{Error, Warehouse, condition, select, union};
+use super::warehouse::{Error, Warehouse, condition, rows, within};
 use crate::judge::figures::Micros;
 use crate::requests::{ACCESSES, ERRORS, FAILED_ACCESSES, access_nanos};
 use crate::version;
@@ -10,11 +10,12 @@ use metlog_model::table::Table;
 use metlog_model::time::SECOND;
 use std::ops::Range;
 
-/// The query for the messages of some times by version. It has the columns of [`figures::sql`], but needs only one
+/// Writes the query for the messages of a time by version. It has the columns of [`figures::sql`], but needs only one
 /// aggregate, since messages have no durations.
-pub(super) fn sql(times: &[Range<Micros>], bucket: Micros) -> Result<String, Error> {
+pub(super) fn sql(bucket: Micros) -> Result<impl Fn(&Range<Micros>) -> String, Error> {
     let is_error = condition(Table::Messages, ERRORS)?;
-    Ok(union(times, |time| {
+    Ok(move |time: &Range<Micros>| {
+        let time = within(time);
         format!(
             "select *, n as stored, errors as stored_errors, '' as span_name, '' as bins, false as is_request from ( \
                select {OF_MESSAGE} as service, {} as environment, {} as version, \
@@ -25,7 +26,7 @@ pub(super) fn sql(times: &[Range<Micros>], bucket: Micros) -> Result<String, Err
             version::of_message(),
             bucket / SECOND
         )
-    }))
+    })
 }
 
 pub(super) async fn counts(
@@ -36,7 +37,8 @@ pub(super) async fn counts(
     if times.is_empty() {
         return Ok(Vec::new());
     }
-    select(warehouse, sql(times, bucket)?, |row| Counted::from_row(row, &Chosen::default())).await
+    let sql = sql(bucket)?;
+    rows(&warehouse.query_buckets(times, &sql).await?, |row| Counted::from_row(row, &Chosen::default()))
 }
 
 /// The requests in access logs. They are in no stored tally.
@@ -50,7 +52,8 @@ pub(super) async fn accesses(
     }
     let has_failed = condition(Table::Messages, FAILED_ACCESSES)?;
     let is_access = condition(Table::Messages, ACCESSES)?;
-    let sql = union(times, |time| {
+    let sql = |time: &Range<Micros>| {
+        let time = within(time);
         let rows = format!(
             "select {OF_MESSAGE} as service, '' as environment, '' as span_name, timestamp, 1.0 as weight, \
                {has_failed} as is_error, {} as duration_nanos, true as is_timed \
@@ -58,6 +61,6 @@ pub(super) async fn accesses(
             access_nanos()
         );
         figures::sql(&rows, &[], &Chosen::default(), bucket)
-    });
-    select(warehouse, sql, |row| Counted::from_row(row, &Chosen::default())).await
+    };
+    rows(&warehouse.query_buckets(times, &sql).await?, |row| Counted::from_row(row, &Chosen::default()))
 }

@@ -1,6 +1,6 @@
 //! How long jobs waited in queues: from the start of a producer's span to that of the consumer's span, which links
 //! to it or is its child.
-use super::warehouse::{Error, Warehouse, select, some_traces, union};
+use super::warehouse::{Error, Warehouse, select, some_traces, union, within};
 use crate::judge::figures::{Figures, Micros};
 use crate::judge::series::WAIT_MIN;
 use crate::judge::system::{Operation, Operations, Sent, System};
@@ -60,7 +60,8 @@ async fn add(
     waits: fn(&mut Sent) -> &mut Operations,
 ) -> Result<(), Error> {
     // A job that is delivered again has waited only until its first delivery.
-    let sql = union(times, |time| {
+    let sql = union(times, &|time| {
+        let time = within(time);
         format!(
             "select concat({PRODUCER_TRACE}, {PRODUCER_SPAN}) as job, kind = 'consumer' as is_consumer, service, \
                {ENVIRONMENT_OF_SPAN} as environment, name, min(timestamp) as at \

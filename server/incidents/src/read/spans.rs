@@ -3,11 +3,10 @@
 //! The engine's cache saves reading rows, but it would still merge the figures of every operation and minute each time.
 //! A judgement begins by counting the spans of each operation and hour anyway. A result is used again only while its
 //! hours have the same counts and times, so late and erased spans show at once.
-use super::cache::{Cache, copy};
+use super::cache::{Cache, copy, times_in};
 use super::warehouse::{Error, Warehouse, normalised, within};
 use crate::judge::figures::Micros;
-use arrow::array::{AsArray, RecordBatch};
-use arrow::datatypes::TimestampMicrosecondType;
+use arrow::array::RecordBatch;
 use metlog_model::time::HOUR;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -81,7 +80,6 @@ impl Spans<'_> {
 }
 
 fn in_hour(batch: &RecordBatch, hour: Micros) -> Result<RecordBatch, Error> {
-    let minutes = batch.column_by_name("at").and_then(|column| column.as_primitive_opt::<TimestampMicrosecondType>());
-    let minutes = minutes.ok_or_else(|| Error::from_column("at"))?;
-    copy(batch, |row| (hour..hour + HOUR).contains(&minutes.value(row))).map_err(Error::new)
+    let minutes = times_in(batch, "at")?;
+    copy(batch, |row| (hour..hour + HOUR).contains(&minutes[row])).map_err(Error::new)
 }

@@ -2,8 +2,9 @@
 //!
 //! Each query is grouped by minute, and its range begins and ends at whole hours. So it is the same from one time to
 //! the next, and the engine's cache of aggregates leaves only new objects to be read.
-use super::earlier::{self, Kept};
+use super::earlier;
 use super::figures::{self, Counted};
+use super::kept::Kept;
 use super::operations::{Census, Chosen};
 use super::spans::Spans;
 use super::warehouse::{Error, Row, Warehouse, condition, rows, select, within};
@@ -76,6 +77,7 @@ pub(crate) async fn read<'w>(
     let time = start..if end == now { end.div_euclid(HOUR) * HOUR + HOUR } else { end };
     let times = std::slice::from_ref(&time);
     let in_time = within(&time);
+    let of_messages = messages::sql(MINUTE)?(&time);
     let unnamed = Chosen::default();
     let traced = async {
         let mut census = Census::read(warehouse, &time, memory).await?;
@@ -89,7 +91,7 @@ pub(crate) async fn read<'w>(
     };
     let (traced, mut messages, timers, histograms) = try_join!(
         traced,
-        select(warehouse, messages::sql(times, MINUTE)?, |row| Versioned::from_row(row, &unnamed)),
+        select(warehouse, of_messages, |row| Versioned::from_row(row, &unnamed)),
         timers::read(warehouse, times, MINUTE),
         histograms::names(warehouse, &in_time),
     )?;
@@ -216,7 +218,7 @@ mod tests {
     fn stored_tallies_have_every_field_that_the_passes_over_all_rows_use() {
         let sql = [
             of_spans("true", &Chosen::default()).unwrap(),
-            messages::sql(&[0..1, 1..2], MINUTE).unwrap(),
+            messages::sql(MINUTE).unwrap()(&(0..1)),
             peers::target_columns(),
         ]
         .concat();

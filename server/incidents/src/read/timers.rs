@@ -1,5 +1,5 @@
 //! The requests of services that send only metrics: statsd's timers and counters, and OpenTelemetry's histograms.
-use super::warehouse::{Error, Row, Warehouse, one_of, select, union};
+use super::warehouse::{Error, Row, Warehouse, one_of, rows, within};
 use crate::conventions;
 use crate::judge::figures::{Bin, Figures, Micros, Minutes};
 use crate::judge::system::{Operation, Operations, Sent, Source};
@@ -20,6 +20,8 @@ pub(super) struct Window {
     tags: Vec<String>,
     is_timer: bool,
     has_statuses: bool,
+    /// True if a listener gave its samples their time as they arrived, as with statsd. Such rows cannot be late.
+    is_timed_on_arrival: bool,
     at: Micros,
     figures: Figures,
 }
@@ -43,6 +45,7 @@ impl Window {
             tags: (0..OWNER_TAGS.len()).map(|at| row.text(&format!("tag{at}"))).collect::<Result<_, _>>()?,
             is_timer: row.text("kind")? == "timer",
             has_statuses: has_failed.is_some(),
+            is_timed_on_arrival: row.number("own_windows")? > 0.0,
             at: row.time("at")?,
             figures: Figures {
                 count,
@@ -65,8 +68,14 @@ pub(super) async fn read(
     bucket: Micros,
 ) -> Result<Vec<Window>, Error> {
     let of_requests = format!("kind in ('timer', 'counter') and {}", conventions::of_requests_sql());
-    let sql = union(times, |time| format!("select name from metrics where {time} and {of_requests} group by 1"));
-    let mut names = BTreeSet::from_iter(select(warehouse, sql, |row| row.text("name")).await?);
+    let sql = |time: &Range<Micros>| {
+        format!(
+            "select name, time_bucket(interval '3600 seconds', timestamp) as at from metrics \
+             where {} and {of_requests} group by 1, 2",
+            within(time)
+        )
+    };
+    let mut names = BTreeSet::from_iter(rows(&warehouse.query_buckets(times, &sql).await?, |row| row.text("name"))?);
     names.retain(|name| conventions::is_of_requests(name));
     let wanted = match names.len() {
         0 => return Ok(Vec::new()),
@@ -79,19 +88,22 @@ pub(super) async fn read(
     let quantiles: String = QUANTILES.into_iter().enumerate().map(quantile).collect();
     let has_failed = conventions::has_failed_sql();
     // A window's time is its end, so one that ends on the minute belongs to the minute before.
-    let within = "timestamp - interval '1 microsecond'";
-    let sql = union(times, |time| {
+    let moment = "timestamp - interval '1 microsecond'";
+    // Only a listener's own windows have a `sum_squares`.
+    let sql = |time: &Range<Micros>| {
+        let time = within(time);
         format!(
-            "select name, kind, {keys}at, n, samples, has_failed, earliest, latest{quantiles} from ( \
+            "select name, kind, {keys}at, n, samples, own_windows, has_failed, earliest, latest{quantiles} from ( \
                select name, kind, {tags}tags['unit'] as unit, {has_failed} as has_failed, \
-                 time_bucket(interval '{} seconds', {within}) as at, sum(count) as n, sum(samples) as samples, \
-                 min({within}) as earliest, max(timestamp) as latest, sketch_merge(sketch) as sketch \
+                 time_bucket(interval '{} seconds', {moment}) as at, sum(count) as n, sum(samples) as samples, \
+                 count(sum_squares) as own_windows, min({moment}) as earliest, max(timestamp) as latest, \
+                 sketch_merge(sketch) as sketch \
                from metrics where {time} and {wanted} and count > 0 group by name, kind, {keys}unit, has_failed, at) \
              where kind = 'timer' or has_failed is not null",
             bucket / SECOND
         )
-    });
-    let mut windows = select(warehouse, sql, Window::from_row).await?;
+    };
+    let mut windows = rows(&warehouse.query_buckets(times, &sql).await?, Window::from_row)?;
     windows.retain(|window| names.contains(&window.name));
     Ok(windows)
 }
@@ -128,7 +140,8 @@ pub(super) fn requests(
 /// The requests that one service's series show; `None` if none of them is a timer.
 fn from_windows(windows: &[&Window], current: Option<&Source>) -> Option<Sent> {
     let (name, mut minutes) = busiest_timer(windows, current)?;
-    let has_own_statuses = windows.iter().any(|it| it.is_timer && it.name == *name && it.has_statuses);
+    let mut own = windows.iter().filter(|it| it.is_timer && it.name == *name);
+    let has_own_statuses = own.clone().any(|it| it.has_statuses);
     let counters = Vec::from_iter(windows.iter().filter(|it| !it.is_timer && !has_own_statuses));
     for counter in &counters {
         if let Some(figures) = minutes.get_mut(&counter.at) {
@@ -142,6 +155,7 @@ fn from_windows(windows: &[&Window], current: Option<&Source>) -> Option<Sent> {
         requests: Operations::from([(Operation::default(), minutes)]),
         source: Source::Timer(name.clone()),
         lacks_statuses: !has_own_statuses && counters.is_empty(),
+        reported_until: if own.all(|it| it.is_timed_on_arrival) { Micros::MAX } else { 0 },
         ..Sent::default()
     })
 }

@@ -39,10 +39,22 @@ pub struct NewException {
     pub name: String,
 }
 
+/// Writes a query about the rows of a time.
+pub type SqlForTime<'s> = &'s (dyn Fn(&Range<Micros>) -> String + Sync);
+
 /// The rows that one reader may see.
 pub trait Warehouse: Sync {
     /// Runs SQL.
     fn query(&self, sql: String) -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>>;
+
+    /// Runs a query for each of some times. Its rows are grouped by a bucket `at` that divides an hour.
+    fn query_buckets<'q>(
+        &'q self,
+        times: &'q [Range<Micros>],
+        sql: SqlForTime<'q>,
+    ) -> BoxFuture<'q, Result<Vec<RecordBatch>, Error>> {
+        self.query(union(times, sql))
+    }
 
     /// Evaluates PromQL at each minute from `first` to `last`, which gives the columns `time`, `series` and `value`.
     fn promql(&self, expression: String, first: Micros, last: Micros)
@@ -170,13 +182,12 @@ pub(super) fn within(time: &Range<Micros>) -> String {
     format!("timestamp >= {} and timestamp < {}", timestamp(time.start), timestamp(time.end))
 }
 
-/// The rows of a query for each of some times. `sql` writes the query, given a condition on the time. One condition for
-/// all times would make the engine list and read all that lies between them.
-pub(super) fn union(times: &[Range<Micros>], sql: impl Fn(&str) -> String) -> String {
+/// The rows of a query for each of some times. One condition for all times would make the engine list and read all that
+/// lies between them.
+pub(super) fn union(times: &[Range<Micros>], sql: SqlForTime<'_>) -> String {
     match times {
-        [only] => sql(&within(only)),
-        _ => Vec::from_iter(times.iter().map(|time| format!("select * from ({})", sql(&within(time)))))
-            .join(" union all "),
+        [only] => sql(only),
+        _ => Vec::from_iter(times.iter().map(|time| format!("select * from ({})", sql(time)))).join(" union all "),
     }
 }
 

@@ -1,7 +1,7 @@
 //! What earlier days make usual, and who is woken.
 use super::recording::record;
 use crate::judge::figures::{Micros, Minutes};
-use crate::{Memory, Operation, Report, Severity, System, on_earlier_days};
+use crate::{Memory, Operation, Report, Sent, Severity, System, on_earlier_days};
 use metlog_model::time::{DAY, HOUR, MINUTE, SECOND};
 
 /// Noon on a Wednesday.
@@ -15,6 +15,10 @@ const WELL: Request = Some((30.0, false));
 /// The lasting incidents of a service that has been stored for so many days, each as its severity and sentence.
 /// `request` gets the time before `now`, every five seconds.
 fn judged(now: Micros, days: i64, request: impl Fn(Micros) -> Request) -> Vec<(Option<Severity>, String)> {
+    lasting(stored(now, days, request))
+}
+
+fn stored(now: Micros, days: i64, request: impl Fn(Micros) -> Request) -> System {
     let read_from = now - 2 * HOUR;
     let figures = |time: std::ops::Range<Micros>| {
         let mut minutes = Minutes::new();
@@ -33,6 +37,10 @@ fn judged(now: Micros, days: i64, request: impl Fn(Micros) -> Request) -> Vec<(O
         let buckets = sent.earlier.requests.entry(Operation::default()).or_default();
         buckets.entry(at - at % (10 * MINUTE)).or_default().add(&minute);
     }
+    system
+}
+
+fn lasting(system: System) -> Vec<(Option<Severity>, String)> {
     let mut incidents = Report::from_figures(system, &|_| Vec::new(), &Memory::default()).incidents;
     incidents.retain(|incident| incident.until.is_none());
     incidents.iter().map(|incident| (incident.severity(), incident.text())).collect()
@@ -51,6 +59,29 @@ fn silence_pages_only_where_earlier_days_had_traffic() {
     assert_eq!(severities(WEDNESDAY, 1, dead_for(9 * HOUR)), [Some(Severity::Critical)]);
     let office = |ago: Micros| WELL.filter(|_| (20 * MINUTE..10 * HOUR).contains(&(ago % DAY)));
     assert_eq!(severities(WEDNESDAY, 1, office), []);
+}
+
+#[test]
+fn silence_pages_sooner_if_its_rows_cannot_be_late() {
+    let severity = |seconds: Micros, change: &dyn Fn(&mut Sent)| {
+        let mut system = stored(WEDNESDAY, 1, |ago| WELL.filter(|_| ago > seconds * SECOND));
+        change(system.services.get_mut("api").unwrap());
+        lasting(system).pop().unwrap().0
+    };
+    let is_on_time = |sent: &mut Sent| sent.reported_until = Micros::MAX;
+    assert_eq!(severity(120, &is_on_time), Some(Severity::Critical));
+    assert_eq!(severity(240, &|sent| sent.reported_until = WEDNESDAY - 160 * SECOND), None);
+
+    let is_checked_in = |environment: &'static str| {
+        move |sent: &mut Sent| {
+            let check = Operation { environment: environment.to_owned(), name: "GET /healthz".to_owned() };
+            for at in (WEDNESDAY - 2 * HOUR..WEDNESDAY).step_by(10 * SECOND as usize) {
+                record(sent.requests.entry(check.clone()).or_default(), at, 1.0, false);
+            }
+        }
+    };
+    assert_eq!(severity(120, &is_checked_in("")), Some(Severity::Critical));
+    assert_eq!(severity(120, &is_checked_in("staging")), None);
 }
 
 #[test]

@@ -25,6 +25,7 @@ pub(super) enum Telemetry {
     TailSampled,
     /// Timers and counters at this sample rate.
     Statsd(f64),
+    /// A histogram that is scraped.
     Histogram,
 }
 

@@ -40,6 +40,8 @@ struct Score {
     outage_seconds: Vec<i64>,
     /// The same for a busy service that stopped. On the first day, that is told only if its callers suffer.
     death_seconds: Vec<i64>,
+    /// The same where nothing tells its death from rows that are four minutes late.
+    unwitnessed_death_seconds: Vec<i64>,
     /// The alerts that were still open at the end, hours after the last fault.
     left_open: usize,
 }
@@ -65,7 +67,9 @@ impl Score {
         let seconds = pages.first().map_or(i64::MAX, |page| (page.at - fault.time.start) / SECOND);
         match fault.kind {
             Kind::Outage | Kind::CrashLoop if fault.samples >= BUSY => self.outage_seconds.push(seconds),
-            Kind::Death if fault.samples >= BUSY && !pages.is_empty() => self.death_seconds.push(seconds),
+            Kind::Death if fault.samples < BUSY || pages.is_empty() => (),
+            Kind::Death if fault.has_witness => self.death_seconds.push(seconds),
+            Kind::Death => self.unwitnessed_death_seconds.push(seconds),
             _ => (),
         }
         let Some(first) = pages.first() else { return false };
@@ -121,4 +125,5 @@ fn random_weeks_wake_somebody_once_for_each_fault_and_rarely_otherwise() {
     assert!(score.left_open <= score.needless, "the alert of a fault did not resolve");
     assert_eq!(score.hidden, 0, "an open alert hid an outage");
     assert!(score.outage_seconds.iter().all(|seconds| *seconds <= 180), "an outage was told late");
+    assert!(score.death_seconds.iter().all(|seconds| *seconds <= 180), "a dead service was told late");
 }

@@ -56,6 +56,8 @@ pub(super) struct Fault {
     pub(super) time: Range<Micros>,
     /// The samples of its requests in a minute, at its beginning.
     pub(super) samples: f64,
+    /// False if the death of its node would look exactly like rows that are late.
+    pub(super) has_witness: bool,
 }
 
 pub(super) struct Story {
@@ -141,6 +143,10 @@ impl Story {
             let time = chance.time(self.time.clone())..self.time.end;
             self.events.push(Event { node: "", time, change: Change::Sampled(kept, is_said) });
         }
+        if matches!(self.application.telemetry, Telemetry::Histogram | Telemetry::TailSampled) {
+            // Prometheus's remote write, or a collector, falls behind.
+            self.scatter(chance, "", 0.3, 10 * MINUTE..30 * MINUTE, Change::Late);
+        }
         self.scatter(chance, "", 0.3, 10 * SECOND..90 * SECOND, Change::Restart);
     }
 
@@ -163,6 +169,16 @@ impl Story {
             }
         }
         kept * self.rate(path, at)
+    }
+
+    /// A listener notices that no datagrams come, a scraper that its target is down, and a caller that its calls fail.
+    /// Idle callees tell only while some unrelated service shows that spans still arrive.
+    fn has_witness(&self, path: &Path, node: &str) -> bool {
+        let has_callee = path.hops[1..].iter().any(|hop| hop.operation.is_some());
+        let has_bystander = self.application.paths.iter().any(|other| other.hops[0].node != node);
+        matches!(self.application.telemetry, Telemetry::Statsd(_) | Telemetry::Histogram)
+            || path.hops[0].node != node
+            || (has_callee && has_bystander)
     }
 
     /// Plants a fault in a random node, unless too few requests would meet it or another fault is near. Returns true if
@@ -197,7 +213,8 @@ impl Story {
         };
         self.events.extend(changes.into_iter().map(|(time, change)| Event { node: hop.node, time, change }));
         let samples = minutes[..4].iter().copied().fold(f64::INFINITY, f64::min);
-        self.faults.push(Fault { kind, node: hop.node, time: start..end, samples });
+        let has_witness = self.has_witness(&path, hop.node);
+        self.faults.push(Fault { kind, node: hop.node, time: start..end, samples, has_witness });
         true
     }
 }

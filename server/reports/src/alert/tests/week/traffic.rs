@@ -7,7 +7,7 @@ use metlog_incidents::figures::{Bin, Figures, Minutes};
 use metlog_incidents::{
     Charts, Operation, Operations, Peer, Role, Sent, Source, Span, System, Target, on_earlier_days,
 };
-use metlog_model::time::{HOUR, MINUTE, minute_of};
+use metlog_model::time::{HOUR, MINUTE, SECOND, minute_of};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -19,6 +19,7 @@ const BACKGROUND: f64 = 0.001;
 const POINTS: [(f64, f64); 6] = [(-1.3, 0.2), (-0.4, 0.375), (0.4, 0.58), (1.2, 0.71), (1.9, 0.83), (2.7, 1.0)];
 /// The bounds of a histogram's buckets, in ms.
 const BOUNDS: [f64; 12] = [0.0, 5.0, 10.0, 25.0, 50.0, 100.0, 250.0, 500.0, 1e3, 2.5e3, 5e3, 1e4];
+const SCRAPE_INTERVAL: Micros = 15 * SECOND;
 const TRACES_PER_PATH: usize = 8;
 
 /// What some figures count.
@@ -257,14 +258,14 @@ impl<'s> Traffic<'s> {
                 .into_iter()
                 .flat_map(|all| days.iter().flat_map(|day| all.range(day.clone())));
             let earlier = Minutes::from_iter(buckets.map(|(at, figures)| (*at, figures.clone())));
-            self.add(&mut system, *subject, recent, earlier);
+            self.add(&mut system, *subject, recent, earlier, arrived);
         }
         system.services.retain(|_, sent| !sent.requests.is_empty() || !sent.earlier.requests.is_empty());
         system
     }
 
     /// A service's spans come before its metric, as they do in the queries.
-    fn add(&self, system: &mut System, subject: Subject, recent: Minutes, earlier: Minutes) {
+    fn add(&self, system: &mut System, subject: Subject, recent: Minutes, earlier: Minutes, arrived: Micros) {
         let named = |name: &str, minutes: Minutes| {
             let operation = Operation { environment: String::new(), name: name.to_owned() };
             Operations::from_iter((!minutes.is_empty()).then_some((operation, minutes)))
@@ -280,11 +281,17 @@ impl<'s> Traffic<'s> {
                 sent.earlier.requests.extend(named(name, earlier));
             }
             Subject::Metric(service) => {
-                let is_scraped = self.story.application.telemetry == Telemetry::Histogram;
+                let telemetry = self.story.application.telemetry;
+                let is_scraped = telemetry == Telemetry::Histogram;
                 let mut metric = Sent::default();
                 metric.requests = named("", recent);
                 metric.source = Source::Timer("request".to_owned());
                 metric.charts = is_scraped.then(|| Charts { rates: String::new(), p95: String::new() });
+                metric.reported_until = match telemetry {
+                    Telemetry::Statsd(_) => Micros::MAX,
+                    Telemetry::Histogram => arrived / SCRAPE_INTERVAL * SCRAPE_INTERVAL,
+                    Telemetry::Spans | Telemetry::TailSampled => 0,
+                };
                 let sent = system.services.entry(service.to_owned()).or_default();
                 sent.offer(metric);
                 if sent.source != Source::Spans {

@@ -1,0 +1,268 @@
+//! Keeps the results of queries about the past, hour by hour, so that a later judgement reads only the hours it lacks.
+use super::cache::{Cache, copy, times_in};
+use super::warehouse::{Error, NewException, SqlForTime, Warehouse, normalised, union};
+use crate::judge::figures::Micros;
+use arrow::array::RecordBatch;
+use futures::future::BoxFuture;
+use metlog_model::time::{HOUR, MINUTE};
+use std::ops::Range;
+
+type Rows<'r> = BoxFuture<'r, Result<Vec<RecordBatch>, Error>>;
+
+/// A warehouse that keeps its results.
+pub(super) struct Kept<'w> {
+    warehouse: &'w dyn Warehouse,
+    /// Changes each hour, and when old rows arrive, as when a history is imported.
+    digest: u64,
+}
+
+/// How a result says what time each row is about.
+#[derive(Clone, Copy)]
+struct TimeColumn {
+    name: &'static str,
+    /// How long after the start of its bucket a row's time is.
+    delay: Micros,
+}
+
+impl<'w> Kept<'w> {
+    /// `first` is the time of the first recent row.
+    pub(super) fn new(warehouse: &'w dyn Warehouse, first: Micros) -> Kept<'w> {
+        Kept { warehouse, digest: first.cast_unsigned() }
+    }
+
+    /// The rows of some times. `query` identifies the query apart from its time, and `run` reads the missing times.
+    async fn by_hour(
+        &self,
+        times: &[Range<Micros>],
+        query: &str,
+        column: TimeColumn,
+        run: impl FnOnce(&[Range<Micros>]) -> Rows<'w>,
+    ) -> Result<Vec<RecordBatch>, Error> {
+        let Some((cache, reader)) = self.warehouse.cache_of_past() else { return run(times).await };
+        let key = |hour: &Range<Micros>| format!("{hour:?}\n{reader}\n{query}");
+        let mut all = Vec::new();
+        let mut missing = Vec::new();
+        for time in times {
+            for hour in hours(time) {
+                let Some(batches) = cache.get(&key(&hour), self.digest) else {
+                    missing.push(hour.start..time.end);
+                    break;
+                };
+                all.extend(batches);
+            }
+        }
+        if missing.is_empty() {
+            return Ok(all);
+        }
+        let read: Vec<RecordBatch> = run(&missing).await?.iter().map(normalised).collect::<Result<_, _>>()?;
+        if !self.warehouse.is_partial() {
+            let hours = Vec::from_iter(missing.iter().flat_map(hours));
+            for (hour, batches) in hours.iter().zip(split(&read, column, &hours)?) {
+                // An hour without rows may yet be imported, and is quick to read again.
+                let digest = batches.is_empty().then_some(self.digest);
+                cache.put_past(key(hour), digest, batches);
+            }
+        }
+        all.extend(read);
+        Ok(all)
+    }
+}
+
+/// A time, cut at each whole hour.
+fn hours(time: &Range<Micros>) -> impl Iterator<Item = Range<Micros>> {
+    let starts = (time.start.div_euclid(HOUR) * HOUR..time.end).step_by(HOUR as usize);
+    starts.map(|start| start.max(time.start)..time.end.min(start + HOUR))
+}
+
+/// The rows of each hour. A window of metrics that ends as a time begins has a bucket just before that time, so each row
+/// goes to the nearest hour.
+fn split(batches: &[RecordBatch], column: TimeColumn, hours: &[Range<Micros>]) -> Result<Vec<Vec<RecordBatch>>, Error> {
+    let mut parts = vec![Vec::new(); hours.len()];
+    for batch in batches {
+        let mut places = Vec::new();
+        for time in times_in(batch, column.name)? {
+            let at = time - column.delay;
+            places
+                .push((0..hours.len()).min_by_key(|place| (hours[*place].start - at).max(at + 1 - hours[*place].end)));
+        }
+        for (place, part) in parts.iter_mut().enumerate().filter(|(place, _)| places.contains(&Some(*place))) {
+            part.push(copy(batch, |row| places[row] == Some(place)).map_err(Error::new)?);
+        }
+    }
+    Ok(parts)
+}
+
+impl Warehouse for Kept<'_> {
+    /// Keeps the result as a whole, while the digest stays the same.
+    fn query(&self, sql: String) -> Rows<'_> {
+        Box::pin(async move {
+            let Some((cache, reader)) = self.warehouse.cache_of_past() else { return self.warehouse.query(sql).await };
+            let key = format!("{reader}\n{sql}");
+            if let Some(batches) = cache.get(&key, self.digest) {
+                return Ok(batches);
+            }
+            let mut batches = Vec::new();
+            for batch in self.warehouse.query(sql).await? {
+                batches.push(copy(&normalised(&batch)?, |_| true).map_err(Error::new)?);
+            }
+            if !self.warehouse.is_partial() {
+                cache.put_past(key, Some(self.digest), batches.clone());
+            }
+            Ok(batches)
+        })
+    }
+
+    fn query_buckets<'q>(&'q self, times: &'q [Range<Micros>], sql: SqlForTime<'q>) -> Rows<'q> {
+        Box::pin(async move {
+            let run = |missing: &[Range<Micros>]| self.warehouse.query(union(missing, sql));
+            self.by_hour(times, &sql(&(0..HOUR)), TimeColumn { name: "at", delay: 0 }, run).await
+        })
+    }
+
+    fn promql(&self, expression: String, first: Micros, last: Micros) -> Rows<'_> {
+        Box::pin(async move {
+            let minutes = first - MINUTE..last;
+            let run =
+                |missing: &[Range<Micros>]| self.warehouse.promql(expression.clone(), missing[0].start + MINUTE, last);
+            let column = TimeColumn { name: "time", delay: MINUTE };
+            self.by_hour(std::slice::from_ref(&minutes), &expression, column, run).await
+        })
+    }
+
+    fn cache(&self) -> Option<&Cache> {
+        None
+    }
+
+    fn cache_of_past(&self) -> Option<(&Cache, String)> {
+        None
+    }
+
+    fn is_partial(&self) -> bool {
+        self.warehouse.is_partial()
+    }
+
+    fn may_see(&self, service: &str) -> bool {
+        self.warehouse.may_see(service)
+    }
+
+    fn new_exception(
+        &self,
+        service: String,
+        time: Range<Micros>,
+        start: Micros,
+    ) -> BoxFuture<'_, Result<Option<NewException>, Error>> {
+        self.warehouse.new_exception(service, time, start)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use arrow::array::{ArrayRef, TimestampMicrosecondArray};
+    use futures::FutureExt;
+    use metlog_model::time::DAY;
+    use std::sync::{Arc, Mutex};
+
+    const BUCKET: Micros = 10 * MINUTE;
+
+    /// Has a window of metrics that ends at each multiple of [`BUCKET`], from the time `first` on.
+    #[derive(Default)]
+    struct Windows {
+        cache: Cache,
+        first: Mutex<Micros>,
+        hours_read: Mutex<Micros>,
+    }
+
+    impl Windows {
+        fn answer(&self, column: &str, times: Vec<Micros>) -> Rows<'_> {
+            let first = *self.first.lock().unwrap();
+            let times = TimestampMicrosecondArray::from_iter_values(times.into_iter().filter(|at| *at >= first));
+            let batch = RecordBatch::try_from_iter([(column, Arc::new(times) as ArrayRef)]).unwrap();
+            Box::pin(async move { Ok(vec![batch]) })
+        }
+
+        /// The sorted times in a result, and how many hours were read for it.
+        fn outcome(&self, rows: Rows<'_>, column: &str) -> (Vec<Micros>, Micros) {
+            let batches = rows.now_or_never().unwrap().unwrap();
+            let mut times = Vec::from_iter(batches.iter().flat_map(|it| times_in(it, column).unwrap()).copied());
+            times.sort_unstable();
+            (times, std::mem::take(&mut *self.hours_read.lock().unwrap()))
+        }
+
+        fn buckets(&self, warehouse: &dyn Warehouse, times: &[Range<Micros>]) -> (Vec<Micros>, Micros) {
+            self.outcome(warehouse.query_buckets(times, &|time| format!("{} {}", time.start, time.end)), "at")
+        }
+    }
+
+    impl Warehouse for Windows {
+        fn query(&self, sql: String) -> Rows<'_> {
+            let bounds = Vec::from_iter(sql.split([' ', '(', ')']).filter_map(|word| word.parse::<Micros>().ok()));
+            let mut buckets = Vec::new();
+            for time in bounds.chunks(2) {
+                *self.hours_read.lock().unwrap() += (time[1] - time[0]) / HOUR;
+                buckets.extend((time[0]..time[1]).step_by(BUCKET as usize).map(|end| end - BUCKET));
+            }
+            self.answer("at", buckets)
+        }
+
+        fn promql(&self, _: String, first: Micros, last: Micros) -> Rows<'_> {
+            *self.hours_read.lock().unwrap() += (last + MINUTE - first) / HOUR;
+            self.answer("time", (first..=last).step_by(MINUTE as usize).collect())
+        }
+
+        fn cache(&self) -> Option<&Cache> {
+            None
+        }
+
+        fn cache_of_past(&self) -> Option<(&Cache, String)> {
+            Some((&self.cache, String::new()))
+        }
+
+        fn is_partial(&self) -> bool {
+            false
+        }
+
+        fn may_see(&self, _: &str) -> bool {
+            true
+        }
+
+        fn new_exception(
+            &self,
+            _: String,
+            _: Range<Micros>,
+            _: Micros,
+        ) -> BoxFuture<'_, Result<Option<NewException>, Error>> {
+            Box::pin(async { Ok(None) })
+        }
+    }
+
+    #[test]
+    fn each_hour_is_read_once_and_no_row_is_lost() {
+        let windows = Windows::default();
+        for (hour, hours_read) in [(0, 5), (0, 0), (1, 1), (3, 2), (3, 0)] {
+            let kept = Kept::new(&windows, hour);
+            let days = [3 * DAY, DAY].map(|day| day + hour * HOUR..day + (hour + 5) * HOUR);
+            let (mut expected, _) = windows.buckets(&windows, &days);
+            let (mut found, read) = windows.buckets(&kept, &days);
+            for buckets in [&mut expected, &mut found] {
+                buckets.retain(|at| days.iter().any(|day| day.contains(at)));
+            }
+            assert_eq!((found, read), (expected, 2 * hours_read));
+
+            let minutes = |warehouse: &dyn Warehouse| {
+                windows.outcome(warehouse.promql("up".to_owned(), days[0].start + MINUTE, days[0].end), "time")
+            };
+            assert_eq!(minutes(&kept), (minutes(&windows).0, hours_read));
+        }
+    }
+
+    #[test]
+    fn empty_hours_are_read_again_once_old_rows_have_arrived() {
+        let windows = Windows { first: Mutex::new(Micros::MAX), ..Windows::default() };
+        let day = DAY..DAY + HOUR;
+        let count = |first| windows.buckets(&Kept::new(&windows, first), std::slice::from_ref(&day)).0.len();
+        assert_eq!(count(9), 0);
+        *windows.first.lock().unwrap() = 0;
+        assert_eq!([count(9), count(8)], [0, 6]);
+    }
+}
