@@ -1,4 +1,4 @@
-// Finds serious faults of accessibility with axe, without checking anything twice.
+// Finds faults of accessibility with axe, without checking anything twice.
 //
 // Measuring contrast is the dearest part of axe, and most text looks like text that it has measured before. So it measures only new *looks*: a
 // look is a kind of element with its font, its colour and the backgrounds behind it. The dark theme changes nothing but colours, so a page that
@@ -34,12 +34,11 @@ function markNewLooks(settled) {
   return [...marked];
 }
 
-/** Runs in the page. Applies these rules, or else all whose violations are serious. */
+/** Runs in the page. Applies these rules, or else all. */
 async function runAxe(rules) {
   const { axe } = window;
   axe.configure({ rules: [{ id: "color-contrast", selector: "[data-look]" }] });
-  const lesser = axe._audit.rules.filter(({ impact }) => ["minor", "moderate"].includes(impact));
-  const chosen = rules ? { runOnly: rules } : { rules: Object.fromEntries(lesser.map(({ id }) => [id, { enabled: false }])) };
+  const chosen = rules ? { runOnly: rules } : { rules: { "target-size": { enabled: true } } };
   // Finding a selector for each element that has passed would take longer than the checks.
   const { passes, violations } = await axe.run(document, { ...chosen, selectors: false, elementRef: true });
   const describe = ({ html, failureSummary }) => `${html.slice(0, 200)} ${failureSummary.split("\n")[1] ?? ""}`;

@@ -9,7 +9,7 @@ import { Accessibility } from "./accessibility.mjs";
 const CHROMIUM = ["/usr/bin/chromium-headless-shell", "/usr/bin/chromium", "/usr/bin/chromium-browser", "/usr/bin/google-chrome"];
 const FLAGS = ["--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-proxy-server", "--host-resolver-rules=MAP metlog.test 127.0.0.1"];
 
-const SIZES = { wide: { width: 1280, height: 900 }, narrow: { width: 390, height: 800 } };
+const SIZES = { wide: { width: 1440, height: 900 }, narrow: { width: 390, height: 800 } };
 
 export class Browser {
   static async start(modules, server, shots) {
@@ -50,7 +50,7 @@ export class Browser {
     return page;
   }
 
-  /** No CSP report, nothing hostile ran, no serious fault of accessibility; and pictures, where they are wanted. */
+  /** No CSP report, nothing hostile ran, no fault of accessibility; and pictures, where they are wanted. */
   async judge(page, name) {
     await page.waitForLoadState();
     await holdRefresh(page);

@@ -3,7 +3,7 @@
 //     node page.mjs BINARY NODE_MODULES [--shots FOLDER] [VIEW…]
 //
 // Each file of `views` is a view's test: what it exports by default is called with a Browser (see browser.mjs). After every
-// one: no script error, no report of the content security policy, no serious fault that axe finds. With --shots each view
+// one: no script error, no report of the content security policy, no fault that axe finds. With --shots each view
 // is kept as pictures, light and dark, wide and narrow, to be looked at.
 import { mkdirSync, readdirSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";

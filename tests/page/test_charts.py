@@ -428,6 +428,13 @@ def test_scraped_metrics_and_sums_of_gauges(start_metlog):
     ]:
         assert [values[-1] for values in chart(part("chart", query))["values"]] == pytest.approx(expected), query
 
+    compared = {"name": "orders_total", "stat": "last", "from": now - 1200, "previous": "true"}
+    # The samples are 15 s apart, and the counters grow by 4 a second.
+    assert [values[-1] for values in chart(part("chart", compared))["values"]] == [3600, 2400]
+    assert "3,600 latest +50 % , was 2,400" in text(part("chart", compared | {"show": "number"}))
+    last = metlog.get(dict(links(part("chart", compared)))["CSV"]).decode().splitlines()[-1]
+    assert [float(cell) for cell in last.split(",")[-2:]] == [3600, 2400]
+
     for title, per in [("Rate", ""), ("Share", "orders_total")]:
         address = dict(links(part("chart", {"name": "failed_total", "by": "tag:plan", "per": per})))["Alert on this"]
         rule = {"title": title, "alert.comparison": "<", "alert.threshold": 0.1, "alert.window": "5m"}

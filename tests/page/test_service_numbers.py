@@ -91,10 +91,12 @@ def test_percentiles_occurred_at_their_weighted_rank_and_agree(metlog):
     expected = ["3000 ms", "3900 ms", "3980 ms"]
     assert times("/services?service=shop", "routes") == expected
     assert times("/services?service=shop", "slowest-operations") == expected[:2]
-    assert times("/services?service=shop", "summary") == times("/services", "all-services") == expected[1:]
+    assert times("/services?service=shop", "summary") == expected[1:]
+    assert times("/services", "all-services") == expected[1:2]
     drawn = chart(card(metlog, "/services?service=shop", "request-time"))["values"]
     assert [value for values in drawn for value in values if value] == [3000, 3900, 3980]
-    assert re.findall(r">([\d.]+) s<", card(metlog, "/traces/services", "services")) == ["3", "3.9", "3.98"]
+    operations = card(metlog, dict(links(card(metlog, "/traces/services", "choose-a-service")))["shop"], "operations")
+    assert re.findall(r">([\d.]+) s<", operations) == ["3", "3.9", "3.98"]
     assert 3900 in chart(card(metlog, "/traces/services", "95th-percentile-duration"))["values"][0]
 
 
@@ -160,6 +162,21 @@ def test_saved_total_keeps_its_bucket_in_a_shorter_range(metlog):
     # Its buckets are still the chart's five minutes.
     shorter = metlog.get(f"{report}?from={start}&to={start + 400}").decode()
     assert [bucket["count"] for bucket in export(metlog, dict(links(shorter))["Show SQL"])] == [3, 4]
+
+
+def test_sql_of_a_rate_is_the_charts_and_counts_whole_windows(metlog):
+    start = int(time.time()) // 3600 * 3600 - 3600
+    windows = [{"startTimeUnixNano": str(at * 10**9), "asInt": "20"} for at in range(start, start + 200, 10)]
+    points = [it | {"timeUnixNano": str(int(it["startTimeUnixNano"]) + 10**10)} for it in windows]
+    metric = {"name": "hits", "sum": {"aggregationTemporality": 1, "isMonotonic": True, "dataPoints": points}}
+    send_otlp(metlog, "metrics", {"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]})
+    until("the counters", lambda: metlog.one("select count(*) from metrics") == 20)
+
+    # The range cuts a window at each end.
+    for shown, rates in [("every=60", [2, 2]), ("every=", [2] * 7), ("show=number", [2])]:
+        page = metlog.get(f"/series?name=hits&from={start + 34}&to={start + 94}&{shown}").decode()
+        assert [it["rate"] for it in export(metlog, dict(links(page))["Show SQL"])] == rates
+        assert ">2 /s</strong>" in page if shown == "show=number" else chart(page)["values"] == [rates]
 
 
 def test_range_includes_the_windows_that_it_overlaps(metlog):

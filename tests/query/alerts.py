@@ -73,6 +73,8 @@ def begin_and_end(binary):
             until("it fires", lambda: any(alert["phase"] == "firing" for rule in rules() for alert in rule["alerts"]))
             page = metlog.get("/").decode()
             assert "Errors: 3" in page and "firing" in page and "<b>shop" not in page, "the overview does not show it as text"
+            assert "Attention" not in page and page.index('id="alerts"') < page.index('id="services"'), "it is told once, and first"
+            page = metlog.get("/overview/pipeline").decode()
             banner = page[page.index('<section class="state'):].split("</section>")[0]
             assert "Attention" in banner and "1 alert firing" in banner, banner
             assert '<time datetime="20' in banner and 'href="/alerts#alerts"' in banner, f"not since when, or where to read: {banner}"

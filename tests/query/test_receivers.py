@@ -94,7 +94,7 @@ def test_silence_holds_on_every_server_and_follows_permissions(start_metlog, tmp
         fire(one, "disk", two)
         fire(one, "queue", two)
         assert until("the other alert is sent", messages) == [["queue"]]
-        assert "1 alert firing" in request(one, "/overview").text, "a silenced alert needs no attention"
+        assert "1 alert firing" in request(one, "/overview/pipeline").text, "a silenced alert needs no attention"
         assert [end_silence(one, user) for user in ("jo", "bob", "ann")] == [403, 404, 303]
         until("the first is sent too", lambda: len(slack.requests) > 1, 60)
         assert messages() == [["queue"], ["disk", "queue"]]

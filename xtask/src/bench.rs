@@ -44,6 +44,7 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("files", NOTEBOOK, "benches/pipeline/bench_files.py", &[]),
     ("search", Tool::Python("search"), "benches/query/bench_search.py", &["--binary"]),
     ("charts", PYTHON, "benches/query/bench_charts.py", &["--binary"]),
+    ("pages", PYTHON, "benches/query/bench_pages.py", &["--binary"]),
     ("patterns", PYTHON, "benches/query/bench_patterns.py", &["--binary"]),
     ("otlp", PYTHON, "benches/pipeline/otlp_bench.py", &["--binary"]),
     ("points", PYTHON, "benches/pipeline/bench_points.py", &[]),

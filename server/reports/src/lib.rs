@@ -18,5 +18,6 @@ pub mod saved;
 mod state_file;
 pub mod statement;
 pub mod telling;
+pub mod window;
 
 pub use metlog_incidents::version;

@@ -7,7 +7,7 @@ const COLUMNS = 12;
 /** The least and the most columns and rows of a panel, and the height of a row, as in the style sheet. */
 const WIDTHS = [2, COLUMNS];
 const HEIGHTS = [1, 10];
-const ROW_PX = 72;
+const ROW_PX = 84;
 /** @type {Record<string, [number, number]>} */
 const ARROWS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
 

@@ -170,6 +170,11 @@ async function severalMeasures(owner, browser, chart) {
   await browser.judge(page, "panels-histogram");
 }
 
+async function beginsInTopThird(page) {
+  const { y } = await page.locator(".plot").first().boundingBox();
+  assert.ok(y <= page.viewportSize().height / 3, `the plot of ${page.url()} begins ${y} px down`);
+}
+
 async function comparisons(owner, browser, chart) {
   const { page } = owner;
   await page.goto(`${chart}&kind=funnel`);
@@ -185,6 +190,7 @@ async function comparisons(owner, browser, chart) {
   assert.deepEqual((await owner.rows("#result")).map(([user]) => user).sort(), left.sort());
 
   await page.goto(new URL("/series?name=shop.mails&stat=count&from=-24h", chart).href);
+  await beginsInTopThird(page);
   await owner.set({ show: "number", previous: true });
   assert.deepEqual([await owner.numbers(), await page.locator(".previous").textContent()], [["350"], "+775 %, was 40"]);
   await browser.judge(page, "panels-metric");
@@ -198,9 +204,7 @@ async function comparisons(owner, browser, chart) {
   await browser.judge(page, "panels-line");
   await owner.set({ measure: "count", every: "1d", by: "country" });
   await browser.judge(page, "panels-days");
-  await page.setViewportSize({ width: 1440, height: 900 });
-  const { y } = await page.locator(".plot").boundingBox();
-  assert.ok(y <= 300, `the plot begins ${y} px down`);
+  await beginsInTopThird(page);
 
   await owner.press("Search");
   const heights = await page.locator("#rows tbody tr").evaluateAll((all) => all.map((row) => row.getBoundingClientRect().height));
@@ -245,6 +249,15 @@ async function peopleAndReleases(owner, base) {
   assert.deepEqual([await owner.numbers(), await page.locator(".previous").textContent()], [["60 ms"], "+50 %, was 40 ms"], "a timer against last week");
 }
 
+async function totalOfCounter(owner, base) {
+  await owner.page.goto(`${base}/series?name=shop.mails&stat=count&every=86400&from=-7d`);
+  await owner.press("Save as report");
+  await owner.page.locator(".chart-settings summary").click();
+  await owner.set({ type: "number", summary: "sum" }, "chart.");
+  await owner.press("Save");
+  assert.deepEqual(await owner.numbers(), ["390"], "a counter's total as a big number");
+}
+
 async function days(owner, base) {
   const { page } = owner;
   await page.goto(`${base}/messages/chart?zone=${encodeURIComponent(ZONE)}&from=-7d`);
@@ -266,6 +279,23 @@ async function days(owner, base) {
   assert.deepEqual(await owner.numbers(), [revenue(LAST_DAY), revenue(onDay(TODAY - 1))].map(money), "yesterday's revenue beside that of 24 hours");
 }
 
+async function withoutScripts(browser, chart) {
+  const context = await browser.context.browser().newContext({ javaScriptEnabled: false });
+  try {
+    const owner = new Owner(await context.newPage());
+    await owner.page.goto(chart);
+    await owner.page.locator("#filter").fill("country:FR");
+    await owner.page.locator("[name=measure]").selectOption("sum");
+    await owner.page.locator("[name=field]").fill("amount");
+    await owner.page.locator("[name=show]").selectOption("number");
+    await owner.page.getByRole("button", { name: "Search" }).click();
+    await owner.page.locator(".big").waitFor();
+    assert.deepEqual(await owner.numbers(), [money(revenue(having(LAST_DAY, "country", "FR")))], "the form works without scripts");
+  } finally {
+    await context.close();
+  }
+}
+
 export default async function panels(browser, { binary }) {
   const server = await Server.startWith(binary, [], "");
   try {
@@ -277,6 +307,8 @@ export default async function panels(browser, { binary }) {
     await comparisons(owner, browser, chart);
     await peopleAndReleases(owner, server.base);
     await days(owner, server.base);
+    await totalOfCounter(owner, server.base);
+    await withoutScripts(browser, chart);
   } finally {
     await server.stop();
   }

@@ -14,6 +14,7 @@ export default async function services(browser, server) {
   const page = await browser.open("/services");
   check((await page.locator("#all-services").textContent()).includes(HOSTILE.image), "names are text");
   check(await page.getByRole("region", { name: "Metrics without a service" }).getByRole("link", { name: "api", exact: true }).count() === 1, "a prefix is no service");
+  check(await page.locator("#all-services tr", { hasText: "shop.payments" }).locator("svg.spark").count() === 3, "traced services have their courses");
   await browser.judge(page, "services");
   await page.locator("#find").fill("SHOP.w");
   await page.keyboard.press("Enter");
@@ -25,6 +26,8 @@ export default async function services(browser, server) {
   check((await page.locator("#dependencies").textContent()).includes("shop.payments"), "it calls another service");
   const colours = (card) => page.locator(`${card} figure`).evaluate(({ dataset }) => JSON.parse(dataset.chart).colours);
   check((await colours("#error-messages"))[0] === "v3" && !(await colours("#traffic")).includes("v3"), "errors are red");
+  const { y } = await page.locator(".plot").first().boundingBox();
+  check(y < 600, `the charts begin ${y} px down`);
   await browser.judge(page, "service");
 
   // From an error to its messages, and from those to their patterns.

@@ -48,6 +48,12 @@ export default async function traces(browser, server) {
   await page.locator("th a", { hasText: "duration" }).click();
   await page.waitForURL(/sort=longest/);
   check(/400 ms/.test(await rows.first().textContent()), "the longest of all comes first");
+  await page.goto(`${server.base}/traces?service=shop&min=100ms&tracemin=300ms`);
+  check(await page.locator("#filter").inputValue() === "duration_nanos>=100000000 trace.duration>=300ms", "the query bar has the durations of an address");
+  await page.locator("#filter").fill("trace.duration>295ms trace.duration<355ms duration>100ms");
+  await Promise.all([page.waitForEvent("load"), page.locator("#filter").press("Enter")]);
+  check(await rows.count() === 6, "traces of 300 to 350 ms");
+  await page.goto(`${server.base}/traces`);
   await page.locator("#filter").fill("service=bank and status=error");
   await page.locator("#search select[name=results]").selectOption("spans");
   await page.waitForURL(/results=spans/);
@@ -98,7 +104,7 @@ export default async function traces(browser, server) {
     check(await other.locator(".fault").count() === 0, `${way} is shown`);
     await browser.judge(other, `traces-${way}`);
   }
-  for (const [path, shown] of [["/traces/services", "#services tbody tr"], ["/traces/map", "svg.map .node"], ["/traces/compare?filter=status%3Derror", "table.compare tbody tr"], ["/traces/live", "#as-they-arrive tbody tr"]]) {
+  for (const [path, shown] of [["/traces/services?service=shop", "#operations tbody tr"], ["/traces/map", "svg.map .node"], ["/traces/compare?filter=status%3Derror", "table.compare tbody tr"], ["/traces/live", "#as-they-arrive tbody tr"]]) {
     const other = await browser.open(path);
     await other.locator(shown).first().waitFor();
     await browser.judge(other, path.replace(/\?.*/, "").slice(1).replace("/", "-"));

@@ -195,7 +195,7 @@ fn service_page_counts_its_own_rows_and_links_to_them() {
     assert!(!own.contains("id=\"dependencies\""));
     assert!(shop.open_as(&link(&own, "Overview"), &shop.server.ann).contains("<h1>Overview</h1>"));
     let list = rows(card(&shop.open_as(&format!("/services?{range}"), &shop.server.ann), "all-services"));
-    assert!(matches!(list.as_slice(), [only] if only.starts_with("sync|5 +400 %")), "{list:?}");
+    assert!(matches!(list.as_slice(), [only] if only.starts_with("sync||20 % +20 pp")), "{list:?}");
 }
 
 #[test]
@@ -215,16 +215,16 @@ fn list_finds_loggers_span_services_tags_and_prefixes() {
     assert_eq!(
         rows(services),
         [
-            "sync|5 +400 %|0.005 /s +400 %|20 % +20 pp|40 ms +100 %|40 ms +100 %|5 +150 %|3 +200 %|estimated from 2 spans"
+            "sync||20 % +20 pp||40 ms +100 %||0.005 /s +400 %|3 +200 %|5 +150 %|5 +400 %|estimated from 2 spans"
                 .to_owned(),
-            "sync.db|1 new|0.001 /s new|100 %|30 ms|30 ms|1 new|0 ±0 %|1 span".to_owned(),
-            format!("syncer|1 new|0.001 /s new|–|{short} ms|{short} ms|1 new|1 new|timer http.time"),
-            format!("{ODD}|–|–|–|–|–|1 new|1 new"),
-            format!("other|1 new|0.001 /s new|–|{long:.0} ms|{long:.0} ms|–|–|timer http.time"),
+            "sync.db||100 %||30 ms||0.001 /s new|0 ±0 %|1 new|1 new|1 span".to_owned(),
+            format!("syncer||–||{short} ms||0.001 /s new|1 new|1 new|1 new|timer http.time"),
+            format!("{ODD}||–||–||–|1 new|1 new|–"),
+            format!("other||–||{long:.0} ms||0.001 /s new|–|–|1 new|timer http.time"),
         ]
     );
-    let batch = format!("batch|20 new|0.02 /s new|–|{short} ms|{short} ms|–|–|timer batch.request");
-    assert_eq!(rows(prefixes), [&batch, "sync-x|–|–|–|–|–|–|–"]);
+    let batch = format!("batch||–||{short} ms||0.02 /s new|–|–|20 new|timer batch.request");
+    assert_eq!(rows(prefixes), [&batch, "sync-x||–||–||–|–|–|–"]);
     let batch = shop.open(&link(&list, "batch"));
     assert_eq!(rows(card(&batch, "summary"))[0], "requests|20|new, was 0|timer batch.request");
     assert!(rows(card(&shop.open(&link(&batch, "use")), "summary"))[0].starts_with("requests|100|"));

@@ -1,9 +1,11 @@
 //! The rows that a chart is made of: a table and a search.
 use super::keys::{InvalidChart, Keys};
 use crate::calendar::{interval, stride};
+use crate::range::Range;
 use metlog_engine::trace::find::span_weight;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
+use metlog_model::time::SECOND;
 use metlog_read::filter::{Filter, term};
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
@@ -16,6 +18,14 @@ pub(super) static WORD: LazyLock<Regex> =
 pub(super) const LAST_INSTANT: &str = "timestamp - interval '1 microsecond'";
 /// A group that has had rows since then counts as 0 in an alert, rather than as gone.
 pub(super) const SEEN_SINCE: &str = ":from - interval '7 days'";
+
+/// Maximum points per chart: the pixel width of a wide screen.
+pub const POINTS_MAX: usize = 4_000;
+
+/// The chosen seconds of a bucket, unless those make too many in a range.
+pub(super) fn fitting(chosen: Option<i64>, range: &Range) -> Option<i64> {
+    chosen.filter(|every| (range.end - range.start) / SECOND / every <= POINTS_MAX as i64)
+}
 
 /// What is counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -125,13 +135,16 @@ impl Buckets {
         Buckets { length: length.to_owned(), stride: length.to_owned() }
     }
 
-    /// The SQL for the seconds of the bucket at `start` that lie in the time range. A bucket can be an hour longer than
-    /// usual when the clocks change.
-    pub(super) fn seconds_covered(&self, start: &str) -> String {
+    /// The SQL for the end of the bucket at `start`. A bucket can be an hour longer than usual when the clocks change.
+    pub(super) fn end(&self, start: &str) -> String {
         let Buckets { length, stride } = self;
         let bucket_at = |more: &str| format!("calendar_bucket({length}, {start} + {stride}{more}, :time_zone)");
-        let end = format!("coalesce(nullif({}, {start}), {})", bucket_at(""), bucket_at(" + interval '1 hour'"));
-        format!("extract(epoch from least({end}, :to) - greatest({start}, :from))")
+        format!("coalesce(nullif({}, {start}), {})", bucket_at(""), bucket_at(" + interval '1 hour'"))
+    }
+
+    /// The SQL for the seconds of the bucket at `start` that lie in the time range.
+    pub(super) fn seconds_covered(&self, start: &str) -> String {
+        format!("extract(epoch from least({}, :to) - greatest({start}, :from))", self.end(start))
     }
 }
 

@@ -3,10 +3,13 @@
 //! A page first asks for the [leading groups](Grouped::ranking_sql), and then [measures](Grouped::folded_sql) those and
 //! the rest. "Other" is so computed from its rows: no mean, percentile or distinct count follows from those of groups.
 //! Files and alerts have every group, and all take their values from the same expressions.
-use super::events::{Buckets, Events, SEEN_SINCE, Source, all_of, in_words, service_label};
+use super::events::{Buckets, Events, SEEN_SINCE, Source, all_of, fitting, in_words, service_label};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
 use super::measure::{Measure, Measured, Quotient};
+use super::metric::EVERY_MIN;
+use crate::parameter::bucket_seconds;
+use crate::range::Range;
 use metlog_model::sql::{identifier, string};
 use metlog_read::filter::Filter;
 use std::collections::BTreeMap;
@@ -341,14 +344,22 @@ impl Grouped {
         format!("order by {} {direction} nulls last{ties}", self.by.len() + self.sort + 1)
     }
 
-    /// Every group: the time if it is shown over time, a column for each field, and the values. Without the seconds of
-    /// a bucket, those follow the time range.
-    pub fn sql(&self, bucket: Option<i64>) -> String {
-        let buckets = bucket.map_or_else(|| Buckets::from_sql(":bucket"), Buckets::from_seconds);
-        match self.show {
-            Show::Time => format!("{}\norder by 1", self.select(Some(&buckets), &self.named_keys())),
-            Show::Top | Show::Number => format!("{}\n{}", self.select(None, &self.named_keys()), self.order()),
-        }
+    /// The seconds of its buckets in a range, if it is shown over time.
+    pub fn buckets(&self, range: &Range) -> Option<i64> {
+        let least = if self.events.source == Source::Counters { EVERY_MIN } else { 1 };
+        let seconds = fitting(self.every, range).unwrap_or_else(|| bucket_seconds(range).max(least));
+        (self.show == Show::Time).then_some(seconds)
+    }
+
+    /// The query for its table: the time if there are buckets, a column for each field, and the values.
+    pub fn sql(&self, range: &Range, seconds: Option<i64>) -> String {
+        let buckets = match seconds {
+            None => return format!("{}\n{}", self.select(None, &self.named_keys()), self.order()),
+            // Whoever saves this query gets buckets that still follow the time range.
+            Some(seconds) if self.every.is_none() && seconds == bucket_seconds(range) => Buckets::from_sql(":bucket"),
+            Some(seconds) => Buckets::from_seconds(seconds),
+        };
+        format!("{}\norder by 1", self.select(Some(&buckets), &self.named_keys()))
     }
 
     /// The leading groups: a column for each field, then the values, unless it [ranks by rows](Grouped::ranks_by_rows).

@@ -1,8 +1,9 @@
 //! Statistics of the metrics of statsd and OTLP, which are rows of the table `metrics`.
-use super::events::{Buckets, LAST_INSTANT, SEEN_SINCE, service_label};
+use super::events::{Buckets, LAST_INSTANT, SEEN_SINCE, fitting, service_label};
 use super::keys::{InvalidChart, Keys};
 use super::statistic::Statistic;
-use crate::calendar::{Calendar, interval};
+use crate::range::{Micros, Range};
+use crate::window::Windows;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
@@ -12,9 +13,9 @@ pub(super) const KEYS: &[&str] =
 /// Maximum rows read per chart, at one row per series and bucket.
 pub const ROWS_MAX: usize = 100_000;
 /// The shortest automatic bucket, in seconds: the default length of a statsd window.
-pub const EVERY_MIN: i64 = 10;
-/// The windows that end in the time range.
-const WITHIN: &str = "timestamp > :from and timestamp <= :to";
+pub(super) const EVERY_MIN: i64 = 10;
+/// Buckets per chart, unless their length is chosen.
+const BUCKETS: i64 = 120;
 /// The ms in a line's unit. A line of several units has no value.
 const UNIT_MS: &str =
     "case when min(unit_ms(tags['unit'])) = max(unit_ms(tags['unit'])) then max(unit_ms(tags['unit'])) end";
@@ -80,6 +81,16 @@ impl Metric {
         })
     }
 
+    /// The seconds of a bucket in a range, given those that were chosen.
+    pub fn bucket_seconds(range: &Range, chosen: Option<i64>) -> i64 {
+        fitting(chosen, range).unwrap_or_else(|| range.bucket_seconds(BUCKETS).max(EVERY_MIN))
+    }
+
+    /// The seconds of its buckets in a range, unless it is shown as numbers.
+    pub fn buckets(&self, range: &Range) -> Option<i64> {
+        (!self.is_number).then(|| Metric::bucket_seconds(range, self.every))
+    }
+
     /// The names of its statistics, which are also those of their columns.
     pub fn columns(&self) -> Vec<String> {
         self.statistics.iter().map(Statistic::name).collect()
@@ -121,12 +132,11 @@ impl Metric {
         all.join(" and ")
     }
 
-    /// A column for each statistic. A rate is divided by `seconds`, or is still a count without that.
-    fn values(&self, seconds: Option<&str>) -> String {
-        let value = |statistic: &Statistic| match (statistic, seconds) {
-            (Statistic::Rate, Some(seconds)) => format!("{} / {seconds}", statistic.sql()),
-            (Statistic::Rate | Statistic::Count, _) => statistic.sql(),
-            (Statistic::Sum, _) if self.sums_gauges() => "sum(share)".to_owned(),
+    /// A column for each statistic. A rate is still a count.
+    fn values(&self) -> String {
+        let value = |statistic: &Statistic| match statistic {
+            Statistic::Rate | Statistic::Count => statistic.sql(),
+            Statistic::Sum if self.sums_gauges() => "sum(share)".to_owned(),
             _ if self.is_in_ms => format!("{} * {UNIT_MS}", statistic.sql()),
             _ => statistic.sql(),
         };
@@ -145,12 +155,33 @@ impl Metric {
         format!("select {time}{} as series,\n         {values}\n  from {rows}\n  group by {groups}", self.line_name())
     }
 
-    /// For a page, which makes rates of the counts. `within` is its condition on time. Without buckets it has a row for
-    /// each line, since neither a mean nor a percentile of the range follows from those of its buckets.
-    pub fn page_sql(&self, within: &str, buckets: Option<(Calendar, i64)>) -> String {
-        let bucket = buckets.map(|(calendar, seconds)| calendar.bucket_sql(seconds, LAST_INSTANT));
-        let values = format!("{}, max(window_seconds) as window_seconds", self.values(None));
-        format!("{} order by 1 limit {ROWS_MAX}", self.select(within, bucket.as_deref(), &values))
+    /// A row for each line, and for each bucket if their seconds are given. Neither a mean nor a percentile of the
+    /// range follows from those of its buckets.
+    fn table_sql(&self, windows: &Windows, bucket_seconds: Option<i64>) -> String {
+        let buckets = bucket_seconds.map(Buckets::from_seconds);
+        let start = buckets.as_ref().map(|it| format!("calendar_bucket({}, {LAST_INSTANT}, :time_zone)", it.length));
+        if !self.statistics.contains(&Statistic::Rate) {
+            return self.select(&windows.condition, start.as_deref(), &self.values());
+        }
+        let values = format!("{}, cast(max(window_seconds) as double) as window_seconds", self.values());
+        let end = buckets.map(|buckets| buckets.end("time"));
+        let seconds = windows.seconds_covered(end.as_deref().map(|end| ["time", end]));
+        let column = |statistic: &Statistic| match statistic {
+            Statistic::Rate => format!("rate / {seconds} as rate"),
+            other => format!("\"{}\"", other.name()),
+        };
+        format!(
+            "select {}series, {}\nfrom ({})",
+            if start.is_some() { "time, " } else { "" },
+            Vec::from_iter(self.statistics.iter().map(column)).join(", "),
+            self.select(&windows.condition, start.as_deref(), &values)
+        )
+    }
+
+    /// The query for its table in a range that is read at `now`, with buckets of these seconds or without any.
+    pub fn sql(&self, range: &Range, now: Micros, bucket_seconds: Option<i64>) -> String {
+        let order = if bucket_seconds.is_some() { "1, 2" } else { "1" };
+        format!("{}\norder by {order}", self.table_sql(&Windows::new(range, now), bucket_seconds))
     }
 
     /// Up to two units of its timers. One is in ms unless its tag `unit` names another, as OpenTelemetry's do.
@@ -159,26 +190,10 @@ impl Metric {
         format!("select distinct {unit} as unit from metrics where {within} and {} limit 2", self.condition(None))
     }
 
-    /// The rows of [`Metric::page_sql`] for the editor, with the time range as parameters and with rates.
-    pub(super) fn sql(&self) -> String {
-        if self.is_number {
-            return self.whole_range_sql();
-        }
-        let automatic = || Buckets::from_sql(&format!("greatest(:bucket, {})", interval(EVERY_MIN)));
-        let buckets = self.every.map_or_else(automatic, Buckets::from_seconds);
-        let start = format!("calendar_bucket({}, {LAST_INSTANT}, :time_zone)", buckets.length);
-        let seconds = format!("max({})", buckets.seconds_covered(&start));
-        format!("{}\norder by 1, 2", self.select(WITHIN, Some(&start), &self.values(Some(&seconds))))
-    }
-
-    fn whole_range_sql(&self) -> String {
-        self.select(WITHIN, None, &self.values(Some("(to_unixtime(:to) - to_unixtime(:from))")))
-    }
-
     /// A line that has counted nothing is 0.
     pub(super) fn alert_sql(&self) -> String {
         let service = service_label(&self.filter);
-        let measured = self.whole_range_sql();
+        let measured = self.table_sql(&Windows::until_present(), None);
         let is_zero_if_idle =
             |statistic: &Statistic| self.kind == "set" || (self.kind != "gauge" && statistic.is_total());
         if !self.statistics.iter().any(is_zero_if_idle) {

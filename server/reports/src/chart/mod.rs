@@ -20,7 +20,7 @@ mod scraped;
 mod statistic;
 mod template;
 
-pub use events::{Events, Source, all_of, in_words};
+pub use events::{Events, POINTS_MAX, Source, all_of, in_words};
 pub use exceptions::Exceptions;
 pub use field::Field;
 pub use funnel::{Funnel, STEPS_MAX};
@@ -30,7 +30,7 @@ pub use incidents::Incidents;
 pub use keys::{InvalidChart, Keys, MEASURE_KEYS, is_search};
 pub use list::List;
 pub use measure::{MEASURES, Measure, Measured};
-pub use metric::{EVERY_MIN, Metric, ROWS_MAX};
+pub use metric::{Metric, ROWS_MAX};
 pub use retention::Retention;
 pub use scraped::{Scraped, scraped_among, scraped_names};
 pub use statistic::Statistic;
@@ -175,20 +175,26 @@ impl Description {
         range
     }
 
-    /// The query for its numbers, with the time range as parameters. It has every group, and no "other".
-    pub fn statement(&self) -> Statement {
+    /// The query for its table in the [range that it reads](Description::range) at `now`. The query has that range as
+    /// parameters, every group, and no "other".
+    pub fn statement(&self, range: &Range, now: Micros) -> Statement {
         let (language, text) = match &self.kind {
-            Kind::Grouped(grouped) => (Language::Sql, grouped.sql(grouped.every)),
+            Kind::Grouped(grouped) => (Language::Sql, grouped.sql(range, grouped.buckets(range))),
             Kind::Histogram(histogram) => (Language::Sql, histogram.sql()),
             Kind::Funnel(funnel) => (Language::Sql, funnel.sql()),
             Kind::Retention(retention) => (Language::Sql, retention.sql()),
             Kind::List(list) => (Language::Sql, list.sql(list::ROWS_SHOWN)),
-            Kind::Metric(metric) => (Language::Sql, metric.sql()),
+            Kind::Metric(metric) => (Language::Sql, metric.sql(range, now, metric.buckets(range))),
             Kind::Exceptions(exceptions) => (Language::Sql, exceptions.sql()),
             Kind::Incidents(incidents) => (Language::Sql, incidents.sql()),
             Kind::Scraped(scraped) => (Language::Promql, scraped.promql()),
         };
         Statement { language, text }
+    }
+
+    /// Its [statement](Description::statement) for the last hour, which tells its language and parameters.
+    pub fn outline(&self) -> Statement {
+        self.statement(&Range::usual(0), 0)
     }
 
     /// The query of an alert: a row for each group, over the alert's whole window. Groups that have fallen silent are

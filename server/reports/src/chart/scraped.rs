@@ -12,7 +12,7 @@ use metlog_read::filter::Filter;
 use regex::Regex;
 use std::sync::LazyLock;
 
-pub(super) const KEYS: &[&str] = &["type", "name", "stat", "find", "by", "every", "per"];
+pub(super) const KEYS: &[&str] = &["type", "name", "stat", "find", "by", "every", "per", "show", "previous"];
 /// The seconds over which a counter's increase is taken, unless an interval is chosen.
 const INCREASE_SECONDS: i64 = 300;
 
@@ -157,6 +157,10 @@ pub struct Scraped {
     /// The label that tells its lines apart.
     pub by: Option<String>,
     pub(super) increase_seconds: i64,
+    /// True if each line is shown as its latest value.
+    pub is_number: bool,
+    /// True if the previous period is shown too.
+    pub has_previous: bool,
 }
 
 impl Scraped {
@@ -187,6 +191,8 @@ impl Scraped {
             matchers: split(&keys.filter("find", Table::Metrics)?)?.1,
             by,
             increase_seconds: keys.every()?.unwrap_or(INCREASE_SECONDS),
+            is_number: keys.one_of("show", &[("time", false), ("number", true)])?,
+            has_previous: keys.is_set("previous")?,
         })
     }
 

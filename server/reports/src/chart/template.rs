@@ -107,7 +107,7 @@ impl Template {
         let unknown = Vec::from_iter(keys.variables(&is_declared).into_iter().map(|name| (name, Vec::new())));
         let example = Description::from_keys(&Keys::from_fields(&substitute(keys, &unknown), ""))?;
         let keys = keys.only(example.kind.keys()).with("kind", keys.kind());
-        Ok(Template { variables: keys.variables(is_declared), keys, outline: example.statement() })
+        Ok(Template { variables: keys.variables(is_declared), keys, outline: example.outline() })
     }
 
     /// The one in a report's file, if it has one.

@@ -44,6 +44,12 @@ pub(crate) fn footnotes(notes: Markup) -> Markup {
     html! { @if !notes.0.is_empty() { div.footnotes { (notes) } } }
 }
 
+/// The button for a card's heading. Only while it is open does the style sheet show the table, links and
+/// [`footnotes`] of the card's chart.
+pub(crate) fn extras(title: &str) -> Markup {
+    html! { details.extras { summary title="Data and notes" { "⋯" span.sr { " Data and notes of " (title) } } } }
+}
+
 /// True if a part has an [`empty`] note.
 pub(crate) fn is_empty(part: &str) -> bool {
     part.contains("<div class=\"empty\">")

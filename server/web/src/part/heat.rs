@@ -25,7 +25,7 @@ pub(crate) fn linked(
         div.scroll tabindex="0" role="region" aria-label=(caption) {
             table.heat {
                 caption.sr { (caption) }
-                thead { tr { th {} @for column in columns { th scope="col" { (visible(column)) } } } }
+                thead { tr { td {} @for column in columns { th scope="col" { (visible(column)) } } } }
                 tbody {
                     @for (row, (title, values)) in rows.iter().enumerate() {
                         tr {

@@ -20,4 +20,3 @@ pub mod spark;
 pub(crate) mod style;
 pub mod suggest;
 pub mod table;
-pub(crate) mod window;

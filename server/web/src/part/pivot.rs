@@ -3,11 +3,9 @@ use crate::part::chart::{Chart, Series, Shape};
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use metlog_reports::bucket;
+use metlog_reports::chart::POINTS_MAX;
 use metlog_reports::range::Range;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Maximum points per chart: the pixel width of a wide screen.
-pub(crate) const POINTS_MAX: usize = 4_000;
 
 /// Between times that are no buckets, a line is broken after this many times their usual distance.
 const DISTANCES_MAX: i64 = 5;

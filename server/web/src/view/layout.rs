@@ -75,7 +75,9 @@ pub(crate) fn open(request: &RequestContext, title: &str) -> Markup {
 fn deploys_address(request: &RequestContext) -> Markup {
     let chosen = request.all("service").flat_map(view::reports::fields::chosen);
     let services: Vec<(&str, &str)> = chosen.map(|service| ("service", service)).collect();
-    html! { @if request.site.pool.is_some() && request.range.end - request.range.start <= DEPLOYS_RANGE_MAX {
+    // A search of traces is run again and again, and reads far less than that.
+    let has_marks = request.site.pool.is_some() && request.path != "/traces";
+    html! { @if has_marks && request.range.end - request.range.start <= DEPLOYS_RANGE_MAX {
         span hidden data-deploys-at=(request.link_with_range(view::services::DEPLOYS, &services)) {}
     } }
 }

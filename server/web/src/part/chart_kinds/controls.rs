@@ -221,6 +221,10 @@ impl Controls<'_> {
                 (self.input("In % of", "per", Takes::Text, "another metric"))
             }
             (self.series(1))
+            div.line {
+                (self.select("Show", "show", &[SHOWS[0], SHOWS[2]]))
+                (self.check("Previous period", "previous"))
+            }
         }
     }
 

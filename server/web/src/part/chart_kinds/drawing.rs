@@ -145,8 +145,9 @@ impl<'d> Drawing<'d> {
             links.series.extend(pairs.iter().map(|(line, column)| line.link(*column).unwrap_or(table.link.clone())));
         }
         let range = &self.request.range;
+        let names = Vec::from_iter(columns.iter().map(|column| table.columns[*column].name.as_str()));
         let chart = Chart {
-            caption: table.title.clone(),
+            caption: if columns == self.shown { table.title.clone() } else { names.join(", ") },
             unit: table.columns[columns[0]].unit.clone(),
             shape,
             times: buckets.starts.clone(),

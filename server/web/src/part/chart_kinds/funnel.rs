@@ -70,7 +70,7 @@ pub(super) async fn draw(
 impl Drawing<'_> {
     /// The largest groups first. Without a field, there is one.
     async fn read(&self, range: &Range) -> Result<Vec<Steps>, ViewError> {
-        let rows = self.request.run(&self.chart.statement().over(range)).await?;
+        let rows = self.request.run(&self.chart.statement(range, self.request.now).over(range)).await?;
         let steps = |row: Vec<Cell>| {
             let (key, counts) = row.split_at(usize::from(self.funnel.by.is_some()));
             let value = key.first().filter(|key| **key != Cell::Null).map(Cell::text);
@@ -151,7 +151,7 @@ impl Drawing<'_> {
 
     async fn those_who_left(&self) -> Result<Markup, ViewError> {
         let Drawing { request, chart, funnel } = *self;
-        let rows = request.run(&chart.statement().over(&request.range)).await?;
+        let rows = request.run(&described::prepared(request, chart)).await?;
         let history = |column: &str, row: &[Cell]| {
             let user = row.first().filter(|_| column == "user")?.text();
             described::rows(request, funnel.events.source, &funnel.user.search(Some(&user)))

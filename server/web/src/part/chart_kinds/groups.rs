@@ -2,13 +2,10 @@
 use super::table::{Buckets, CURRENT, ChartTable, Line, PREVIOUS};
 use crate::cell::Cell;
 use crate::part::colour::severity_label;
-use crate::part::pivot::POINTS_MAX;
 use crate::part::save::described;
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use metlog_model::time::SECOND;
-use metlog_reports::chart::{EVERY_MIN, Group, Grouped, ROWS_MAX, Show, Source, all_of};
-use metlog_reports::parameter::bucket_seconds;
+use metlog_reports::chart::{Group, Grouped, ROWS_MAX, all_of};
 use metlog_reports::period::Shift;
 use metlog_reports::range::{Micros, Range};
 use serde::Deserialize;
@@ -32,19 +29,15 @@ pub(super) struct Reader<'r> {
 }
 
 impl Reader<'_> {
-    /// The query for every group in one period.
-    pub(super) fn sql_of_all(&self) -> String {
-        self.chart.sql((self.chart.show == Show::Time).then(|| self.bucket_length()))
-    }
-
     /// The table with every group.
     pub(super) async fn all(&self) -> Result<ChartTable, ViewError> {
         let mut table = self.empty_table();
-        let sql = format!("{} limit {}", self.sql_of_all(), ROWS_MAX + 1);
+        let seconds = table.buckets.as_ref().map(|buckets| buckets.seconds);
         let ranges = [Some(self.request.range.clone()), table.previous.clone()];
         let mut ranks: HashMap<Group, usize> = HashMap::new();
         for (period, range) in ranges.iter().flatten().enumerate() {
-            let rows = self.request.query_over(sql.clone(), range).await?;
+            let sql = format!("{} limit {}", self.chart.sql(range, seconds), ROWS_MAX + 1);
+            let rows = self.request.query_over(sql, range).await?;
             if rows.len() > ROWS_MAX {
                 let advice = "Leave out the previous period, or choose longer buckets.";
                 return Err(ViewError::new(format!("The chart has more than {ROWS_MAX} rows. {advice}")));
@@ -88,20 +81,12 @@ impl Reader<'_> {
 
     fn empty_table(&self) -> ChartTable {
         let Reader { request, chart, shift } = *self;
-        let seconds = (chart.show == Show::Time).then(|| self.bucket_length());
+        let seconds = chart.buckets(&request.range);
         let shift = seconds.map_or(shift, |seconds| shift.in_buckets(seconds));
         let previous = chart.has_previous.then(|| shift.period(&request.range));
         let buckets = seconds.map(|it| Buckets::new(it, request.bucket_starts(it), shift, previous.as_ref()));
         let keys = chart.key_names();
         ChartTable { title: chart.title(), keys, columns: chart.columns(), buckets, previous, ..ChartTable::default() }
-    }
-
-    /// The chosen seconds of a bucket, unless those make too many.
-    fn bucket_length(&self) -> i64 {
-        let range = &self.request.range;
-        let least = if self.chart.events.source == Source::Counters { EVERY_MIN } else { 1 };
-        let chosen = self.chart.every.filter(|every| (range.end - range.start) / SECOND / every <= POINTS_MAX as i64);
-        chosen.unwrap_or_else(|| bucket_seconds(range).max(least))
     }
 
     /// The leading groups and a line for the others, with their values in the time range; and whether there are others.

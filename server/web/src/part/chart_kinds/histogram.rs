@@ -47,7 +47,7 @@ pub(super) async fn draw(
     histogram: &Histogram,
     unit: &str,
 ) -> Result<Markup, ViewError> {
-    let bins = filled(request.run(&chart.statement().over(&request.range)).await?.parse()?);
+    let bins = filled(request.run(&described::prepared(request, chart)).await?.parse()?);
     if bins.is_empty() {
         let advice = "Check the filter and the field, or choose a longer range.";
         return Ok(block::empty("No numbers in this time range.", advice));

@@ -3,42 +3,25 @@ use super::drawing::{Drawing, Form, Look, Order};
 use super::table::{Buckets, CURRENT, ChartTable, Line};
 use crate::part::block;
 use crate::part::chart::SERIES_MAX;
-use crate::part::pivot::POINTS_MAX;
 use crate::part::source::in_explore;
-use crate::part::window::{overlapping, seconds_covered};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
 use metlog_model::table::Table;
-use metlog_model::time::SECOND;
-use metlog_reports::chart::{Column, EVERY_MIN, Metric, ROWS_MAX, Statistic};
+use metlog_reports::chart::{Column, Metric, ROWS_MAX, Statistic};
 use metlog_reports::number::with_unit;
 use metlog_reports::period::Shift;
 use metlog_reports::range::Range;
+use metlog_reports::window::overlapping;
 use serde::Deserialize;
 use std::collections::{BTreeSet, HashMap};
 
-/// Buckets per chart.
-const BUCKETS: i64 = 120;
-
-/// What a row of [`Metric::page_sql`] has besides its values.
+/// What a row of [`Metric::sql`] has besides its values.
 #[derive(Deserialize)]
 struct Point {
     series: String,
     time: Option<i64>,
-    window_seconds: Option<f64>,
-}
-
-/// The chosen length of a bucket, unless that makes too many.
-pub(crate) fn bucket_seconds(range: &Range, chosen: Option<i64>) -> i64 {
-    let chosen = chosen.filter(|every| (range.end - range.start) / SECOND / every <= POINTS_MAX as i64);
-    chosen.unwrap_or_else(|| range.bucket_seconds(BUCKETS).max(EVERY_MIN))
-}
-
-/// The seconds of a chart's buckets, unless it is shown as numbers.
-fn buckets_of(request: &RequestContext, metric: &Metric) -> Option<i64> {
-    (!metric.is_number).then(|| bucket_seconds(&request.range, metric.every))
 }
 
 /// `shift` leads to the previous period.
@@ -48,7 +31,7 @@ pub(super) async fn draw(
     look: &Look,
     shift: Shift,
 ) -> Result<Markup, ViewError> {
-    let every = buckets_of(request, metric);
+    let every = metric.buckets(&request.range);
     let has_ends = every.is_some() && look.form == Form::Auto;
     let of_range = async { if has_ends { read(request, metric, None, shift).await.map(Some) } else { Ok(None) } };
     let within = overlapping(&request.range, request.now);
@@ -110,7 +93,7 @@ async fn units(request: &RequestContext, metric: &Metric, within: &str) -> Resul
 
 /// The table for a file, which has no place to say that rows are missing.
 pub(super) async fn all(request: &RequestContext, metric: &Metric, shift: Shift) -> Result<ChartTable, ViewError> {
-    let (table, is_truncated) = read(request, metric, buckets_of(request, metric), shift).await?;
+    let (table, is_truncated) = read(request, metric, metric.buckets(&request.range), shift).await?;
     if is_truncated {
         return Err(ViewError::new(format!("The chart has {ROWS_MAX} points or more. Choose longer buckets.")));
     }
@@ -169,30 +152,15 @@ async fn read(
     Ok((table, is_truncated))
 }
 
-/// The points of one period, each with its statistics. A bucket that is still open has no rate, since its last window
-/// has yet to arrive.
+/// The points of one period, each with its statistics.
 async fn points(
     request: &RequestContext,
     metric: &Metric,
     range: &Range,
     every: Option<i64>,
 ) -> Result<Vec<(Point, Vec<Option<f64>>)>, ViewError> {
-    let calendar = request.calendar();
-    let sql = metric.page_sql(&overlapping(range, request.now), every.map(|seconds| (calendar, seconds)));
-    let rows = request.query(&sql).await?;
-    let mut points = Vec::from_iter(rows.parse::<Point>()?.into_iter().zip(rows.numbers(&metric.columns())));
-    if let Some(rate) = metric.statistics.iter().position(|statistic| *statistic == Statistic::Rate) {
-        for (point, values) in &mut points {
-            let bucket = match point.time.zip(every) {
-                Some((start, seconds)) => start..calendar.end(seconds, start),
-                None => i64::MIN..request.now,
-            };
-            let count = values[rate].filter(|_| bucket.end <= request.now);
-            let seconds = seconds_covered(range, bucket, point.window_seconds.unwrap_or_default());
-            values[rate] = count.map(|count| count / seconds);
-        }
-    }
-    Ok(points)
+    let rows = request.query_over(format!("{} limit {ROWS_MAX}", metric.sql(range, request.now, every)), range).await?;
+    Ok(rows.parse::<Point>()?.into_iter().zip(rows.numbers(&metric.columns())).collect())
 }
 
 /// Puts the lines with the largest sums first, and those with the same by their names.

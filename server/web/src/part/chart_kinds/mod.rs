@@ -8,20 +8,20 @@ mod funnel;
 mod grouped;
 mod groups;
 mod histogram;
-pub(crate) mod metric;
+mod metric;
 mod retention;
 mod scraped;
 mod table;
 
 pub(crate) use drawing::{Form, Look};
 
-use crate::part::save::described::with_its_range;
+use crate::part::save::described::{prepared, with_its_range};
 use crate::part::table::Table;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use maud::Markup;
 use metlog_reports::chart::{Description, Kind};
-use metlog_reports::statement::{Language, Prepared, Statement};
+use metlog_reports::statement::Prepared;
 
 const ONLY_STORED: &str = "Only stored spans count, not those that sampling dropped.";
 
@@ -35,9 +35,9 @@ pub(crate) async fn draw(request: &RequestContext, chart: &Description, look: &L
         Kind::Funnel(funnel) => funnel::draw(request, chart, funnel, shift).await,
         Kind::Retention(retention) => retention::draw(request, retention).await,
         Kind::Metric(metric) => metric::draw(request, metric, look, shift).await,
-        Kind::Scraped(metric) => scraped::draw(request, metric, &chart.statement(), &look.style).await,
+        Kind::Scraped(metric) => scraped::draw(request, chart, metric, &look.style, shift).await,
         Kind::List(_) | Kind::Exceptions(_) | Kind::Incidents(_) => {
-            let rows = request.run(&chart.statement().over(&request.range)).await?;
+            let rows = request.run(&prepared(request, chart)).await?;
             Ok(Table::new(&rows, chart.title()).show())
         }
     }
@@ -53,19 +53,16 @@ pub(crate) enum Numbers {
 pub(crate) async fn numbers(request: &RequestContext, chart: &Description) -> Result<Numbers, ViewError> {
     let shift = request.shift();
     let request = &with_its_range(request, chart);
-    let statement = match &chart.kind {
-        Kind::Grouped(chart) => {
-            let reader = groups::Reader { request, chart, shift };
-            // Without empty buckets to fill or periods to join, a table would only hold the rows in memory.
-            if chart.by.is_empty() || chart.has_previous {
-                return reader.all().await?.to_rows().map(Numbers::Read);
-            }
-            Statement { language: Language::Sql, text: reader.sql_of_all() }
+    let table = match &chart.kind {
+        Kind::Grouped(chart) if chart.by.is_empty() || chart.has_previous => {
+            groups::Reader { request, chart, shift }.all().await?
         }
-        Kind::Metric(metric) => return metric::all(request, metric, shift).await?.to_rows().map(Numbers::Read),
-        _ => chart.statement(),
+        Kind::Metric(metric) => metric::all(request, metric, shift).await?,
+        Kind::Scraped(metric) if metric.has_previous => scraped::read(request, chart, shift, true).await?.0,
+        // Without empty buckets to fill or periods to join, a table would only hold the rows in memory.
+        _ => return Ok(Numbers::Query(prepared(request, chart).into())),
     };
-    Ok(Numbers::Query(statement.over(&request.range).into()))
+    table.to_rows().map(Numbers::Read)
 }
 
 /// The [`numbers`] of a chart, in memory.

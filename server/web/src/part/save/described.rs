@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use metlog_read::filter::Filter;
 use metlog_reports::chart::{Description, Keys, Kind, Source};
 use metlog_reports::number::length;
+use metlog_reports::statement::Prepared;
 
 /// Precedes a description's keys in a report's form.
 pub(crate) const PREFIX: &str = "query.";
@@ -21,6 +22,11 @@ pub(crate) fn borrowed(fields: &[(String, String)]) -> Vec<(&str, &str)> {
 /// The request with the [time range that the chart reads](Description::range).
 pub(crate) fn with_its_range(request: &RequestContext, chart: &Description) -> RequestContext {
     RequestContext { range: chart.range(&request.range, request.calendar(), request.now), ..request.clone() }
+}
+
+/// The query for a chart's table, for a request that has [its range](with_its_range).
+pub(crate) fn prepared(request: &RequestContext, chart: &Description) -> Prepared {
+    chart.statement(&request.range, request.now).over(&request.range)
 }
 
 /// The URL of the page whose controls have these keys.
@@ -91,8 +97,9 @@ pub(crate) fn file(request: &RequestContext, chart: &Description, format: &str) 
 
 /// The links to its query in the editor, and to its numbers as a file.
 pub(crate) fn query_links(request: &RequestContext, chart: &Description) -> Markup {
-    let statement = chart.statement();
-    let in_editor = with_its_range(request, chart).link_with_range("/explore", &[statement.pair()]);
+    let read = with_its_range(request, chart);
+    let statement = chart.statement(&read.range, read.now);
+    let in_editor = read.link_with_range("/explore", &[statement.pair()]);
     html! {
         a href=(in_editor) { "Show " (statement.language.title()) }
         a href=(file(request, chart, "spreadsheet")) download { "CSV" }

@@ -2,6 +2,7 @@
 pub(crate) mod bar;
 pub(crate) mod complete;
 pub(crate) mod empty;
+pub(crate) mod trace_limits;
 pub(crate) mod typed;
 
 use crate::part::colour::severity_label;

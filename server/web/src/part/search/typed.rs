@@ -1,6 +1,6 @@
 //! What every search box does with typed text: it leads to the URL of the filter that the text is written out as, so
 //! that the box shows what is searched, and a URL means the same in every release.
-use super::complete;
+use super::{complete, trace_limits};
 use crate::request::{RequestContext, address, pairs};
 use crate::site::Site;
 use crate::text::visible;
@@ -35,6 +35,11 @@ pub(crate) async fn write_out(State(site): State<Site>, request: Request, next: 
     let Some(table) = table.filter(|_| request.method() == Method::GET) else { return next.run(request).await };
     parameters.retain(|(key, _)| key != TYPED);
     let (mut parts, _) = request.into_parts();
+    if parts.uri.path() == trace_limits::PATH {
+        let filter = parameters.iter_mut().find(|(key, _)| key == "filter");
+        let limits = filter.map(|(_, text)| trace_limits::take(text));
+        parameters.extend(limits.unwrap_or_default());
+    }
     let mut known = Vec::new();
     if parameters.iter().any(|(key, text)| is_box(key) && has_short_names(table, text))
         && let Ok(request) = RequestContext::from_request_parts(&mut parts, &site).await

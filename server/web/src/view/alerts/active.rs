@@ -18,6 +18,14 @@ fn order(phase: Phase) -> u8 {
     }
 }
 
+/// True if an alert fires that nobody has silenced, or notifications are not delivered.
+pub(crate) fn needs_attention(request: &RequestContext, alerts: &Alerts) -> bool {
+    let seen = alerts.snapshot_for(&request.rights);
+    let mut all = seen.iter().flat_map(|(_, state, _)| state.alerts.values());
+    all.any(|tracked| tracked.alert.phase == Phase::Firing && tracked.is_silenced != Some(true))
+        || (alerts.webhook_error().is_some() && !request.rights.is_restricted())
+}
+
 /// The card; empty if there are no rules.
 pub(crate) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
     let seen = alerts.snapshot_for(&request.rights);

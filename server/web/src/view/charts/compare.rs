@@ -76,7 +76,7 @@ async fn table(request: &RequestContext, source: Source) -> Result<Markup, ViewE
                 th scope="col" { "value" }
                 th.n scope="col" { "selected" }
                 th.n scope="col" { "the rest" }
-                th scope="col" {}
+                td {}
             } }
             tbody { @for it in &listed { tr {
                 th scope="row" { (visible(&it.key)) }

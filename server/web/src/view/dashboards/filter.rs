@@ -27,7 +27,7 @@ pub(super) fn apply(request: &RequestContext, filled: &mut Filled) -> Result<boo
     let Some(typed) = request.get(NAME).filter(|typed| !typed.trim().is_empty()) else { return Ok(true) };
     let Some(chart) = &filled.query.chart else { return Ok(false) };
     let Some(chart) = chart.narrowed(typed)? else { return Ok(false) };
-    filled.query = ReportQuery { statement: chart.statement(), chart: Some(chart) };
+    filled.query = ReportQuery { statement: chart.outline(), chart: Some(chart) };
     filled.differs_from_report = true;
     Ok(true)
 }

@@ -1,6 +1,7 @@
 //! The cards of a dashboard's panels.
 use super::variables::Variables;
 use super::{arrange, filter};
+use crate::part::block;
 use crate::part::save::described::{self, borrowed};
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -70,8 +71,7 @@ impl Panels<'_> {
             true => arrange::tools(&request, panel, Some(&report)),
             false => html! {
                 a.note.open href=(link) { "Open" span.sr { " " (title) } }
-                // While this is open, the style sheet shows the chart's table, links and footnotes.
-                details.extras { summary title="Data and notes" { "⋯" span.sr { " Data and notes of " (title) } } }
+                (block::extras(&title))
             },
         };
         let beside = html! {

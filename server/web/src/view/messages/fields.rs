@@ -35,6 +35,10 @@ async fn lists(request: &RequestContext, search: &Search) -> Markup {
     );
     // Each message has one service, so their total is that of the messages.
     let is_sample = !services.as_ref().is_ok_and(|all| !all.is_cut && all.total <= SAMPLE);
+    let fields = fields.map(|(mut fields, count)| {
+        fields.sort_by_key(|field| is_added_by_library(&field.column));
+        (fields, count)
+    });
     let exact = |facet: &Facet| list_of(request, search, facet, false);
     let parts = [
         services.map(|services| exact(&services)),
@@ -50,6 +54,12 @@ async fn lists(request: &RequestContext, search: &Search) -> Markup {
         tokens.map(|tokens| html! { @if tokens.distinct > 0 { (exact(&tokens)) } }),
     ];
     html! { @for part in parts { (part.unwrap_or_else(|error| block::error(&error))) } }
+}
+
+/// True for a field that clients add by themselves. The reader's own fields are listed before such fields.
+fn is_added_by_library(column: &str) -> bool {
+    let key = column.strip_prefix("fields.").unwrap_or(column);
+    ["trace_id", "span_id"].contains(&key) || ["service.", "exception."].iter().any(|start| key.starts_with(start))
 }
 
 /// A count, with a plus if there may be more.

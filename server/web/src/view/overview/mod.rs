@@ -14,6 +14,7 @@ mod state;
 mod volume;
 mod warehouse;
 
+use super::alerts::active;
 use super::exceptions;
 use super::services::Health;
 use crate::cell::time;
@@ -81,11 +82,14 @@ async fn show(library: Library, request: RequestContext, headers: HeaderMap) -> 
         return page;
     };
     let recent = html! { span.note { "Worst first. Numbers are of the last five minutes, or since a change." } };
+    let alerts = request.site.alerts.as_ref();
+    let mut alert_card = alerts.map(|alerts| active::card(&request, alerts)).unwrap_or_default();
+    if alerts.is_some_and(|alerts| active::needs_attention(&request, alerts)) {
+        page.now(std::mem::take(&mut alert_card));
+    }
     page.card("Services", recent, health.clone().services());
     page.when_ready(health.clone().dependencies());
-    if let Some(alerts) = &request.site.alerts {
-        page.now(super::alerts::active::card(&request, alerts));
-    }
+    page.now(alert_card);
     page.begin("grid pairs");
     let new = html! { span.note { "Not seen in the period before, or regressed. " a href=(request.link(exceptions::PATH, &[])) { "All" } } };
     page.card("New exceptions", new, exceptions::news::card(by_whole_minutes(&request), library));

@@ -160,6 +160,8 @@ impl Banner {
         let Banner { request, state: Some(state), wrong } = self else { return html! {} };
         let link = |place: &str| request.link(if place == ALERTS { "/alerts" } else { super::PIPELINE }, &[]) + place;
         let is_overview = request.path != super::PIPELINE;
+        // The overview has the card of active alerts, which would say the same.
+        let wrong: &[Wrong] = if is_overview && !self.is_urgent() { &[] } else { wrong };
         let nothing_lost = "Every message is accounted for, and nothing was lost.";
         let (class, word, sentence) = match state {
             State::Good if are_services_well => ("state good", "Good", nothing_lost),
@@ -167,6 +169,7 @@ impl Banner {
             State::Attention if self.is_urgent() => {
                 ("state warn", "Attention", "Messages are being accepted, but something needs attention:")
             }
+            State::Attention if is_overview => ("state", "Intake", nothing_lost),
             State::Attention => ("state warn", "Attention", "Nothing was lost, but alerts need attention:"),
             State::Losing => ("state bad", "Losing", "Messages are being lost now:"),
         };

@@ -40,7 +40,7 @@ impl Typed {
         let chart = report.description.as_ref().map(|template| template.fill(single, lists)).transpose()?;
         let chart = chart.map(|chart| as_chart_type(chart, report)).transpose()?;
         let statement = match &chart {
-            Some(chart) => chart.statement(),
+            Some(chart) => chart.outline(),
             None => metlog_reports::lists::fill(&report.query.with(single), lists),
         };
         Ok(ReportQuery { statement, chart })

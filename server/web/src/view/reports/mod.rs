@@ -163,9 +163,12 @@ fn origin(request: &RequestContext, report: &Report) -> Markup {
 /// Actions on the report and its result. The time range carries over to Explore as a range.
 fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &ReportQuery) -> Markup {
     let chart = query.chart.as_ref();
-    let query = alert::with_its_buckets(report, &query.statement, &request.range);
     let read = chart.map(|chart| described::with_its_range(request, chart));
     let read = read.as_ref().unwrap_or(request);
+    let query = match chart {
+        Some(chart) => chart.statement(&read.range, read.now),
+        None => alert::with_its_buckets(report, &query.statement, &request.range),
+    };
     let file = |format: &str| match chart {
         Some(chart) => described::file(request, chart, format),
         None => request.link_with_range("/explore/export", &[("format", format), query.pair()]),

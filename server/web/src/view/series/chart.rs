@@ -82,9 +82,6 @@ async fn one(request: &RequestContext, choice: &Choice, keys: &Keys) -> Result<M
                 (described::query_links(request, &shown))
             }
         }
-        @if chart.keys.kind() == "scraped" && request.get("show").or(request.get("previous")).is_some() {
-            p.note { "A scraped metric is shown only over time, and without the previous period." }
-        }
         (drawn)
     } })
 }

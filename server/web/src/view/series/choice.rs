@@ -1,6 +1,5 @@
 //! The selection in the view's URL: names, statistics, grouping and resolution.
 use super::PATH;
-use crate::part::chart_kinds::metric::bucket_seconds;
 use crate::part::search::{bar, typed};
 use crate::request::{RequestContext, address};
 use crate::text::{visible, visible_plain};
@@ -8,7 +7,7 @@ use maud::{Markup, html};
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, FilterError};
 use metlog_reports::calendar::{MONTH_SECONDS, WEEK_SECONDS};
-use metlog_reports::chart::{Keys, Statistic};
+use metlog_reports::chart::{Keys, Metric, Statistic};
 use metlog_reports::number::length;
 use std::collections::BTreeSet;
 
@@ -65,7 +64,7 @@ impl Choice {
             error,
             names: request.all("name").take(NAMES_MAX).map(str::to_owned).collect(),
             statistics,
-            every: bucket_seconds(&request.range, every),
+            every: Metric::bucket_seconds(&request.range, every),
             is_filled: request.get("gaps") == Some("zero"),
             under: request.get("under").unwrap_or_default().to_owned(),
         }

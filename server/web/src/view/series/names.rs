@@ -1,12 +1,12 @@
 //! Reads which metrics there are, whether sent or scraped, and which tags they have.
 use super::choice::Choice;
-use crate::part::window::overlapping;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_reports::chart::scraped_names;
+use metlog_reports::window::overlapping;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 

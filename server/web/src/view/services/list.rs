@@ -1,17 +1,22 @@
 //! All services that sent something in the time range or the period before, busiest first.
 mod read;
+pub(super) mod table;
 
-use super::service::Service;
-use super::summary::{Summary, TITLES};
+use super::service::{Service, Source};
+use super::summary::Summary;
 use super::totals::Totals;
 use crate::part::block;
+use crate::part::measure::Measure;
 use crate::request::RequestContext;
 use crate::view::page::Page;
 use maud::{Markup, html};
+use read::Courses;
 use std::collections::BTreeMap;
 
 /// So many of the busiest services are listed, and up to as many others that have errors.
 const SERVICES_MAX: usize = 200;
+/// The headings after those of the charted numbers.
+const HEADINGS: [&str; 4] = ["error messages", "messages", "requests", "requests from"];
 
 pub(super) fn page(request: RequestContext) -> Page {
     let mut page = request.page("Services");
@@ -25,7 +30,10 @@ pub(super) fn page(request: RequestContext) -> Page {
     });
     let note = html! { span.note { "Changes are from the previous period." } };
     let elsewhere = crate::part::search::empty::with_pasted_id(request.clone(), "find");
-    page.card("All services", note, async move { Ok(table(&request, read::summaries(&request).await?)) });
+    page.card("All services", note, async move {
+        let (services, courses) = read::summaries(&request).await?;
+        Ok(tables(&request, services, &courses))
+    });
     page.if_empty(elsewhere);
     page
 }
@@ -35,7 +43,23 @@ fn present(summary: &Summary) -> impl Iterator<Item = Totals> {
     summary.requests.iter().map(|requests| requests.totals).chain(summary.messages).map(|totals| totals[0])
 }
 
-fn table(request: &RequestContext, services: BTreeMap<String, Summary>) -> Markup {
+fn row(service: &Service, summary: &Summary, courses: &Courses) -> Markup {
+    let [requests, rate, error_rate, p95, _, messages, errors] = summary.measures(service);
+    let cell = |measure: Option<Measure>| measure.map_or_else(table::unknown, |measure| measure.cell());
+    let is_traced = summary.requests.as_ref().is_some_and(|requests| requests.source == Source::Spans);
+    let charted = courses.get(&service.name).filter(|_| is_traced);
+    html! { tr {
+        th scope="row" { (service.link()) }
+        @for (at, measure) in [error_rate, p95, rate].into_iter().enumerate() {
+            (table::course(table::CHARTED[at], charted.map(|all| all[at].as_slice()).unwrap_or_default()))
+            (cell(measure))
+        }
+        @for measure in [errors, messages, requests] { (cell(measure)) }
+        td.note { @if let Some(requests) = &summary.requests { (requests.source()) } }
+    } }
+}
+
+fn tables(request: &RequestContext, services: BTreeMap<String, Summary>, courses: &Courses) -> Markup {
     let wanted = request.get("find").unwrap_or_default().to_lowercase();
     let mut services: Vec<_> = services.into_iter().filter(|(name, _)| name.to_lowercase().contains(&wanted)).collect();
     if services.is_empty() {
@@ -54,26 +78,17 @@ fn table(request: &RequestContext, services: BTreeMap<String, Summary>) -> Marku
     services.extend(quieter.into_iter().take(SERVICES_MAX));
     let rows = |are_prefixes: bool| {
         let listed = services.iter().filter(|(_, summary)| summary.is_prefix == are_prefixes);
-        let rows = html! { @for (name, summary) in listed {
-            @let service = Service::new(request, name);
-            tr {
-                th scope="row" { (service.link()) }
-                @for measure in summary.measures(&service) {
-                    @match measure { Some(measure) => (measure.cell()), None => td.n { span.null { "–" } " " span.change {} } }
-                }
-                td.note { @if let Some(requests) = &summary.requests { (requests.source()) } }
-            }
-        } };
+        let rows = html! { @for (name, summary) in listed { (row(&Service::new(request, name), summary, courses)) } };
         Some(rows).filter(|rows| !rows.0.is_empty())
     };
     html! {
-        @if let Some(rows) = rows(false) { (super::table("Services", &["service"], &TITLES, &["requests from"], rows)) }
+        @if let Some(rows) = rows(false) { (table::show("Services", ["service", "request rate"], &HEADINGS, rows)) }
         @if let Some(rows) = rows(true) {
             p.note {
                 "These metrics name no service, so they are listed by the start of their names. To give them to one, add "
                 code { "[[services]]" } " to the configuration, or set the client's statsd prefix."
             }
-            (super::table("Metrics without a service", &["prefix"], &TITLES, &["requests from"], rows))
+            (table::show("Metrics without a service", ["prefix", "request rate"], &HEADINGS, rows))
         }
         @if services.len() < found {
             p.banner.warn {

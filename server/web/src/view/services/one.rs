@@ -100,9 +100,9 @@ pub(super) fn page(service: Service) -> Page {
     );
     // A service that sends only events leads with its users, and a traced one with its requests.
     page.if_any(USERS, users_if(data.clone(), false));
+    trends::cards(&mut page, &data);
     page.when_ready(versions::card(service.clone()));
     page.if_any("Most frequent errors", errors::of_messages(data.clone()));
-    trends::cards(&mut page, &data);
     page.when_ready(runtime::card(service.clone()));
     page.if_any("Routes", tables::routes(data.clone()));
     page.if_any("Failed spans", errors::of_spans(data.clone()));

@@ -1,12 +1,12 @@
 //! The rows of a service, as filters and as links to the views that show them. [`metlog_read::service`] defines them.
 use crate::part::measure::{self, Periods};
-use crate::part::window;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, term};
 use metlog_reports::range::Range;
+use metlog_reports::window;
 
 pub(super) use metlog_incidents::Source;
 pub(super) use metlog_incidents::requests::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS};

@@ -1,4 +1,4 @@
-//! A service's traffic, errors and latency: the columns of the list, and the tiles of its own page.
+//! A service's traffic, errors and latency: the numbers of the list, and the tiles of its own page.
 //!
 //! *Error rate* always means the share of requests that failed. Messages are only counted.
 use super::service::{ERRORS, Service, Source};

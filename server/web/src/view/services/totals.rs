@@ -3,7 +3,6 @@ use super::access_log;
 use super::service::{ERRORS, filter};
 use crate::part::durations::{self, PERCENTILES};
 use crate::part::measure::Periods;
-use crate::part::window;
 use crate::query::ViewError;
 use crate::query::periods::over;
 use crate::request::RequestContext;
@@ -12,6 +11,7 @@ use metlog_incidents::figures::percent_of;
 use metlog_model::table::Table;
 use metlog_reports::calendar::Calendar;
 use metlog_reports::range::Range;
+use metlog_reports::window;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 

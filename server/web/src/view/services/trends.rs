@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 /// Points per chart.
 const BUCKETS: i64 = 60;
 
-fn bucket_seconds(request: &RequestContext) -> i64 {
+pub(super) fn bucket_seconds(request: &RequestContext) -> i64 {
     match request.range.bucket_seconds(BUCKETS) {
         // Shorter buckets than statsd's usual window would be empty.
         ..10 => 10,
@@ -104,7 +104,11 @@ pub(super) fn cards(page: &mut Page, data: &Data) {
             let series = if series.iter().all(|link| *link == all) { Vec::new() } else { series };
             let offers = offer::of_chart(&service, buckets.source.as_ref(), subject, title)?;
             let note = note(&service, buckets.source.as_ref(), subject, &chart).await?;
-            Ok(html! { (chart.show_all(current, &Links { bucket, all, series })) (note) (offers) })
+            // Only a count is too low in a bucket that the range cuts.
+            let request = &service.request;
+            let cut = block::cut_ends(request, request.range.start, &chart.times, bucket_seconds(request));
+            let cut = cut.map(|is_cut| is_cut && subject == Subject::ErrorMessages);
+            Ok(html! { (chart.show_buckets(current, &Links { bucket, all, series }, &[], cut)) (note) (offers) })
         });
     }
     page.end();

@@ -58,19 +58,24 @@ fn with(request: &RequestContext, path: &str, changes: &[(&str, &str)]) -> Strin
     crate::request::address(path, kept.chain(changes.iter().copied()))
 }
 
+/// The URL's limits on a span's duration, as terms of a filter.
+fn duration_terms(request: &RequestContext) -> impl Iterator<Item = String> {
+    [("min", ">="), ("max", "<=")].into_iter().filter_map(|(key, sign)| {
+        Some(format!("duration_nanos{sign}{}", metlog_traces::jaeger::duration(request.get(key)?).ok()?))
+    })
+}
+
 /// The search in the URL as two filters: for its service and operation, and for its other conditions on spans.
 fn searched(request: &RequestContext) -> [String; 2] {
     let service =
         request.get("service").map(|name| term("service", "=", if name == shown_service("") { "" } else { name }));
     let among = service.into_iter().chain(request.get("operation").map(|name| term("name", "=", name)));
-    let nanos = |key: &str| metlog_traces::jaeger::duration(request.get(key)?).ok();
     let selected = [
         request.get("filter").map(str::to_owned),
         request.get("errors").map(|_| "status=error or attributes.error=true".to_owned()),
-        nanos("min").map(|nanos| format!("duration_nanos>={nanos}")),
-        nanos("max").map(|nanos| format!("duration_nanos<={nanos}")),
     ];
-    [request.get("base").map_or_else(|| all_of(among), str::to_owned), all_of(selected.into_iter().flatten())]
+    let selected = selected.into_iter().flatten().chain(duration_terms(request));
+    [request.get("base").map_or_else(|| all_of(among), str::to_owned), all_of(selected)]
 }
 
 /// This view's tabs. Those that take a search keep it.
@@ -80,7 +85,7 @@ pub(super) fn tabs(request: &RequestContext) -> Markup {
     let tabs = [
         ("/traces", "Search", vec![("filter", whole.as_str())]),
         ("/traces/chart", "Chart", vec![("filter", whole.as_str())]),
-        ("/traces/services", "Services", Vec::new()),
+        ("/traces/services", "Operations", Vec::new()),
         ("/traces/map", "Map", Vec::new()),
         // Compare sets the spans that were searched for against the others of their service and operation.
         ("/traces/compare", "Compare", vec![("base", among.as_str()), ("filter", selected.as_str())]),

@@ -1,4 +1,4 @@
-//! Rate, errors and durations: one row per service, or per operation of a service, and their trends.
+//! Rate, errors and durations: their trends by service, or a table and trends of one service's operations.
 mod read;
 
 use super::{colour, format, tabs};
@@ -19,11 +19,14 @@ const BUCKETS: i64 = 60;
 
 pub(super) async fn show(request: RequestContext) -> Page {
     let service = request.get("service").map(str::to_owned);
-    let title = service.as_ref().map_or_else(|| "Services".to_owned(), |service| format!("Service {service}"));
+    let title = service.as_ref().map_or_else(|| "Operations".to_owned(), |name| format!("Operations of {name}"));
     let mut page = request.page(title);
     page.now(tabs(&request));
     let asking = request.clone();
-    page.later(if service.is_some() { "Operations" } else { "Services" }, async move { table(&asking).await });
+    match service {
+        Some(_) => page.later("Operations", async move { table(&asking).await }),
+        None => page.later("Choose a service", async move { services(&asking).await }),
+    }
     page.begin("grid three");
     for (title, value, unit) in read::TRENDS {
         let asking = request.clone();
@@ -33,35 +36,61 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page
 }
 
-async fn table(request: &RequestContext) -> Result<Markup, ViewError> {
-    let column = if request.get("service").is_some() { "name" } else { "service" };
-    let rows = read::totals(request, column).await?;
-    let totals: Vec<Totals> = rows.parse()?;
-    let is_all = request.get("kinds") == Some("all");
-    let switch = html! {
-        p.note {
-            @if is_all { "Counting all spans. " a href=(request.here_with(&[("kinds", "")])) { "Server and consumer spans only" } }
-            @else { "Counting server and consumer spans. " a href=(request.here_with(&[("kinds", "all")])) { "All spans" } }
-            @if is_scaled(request) { " · Counts and rates are estimates, scaled by sampling probability. " a href=(request.here_with(&[("scaled", "")])) { "Count stored spans" } }
-            @else { " · Stored spans are counted; percentiles are weighted by sampling. " a href=(request.here_with(&[("scaled", "on")])) { "Scale by sampling probability" } }
-            @if request.get("service").is_some() { " · " a href=(request.link("/traces/services", &[])) { "All services" } }
+/// Says which spans are counted, with links to count others.
+fn switch(request: &RequestContext) -> Markup {
+    let link = |key: &str, value: &str, label: &str| html! { a href=(request.here_with(&[(key, value)])) { (label) } };
+    html! { p.note {
+        @if request.get("kinds") == Some("all") {
+            "Counting all spans. " (link("kinds", "", "Server and consumer spans only"))
+        } @else { "Counting server and consumer spans. " (link("kinds", "all", "All spans")) }
+        @if is_scaled(request) {
+            " · Counts and rates are estimates, scaled by sampling probability. "
+            (link("scaled", "", "Count stored spans"))
+        } @else {
+            " · Stored spans are counted; percentiles are weighted by sampling. "
+            (link("scaled", "on", "Scale by sampling probability"))
         }
-    };
+        @if request.get("service").is_some() { " · " (link("service", "", "All services")) }
+    } }
+}
+
+/// Links to the operations of each service. Services has the table of their numbers.
+async fn services(request: &RequestContext) -> Result<Markup, ViewError> {
+    let names = read::services(request).await?;
+    Ok(html! {
+        @if names.is_empty() { (block::empty("No spans in this time range.", "")) }
+        p.chips {
+            @for name in names.iter().filter(|name| !name.is_empty()) {
+                a href=(request.here_with(&[("service", name)])) {
+                    span class={ "service " (colour(name)) } { (visible(name)) }
+                }
+            }
+            a.watch href=(request.link("/services", &[])) { "The table of services" }
+        }
+        (switch(request))
+    })
+}
+
+async fn table(request: &RequestContext) -> Result<Markup, ViewError> {
+    let rows = read::totals(request).await?;
+    let totals: Vec<Totals> = rows.parse()?;
     if rows.is_empty() {
-        return Ok(html! { (switch) (block::empty("No spans in this time range.", "")) });
+        return Ok(html! { (switch(request)) (block::empty("No spans in this time range.", "")) });
     }
     let seconds = ((request.range.end - request.range.start) as f64 / 1e6).max(1.0);
     Ok(html! {
         (block::partial(rows.partial.as_deref()))
-        (switch)
+        (switch(request))
         div.scroll tabindex="0" role="region" aria-label="Rate, errors, durations" { table.data {
-            thead { tr { th scope="col" { (if column == "name" { "operation" } else { "service" }) } th.n scope="col" { "spans" } th.n scope="col" { "/s" } th.n scope="col" { "error rate" } th.n scope="col" { "p50" } th.n scope="col" { "p95" } th.n scope="col" { "p99" } th.n scope="col" title="Share of spans that report their sampling probability" { "probability known" } th scope="col" {} } }
+            thead { tr {
+                th scope="col" { "operation" }
+                @for heading in ["spans", "/s", "error rate", "p50", "p95", "p99"] { th.n scope="col" { (heading) } }
+                th.n scope="col" title="Share of spans that report their sampling probability" { "probability known" }
+                td {}
+            } }
             tbody { @for Totals { what: name, calls, errors, p50, p95, p99, sampled, stored } in totals {
                 tr {
-                    th scope="row" {
-                        @if column == "service" { a href=(request.link("/traces/services", &[("service", &name)])) { span class={ "service " (colour(&name)) } { (visible(&name)) } } }
-                        @else { (visible(&name)) }
-                    }
+                    th scope="row" { (visible(&name)) }
                     td.n { (grouped(calls)) }
                     td.n { (rate(calls as f64 / seconds)) }
                     td.n { @if errors > 0 { span.badge.bad { (format::percent(errors, calls)) } } @else { "0 %" } }
@@ -70,19 +99,16 @@ async fn table(request: &RequestContext) -> Result<Markup, ViewError> {
                         None => { span.null { "–" } }
                     } } }
                     td.n { (format::percent(sampled, stored)) }
-                    td { a href=(traces_of(request, column, &name)) { "traces" } }
+                    td { a href=(traces_of(request, &name)) { "traces" } }
                 }
             } }
         } }
     })
 }
 
-fn traces_of(request: &RequestContext, column: &str, name: &str) -> String {
+fn traces_of(request: &RequestContext, operation: &str) -> String {
     let service = request.get("service").unwrap_or_default();
-    match column {
-        "name" => request.link("/traces", &[("service", service), ("operation", name), ("sort", "longest")]),
-        _ => request.link("/traces", &[("service", name), ("sort", "longest")]),
-    }
+    request.link("/traces", &[("service", service), ("operation", operation), ("sort", "longest")])
 }
 
 async fn course(request: &RequestContext, title: &str, value: &str, unit: &str) -> Result<Markup, ViewError> {

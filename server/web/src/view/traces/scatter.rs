@@ -5,7 +5,7 @@ use crate::text::visible_plain;
 use maud::{Markup, html};
 
 const WIDTH: f64 = 1_000.0;
-const HEIGHT: f64 = 160.0;
+const HEIGHT: f64 = 110.0;
 /// Room for the labels at the left, and at the edges.
 const LEFT: f64 = 64.0;
 const EDGE: f64 = 8.0;

@@ -1,13 +1,13 @@
 //! Search: a form with its state in the URL, a scatter plot of the matches, and results as traces or spans, sorted
 //! across all matches.
-use super::{colour, format, scatter, searched, tabs, traces, with};
+use super::{colour, duration_terms, format, scatter, searched, tabs, traces, with};
 use crate::cell::time;
 use crate::part::bars::track;
 use crate::part::block;
 use crate::part::chart_kinds::{Look, controls, draw};
 use crate::part::save::described;
 use crate::part::search::empty::Searched;
-use crate::part::search::{bar, typed};
+use crate::part::search::{bar, trace_limits, typed};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -32,13 +32,6 @@ const SERVICES_MAX: usize = 6;
 
 /// The ID of the query bar's form. The controls that need a query arrive later, and join it by that.
 const FORM: &str = "query";
-/// The parameters that limit durations, with their labels and examples.
-const DURATIONS: [(&str, &str, &str); 4] = [
-    ("min", "Min span duration", "100ms"),
-    ("max", "Max span duration", "2s"),
-    ("tracemin", "Min trace duration", "1s"),
-    ("tracemax", "Max trace duration", ""),
-];
 
 /// Labels for the sort orders.
 const ORDERS: [(Order, &str); 6] = [
@@ -90,14 +83,20 @@ pub(super) fn wanted(request: &RequestContext) -> Result<Search, ViewError> {
     })
 }
 
+/// What the query bar shows: the filter, and the limits on durations that the URL has beside it.
+fn typed_search(request: &RequestContext) -> String {
+    let filter = request.get("filter").map(str::to_owned);
+    all_of(filter.into_iter().chain(duration_terms(request)).chain(trace_limits::typed(request)))
+}
+
 pub(super) async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Traces");
     page.script("traces.js");
     page.now(html! {
         (tabs(&request))
         form.search id=(FORM) method="get" action="/traces" role="search" {
-            @let example = "a trace ID, words, error:true, duration>500ms, http.route:/cart*";
-            (bar::show("filter", request.get("filter").unwrap_or_default(), example, None))
+            @let example = "a trace ID, words, error:true, duration>500ms, trace.duration>2s";
+            (bar::show("filter", &typed_search(&request), example, None))
             (controls::frame(&request))
             (typed::marker(Table::Spans))
         }
@@ -116,7 +115,8 @@ pub(super) async fn show(request: RequestContext) -> Page {
     }
     if let Some(chart) = whole_range(&request) {
         let asking = request.clone();
-        page.later("Matching spans", async move { draw(&asking, &chart, &Look::default()).await });
+        let title = "Matching spans";
+        page.card(title, block::extras(title), async move { draw(&asking, &chart, &Look::default()).await });
     }
     page.end();
     page.now(html! {
@@ -173,16 +173,7 @@ async fn form(request: &RequestContext) -> Result<Markup, ViewError> {
                 input type="checkbox" name="errors" form=(FORM) value="1" checked[has_errors] data-submits;
                 "errors only"
             }
-            div.actions {
-                a.button href=(request.link("/traces", &[])) { "Clear" }
-                (save_links(request))
-            }
-            details.help open[DURATIONS.iter().any(|(name, ..)| request.get(name).is_some())] {
-                summary { "Durations" }
-                div.find-traces { @for (name, label, example) in DURATIONS {
-                    label { (label) input name=(name) form=(FORM) value=(value(name)) placeholder=(example) size="8"; }
-                } }
-            }
+            span.files { (save_links(request)) a href=(request.link("/traces", &[])) { "Clear" } }
         }
         (typed::hint(request, Table::Spans, "filter"))
         div.saved hidden { h3 { "Saved searches" } ul {} }

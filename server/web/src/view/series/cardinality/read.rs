@@ -1,9 +1,9 @@
 //! Counts the series of each name and the values of each tag, in the time range and the period before.
 use crate::part::measure::pinned;
-use crate::part::window::overlapping;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use metlog_reports::range::timestamp;
+use metlog_reports::window::overlapping;
 use serde::Deserialize;
 
 /// Maximum rows per table.

@@ -1,8 +1,8 @@
 //! A row for each service and dependency, the worst first: its state, and its last minutes beside its usual level.
+use super::super::list::table::{CHARTED, course, show, unknown};
 use super::super::service::{ERRORS, Service};
 use super::sentence::{badge, clock};
 use crate::part::measure::{Measure, Periods, Unit, pinned};
-use crate::part::spark::spark;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::traces::peers;
@@ -120,25 +120,22 @@ impl<'l> Line<'l> {
     fn cells(&self, links: [Option<Periods<String>>; 3]) -> Markup {
         let (usual, seconds) = self.usual(&self.minutes);
         let points = self.points();
-        let values: [(&str, Unit, Value); 3] = [
-            ("errors", Unit::Percent, |figures, _| figures.error_percent()),
-            ("p95", Unit::Milliseconds, |figures, _| figures.p95()),
-            ("rate", Unit::PerSecond, |figures, seconds| (seconds > 0.0).then(|| figures.count / seconds)),
+        let values: [(Unit, Value); 3] = [
+            (Unit::Percent, |figures, _| figures.error_percent()),
+            (Unit::Milliseconds, |figures, _| figures.p95()),
+            (Unit::PerSecond, |figures, seconds| (seconds > 0.0).then(|| figures.count / seconds)),
         ];
-        html! { @for ((name, unit, value), links) in values.into_iter().zip(links) {
+        html! { @for ((name, (unit, value)), links) in CHARTED.into_iter().zip(values).zip(links) {
             @match links.filter(|_| !self.minutes.is_empty()) {
                 Some(links) => {
                     // The rate of a minute that has just begun would be wild.
                     @let shown = points.iter().filter(|(_, seconds)| unit != Unit::PerSecond || *seconds >= 45.0);
                     @let line = shown.map(|(figures, seconds)| value(figures, *seconds).unwrap_or(f64::NAN));
-                    @let is_flat = line.clone().all(|value| value == 0.0 || value.is_nan());
-                    td class={ "course " (if is_flat { "flat" } else { name }) } {
-                        (spark(&Vec::from_iter(line), &format!("{name} over time")))
-                    }
+                    (course(name, &Vec::from_iter(line)))
                     @let values = [value(&self.recent, self.recent_seconds()), value(&usual, seconds)];
                     (Measure { unit, values, links }.cell_with_usual())
                 }
-                None => { td.course {} (unknown()) }
+                None => { (course(name, &[])) (unknown()) }
             }
         } }
     }
@@ -179,10 +176,6 @@ impl<'l> Line<'l> {
     }
 }
 
-fn unknown() -> Markup {
-    html! { td.n { span.null { "–" } " " span.usual {} } }
-}
-
 /// `headings` are of the first column, the rate and the last column. Rows that are left out are at `rest`.
 fn table(request: &RequestContext, report: &Report, are_services: bool, headings: [&str; 3], rest: &str) -> Markup {
     let nodes = report.episodes.iter().filter(|(node, _)| matches!(node, Node::Service(_)) == are_services);
@@ -191,18 +184,12 @@ fn table(request: &RequestContext, report: &Report, are_services: bool, headings
     let troubled = lines.iter().filter(|line| !line.lasting().is_empty()).count();
     let more = lines.split_off(troubled.clamp(ROWS_MAX, TROUBLED_MAX).min(lines.len())).len();
     let [first, rate, last] = headings;
+    let rows = html! { @for line in &lines { @match line.node {
+        Node::Service(name) => (line.of_service(name)),
+        Node::Peer(at) => (line.of_peer(*at)),
+    } } };
     html! {
-        div.scroll tabindex="0" role="region" aria-label={ "Each " (first) ", worst first" } { table.data.health {
-            thead { tr {
-                th scope="col" { (first) }
-                @for heading in ["error rate", "p95", rate] { th scope="col" colspan="2" { (heading) } }
-                th scope="col" { (last) }
-            } }
-            tbody { @for line in &lines { @match line.node {
-                Node::Service(name) => (line.of_service(name)),
-                Node::Peer(at) => (line.of_peer(*at)),
-            } } }
-        } }
+        (show(&format!("Each {first}, worst first"), [first, rate], &[last], rows))
         @if more > 0 { p.note { a href=(request.link(rest, &[])) {
             @if are_services { (counted(more as u64, "more service")) } @else { (more) " more on the map" }
         } } }

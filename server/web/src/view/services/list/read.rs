@@ -1,18 +1,22 @@
 //! Finds all services, and the totals of each.
+use crate::part::durations;
 use crate::part::measure::periods;
-use crate::part::window;
+use crate::query::periods::over;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use crate::view::services::activity::Activity;
-use crate::view::services::service::{REQUESTS, Source};
+use crate::view::services::service::{REQUESTS, Source, filter};
 use crate::view::services::summary::{Requests, Summary};
 use crate::view::services::totals::{ByName, Group, Rows, of_sketches};
+use crate::view::services::trends;
 use futures::try_join;
 use metlog_incidents::activity::Sender;
 use metlog_incidents::conventions::has_failed_sql;
+use metlog_model::table::Table;
 use metlog_model::window::LOSS_COUNTERS;
 use metlog_read::service::{OF_MESSAGE, OWNER_TAGS, prefixes, rules};
 use metlog_reports::range::Range;
+use metlog_reports::window;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
@@ -31,22 +35,62 @@ struct Owned {
     has_untagged: bool,
 }
 
-pub(super) async fn summaries(request: &RequestContext) -> Result<BTreeMap<String, Summary>, ViewError> {
+/// For each service with request spans, its error rate, p95 and rate in each bucket of the time range.
+pub(super) type Courses = BTreeMap<String, [Vec<f64>; 3]>;
+
+/// A service's request spans in one bucket.
+#[derive(Deserialize)]
+struct Point {
+    service_name: String,
+    at: i64,
+    n: f64,
+    errors: Option<f64>,
+    p95: Option<f64>,
+}
+
+async fn courses(request: &RequestContext) -> Result<Courses, ViewError> {
+    let range = &request.range;
+    let condition = format!("{} and ({})", range.condition("timestamp"), filter(Table::Spans, REQUESTS)?.to_sql());
+    let bucket = trends::bucket(request, "timestamp");
+    let sql = durations::of_spans(&[("service", "service_name"), (&bucket, "at")], &condition);
+    let points: Vec<Point> = request.query(&sql).await?.parse()?;
+    let seconds = trends::bucket_seconds(request);
+    let calendar = request.calendar();
+    let mut starts = request.bucket_starts(seconds);
+    // A bucket that the range cuts would look like a fall of the rate.
+    starts.retain(|start| *start >= range.start && calendar.end(seconds, *start) <= range.end.min(request.now));
+    let blank = || [f64::NAN, f64::NAN, 0.0].map(|missing| vec![missing; starts.len()]);
+    let mut courses = Courses::new();
+    for Point { service_name, at, n, errors, p95 } in points {
+        let Ok(bucket) = starts.binary_search(&at) else { continue };
+        let values = [100.0 * errors.unwrap_or_default() / n, p95.unwrap_or(f64::NAN), n / seconds as f64];
+        for (course, value) in courses.entry(service_name).or_insert_with(blank).iter_mut().zip(values) {
+            course[bucket] = value;
+        }
+    }
+    Ok(courses)
+}
+
+pub(super) async fn summaries(request: &RequestContext) -> Result<(BTreeMap<String, Summary>, Courses), ViewError> {
     let periods = periods(request);
     let activity = Activity::from_periods(request, None, &periods);
     let of_spans = async {
-        let traced = activity.spans.get().await?;
+        let names = over(&periods, |time| format!("select service, count(*) as n from spans where {time} group by 1"));
+        let traced = request.query(&format!("select distinct service from ({names})")).await?.texts();
         if traced.is_empty() {
-            return Ok((traced, ByName::new()));
+            return Ok((traced, ByName::new(), Courses::new()));
         }
-        Ok((traced, Rows::Spans(REQUESTS.to_owned()).totals(request, &periods, "service").await?.by_name()))
+        let requests = Rows::Spans(REQUESTS.to_owned());
+        let (totals, courses) = try_join!(requests.totals(request, &periods, "service"), courses(request))?;
+        Ok((traced, totals.by_name(), courses))
     };
     let of_series = series_sql(&periods);
-    let (messages, (traced, spans), series) = try_join!(activity.messages.get(), of_spans, request.query(&of_series))?;
+    let (messages, (traced, spans, courses), series) =
+        try_join!(activity.messages.get(), of_spans, request.query(&of_series))?;
     let mut services: BTreeMap<String, Summary> = BTreeMap::new();
     services.extend(request.rights.loggers().into_iter().flatten().map(|name| (name.clone(), Summary::default())));
-    for sender in traced {
-        services.entry(sender.service).or_default();
+    for name in traced {
+        services.entry(name).or_default();
     }
     for Sender { service, period, seen, .. } in messages {
         let totals = &mut services.entry(service).or_default().messages.get_or_insert_default()[period];
@@ -64,7 +108,7 @@ pub(super) async fn summaries(request: &RequestContext) -> Result<BTreeMap<Strin
     add_series(&mut services, &series)?;
     // A visible series may also be tagged with somebody else's service.
     services.retain(|name, summary| request.rights.sees_logger(name) || summary.messages.is_some());
-    Ok(services)
+    Ok((services, courses))
 }
 
 /// Each series counts once for each of its services, the `owner`.

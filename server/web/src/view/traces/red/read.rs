@@ -51,10 +51,17 @@ fn condition(request: &RequestContext) -> String {
     conditions.join(" and ")
 }
 
-/// By the values of a column, the busiest first.
-pub(super) async fn totals(request: &RequestContext, column: &str) -> Result<ResultSet, ViewError> {
+/// The names of the services, the busiest first.
+pub(super) async fn services(request: &RequestContext) -> Result<Vec<String>, ViewError> {
+    let condition = condition(request);
+    let sql = format!("select service from spans where {condition} group by 1 order by count(*) desc limit {ROWS_MAX}");
+    Ok(request.query(&sql).await?.texts())
+}
+
+/// By operation, the busiest first.
+pub(super) async fn totals(request: &RequestContext) -> Result<ResultSet, ViewError> {
     let [calls, errors] = counts(request);
-    let totals = durations::of_spans(&[(column, "what")], &condition(request));
+    let totals = durations::of_spans(&[("name", "what")], &condition(request));
     let sql = format!(
         "select what, round({calls}) as calls, round({errors}) as errors, p50, p95, p99, sampled, stored \
          from ({totals}) order by calls desc limit {ROWS_MAX}"
