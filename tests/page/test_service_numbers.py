@@ -95,7 +95,8 @@ def test_percentiles_occurred_at_their_weighted_rank_and_agree(metlog):
     assert times("/services", "all-services") == expected[1:2]
     drawn = chart(card(metlog, "/services?service=shop", "request-time"))["values"]
     assert [value for values in drawn for value in values if value] == [3000, 3900, 3980]
-    operations = card(metlog, dict(links(card(metlog, "/traces/services", "choose-a-service")))["shop"], "operations")
+    _, of_shop = links(card(metlog, "/traces/services", "choose-a-service"))[0]
+    operations = card(metlog, of_shop, "operations")
     assert re.findall(r">([\d.]+) s<", operations) == ["3", "3.9", "3.98"]
     assert 3900 in chart(card(metlog, "/traces/services", "95th-percentile-duration"))["values"][0]
 
