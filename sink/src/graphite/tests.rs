@@ -346,7 +346,7 @@ async fn a_carbon_that_does_not_read_is_given_up() {
     let mut sink = Graphite::new(Config { write_timeout, ..config_for(address) });
     let error = sink.write(&Carbon::new().batch().unwrap()).await.unwrap_err();
     assert_eq!(error.next, Next::Retry(None), "{error}");
-    assert!(sink.last.failed_at > 0);
+    assert!(sink.last_flush.failed_at > 0);
 }
 
 #[tokio::test]
