@@ -83,8 +83,8 @@ pub(super) async fn add(
     Ok(())
 }
 
-/// Looks up the last scrapes of the jobs whose requests have just stopped. A scraper writes `up` even if a scrape fails,
-/// which tells a dead job from late samples.
+/// Looks up the last scrapes of the jobs whose requests have just stopped. A scraper writes `up` even if a scrape
+/// fails, which tells a dead job from late samples.
 async fn add_scrapes(
     warehouse: &dyn Warehouse,
     system: &mut System,

@@ -74,8 +74,8 @@ fn hours(time: &Range<Micros>) -> impl Iterator<Item = Range<Micros>> {
     starts.map(|start| start.max(time.start)..time.end.min(start + HOUR))
 }
 
-/// The rows of each hour. A window of metrics that ends as a time begins has a bucket just before that time, so each row
-/// goes to the nearest hour.
+/// The rows of each hour. A window of metrics that ends as a time begins has a bucket just before that time, so each
+/// row goes to the nearest hour.
 fn split(batches: &[RecordBatch], column: TimeColumn, hours: &[Range<Micros>]) -> Result<Vec<Vec<RecordBatch>>, Error> {
     let mut parts = vec![Vec::new(); hours.len()];
     for batch in batches {
