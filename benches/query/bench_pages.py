@@ -11,6 +11,7 @@ import re
 import statistics
 import subprocess
 import tempfile
+import urllib.request
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -51,13 +52,18 @@ def write_demo(binary: str, folder: Path) -> Path:
     return folder / "demo/warehouse"
 
 
+def load(server: Metlog, path: str) -> str:
+    with urllib.request.urlopen(f"http://127.0.0.1:{server.http}{path}", timeout=300) as response:
+        return str(response.read().decode())
+
+
 def cost_ms(server: Metlog, path: str) -> float:
     before = cpu_seconds(server.process.pid)
-    page = server.get(path).decode()
+    page = load(server, path)
     assert 'class="fault"' not in page, path
     deploys = re.search(r'data-deploys-at="([^"]*)"', page)
     if deploys and "data-chart=" in page and "data-deploys=" not in page:
-        server.get(html.unescape(deploys[1]))
+        load(server, html.unescape(deploys[1]))
     return 1000 * float(cpu_seconds(server.process.pid) - before)
 
 
@@ -75,7 +81,7 @@ def main() -> None:
             (folder / name).mkdir()
             servers.append(Metlog(binary, folder / name, command="serve", warehouse=warehouse))
             stack.callback(servers[-1].stop)
-        dashboards = re.findall(r'href="(/dashboards/demo-[^"/?]*)"', servers[0].get("/dashboards").decode())
+        dashboards = re.findall(r'href="(/dashboards/demo-[^"/?]*)"', load(servers[0], "/dashboards"))
         print("| page | first load, CPU ms: older | newer | reload: older | newer |\n|---|---|---|---|---|")
         for path in [*PAGES, *sorted(set(dashboards))]:
             first, *later = ([cost_ms(server, path) for server in servers] for _ in range(1 + options.turns))

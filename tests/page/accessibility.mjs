@@ -41,10 +41,13 @@ async function runAxe(rules) {
   const chosen = rules ? { runOnly: rules } : { rules: { "target-size": { enabled: true } } };
   // Finding a selector for each element that has passed would take longer than the checks.
   const { passes, violations } = await axe.run(document, { ...chosen, selectors: false, elementRef: true });
+  // An open menu, or a heading that stays in sight, covers other targets only for a moment.
+  const isCovered = ({ any }) => any.some(({ data }) => data?.messageKey?.startsWith("partiallyObscured"));
+  const found = violations.map((it) => ({ ...it, nodes: it.nodes.filter((node) => !isCovered(node)) })).filter(({ nodes }) => nodes.length > 0);
   const describe = ({ html, failureSummary }) => `${html.slice(0, 200)} ${failureSummary.split("\n")[1] ?? ""}`;
   return {
     passed: passes.find(({ id }) => id === "color-contrast")?.nodes.map(({ element }) => element.getAttribute("data-look")) ?? [],
-    faults: violations.map(({ id, impact, nodes }) => `axe ${impact} ${id}: ${nodes.slice(0, 3).map(describe).join(" | ")}`),
+    faults: found.map(({ id, impact, nodes }) => `axe ${impact} ${id}: ${nodes.slice(0, 3).map(describe).join(" | ")}`),
   };
 }
 

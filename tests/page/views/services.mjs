@@ -13,7 +13,7 @@ export default async function services(browser, server) {
 
   const page = await browser.open("/services");
   check((await page.locator("#all-services").textContent()).includes(HOSTILE.image), "names are text");
-  check(await page.getByRole("region", { name: "Metrics without a service" }).getByRole("link", { name: "api", exact: true }).count() === 1, "a prefix is no service");
+  check(await page.getByRole("group", { name: "Metrics without a service" }).getByRole("link", { name: "api", exact: true }).count() === 1, "a prefix is no service");
   check(await page.locator("#all-services tr", { hasText: "shop.payments" }).locator("svg.spark").count() === 3, "traced services have their courses");
   await browser.judge(page, "services");
   await page.locator("#find").fill("SHOP.w");

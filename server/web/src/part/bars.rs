@@ -18,7 +18,7 @@ pub fn bars(heads: [&str; 2], bars: &[Bar]) -> Markup {
     let most = bars.iter().map(|bar| bar.value).fold(0.0, f64::max);
     let label = format!("{} by {}", visible_plain(heads[1]), visible_plain(heads[0]));
     html! {
-        div.scroll tabindex="0" role="region" aria-label=(label) { table.bars {
+        div.scroll tabindex="0" role="group" aria-label=(label) { table.bars {
             thead { tr { th scope="col" { (visible(heads[0])) } th.n scope="col" { (visible(heads[1])) } th aria-hidden="true" {} } }
             tbody {
                 @for bar in bars {

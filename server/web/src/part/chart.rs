@@ -210,7 +210,7 @@ impl Chart {
         html! {
             details.numbers {
                 summary { "Data table" }
-                div.scroll tabindex="0" role="region" aria-label=(self.caption) {
+                div.scroll tabindex="0" role="group" aria-label=(self.caption) {
                     table.data {
                         caption.sr { (visible(&self.caption)) }
                         thead { tr {

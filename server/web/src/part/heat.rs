@@ -22,7 +22,7 @@ pub(crate) fn linked(
     let values = rows.iter().flat_map(|(_, values)| values.iter().flatten().copied());
     let most = values.filter(|value| value.is_finite()).fold(0.0, f64::max);
     html! {
-        div.scroll tabindex="0" role="region" aria-label=(caption) {
+        div.scroll tabindex="0" role="group" aria-label=(caption) {
             table.heat {
                 caption.sr { (caption) }
                 thead { tr { td {} @for column in columns { th scope="col" { (visible(column)) } } } }

@@ -27,7 +27,7 @@ pub(crate) async fn table(
     let starts = request.bucket_starts(bucket);
     let trend_title = format!("Messages per {}", span(bucket as f64));
     Ok((!patterns.is_empty()).then(|| html! {
-        div.scroll tabindex="0" role="region" aria-label="Patterns" { table.data.patterns {
+        div.scroll tabindex="0" role="group" aria-label="Patterns" { table.data.patterns {
             thead { tr {
                 th scope="col" { "pattern" } th.n scope="col" { "messages" } th.course scope="col" { "trend" }
                 th scope="col" { "first seen" } th scope="col" { "last seen" }

@@ -58,7 +58,7 @@ impl<'r> Table<'r> {
         }
         html! {
             (block::partial(self.rows.partial.as_deref()))
-            div.scroll tabindex="0" role="region" aria-label=(self.caption) {
+            div.scroll tabindex="0" role="group" aria-label=(self.caption) {
                 table.data {
                     caption.sr { (self.caption) }
                     thead { tr { @for field in fields {

@@ -189,7 +189,7 @@ impl<'d> Drawing<'d> {
         let colour = colour::of_chart(subject, &[""], true).concat();
         let mut lines = Vec::from_iter(self.pairs(&self.shown).into_iter().map(|(line, _)| line));
         lines.dedup_by(|one, two| std::ptr::eq(*one, *two));
-        html! { div.scroll tabindex="0" role="region" aria-label=(table.title) { table.bars.ranked.(colour) {
+        html! { div.scroll tabindex="0" role="group" aria-label=(table.title) { table.bars.ranked.(colour) {
             thead { tr {
                 th scope="col" { (visible(&table.keys.join(" · "))) }
                 @for &column in &self.shown { (self.headings(column, order)) }

@@ -91,7 +91,7 @@ impl Drawing<'_> {
 
     fn steps(&self, users: &[u64], previous: Option<&[u64]>) -> Markup {
         let events = &self.funnel.events;
-        html! { div.scroll tabindex="0" role="region" aria-label="Funnel" { table.bars.ranked.funnel {
+        html! { div.scroll tabindex="0" role="group" aria-label="Funnel" { table.bars.ranked.funnel {
             thead { tr {
                 th scope="col" { "step" }
                 @for head in ["users", "of the first", "of the one before", "left"] { th.n scope="col" { (head) } }
@@ -137,7 +137,7 @@ impl Drawing<'_> {
                 } }
             } }
         };
-        html! { div.scroll tabindex="0" role="region" aria-label="Funnel by group" { table.data.funnel-groups {
+        html! { div.scroll tabindex="0" role="group" aria-label="Funnel by group" { table.data.funnel-groups {
             thead { tr {
                 th scope="col" { (visible(field)) }
                 @for step in &self.funnel.steps { th.n scope="col" { (visible(&in_words(step))) } }

@@ -90,7 +90,8 @@ fn notes(chart: &Grouped, table: &ChartTable) -> Markup {
             p.note { "A message counts once for each of its tokens, and not at all without one." }
         }
         @for (name, takes_text) in BTreeSet::from_iter(fields) { p.note {
-            "Rows without " @if !takes_text { "a number in " } code { (visible(name)) } " are left out."
+            "Rows without " @if !takes_text { "a number in " } code { (visible(name)) } " are left out"
+            @if chart.measures.len() > 1 { " of its measures" } "."
         } }
         @if measures().any(|measure| matches!(measure, Measure::Percentiles(..))) {
             p.note { "Percentiles are estimates, within 0.4 %." }

@@ -80,7 +80,7 @@ pub(super) async fn draw(
             } } }
             details.numbers {
                 summary { "Data table" }
-                div.scroll tabindex="0" role="region" aria-label=(histogram.title()) { table.data {
+                div.scroll tabindex="0" role="group" aria-label=(histogram.title()) { table.data {
                     thead { tr {
                         th scope="col" { (visible(&field.name)) }
                         @for head in ["count", "share"] { th.n scope="col" { (head) } }

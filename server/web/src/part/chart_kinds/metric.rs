@@ -182,7 +182,7 @@ fn ends(drawing: &Drawing<'_>, table: &ChartTable, buckets: &Buckets, whole: &Ch
         [of_range, points().next_back(), points().reduce(f64::min), points().reduce(f64::max)]
     };
     let rows = drawing.pairs(drawing.shown()).into_iter().zip(chart.colours(count, &links));
-    html! { div.scroll tabindex="0" role="region" aria-label="Series" { table.data.ends {
+    html! { div.scroll tabindex="0" role="group" aria-label="Series" { table.data.ends {
         thead { tr {
             th scope="col" { "series" }
             @for head in ["whole range", "last point", "lowest point", "highest point"] { th.n scope="col" { (head) } }

@@ -65,7 +65,7 @@ pub(super) async fn draw(request: &RequestContext, retention: &Retention) -> Res
     let mark = |start: Micros, end: Micros| if is_cut(start, end) { "*" } else { "" };
     let end_of_cohorts = range.end.min(end);
     Ok(html! { div.grouped {
-        div.scroll tabindex="0" role="region" aria-label="Retention" { table.heat.retention {
+        div.scroll tabindex="0" role="group" aria-label="Retention" { table.heat.retention {
             thead { tr {
                 th scope="col" { "first " (period) }
                 th scope="col" { "users" }

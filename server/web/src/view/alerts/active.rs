@@ -48,7 +48,7 @@ pub(crate) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
                     p { span.badge.warn { "sharing" } " " span.note { "Notifications cannot be recorded in the warehouse, so another server may send them too: " (visible(why)) } }
                 }
                 @if all.is_empty() { p.note { "No alerts are firing or pending." } } @else {
-                    div.scroll tabindex="0" role="region" aria-label="Alerts" { table.data {
+                    div.scroll tabindex="0" role="group" aria-label="Alerts" { table.data {
                         thead { tr { th scope="col" { "state" } th scope="col" { "alert" } th scope="col" { "labels" } th scope="col" { "since" } @if request.rights.can_edit() { td {} } } }
                         tbody { @for (rule, tracked) in &all { tr {
                             @let alert = &tracked.alert;

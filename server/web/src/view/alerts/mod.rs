@@ -94,7 +94,7 @@ fn rules(request: &RequestContext, alerts: &Alerts, rows: &[Row], silenced: &[Sa
     html! {
         section.card #rules {
             div.card-head { h2 { "Rules" } span.note { "The value is the worst of a rule's rows." } }
-            div.scroll tabindex="0" role="region" aria-label="Rules" { table.data {
+            div.scroll tabindex="0" role="group" aria-label="Rules" { table.data {
                 thead { tr {
                     th scope="col" { "state" } th scope="col" { "rule" } th.n scope="col" { "value" }
                     th scope="col" { "condition" } th.n scope="col" { "interval" } th scope="col" { "last evaluation" }
@@ -154,7 +154,7 @@ fn history(request: &RequestContext, rows: &[Row]) -> Markup {
         section.card #history {
             div.card-head { h2 { "Recent history" } }
             @if transitions.is_empty() { p.note { "No alert has fired yet." } } @else {
-                div.scroll tabindex="0" role="region" aria-label="Recent history" { table.data {
+                div.scroll tabindex="0" role="group" aria-label="Recent history" { table.data {
                     thead { tr { th scope="col" { "time" } th scope="col" { "state" } th scope="col" { "alert" } th scope="col" { "labels" } } }
                     tbody { @for (rule, transition) in transitions { tr {
                         td.t { (to_the_second(transition.at)) }

@@ -17,7 +17,7 @@ pub(super) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
         @if receivers.is_empty() {
             p.note { "This server notifies nobody. Add " code { "[[alert.receivers]]" } " to its configuration." }
         } @else {
-            div.scroll tabindex="0" role="region" aria-label="Receivers" { table.data {
+            div.scroll tabindex="0" role="group" aria-label="Receivers" { table.data {
                 thead { tr {
                     @for column in ["receiver", "type", "notifications", "last test"] { th scope="col" { (column) } }
                     @if request.rights.can_edit() { td {} }

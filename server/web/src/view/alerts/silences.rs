@@ -34,7 +34,7 @@ pub(super) fn card(request: &RequestContext, rules: &[Row], silences: &[SavedSil
         section.card #silences {
             div.card-head { h2 { "Silences" } }
             @if let Some(why) = error { p.banner.warn { "Silences may be missing. " (visible(why)) } }
-            div.scroll tabindex="0" role="region" aria-label="Silences" { table.data {
+            div.scroll tabindex="0" role="group" aria-label="Silences" { table.data {
                 thead { tr {
                     @for column in ["rule", "alerts", "until", "author", "reason"] { th scope="col" { (column) } }
                     @if request.rights.can_edit() { td {} }

@@ -70,7 +70,7 @@ async fn table(request: &RequestContext, source: Source) -> Result<Markup, ViewE
                 " Shares come from random samples of " (grouped(seen.selected)) " and " (grouped(seen.rest)) "."
             }
         }
-        div.scroll tabindex="0" role="region" aria-label="Differences" { table.data.compare {
+        div.scroll tabindex="0" role="group" aria-label="Differences" { table.data.compare {
             thead { tr {
                 th scope="col" { @if source == Source::Spans { "attribute" } @else { "field" } }
                 th scope="col" { "value" }

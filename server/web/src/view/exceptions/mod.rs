@@ -154,7 +154,7 @@ async fn list(request: &RequestContext, library: &Library) -> Result<Markup, Vie
             (block::empty(&format!("No {} exceptions in this time range.", chosen.0), advice))
         } @else {
             @if request.rights.can_edit() { (decisions::bulk_form(request, chosen.1[0])) }
-            div.scroll tabindex="0" role="region" aria-label="Exceptions" { table.data.exceptions {
+            div.scroll tabindex="0" role="group" aria-label="Exceptions" { table.data.exceptions {
                 thead { tr {
                     th scope="col" { "exception" } th scope="col" { "service" } th.n scope="col" { "count" } th.course scope="col" { "trend" }
                     @for head in ["first seen", "in version", "last seen"] { th scope="col" { (head) } }

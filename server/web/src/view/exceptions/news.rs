@@ -24,7 +24,7 @@ pub(in crate::view) async fn card(request: RequestContext, library: Library) -> 
     Ok(html! {
         (unknown_marks(&request, marks))
         @if all.is_empty() { (block::empty("No new exceptions.", "")) } @else {
-            div.scroll tabindex="0" role="region" aria-label="New exceptions" { table.data.exceptions {
+            div.scroll tabindex="0" role="group" aria-label="New exceptions" { table.data.exceptions {
                 thead { tr { th scope="col" { "exception" } th scope="col" { "service" } th.n scope="col" { "count" } th scope="col" { "seen since" } } }
                 tbody { @for exception in all.iter().take(LISTED_MAX) { tr {
                     (name_cell(&request, exception, exception.status(&range)))

@@ -55,7 +55,7 @@ fn stream(request: &RequestContext, search: &Search) -> Markup {
                 } }
             }
             noscript { p.banner.warn { "This view needs JavaScript. In a terminal, " code { "metlog tail" } " shows the same." } }
-            div.scroll tabindex="0" role="region" aria-label="Messages as they arrive" {
+            div.scroll tabindex="0" role="group" aria-label="Messages as they arrive" {
                 table.data.list {
                     caption.sr { "Messages as they arrive, newest first" }
                     thead { tr { @for head in ["time", "severity", "type", "logger", "payload"] { th scope="col" { (head) } } } }

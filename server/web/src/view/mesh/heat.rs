@@ -93,7 +93,7 @@ pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> 
 fn table(request: &RequestContext, matrix: &Matrix, measure: Measure, by: &str, caption: &str) -> Markup {
     let names = &matrix.names[..matrix.names.len().min(GROUPS_MAX)];
     html! {
-        div.scroll tabindex="0" role="region" aria-label=(caption) {
+        div.scroll tabindex="0" role="group" aria-label=(caption) {
             table.heat.mesh {
                 caption.sr { (caption) }
                 thead { tr { th scope="col" { "source \\ destination" } @for name in names { th scope="col" { (visible(name)) } } } }

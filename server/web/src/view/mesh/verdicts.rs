@@ -89,7 +89,7 @@ async fn timeline(
     blamed.sort_by(|(_, a), (_, b)| b.last.cmp(&a.last).then(b.confidence.total_cmp(&a.confidence)));
     Ok(html! {
         (block::partial(rows.partial.as_deref()))
-        div.scroll tabindex="0" role="region" aria-label="Verdicts" { table.data {
+        div.scroll tabindex="0" role="group" aria-label="Verdicts" { table.data {
             caption.sr { "Faults, from their first window to their last" }
             thead { tr {
                 th scope="col" { "from" } th scope="col" { "to" } th scope="col" { "verdict" } th scope="col" { "subject" }

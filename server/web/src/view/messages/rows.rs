@@ -136,7 +136,7 @@ fn pages(request: &RequestContext, skip: usize, count: usize, has_more: bool) ->
 pub(super) fn table(request: &RequestContext, search: &Search, messages: &[Message], this: Option<&str>) -> Markup {
     let columns = columns(request);
     html! {
-        div.scroll tabindex="0" role="region" aria-label="Messages" {
+        div.scroll tabindex="0" role="group" aria-label="Messages" {
             table.data.list {
                 caption.sr { "Messages, newest first" }
                 thead { tr { th scope="col" { "time" } @for column in &columns {

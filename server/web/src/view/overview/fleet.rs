@@ -42,7 +42,7 @@ fn table(request: &RequestContext, mut status: FleetStatus) -> Markup {
         section.card #listeners {
             div.card-head { h2 { "Listeners" } a.note href=(all) { (counted(status.listeners.len() as u64, "listener")) " in SQL" } }
             @for warning in warnings.iter().take(WARNINGS_MAX) { p { span.badge.warn { "attention" } " " (visible(warning)) } }
-            div.scroll tabindex="0" role="region" aria-label="Listeners and their ledgers" { table.data {
+            div.scroll tabindex="0" role="group" aria-label="Listeners and their ledgers" { table.data {
                 thead { tr {
                     @for head in ["listener", "state", "version", "last contact"] { th scope="col" { (head) } }
                     th.n scope="col" { "lag" }

@@ -229,7 +229,7 @@ async fn rejected(request: RequestContext) -> Page {
             // As at /api/rejected: raw input may hold anything.
             @if !request.rights.is_admin() { (block::empty("Only admins can see the sample.", "")) }
             @else if sample.is_empty() { (block::empty("No samples yet.", "The sample is cleared when the server restarts.")) } @else {
-                div.scroll tabindex="0" role="region" aria-label="Sample of rejected input" { table.data {
+                div.scroll tabindex="0" role="group" aria-label="Sample of rejected input" { table.data {
                     thead { tr { th scope="col" { "received" } th scope="col" { "reason" } th scope="col" { "from" } th scope="col" { "first bytes" } } }
                     tbody { @for row in &sample { tr {
                         td.t { (time(row.received_at)) }

@@ -21,7 +21,7 @@ pub(super) fn sinks(status: &Snapshot) -> Markup {
     html! {
         section.card #sinks {
             div.card-head { h2 { "Sinks" } span.note { "where batches go" } }
-            div.scroll tabindex="0" role="region" aria-label="Sinks" { table.bars {
+            div.scroll tabindex="0" role="group" aria-label="Sinks" { table.bars {
                 thead { tr { th scope="col" { "sink" } th scope="col" { "state" } th.n scope="col" { "lag" } th.n scope="col" { "waiting" } th.n scope="col" { "written" } th.n scope="col" { "failures" } } }
                 tbody { @for sink in &status.sinks { tr {
                     th scope="row" { (sink.sink) }
@@ -76,7 +76,7 @@ pub(super) fn senders(request: &RequestContext, mut senders: Vec<SenderRow>) -> 
             @if senders.is_empty() {
                 (block::empty("No senders with sequence numbers yet.", "The client libraries and `metlog send` number their datagrams. statsd and JSON have no sequence numbers, so their losses cannot be counted per sender."))
             } @else {
-                div.scroll tabindex="0" role="region" aria-label="Senders" { table.data {
+                div.scroll tabindex="0" role="group" aria-label="Senders" { table.data {
                     thead { tr { th scope="col" { "logger" } th scope="col" { "host" } th.n scope="col" { "pid" } th.n scope="col" { "lost" } th.n scope="col" { "dropped" } th.n scope="col" { "out of order" } th.n scope="col" { "duplicates" } th.n scope="col" { "datagrams" } th scope="col" { "last seen" } } }
                     tbody { @for sender in &senders { tr {
                         td { (visible(&sender.logger)) }

@@ -55,7 +55,7 @@ async fn by(request: &RequestContext, column: &'static str) -> Result<Markup, Vi
         return Ok(block::empty("No messages in this time range.", ""));
     }
     Ok(html! {
-        div.scroll tabindex="0" role="region" aria-label={ "Messages by " (column) } { table.bars {
+        div.scroll tabindex="0" role="group" aria-label={ "Messages by " (column) } { table.bars {
             thead { tr { th scope="col" { (column) } th.n scope="col" { "messages" } th.n scope="col" { "avg/s" } th.course scope="col" { "trend" } } }
             tbody { @for (name, (sum, course)) in found.into_iter().take(LISTED_MAX) { tr {
                 th scope="row" { a href=(request.link("/messages", &[("filter", &term(column, "=", &name))])) { (visible(if name.is_empty() { "(empty)" } else { &name })) } (track(sum / most)) }
@@ -76,7 +76,7 @@ async fn by_table(request: &RequestContext) -> Result<Markup, ViewError> {
     let rows = read::by_table(request).await?;
     let seconds = ((request.range.end - request.range.start) as f64 / 1e6).max(1.0);
     Ok(html! {
-        div.scroll tabindex="0" role="region" aria-label="Rows by table" { table.bars {
+        div.scroll tabindex="0" role="group" aria-label="Rows by table" { table.bars {
             thead { tr { th scope="col" { "table" } th.n scope="col" { "rows" } th.n scope="col" { "avg/s" } th scope="col" { "newest" } } }
             tbody { @for row in &rows { tr {
                 th scope="row" { a href=(request.link("/explore", &[("sql", &row.newest_sql())])) { (row.what) } }

@@ -60,7 +60,7 @@ async fn largest(request: RequestContext, columns: &'static [&'static str]) -> R
         return Ok(block::empty("No messages in this time range.", ""));
     };
     Ok(html! {
-        div.scroll tabindex="0" role="region" aria-label=(format!("Bytes by {keys}")) { table.data.volume {
+        div.scroll tabindex="0" role="group" aria-label=(format!("Bytes by {keys}")) { table.data.volume {
             thead { tr {
                 th scope="col" { (columns.join(" and ")) } th.n scope="col" { "bytes" } th.n scope="col" { "share" }
                 th.n scope="col" { "messages" } th scope="col" { "rule that would drop them" }

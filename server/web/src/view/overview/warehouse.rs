@@ -21,7 +21,7 @@ pub(super) fn card(status: &WarehouseStatus, merging: &MergeStatus, now: i64) ->
                 @if merging.tables(status).iter().any(is_behind) { span.badge.warn { "attention" } " " }
                 (visible(&outlook.join(" ")))
             } }
-            @if !tables.is_empty() { div.scroll tabindex="0" role="region" aria-label="Warehouse" { table.data {
+            @if !tables.is_empty() { div.scroll tabindex="0" role="group" aria-label="Warehouse" { table.data {
                 thead { tr {
                     th scope="col" { "table" }
                     @for head in ["size", "originals", "merged objects", "oldest data", "merge lag", "expired"] { th.n scope="col" { (head) } }

@@ -78,7 +78,7 @@ fn table(head: &str, unit: &str, rows: &ResultSet, label: impl Fn(&Counted) -> M
     }
     Ok(html! {
         (partial)
-        div.scroll tabindex="0" role="region" aria-label={ (unit) " by " (head) } { table.bars {
+        div.scroll tabindex="0" role="group" aria-label={ (unit) " by " (head) } { table.bars {
             thead { tr { th scope="col" { (head) } th.n scope="col" { (unit) } th.n scope="col" { "before" } th.n scope="col" { "change" } } }
             tbody { @for row in &found { tr {
                 @let (words, is_much) = growth(row.now, row.before);

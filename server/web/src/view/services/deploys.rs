@@ -64,7 +64,7 @@ pub(super) fn card(request: &RequestContext, deploys: &[Deploy]) -> Markup {
     }
     html! {
         (marks(deploys))
-        div.scroll tabindex="0" role="region" aria-label="Recent deploys" { table.data {
+        div.scroll tabindex="0" role="group" aria-label="Recent deploys" { table.data {
             thead { tr { @for head in ["service", "version", "time"] { th scope="col" { (head) } } } }
             tbody { @for deploy in deploys.iter().take(LISTED_MAX) { tr {
                 td.t {

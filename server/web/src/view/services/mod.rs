@@ -72,7 +72,7 @@ pub(super) fn home_page(request: &RequestContext) -> Option<Page> {
 /// A table. The headings of its `numbers` are aligned with them, between those of the `first` and `last` columns.
 fn table(caption: &str, first: &[&str], numbers: &[&str], last: &[&str], rows: Markup) -> Markup {
     html! {
-        div.scroll tabindex="0" role="region" aria-label=(caption) { table.data.measures {
+        div.scroll tabindex="0" role="group" aria-label=(caption) { table.data.measures {
             thead { tr {
                 @for heading in first { th scope="col" { (heading) } }
                 @for heading in numbers { th.n scope="col" { (heading) } }

@@ -19,7 +19,7 @@ pub(super) fn table(outline: &Outline, view: &View) -> Markup {
     let longest = view.nanos;
     html! {
         p.note { "Calls in start order, nested under their callers." }
-        div.scroll tabindex="0" role="region" aria-label="Calls" { table.data {
+        div.scroll tabindex="0" role="group" aria-label="Calls" { table.data {
             thead { tr { th scope="col" { "call" } th scope="col" { "service" } th.n scope="col" { "after" } th.n scope="col" { "duration" } th.n scope="col" { "self" } th scope="col" { "status" } } }
             tbody { @for node in view.nodes.iter().take(CALLS_MAX) {
                 @let span = &outline.trace.spans[node.span];

@@ -38,7 +38,7 @@ async fn rows(request: &RequestContext) -> Result<Markup, ViewError> {
     if rows.is_empty() {
         return Ok(block::empty("No spans in the last ten minutes.", "They are shown here as they arrive."));
     }
-    Ok(html! { div.scroll tabindex="0" role="region" aria-label="Spans" { table.data {
+    Ok(html! { div.scroll tabindex="0" role="group" aria-label="Spans" { table.data {
         thead { tr { th scope="col" { "received" } th scope="col" { "service" } th scope="col" { "operation" } th scope="col" { "kind" } th.n scope="col" { "duration" } th scope="col" { "status" } } }
         tbody { @for row in &rows {
             @let link = request.link(&format!("/traces/{}", row.trace_id), &[("span", &row.span_id)]);

@@ -121,7 +121,7 @@ pub(super) fn draw(request: &RequestContext, edges: &[Edge], outside: &BTreeMap<
                 }
             }
         } }
-        div.scroll tabindex="0" role="region" aria-label="Calls" { table.data {
+        div.scroll tabindex="0" role="group" aria-label="Calls" { table.data {
             thead { tr { th scope="col" { "from" } th scope="col" { "to" } th.n scope="col" { "calls" } th.n scope="col" { "errors" } } }
             tbody { @for edge in edges { tr {
                 td { a href=(search(&edge.from)) { (visible(&edge.from)) } }

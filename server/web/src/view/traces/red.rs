@@ -81,7 +81,7 @@ async fn table(request: &RequestContext) -> Result<Markup, ViewError> {
     Ok(html! {
         (block::partial(rows.partial.as_deref()))
         (switch(request))
-        div.scroll tabindex="0" role="region" aria-label="Rate, errors, durations" { table.data {
+        div.scroll tabindex="0" role="group" aria-label="Rate, errors, durations" { table.data {
             thead { tr {
                 th scope="col" { "operation" }
                 @for heading in ["spans", "/s", "error rate", "p50", "p95", "p99"] { th.n scope="col" { (heading) } }

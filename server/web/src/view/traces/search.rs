@@ -224,7 +224,7 @@ async fn of_traces(request: &RequestContext) -> Result<Markup, ViewError> {
             title: format!("{}: {}, {}", trace.root_service, trace.root_name, counted(trace.spans, "span")),
             link: request.link(&format!("/traces/{}", trace.id.short()), &[]),
         }).collect()))
-        div.scroll tabindex="0" role="region" aria-label="Traces" {
+        div.scroll tabindex="0" role="group" aria-label="Traces" {
             table.data {
                 thead { tr {
                     (sorted(Order::Newest, "start"))
@@ -302,7 +302,7 @@ async fn of_spans(request: &RequestContext) -> Result<Markup, ViewError> {
             title: format!("{}: {}", span.service, span.name),
             link: link(span),
         }).collect()))
-        div.scroll tabindex="0" role="region" aria-label="Spans" {
+        div.scroll tabindex="0" role="group" aria-label="Spans" {
             table.data {
                 thead { tr {
                     th scope="col" { a href=(request.here_with(&[("sort", "newest")])) { "start" } }

@@ -57,7 +57,7 @@ pub(super) async fn show(request: &RequestContext, outline: &Outline) -> Result<
             datalist #groups { @for name in ["service", "name", "kind", "status", "http.route", "http.method", "db.system", "host.name"] { option value=(name) {} } }
             button type="submit" { "Show" }
         }
-        div.scroll tabindex="0" role="region" aria-label="Statistics" { table.data {
+        div.scroll tabindex="0" role="group" aria-label="Statistics" { table.data {
             thead { tr { th scope="col" { (visible(by)) } th.n scope="col" { "spans" } th.n scope="col" { "errors" } th.n scope="col" { "total" } th.n scope="col" { "self" } th.n scope="col" { "self, share" } th.n scope="col" { "average" } th.n scope="col" { "min" } th.n scope="col" { "max" } } }
             tbody { @for (name, group) in groups.iter().take(GROUPS_MAX) { tr {
                 th scope="row" { @if name.is_empty() { span.null { "not given" } } @else { (visible(name)) } }

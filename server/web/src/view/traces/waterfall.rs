@@ -147,6 +147,7 @@ pub(super) fn rows(request: &RequestContext, outline: &Outline, view: &View, det
     let chosen = request.get("span").and_then(SpanId::parse);
     let mut messages = lines::by_span(outline, logs, view.nodes.first().map_or(0, |root| root.span));
     html! {
+        h2.sr { "Spans" }
         ol.waterfall {
             @for node in view.window() {
                 @let place = view.nodes[*node].span;

@@ -7,7 +7,7 @@ pub(in crate::view::services) const CHARTED: [&str; 3] = ["errors", "p95", "rate
 
 /// `first` and `rate` are the headings of the names and of the rate, and `last` those after the charted numbers.
 pub(in crate::view::services) fn show(caption: &str, [first, rate]: [&str; 2], last: &[&str], rows: Markup) -> Markup {
-    html! { div.scroll tabindex="0" role="region" aria-label=(caption) { table.data.health {
+    html! { div.scroll tabindex="0" role="group" aria-label=(caption) { table.data.health {
         thead { tr {
             th scope="col" { (first) }
             @for heading in ["error rate", "p95", rate] { th scope="col" colspan="2" { (heading) } }
