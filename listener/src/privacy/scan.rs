@@ -116,7 +116,8 @@ impl<'r> Screen<'r> {
         // A rule sees what the earlier rules have left, so the texts that it takes values from must stay unchanged too.
         let mut watched = shape.wanted;
         // The fields that were parsed from a payload change with it.
-        let source = if shape.wanted & !PAYLOAD == 0 { 0 } else { PAYLOAD };
+        let may_be_source = shape.wanted & !PAYLOAD != 0 && (marked & PAYLOAD != 0 || ends_with_pair(&record.payload));
+        let source = if may_be_source { PAYLOAD } else { 0 };
         let mut changes_source = false;
         for (compiled, &covered) in last_first {
             let Some(changed) = changed_texts(compiled, covered, record, watched | source) else { return false };
@@ -137,6 +138,12 @@ impl<'r> Screen<'r> {
 
 fn is_wanted(key: &String, wanted: &WantedParts) -> bool {
     wanted.keys.as_ref().is_none_or(|keys| keys.contains(key))
+}
+
+/// Whether the last word of the first line has a `=`. Without that, a text that has no quotes is not logfmt.
+fn ends_with_pair(text: &str) -> bool {
+    let first_line = text.lines().next().unwrap_or_default().trim_ascii_end();
+    first_line.bytes().rev().take_while(|byte| !matches!(byte, b' ' | b'\t')).any(|byte| byte == b'=')
 }
 
 /// False if the rule is for other messages. Broken JSON may have been meant as any message.

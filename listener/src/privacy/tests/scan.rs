@@ -100,6 +100,16 @@ fn random_records_give_the_wanted_parts_of_their_rewritten_messages() {
 }
 
 #[test]
+fn a_field_that_was_parsed_from_the_payload_changes_with_it() {
+    let mut record = Record { payload: "05:06:07 user=ann status=200\nmore".into(), ..Record::default() };
+    record.fields.push("user", "ann");
+    let wanted = WantedParts { payload: false, keys: Some(vec!["user".into()]) };
+    let rules = Rules::new(vec![rule(Target::Payload(pattern("user=ann")), Action::Mask("user=***".into()))]);
+    let message = rules.start(&wanted)(&record).unwrap().unwrap();
+    assert_eq!(message.fields, [("user".to_owned(), "***".to_owned())]);
+}
+
+#[test]
 fn a_count_by_status_needs_no_rewriting_of_requests() {
     let mut record = Record { payload: "GET /cart?page=3 HTTP/1.1".into(), ..Record::default() };
     for (key, value) in [("client", "10.0.0.7"), ("status", "200"), ("user_agent", "Mozilla/5.0 [FBAN/7; rv:1]")] {
