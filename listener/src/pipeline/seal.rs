@@ -55,12 +55,12 @@ impl Sealer {
         Sealer { config, active, counters, memory, begun_at, after, saves_memory: false, drops_rows: false }
     }
 
-    /// Makes the active segment and all later ones count their rows instead of keeping them: see
+    /// Makes all segments, and later ones, count their rows instead of keeping them: see
     /// [`Options::drops_rows`](crate::config::Options::drops_rows).
     pub fn drop_rows(&mut self) {
         self.drops_rows = true;
-        if let Some(active) = self.active.outbox.segments.lock().active() {
-            active.content.evict();
+        for segment in &mut self.active.outbox.segments.lock().list {
+            segment.content.evict();
         }
     }
 

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(300);
 const LOOKUP_RETRY_AFTER: Duration = Duration::from_secs(15);
 /// The longest that the first lookup may delay a start or a check.
-const LOOKUP_WAIT: Duration = Duration::from_secs(1);
+const LOOKUP_WAIT: Duration = Duration::from_secs(2);
 /// The most other listeners that one problem names.
 const NAMES_MAX: usize = 3;
 

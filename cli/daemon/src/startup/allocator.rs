@@ -23,8 +23,10 @@ const CALM_FRACTION: u64 = 5;
 const CALM_CHECKS: u32 = 10;
 /// If the memory is really in use, the process may grow by this fraction before the next early release.
 const GROWTH_FRACTION: u64 = 16;
-/// The free memory that the end of a heap may keep between releases: about a segment's rows.
-const KEPT_BYTES: i32 = 64 << 20;
+/// The free memory that the end of the only heap may keep between releases: about a segment's rows.
+const ONE_HEAP_KEPT_BYTES: i32 = 64 << 20;
+/// The same for each of several heaps. A release shrinks only the first, so the others must shrink by themselves.
+const KEPT_BYTES: i32 = 8 << 20;
 /// A small budget has no room for free memory.
 const SMALL_KEPT_BYTES: i32 = 1 << 20;
 /// Two running threads seldom wait for one lock, so that many cores share a heap.
@@ -37,8 +39,12 @@ const CORES_PER_HEAP: usize = 2;
 /// If the thread cannot be started.
 pub fn start(budget: &Budget) -> std::io::Result<()> {
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-    let (heap_count, kept_bytes) =
-        if is_small(budget) { (1, SMALL_KEPT_BYTES) } else { (cores.div_ceil(CORES_PER_HEAP), KEPT_BYTES) };
+    let (heap_count, kept_bytes) = match cores.div_ceil(CORES_PER_HEAP) {
+        _ if is_small(budget) => (1, SMALL_KEPT_BYTES),
+        1 => (1, ONE_HEAP_KEPT_BYTES),
+        count => (count, KEPT_BYTES),
+    };
+    tracing::debug!("the allocator is {}", heaps::name());
     heaps::limit_heaps(heap_count);
     heaps::keep_free(kept_bytes);
     let budget = budget.clone();

@@ -1,7 +1,8 @@
 //! The global allocator: which of two allocators a process uses, and the settings of the C library's.
 //!
-//! A process uses one allocator for its whole life. Queries and merges use mimalloc, which is the faster. A listener
-//! uses glibc's, because mimalloc keeps pages of every size for each thread, which no other thread can use or release.
+//! A process uses one allocator for its whole life. Queries, merges and imports use mimalloc, which is the faster. A
+//! host's listener uses glibc's, because mimalloc keeps pages of every size for each thread, which no other thread can
+//! use or release.
 use mimalloc::MiMalloc;
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::fs::File;
@@ -70,6 +71,11 @@ fn names_a_listener(command_line: &[u8]) -> bool {
         }
     }
     false
+}
+
+/// The name of this process's allocator.
+pub fn name() -> &'static str {
+    if *USES_GLIBC { "glibc" } else { "mimalloc" }
 }
 
 /// Returns the free memory of both allocators to the kernel. Threads that allocate from glibc wait meanwhile.
