@@ -223,12 +223,3 @@ fn escape_sequences_do_not_reach_a_terminal() {
     assert!(!shown.contains('\u{1b}') && shown.matches("\\u{1b}]0;x").count() == 2, "{shown:?}");
     assert_eq!(run(&query).stdout, b"a\n\x1b]0;x\n", "a pipe gets the exact bytes");
 }
-
-#[test]
-#[cfg(target_env = "gnu")]
-fn a_listener_allocates_from_glibc() {
-    for arguments in [&["-vv", "--log-format", "text", "listen"][..], &["up", "-vv"]] {
-        let listener = Running::start(tempfile::tempdir().unwrap(), "", arguments);
-        assert!(listener.stderr().contains("the allocator is glibc"), "{}", listener.stderr());
-    }
-}

@@ -337,3 +337,12 @@ fn status_is_json_too() {
     assert_eq!((&status["ok"], &status["ledger"]["lost"]), (&json!(false), &json!(4)));
     assert!(String::from_utf8(output.stderr).unwrap().contains("error: data was lost in transit: 4 lost"));
 }
+
+#[test]
+#[cfg(target_env = "gnu")]
+fn a_listener_allocates_from_glibc() {
+    for arguments in [&["-vv", "--log-format", "text", "listen"][..], &["up", "-vv"]] {
+        let listener = Running::start(tempfile::tempdir().unwrap(), "", arguments);
+        assert!(listener.stderr().contains("the allocator is glibc"), "{}", listener.stderr());
+    }
+}
