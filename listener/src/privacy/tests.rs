@@ -7,6 +7,7 @@ mod unpacked;
 
 use super::*;
 use metlog_formats::metlog_json::Decoder;
+use metlog_formats::streams;
 use metlog_model::rows::{MessageRows, Text};
 use metlog_model::wire::v1::{Datagram, Draft, Encoder};
 
@@ -73,6 +74,22 @@ fn a_stream_is_checked_alone_unless_its_file_is_a_rotation_that_a_rule_covers() 
     assert!(rules.is_by_field() && !rules.selects_by(&[]));
     for (file, expected) in [("app.log", false), ("app.log.1", true), ("db.log.1", true), ("db.log.2", false)] {
         assert_eq!(rules.selects_by(&[(PATH_FIELD.into(), format!("/var/log/{file}"))]), expected, "{file}");
+    }
+}
+
+#[test]
+fn a_rule_for_a_rotation_applies_whether_the_path_or_the_secret_is_in_the_stream() {
+    let masking = rule(Target::Fields(pattern("email")), Action::Mask("***".into()));
+    let rules = Rules::new(vec![Rule { logger: Some("app.log.1".into()), ..masking }]);
+    let path = (PATH_FIELD, "/var/log/app.log.1");
+    let secret = ("email", "ann@example.org");
+    for (own, shared) in [(path, secret), (secret, path)] {
+        let mut writer = streams::Writer::new(Encoder::new(1_432, 9, 1, "h", "app.log", None));
+        let stream = writer.stream([shared].into_iter());
+        writer.push(&Draft { r#type: "line", ..Draft::default() }, [].into_iter(), [own].into_iter(), stream).unwrap();
+        let kept = metlog_formats::redact(streams::CODE, &writer.finish().unwrap(), &rules).datagram.unwrap();
+        let text = String::from_utf8_lossy(&kept);
+        assert!(text.contains("***") && !text.contains("ann@"), "{own:?}");
     }
 }
 

@@ -19,12 +19,14 @@ pub(super) fn term(table: Table, column: &Column, test: &Test) -> Option<Express
         return None;
     }
     let has_logger = |logger: &String| Expression::Is(column.clone(), Test::Equal(Literal::Text(logger.clone())));
-    let path = Column { key: Some(PATH_FIELD.to_owned()), ..column::find(table, "fields")? };
-    let has_path = Expression::Is(path, Test::Matches(Regex::new(&format!("/{}$", regex::escape(name))).ok()?));
+    let fields = column::find(table, "fields")?;
+    let ends_with_name = Test::Matches(Regex::new(&format!("/{}$", regex::escape(name))).ok()?);
+    let has_path = |key: String| Expression::Is(Column { key: Some(key), ..fields.clone() }, ends_with_name.clone());
     // The first part is about the logger alone, so that a scan can still skip the rows of other loggers.
     let meaning = Expression::And(vec![
         Expression::Or(logs.iter().chain([name]).map(has_logger).collect()),
-        Expression::Or(vec![has_logger(name), has_path]),
+        // If a line has a path of its own, that of its file is the second one.
+        Expression::Or(vec![has_logger(name), has_path(PATH_FIELD.to_owned()), has_path(format!("{PATH_FIELD}#2"))]),
     ]);
     Some(Expression::Rotation { name: name.clone(), meaning: Box::new(meaning) })
 }

@@ -75,21 +75,23 @@ fn the_name_of_a_rotation_finds_its_rows_under_the_name_of_its_log() {
         ("app.log", None),
         ("shop", Some("/var/log/app.log.1")),
         ("app.log", Some("/var/log/app-2025-03-04.log.1.gz")),
+        ("app.log", Some("/srv/own.log /var/log/app.log.1")),
     ];
     let mut sent = Vec::new();
     let mut rows = MessageRows::default();
     for (pid, (logger, path)) in (0..).zip(origins) {
-        let fields = Vec::from_iter(path.map(|path| ("log.file.path".to_owned(), path.to_owned())));
+        let paths = path.into_iter().flat_map(|paths| paths.split(' '));
+        let fields = Vec::from_iter(paths.map(|path| ("log.file.path".to_owned(), path.to_owned())));
         let message = Message { pid, logger: logger.into(), fields, ..Message::default() };
         rows.push_message(&message, 0);
         sent.push(message);
     }
     let rows = rows.finish().unwrap();
     for (text, expected) in [
-        ("logger=app.log.1", &[0, 1][..]),
+        ("logger=app.log.1", &[0, 1, 7][..]),
         ("logger!=app.log.1", &[2, 3, 4, 5, 6]),
         ("logger=app-2025-03-04.log.1.gz", &[6]),
-        ("logger=app.log", &[1, 2, 3, 4, 6]),
+        ("logger=app.log", &[1, 2, 3, 4, 6, 7]),
     ] {
         let filter = read(text);
         assert_eq!(filter.to_string(), text);

@@ -53,7 +53,7 @@ fn redact_message<'a>(
         .or_insert_with(|| is_untouched(view, shared, rules).then(|| writer.stream(shared.iter().copied())));
     if let Some(stream) = kept {
         let mut own = view.to_message();
-        if rules.message(&mut own).is_ok() && is_same(&own, view) {
+        if !rules.selects_by(&own.fields) && rules.message(&mut own).is_ok() && is_same(&own, view) {
             return push(writer, &own, own.fields.len(), stream);
         }
     }

@@ -14,7 +14,7 @@ use super::inputs::{Input, MATCHING, Pattern, Problems, Watched};
 use super::listing::Log;
 use crate::parse;
 use chrono::NaiveDate;
-use metlog_model::rotation::{DATE_DIGITS, log_names, originals, uncompressed};
+use metlog_model::rotation::{DATE_DIGITS, log_names, logs_of_logger, originals, uncompressed};
 use std::collections::HashMap;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -97,7 +97,9 @@ impl Naming {
         let own_name = file_name(path);
         let log_name = file_name(&log);
         let is_mentioned = self.mentions.iter().any(|text| mentions(text, &own_name, &log_name));
-        let name = logger.unwrap_or(if is_mentioned { own_name } else { log_name });
+        // A filter for a name like `worker-1` would not look among the rows of `worker`.
+        let keeps_name = is_mentioned || logs_of_logger(&own_name).is_empty();
+        let name = logger.unwrap_or(if keeps_name { own_name } else { log_name });
         Identity { log, name, is_name_configured, input }
     }
 

@@ -6,6 +6,7 @@ use std::fs;
 fn rotations_get_the_name_of_their_log_and_other_files_keep_theirs() {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("shop.log"), "").unwrap();
+    fs::write(directory.path().join("job"), "").unwrap();
     fs::create_dir(directory.path().join("web")).unwrap();
     let name = |file: &str| Naming::default().identify(&directory.path().join(file)).name;
     for (log, rotations) in [
@@ -20,7 +21,9 @@ fn rotations_get_the_name_of_their_log_and_other_files_keep_theirs() {
             assert!(is_name_of(log, rotation), "{rotation}");
         }
     }
-    for own in "worker-1.log web-1 10.0.0.1 10.0.0.1.log python3.11 trace.12345 shop-error.log shop2.log".split(' ') {
+    for own in
+        "worker-1.log web-1 job-1 10.0.0.1 10.0.0.1.log python3.11 trace.12345 shop-error.log shop2.log".split(' ')
+    {
         assert_eq!(name(own), own);
     }
 }

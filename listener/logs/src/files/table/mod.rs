@@ -114,8 +114,9 @@ impl FileTable {
         keys: Option<&BTreeSet<String>>,
         texts: &Regex,
     ) -> Box<dyn Iterator<Item = Result<RecordBatch, ArrowError>>> {
-        // A privacy rule can put a text into a payload that its line lacks, such as the mask.
-        if self.redaction.is_some() {
+        // A privacy rule can put a text into a payload that its line lacks, such as the mask. So can an empty
+        // object or list of JSON, which loses its spaces.
+        if self.redaction.is_some() || texts.is_match("{}") || texts.is_match("[]") {
             return self.scan(columns, keys);
         }
         let mut selection = Selection::new(columns, keys, &self.hostname);

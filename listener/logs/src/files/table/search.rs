@@ -160,6 +160,9 @@ impl Skipper {
         let takes_lone_lines = |state: &State| state.planner.joiner.takes_lone_lines(&parser, &state.previous);
         let mut rows = MessageRows::default();
         let head = cutter.cut(&self.files, self.part_bytes, &mut self.now);
+        if head.lines == 0 {
+            return Some(Vec::new());
+        }
         let mut parsed = head.parse(start, &self.files, selection, &mut rows);
         let ends_between_messages = takes_lone_lines(&parsed.end);
         let end = vec![Arc::new(Piece { content: Content::End, now: self.now })];

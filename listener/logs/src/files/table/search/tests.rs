@@ -138,3 +138,13 @@ fn a_search_parses_only_the_head_of_a_file_with_a_banner() {
     assert!(findings.has_skipped && findings.summaries[0].lines < 1_000, "{findings:?}");
     assert_eq!((found.num_rows(), &found), (2, &matching(&table, &texts)));
 }
+
+#[test]
+fn an_empty_object_is_found_however_it_is_written() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let line = |text: &str| format!("{{\"time\":\"2025-03-04T05:06:07Z\",\"level\":\"info\",\"msg\":{text}}}\n");
+    fs::write(&file, line("7").repeat(20) + &line("{ }")).unwrap();
+    let texts = Regex::new(r"\{\}").unwrap();
+    let found = collected(table(file.path(), 400).search(&all_columns(), None, &texts));
+    assert!(found["payload"].as_string::<i32>().iter().any(|payload| payload == Some("{}")));
+}
