@@ -36,10 +36,9 @@ const COLUMN_BYTES: usize = 256;
 /// The name under which the states reserve memory and disk.
 const CONSUMER: &str = "GROUP BY";
 
-#[derive(Default)]
 struct Bucket {
     /// The earlier states.
-    spilled: Vec<Arc<dyn SpillFile>>,
+    spilled: Option<Arc<dyn SpillFile>>,
     held: Vec<RecordBatch>,
 }
 
@@ -49,69 +48,69 @@ pub(super) struct States {
     context: Arc<TaskContext>,
     files: SpillManager,
     reserved: MemoryReservation,
-    buckets: [Bucket; BUCKETS],
 }
 
 impl States {
     pub(super) fn new(aggregate: Arc<AggregateExec>, context: Arc<TaskContext>, metrics: SpillMetrics) -> States {
         let files = SpillManager::new(context.runtime_env(), metrics, aggregate.input().schema());
         let reserved = MemoryConsumer::new(CONSUMER).with_can_spill(true).register(context.memory_pool());
-        States { aggregate, context, files, reserved, buckets: Default::default() }
+        States { aggregate, context, files, reserved }
     }
 
     /// Reads all of the input, and returns the aggregate's output.
-    pub(super) async fn into_groups(mut self, mut input: SendableRecordBatchStream) -> Result<Batches> {
+    pub(super) async fn into_groups(self, mut input: SendableRecordBatchStream) -> Result<Batches> {
         let mut first = Vec::new();
         let mut has_room = true;
         while has_room && self.reserved.size() < UNDIVIDED_BYTES_MAX {
             let Some(batch) = input.try_next().await? else {
-                return self.finish(Bucket { spilled: Vec::new(), held: first });
+                return Ok(self.into_output(vec![Bucket { spilled: None, held: first }]));
             };
             has_room = self.reserved.try_grow(held_bytes(&batch)).is_ok();
             first.push(batch);
         }
         self.reserved.free();
-        self.divide(from_memory(first).chain(input).boxed()).await?;
-        let buckets = stream::iter(take(&mut self.buckets));
-        // The buckets are slices of the same batches, so all memory stays reserved until the last has ended.
-        Ok(buckets.map(move |bucket| self.finish(bucket)).try_flatten().boxed())
+        let buckets = self.divide(from_memory(first).chain(input).boxed()).await?;
+        Ok(self.into_output(buckets))
     }
 
-    async fn divide(&mut self, mut input: Batches) -> Result<()> {
+    /// The buckets are slices of the same batches, so all memory stays reserved until the last bucket has ended.
+    fn into_output(self, buckets: Vec<Bucket>) -> Batches {
+        stream::iter(buckets).map(move |bucket| self.finish(bucket)).try_flatten().boxed()
+    }
+
+    async fn divide(&self, mut input: Batches) -> Result<Vec<Bucket>> {
         let keys = self.aggregate.group_expr().input_exprs();
         let mut partitioner = BatchPartitioner::new_hash_partitioner(keys, BUCKETS, Time::new())?;
+        let mut held: Vec<Vec<RecordBatch>> = vec![Vec::new(); BUCKETS];
+        let files = (0..BUCKETS).map(|_| self.files.create_in_progress_file(CONSUMER));
+        let mut files = files.collect::<Result<Vec<_>>>()?;
         while let Some(batch) = input.try_next().await? {
             let mut bytes = batch_bytes(&batch);
             for part in partitioner.partition_iter(batch)? {
                 let (bucket, states) = part?;
                 bytes += COLUMN_BYTES * states.num_columns();
-                self.buckets[bucket].held.push(states);
+                held[bucket].push(states);
             }
-            if self.reserved.try_grow(bytes).is_err() {
-                self.make_room().await?;
+            if self.reserved.try_grow(bytes).is_ok() {
+                continue;
             }
+            for (states, file) in held.iter_mut().zip(&mut files) {
+                for batch in self.shrink(states).await? {
+                    file.append_batch(&batch)?;
+                }
+            }
+            self.reserved.resize(held.iter().flatten().map(held_bytes).sum());
         }
-        Ok(())
+        held.into_iter().zip(files).map(|(held, mut file)| Ok(Bucket { spilled: file.finish()?, held })).collect()
     }
 
-    /// Merges the held states of each group, and spills the buckets that do not shrink by half. So groups that fit into
-    /// memory need no disk, however many states they have.
-    async fn make_room(&mut self) -> Result<()> {
-        let mut kept_bytes = 0;
-        for at in 0..BUCKETS {
-            let states = take(&mut self.buckets[at].held);
-            let bytes_before: usize = states.iter().map(held_bytes).sum();
-            let merged = self.merge(states).await?;
-            let bytes: usize = merged.iter().map(held_bytes).sum();
-            if 2 * bytes <= bytes_before {
-                kept_bytes += bytes;
-                self.buckets[at].held = merged;
-            } else {
-                self.buckets[at].spilled.extend(self.files.spill_record_batch_and_finish(&merged, CONSUMER)?);
-            }
-        }
-        self.reserved.resize(kept_bytes);
-        Ok(())
+    /// Merges the held states of a bucket. Unless that halves their size, they are taken out and returned for spilling.
+    /// So groups that fit into memory need no disk, however many states they have.
+    async fn shrink(&self, states: &mut Vec<RecordBatch>) -> Result<Vec<RecordBatch>> {
+        let bytes_before: usize = states.iter().map(held_bytes).sum();
+        *states = self.merge(take(states)).await?;
+        let bytes: usize = states.iter().map(held_bytes).sum();
+        Ok(if 2 * bytes <= bytes_before { Vec::new() } else { take(states) })
     }
 
     /// One state for each group.
