@@ -70,7 +70,7 @@ impl RowSearch {
         }
         let mut error = Error::from(error);
         if is_shared {
-            error.message += "; a WITH step is computed once for all its uses, so put the condition inside the step";
+            error.message += "; a WITH step is computed once for all uses, so guard its casts inside the step";
         }
         if let Some(row) = row {
             error.message += &format!("; found in {row}");

@@ -90,7 +90,7 @@ fn a_cast_in_a_shared_aggregate_says_where_its_guard_belongs() {
             )
         };
         let error = ask(&engine, &with_guard("")).await.unwrap_err();
-        assert!(error.message.contains("put the condition inside the step; found in messages where"), "{error}");
+        assert!(error.message.contains("guard its casts inside the step; found in messages where"), "{error}");
         check(ask(&engine, &with_guard("filter (where payload = '5')")).await, json!([{"mean": 5.0, "n": 2}]));
     });
 }

@@ -24,8 +24,7 @@ use std::ops::ControlFlow;
 /// # Errors
 /// [`crate::ErrorKind::Sql`] if one of Hive's functions has the wrong arguments.
 pub(crate) fn translate(sql: &mut impl VisitMut) -> Result<(), Error> {
-    let mut idioms = Idioms { has_limit: recursion::has_limit(sql) };
-    walk::sql::visit_mut(sql, &mut idioms).break_value().map_or(Ok(()), Err)
+    walk::sql::visit_mut(sql, &mut Idioms).break_value().map_or(Ok(()), Err)
 }
 
 /// The index of the column that a number stands for, as in `ORDER BY 2`.
@@ -59,10 +58,7 @@ fn stop_on_error(outcome: Result<(), Error>) -> ControlFlow<Error> {
     outcome.err().map_or(ControlFlow::Continue(()), ControlFlow::Break)
 }
 
-struct Idioms {
-    /// True if the statement has a limit anywhere.
-    has_limit: bool,
-}
+struct Idioms;
 
 impl VisitorMut for Idioms {
     type Break = Error;
@@ -85,9 +81,7 @@ impl VisitorMut for Idioms {
             resolve_windows(&mut query.order_by, &select.named_window);
         }
         if let Some(with) = query.with.as_mut().filter(|with| with.recursive) {
-            stop_on_error(
-                with.cte_tables.iter_mut().try_for_each(|step| recursion::keep_clauses(step, self.has_limit)),
-            )?;
+            stop_on_error(with.cte_tables.iter_mut().try_for_each(recursion::keep_clauses))?;
         }
         if has_sorted_distinct_on(query) {
             aliases::separate_later_sorts(query);

@@ -1,34 +1,34 @@
 //! The clauses around a `UNION` in `WITH RECURSIVE`, such as `LIMIT`. DataFusion plans the union without them.
 use super::calls::invalid;
-use super::normalized;
+use super::{leading_columns, normalized, position};
 use crate::error::Error;
 use crate::walk;
 use datafusion::sql::sqlparser::ast::{
-    Cte, Ident, OrderBy, OrderByKind, Query, SetExpr, SetOperator, TableFactor, VisitMut, VisitorMut,
+    BinaryOperator, Cte, Expr, Ident, OrderByKind, Select, SelectItem, SetExpr, SetOperator, SetQuantifier, TableFactor,
 };
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use std::ops::ControlFlow;
 
-/// The alias of a step whose `ORDER BY` is left out. The result then gets a note.
+/// The alias of an endless step whose `ORDER BY` is ignored. The result then gets a note.
 pub(crate) const UNSORTED: &str = "unsorted recursion";
 
 /// Moves the union of a step into an inner step of the same name, so that the clauses belong to a plain query.
-/// `may_end_early` is true if the statement has a limit anywhere.
-pub(super) fn keep_clauses(step: &mut Cte, may_end_early: bool) -> Result<(), Error> {
+pub(super) fn keep_clauses(step: &mut Cte) -> Result<(), Error> {
+    let mut sql = format!("WITH RECURSIVE step AS (SELECT 1) SELECT * FROM {}", step.alias.name);
+    let has_limit = step.query.limit_clause.is_some() || step.query.fetch.is_some();
+    let has_order = step.query.order_by.is_some();
+    // A sort would wait forever for an endless recursion, whose readers can end it with their own limit.
+    if has_order && counts_in_order(step).is_some() {
+        step.query.order_by = None;
+    } else if has_order && !has_limit && is_endless(step) {
+        step.query.order_by = None;
+        sql += &format!(" AS \"{UNSORTED}\"");
+    }
     let query = &mut step.query;
-    let is_limited = has_own_limit(query);
-    let has_clauses =
-        is_limited || query.order_by.is_some() || query.with.is_some() || !query.pipe_operators.is_empty();
+    let has_clauses = has_limit || has_order || query.with.is_some() || !query.pipe_operators.is_empty();
     if !has_clauses || !matches!(*query.body, SetExpr::SetOperation { op: SetOperator::Union, .. }) {
         return Ok(());
-    }
-    let mut sql = format!("WITH RECURSIVE step AS (SELECT 1) SELECT * FROM {}", step.alias.name);
-    // A sort would wait forever for a series that only a reader's limit ends, and nothing tells whether a series ends.
-    // A descending sort stays, since an endless series that counts up has no first row in that order.
-    let may_be_endless = may_end_early && !is_limited && is_series(&query.body, &step.alias.name);
-    if may_be_endless && query.order_by.take_if(|order| is_ascending(order)).is_some() {
-        sql += &format!(" AS \"{UNSORTED}\"");
     }
     let parsed = Parser::new(&GenericDialect {}).try_with_sql(&sql).and_then(|mut parser| parser.parse_query());
     let mut rows = parsed.map_err(|_| invalid(format!("the step {} needs another name", step.alias.name)))?;
@@ -40,40 +40,69 @@ pub(super) fn keep_clauses(step: &mut Cte, may_end_early: bool) -> Result<(), Er
     Ok(())
 }
 
-/// True if a statement or any of its subqueries has a limit.
-pub(super) fn has_limit(sql: &mut impl VisitMut) -> bool {
-    walk::sql::visit_mut(sql, &mut FirstLimit).is_break()
+/// True for `… UNION ALL SELECT … FROM step`, without anything that could drop a row.
+fn is_endless(step: &Cte) -> bool {
+    let has_no_condition =
+        |next: &Select| [&next.selection, &next.having, &next.qualify].into_iter().all(Option::is_none);
+    matches!(*step.query.body, SetExpr::SetOperation { set_quantifier: SetQuantifier::All, .. })
+        && next_round(step).is_some_and(has_no_condition)
 }
 
-struct FirstLimit;
+/// `Some` for `SELECT 1 UNION SELECT n + 1 FROM step … ORDER BY n` and its like. The rounds already have that order,
+/// whether or not they end.
+fn counts_in_order(step: &Cte) -> Option<()> {
+    let SetExpr::SetOperation { left, .. } = &*step.query.body else { return None };
+    let first = plain_select(left).filter(|first| first.from.is_empty())?;
+    let OrderByKind::Expressions(keys) = &step.query.order_by.as_ref()?.kind else { return None };
+    let [key] = &keys[..] else { return None };
+    let place = |column: &Expr| place_of(column, step, first);
+    let at = position(&key.expr).or_else(|| place(&key.expr))?;
+    let Expr::BinaryOp { left: counter, op, right: stride } = leading_columns(&next_round(step)?.projection).nth(at)?
+    else {
+        return None;
+    };
+    let direction = if key.options.asc == Some(false) { BinaryOperator::Minus } else { BinaryOperator::Plus };
+    let is_positive = matches!(**stride, Expr::Value(_) | Expr::Interval(_)) && !stride.to_string().contains('-');
+    // A call such as `unnest` could begin several counts at once.
+    let stop_at_call = |part: &Expr| match part {
+        Expr::Function(_) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    };
+    let has_one_start = walk::sql::walk_expressions(&first.projection, stop_at_call).is_continue();
+    (place(counter) == Some(at) && *op == direction && is_positive && has_one_start).then_some(())
+}
 
-impl VisitorMut for FirstLimit {
-    type Break = ();
-
-    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
-        if has_own_limit(query) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+/// The index of the step's column that a name stands for. `first` gives the step its first rows.
+fn place_of(column: &Expr, step: &Cte, first: &Select) -> Option<usize> {
+    let name = match column {
+        Expr::Identifier(name) => name,
+        Expr::CompoundIdentifier(parts) => parts.last()?,
+        _ => return None,
+    };
+    let is_meant = |other: &Ident| normalized(other) == normalized(name);
+    if step.alias.columns.is_empty() {
+        first.projection.iter().position(|it| matches!(it, SelectItem::ExprWithAlias { alias, .. } if is_meant(alias)))
+    } else {
+        step.alias.columns.iter().position(|column| is_meant(&column.name))
     }
 }
 
-fn has_own_limit(query: &Query) -> bool {
-    query.limit_clause.is_some() || query.fetch.is_some()
+/// The right side of the step's union, if that side reads nothing but the step.
+fn next_round(step: &Cte) -> Option<&Select> {
+    let SetExpr::SetOperation { op: SetOperator::Union, right, .. } = &*step.query.body else { return None };
+    let next = plain_select(right)?;
+    let [rows] = &next.from[..] else { return None };
+    let TableFactor::Table { name, .. } = &rows.relation else { return None };
+    let [table] = &name.0[..] else { return None };
+    (normalized(table.as_ident()?) == normalized(&step.alias.name) && rows.joins.is_empty()).then_some(next)
 }
 
-fn is_ascending(order: &OrderBy) -> bool {
-    matches!(&order.kind, OrderByKind::Expressions(keys) if keys.iter().all(|key| key.options.asc != Some(false)))
-}
-
-/// True for `… UNION SELECT … FROM step`, which makes its rows out of no other table.
-fn is_series(rows: &SetExpr, step: &Ident) -> bool {
+/// A `SELECT`, which may stand in parentheses.
+fn plain_select(rows: &SetExpr) -> Option<&Select> {
     match rows {
-        SetExpr::SetOperation { right, .. } => is_series(right, step),
-        SetExpr::Query(inner) => is_series(&inner.body, step),
-        SetExpr::Select(select) => {
-            let [from] = &select.from[..] else { return false };
-            let TableFactor::Table { name, .. } = &from.relation else { return false };
-            let is_step = matches!(&name.0[..], [table] if table.as_ident().map(normalized) == Some(normalized(step)));
-            is_step && from.joins.is_empty()
+        SetExpr::Query(inner) if inner.limit_clause.is_none() && inner.pipe_operators.is_empty() => {
+            plain_select(&inner.body)
         }
-        _ => false,
+        other => other.as_select(),
     }
 }
