@@ -62,8 +62,9 @@ impl Writer {
         Ok(Writer { file, factory, schema, compressor, arrangement, is_detailed: false, sections: Vec::new() })
     }
 
-    /// Also records the unpacked size of each page of strings, and whether the pages' bounds ascend, as the `parquet`
-    /// crate does. Readers size their batches by the unpacked sizes, which matters if long texts repeat many times.
+    /// Tells readers as much about sorted strings as the `parquet` crate does. Repeats are stored as runs, from which
+    /// PromQL finds each series' rows. A column with bounds also records whether they ascend, and each page's unpacked
+    /// size, by which readers size their batches.
     #[must_use]
     pub fn with_details(self) -> Writer {
         Writer { is_detailed: true, ..self }

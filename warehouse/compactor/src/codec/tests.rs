@@ -252,6 +252,10 @@ fn merged_samples_have_small_pages_and_a_summary_with_each_series_once() {
     columns[1] = Arc::new(StringArray::from_iter_values((0..40_000).map(|nth| format!("m{}", nth % 2))));
     columns[4] = Arc::new(StringArray::from_iter_values((0..40_000).map(|nth| format!("l{}", nth % 3))));
     let output = merge(Table::Samples, 1 << 20, &[RecordBatch::try_new(sample.schema(), columns).unwrap()]);
+    // A query finds the series from their runs. With a bit for each row, a chunk of two series would take 1 KiB.
+    for group in metlog_writer::footer(&output.object).unwrap().row_groups() {
+        assert!(group.column(4).uncompressed_size() < 200, "{}", group.column(4).uncompressed_size());
+    }
     let summary = read(output.sides[0].1.clone());
     assert_eq!(strings(&summary, "name"), ["m0", "m0", "m0", "m1", "m1", "m1"]);
     assert_eq!(strings(&summary, "labels"), ["l0", "l1", "l2", "l0", "l1", "l2"]);

@@ -1,6 +1,7 @@
 //! Compresses the pages of a column chunk, and describes them to the `parquet` crate, which writes headers, indexes and footer.
 use super::compressor::Compressor;
 use bytes::Bytes;
+use metlog_model::wire::varint;
 use metlog_search::hybrid::{Lengths, write_indices};
 use parquet::basic::{BoundaryOrder, Compression, Encoding, PageType, Type};
 use parquet::bloom_filter::Sbbf;
@@ -16,6 +17,8 @@ use parquet::schema::types::ColumnDescPtr;
 
 /// Enough for a page header without statistics.
 const PAGE_HEADER_BYTES: usize = 32;
+/// Indices are packed into bits unless their runs have at least this many rows on average.
+const RUN_ROWS_MIN: usize = 4;
 
 /// The page being filled.
 #[derive(Default)]
@@ -131,6 +134,7 @@ impl<'a, 'c> Chunk<'a, 'c> {
             }
         };
         match page.is_indexed {
+            true if self.is_detailed && has_long_runs(&page.indices) => write_runs(&page.indices, &mut encoded),
             true => write_indices(&page.indices, &mut encoded),
             false if encoded.is_empty() => std::mem::swap(&mut encoded, &mut page.plain),
             false => encoded.append(&mut page.plain),
@@ -180,6 +184,7 @@ impl<'a, 'c> Chunk<'a, 'c> {
         let mut levels = 0;
         let mut uncompressed = 0;
         let mut data_start = 0;
+        let has_sizes = self.is_detailed && self.bounds.is_some();
         let all_text_bytes: usize = self.pages.iter().map(|page| page.text_bytes).sum();
         for FinishedPage { page, rows, text_bytes } in self.pages {
             let written = SerializedPageWriter::new(&mut bytes).write_page(page)?;
@@ -190,7 +195,7 @@ impl<'a, 'c> Chunk<'a, 'c> {
             }
             offsets.append_row_count(rows as i64);
             offsets.append_offset_and_size(written.offset as i64, written.compressed_size as i32);
-            offsets.append_unencoded_byte_array_data_bytes(self.is_detailed.then_some(text_bytes as i64));
+            offsets.append_unencoded_byte_array_data_bytes(has_sizes.then_some(text_bytes as i64));
             rows_written += rows as u64;
             levels += i64::from(written.num_values);
         }
@@ -202,7 +207,7 @@ impl<'a, 'c> Chunk<'a, 'c> {
             .set_total_compressed_size(bytes_written as i64)
             .set_total_uncompressed_size(uncompressed)
             .set_num_values(levels)
-            .set_unencoded_byte_array_data_bytes(self.is_detailed.then_some(all_text_bytes as i64))
+            .set_unencoded_byte_array_data_bytes(has_sizes.then_some(all_text_bytes as i64))
             .set_dictionary_page_offset(has_dictionary.then_some(0))
             .set_data_page_offset(data_start);
         if let Some(statistics) = statistics {
@@ -244,6 +249,22 @@ impl<'a, 'c> Chunk<'a, 'c> {
             index.set_boundary_order(BoundaryOrder::ASCENDING);
         }
         index.build().map(Some)
+    }
+}
+
+fn has_long_runs(indices: &[u32]) -> bool {
+    let changes = indices.windows(2).filter(|pair| pair[0] != pair[1]).count();
+    (changes + 1) * RUN_ROWS_MIN <= indices.len()
+}
+
+/// Appends dictionary indices as runs of one value each, preceded by their width in bits.
+fn write_runs(indices: &[u32], page: &mut Vec<u8>) {
+    let highest = indices.iter().copied().max().unwrap_or_default();
+    let width = (u32::BITS - highest.leading_zeros()).max(1) as usize;
+    page.push(width as u8);
+    for run in indices.chunk_by(PartialEq::eq) {
+        varint::put((run.len() as u64) << 1, page);
+        page.extend_from_slice(&run[0].to_le_bytes()[..width.div_ceil(8)]);
     }
 }
 
