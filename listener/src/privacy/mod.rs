@@ -154,6 +154,11 @@ impl Rules {
         self.rules.is_empty()
     }
 
+    /// True if any rule can change a metric's tags or a series' labels.
+    pub(crate) fn has_tag_rules(&self) -> bool {
+        self.tag_rules().next().is_some()
+    }
+
     /// The rules for metric tags: those that specify neither type nor logger.
     fn tag_rules(&self) -> impl Iterator<Item = (&Key, &Action)> {
         self.rules

@@ -167,16 +167,16 @@ impl Receiver for Admission<'_> {
         self.track(&mut crate::lock(&self.active.known), id, stored_as, ends, newest)
     }
 
-    // Privacy rules must see every series' labels, so the cache is neither filled nor used while there are any.
+    // Privacy rules for tags must see every series' labels, so the cache is not used while there are any.
     fn remember(&mut self, encoded: &[u8], labels: &[(&str, &str)], label_bytes: usize) {
-        if self.rules.is_empty() {
+        if !self.rules.has_tag_rules() {
             let parse = || Parsed { id: self.active.hasher.hash_one(labels), label_bytes };
             crate::lock(&self.active.known).valid.add(encoded, parse);
         }
     }
 
     fn admit_again(&mut self, encoded: &[u8], ends: bool, newest: i64) -> Option<usize> {
-        if !self.rules.is_empty() {
+        if self.rules.has_tag_rules() {
             return None;
         }
         let mut known = crate::lock(&self.active.known);

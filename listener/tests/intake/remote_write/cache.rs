@@ -3,7 +3,7 @@ use super::*;
 use arrow::datatypes::TimestampMicrosecondType;
 use metlog_formats::prometheus::CODE;
 use metlog_formats::{Decoded, Entry, Scratch};
-use metlog_model::streams::{expand, memory_bytes};
+use metlog_model::streams::expand;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -84,7 +84,6 @@ fn a_warm_a_cold_and_an_overflowing_cache_give_the_same_rows() {
     const SMALL: usize = 8 << 10;
     let constants = [vec![], vec![("job".to_owned(), "b".to_owned())], vec![("zone".to_owned(), "c".to_owned())]];
     for seed in 0..3 {
-        let mut memory = Vec::new();
         for cache_bytes_max in [usize::MAX, 0, SMALL] {
             let mut random = StdRng::seed_from_u64(seed);
             let mut scratch = Scratch::default();
@@ -109,9 +108,12 @@ fn a_warm_a_cold_and_an_overflowing_cache_give_the_same_rows() {
             assert!(cache_sizes.iter().all(|bytes| *bytes <= cache_bytes_max));
             assert_eq!(cache_sizes.contains(&0), cache_bytes_max <= SMALL, "only a limited cache is emptied");
             assert_eq!(cache_sizes.iter().any(|bytes| *bytes > 0), cache_bytes_max > 0);
-            memory.push(memory_bytes(&batches));
+            let dictionaries = Vec::from_iter(batches.iter().filter_map(|rows| rows["labels"].as_any_dictionary_opt()));
+            let is_shared = dictionaries.windows(2).any(|pair| Arc::ptr_eq(pair[0].values(), pair[1].values()));
+            if cache_bytes_max != SMALL {
+                assert_eq!(is_shared, cache_bytes_max > 0, "seed {seed}: batches share series only through the cache");
+            }
         }
-        assert!(memory[0] < memory[1], "seed {seed}: a warm cache saves no memory: {memory:?}");
     }
 }
 
