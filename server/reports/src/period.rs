@@ -3,7 +3,7 @@
 //! A range of the calendar goes back by its days, weeks or months, so that this morning meets yesterday morning. Any
 //! other range goes back by its length.
 use crate::calendar::{Calendar, DAY_SECONDS, MONTH_SECONDS, is_whole_days};
-use crate::range::{Micros, Range, named};
+use crate::range::{Micros, Range, is_relative, named};
 use chrono::NaiveDate;
 use metlog_model::time::{HOUR, SECOND};
 
@@ -101,7 +101,9 @@ fn unit_of(range: &Range, calendar: Calendar) -> Option<i64> {
     }
     let is_whole = |seconds: &i64| [range.start, range.end].iter().all(|at| calendar.start(*seconds, *at) == *at);
     let is_date = range.from.trim().parse::<NaiveDate>().is_ok();
-    [MONTH_SECONDS, DAY_SECONDS].into_iter().find(is_whole).or(is_date.then_some(DAY_SECONDS))
+    let begins_day = !is_relative(&range.from) && calendar.start(DAY_SECONDS, range.start) == range.start;
+    let is_of_days = is_date || (begins_day && range.to == "now");
+    [MONTH_SECONDS, DAY_SECONDS].into_iter().find(is_whole).or(is_of_days.then_some(DAY_SECONDS))
 }
 
 #[cfg(test)]
@@ -122,6 +124,7 @@ mod tests {
         // The clocks went forward on Sunday, 30 March.
         for (from, to, expected) in [
             ("today", "now", ["03-30 00:00", "03-30 10:00"]),
+            ("2025-03-31 00:00", "now", ["03-30 00:00", "03-30 10:00"]),
             ("yesterday", "today", ["03-29 00:00", "03-30 00:00"]),
             ("yesterday", "now", ["03-28 00:00", "03-29 10:00"]),
             ("this week", "now", ["03-24 00:00", "03-24 10:00"]),

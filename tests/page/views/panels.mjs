@@ -179,7 +179,9 @@ async function comparisons(owner, browser, chart) {
   const { page } = owner;
   await page.goto(`${chart}&kind=funnel`);
   await owner.set({ step: "token:visit", "step.2": "token:paid", within: "10m", by: "variant" });
-  for (const [variant, started, paid] of await owner.rows(".funnel-groups")) {
+  const groups = await owner.rows(".funnel-groups");
+  assert.deepEqual(groups.map(([variant]) => variant).sort(), ["A", "B"]);
+  for (const [variant, started, paid] of groups) {
     const events = having(LAST_DAY, "variant", variant);
     assert.deepEqual([started, paid.split(" ")[0]], [`${users(events).size}`, `${users(having(events, "token", "paid")).size}`]);
   }

@@ -114,12 +114,12 @@ impl Field {
     }
 
     /// The search for the rows whose number is at least `from`, and less than `below` if that is given.
-    pub fn search_between(&self, from: f64, below: Option<f64>) -> String {
+    pub fn search_between(&self, from: Option<f64>, below: Option<f64>) -> String {
         let between = |name: &str, factor: f64| {
             let compared =
                 |sign: &str, bound: f64| term(name, sign, &format!("{}", (bound * factor * 1e9).round() / 1e9));
-            let upper = below.map(|below| format!(" {}", compared("<", below))).unwrap_or_default();
-            compared(">=", from) + &upper
+            let terms = [from.map(|from| compared(">=", from)), below.map(|below| compared("<", below))];
+            Vec::from_iter(terms.into_iter().flatten()).join(" ")
         };
         match &self.place {
             Place::Entries(entries) => Vec::from_iter(entries.iter().map(|entry| between(entry, 1.0))).join(" or "),

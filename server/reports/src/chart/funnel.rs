@@ -4,6 +4,7 @@ use super::events::{Events, in_words, service_label};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
 use crate::calendar::{DAY_SECONDS, interval};
+use crate::range::{Micros, Range};
 use metlog_model::sql::{identifier, string};
 use metlog_model::time::SECOND;
 use metlog_read::filter::Filter;
@@ -48,10 +49,8 @@ impl Funnel {
         }
         let user = Field::new(table, keys.get("user").unwrap_or("user"));
         let within = keys.seconds("within")?.unwrap_or(DAY_SECONDS);
-        let by = keys.get("by").map(|name| Field::new(table, name));
-        if by.as_ref().is_some_and(Field::is_list) {
-            return Err(InvalidChart::new("by", "must be a field with one value, since a user is in one group"));
-        }
+        // A user is in only one group, which a list of tokens cannot tell. Other charts leave such a key behind.
+        let by = keys.get("by").map(|name| Field::new(table, name)).filter(|by| !by.is_list());
         Ok(Funnel {
             has_previous: keys.is_set("previous")?,
             left: keys.number("left", steps.len() - 1)?,
@@ -99,9 +98,20 @@ impl Funnel {
     /// A row for each group, the largest first: its value if there is a field, the users of each step, and the
     /// percentage who took all. Or else a row for each user who [left](Funnel::left).
     pub(super) fn sql(&self) -> String {
+        self.sql_beyond(self.within)
+    }
+
+    /// The query for the period before a range that is read at `now`. Its users get no more time after its end than
+    /// those of the range have had, or every range that ends now would seem worse.
+    pub fn previous_sql(&self, range: &Range, now: Micros) -> String {
+        self.sql_beyond(((now - range.end) / SECOND).clamp(0, self.within))
+    }
+
+    /// Later steps are read until so many seconds after the time range.
+    fn sql_beyond(&self, seconds: i64) -> String {
         let users = format!(
             "{histories},\nusers as (\n  select *, funnel_steps(history, {within}, {TO}) as steps from histories)",
-            histories = self.histories(":from", &format!(":to + {}", interval(self.within))),
+            histories = self.histories(":from", &format!(":to + interval '{seconds} seconds'")),
             within = self.within * SECOND,
         );
         let key = self.named_key();

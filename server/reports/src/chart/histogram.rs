@@ -6,7 +6,7 @@ use super::keys::{InvalidChart, Keys};
 pub(super) const KEYS: &[&str] = &["of", "filter", "field", "width", "scaled", "unit"];
 /// About how many bins there are, unless their width is chosen.
 const BINS: usize = 25;
-/// The most bins of a chosen width. One more holds all greater numbers.
+/// The most bins of a chosen width. One more at each end holds the other numbers.
 pub const BINS_MAX: usize = 100;
 
 /// The kind `histogram`.
@@ -43,7 +43,7 @@ impl Histogram {
     }
 
     /// The `count` of the numbers that are `at_least` one bound and `below` another, for each bin that has any. A few
-    /// extreme numbers would squeeze the rest into one bin, so the last bin may have no upper bound.
+    /// extreme numbers would squeeze the rest into one bin, so the first and the last bin may lack a bound.
     pub(super) fn sql(&self) -> String {
         let weight = self.events.weight(self.is_scaled).unwrap_or("1");
         let round_width = "power_of_ten * case when least_width <= power_of_ten then 1 \
@@ -58,22 +58,26 @@ impl Histogram {
         format!(
             "with numbers as (\n  select * from (select {number} as x, {weight} as weight\n      from {rows})\n  \
                where x is not null),\n\
-             bounds as (\n  select min(x) as lowest, max(x) as highest, binned_quantile(x, 0.99, 1) as p99,\n         \
-               bool_and(x = floor(x)) as are_whole from numbers),\n\
+             ends as (\n  select min(x) as minimum, max(x) as highest, binned_quantile(x, 0.99, 1) as p99,\n         \
+               binned_quantile(x, 0.01, 1) as p1, bool_and(x = floor(x)) as are_whole from numbers),\n\
+             bounds as (\n  select *, case when p99 > p1 and p1 - minimum > p99 - p1 then p1 \
+               else minimum end as lowest from ends),\n\
              extent as (\n  select *, case when p99 > lowest and highest - lowest > 2 * (p99 - lowest) then p99 \
                else highest end as usual_end from bounds),\n\
-             scale as (\n  select {width} as width, {last} as last\n  \
+             scale as (\n  select {width} as width, lowest, {last} as last\n  \
                from (select *, power(10.0, floor(log10(least_width))) as power_of_ten\n        \
                from (select *, greatest((usual_end - lowest) / {BINS}, \
                  case when are_whole or usual_end = lowest then 1 else 1e-6 end) as least_width from extent)))\n\
-             select round(bin * width, 9) as at_least,\n       \
+             select case when bin >= first_bin then round(bin * width, 9) end as at_least,\n       \
                case when bin <= last_bin then round((bin + 1) * width, 9) end as below, sum(weight) as count\n\
-             from (select least({of_number}, {of_last} + 1) as bin, {of_last} as last_bin, width, weight\n      \
+             from (select greatest(least({of_number}, {of_last} + 1), {of_first} - 1) as bin,\n        \
+               {of_first} as first_bin, {of_last} as last_bin, width, weight\n      \
                from scale cross join numbers)\n\
-             group by bin, last_bin, width\norder by 1",
+             group by bin, first_bin, last_bin, width\norder by 1 nulls first",
             number = self.field.finite_number(),
             rows = self.events.since(":from"),
             of_number = bin("x"),
+            of_first = bin("lowest"),
             of_last = bin("last"),
         )
     }

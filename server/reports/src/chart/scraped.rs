@@ -157,7 +157,7 @@ pub struct Scraped {
     /// The label that tells its lines apart.
     pub by: Option<String>,
     pub(super) increase_seconds: i64,
-    /// True if each line is shown as its latest value.
+    /// True if each line is shown as one number.
     pub is_number: bool,
     /// True if the previous period is shown too.
     pub has_previous: bool,
@@ -203,6 +203,7 @@ impl Scraped {
             (_, Statistic::Last) => "sum of the last values".to_owned(),
             (Type::Gauge, Statistic::Count) => "number of series".to_owned(),
             (Type::Gauge, _) | (_, Statistic::Rate) => statistic,
+            (_, Statistic::Count | Statistic::Sum) if self.is_number => statistic,
             (_, Statistic::Count | Statistic::Sum) => format!("{statistic} in {}", span(self.increase_seconds as f64)),
             (Type::Counter, _) => format!("{statistic} of the rates"),
             (Type::Histogram, _) => statistic,
@@ -214,6 +215,16 @@ impl Scraped {
     /// True unless its values are the samples themselves. PromQL extrapolates rates, and interpolates within buckets.
     pub fn is_estimate(&self) -> bool {
         self.statistic == Statistic::Rate || (self.kind != Type::Gauge && self.statistic != Statistic::Last)
+    }
+
+    /// True if it is one number for the whole time range. That of a gauge is its latest value instead.
+    pub fn is_of_range(&self) -> bool {
+        self.is_number && self.is_estimate()
+    }
+
+    /// True if it shows a rate.
+    pub fn is_rate(&self) -> bool {
+        self.statistic == Statistic::Rate && self.kind != Type::Gauge && self.per.is_none()
     }
 
     /// May be empty.
@@ -278,6 +289,9 @@ impl Scraped {
     }
 
     pub(super) fn promql(&self) -> String {
+        if self.is_of_range() {
+            return self.expression("$__range", "$__range");
+        }
         self.expression("$__rate_interval", &format!("{}s", self.increase_seconds))
     }
 

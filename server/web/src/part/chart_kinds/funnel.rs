@@ -8,15 +8,17 @@ use crate::part::block;
 use crate::part::measure::percent;
 use crate::part::save::described;
 use crate::part::table::Table;
-use crate::query::ViewError;
+use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use crate::text::visible;
+use arrow::array::{ArrayRef, RecordBatch, StringArray};
+use arrow::datatypes::{DataType, Field, Schema};
 use maud::{Markup, html};
 use metlog_model::time::SECOND;
 use metlog_reports::chart::{Description, Funnel, Source, all_of, in_words};
 use metlog_reports::number::{grouped, length};
 use metlog_reports::period::Shift;
-use metlog_reports::range::Range;
+use std::sync::Arc;
 
 /// Maximum groups that are shown by name.
 const GROUPS_MAX: usize = 10;
@@ -44,10 +46,13 @@ pub(super) async fn draw(
     if funnel.left.is_some() {
         return drawing.those_who_left().await;
     }
-    let groups = drawing.read(&request.range).await?;
+    let groups = drawing.steps_of(&request.run(&described::prepared(request, chart)).await?);
     let users = drawing.sum(&groups);
     let before = shift.period(&request.range);
-    let previous = if funnel.has_previous { Some(drawing.sum(&drawing.read(&before).await?)) } else { None };
+    let mut previous = None;
+    if funnel.has_previous {
+        previous = Some(drawing.sum(&drawing.steps_of(&previous_rows(request, funnel, shift).await?)));
+    }
     if users[0] == 0 && previous.as_ref().is_none_or(|users| users[0] == 0) {
         let advice = "Check its search and the user field, or choose a longer range.";
         return Ok(block::empty("Nobody took the first step in this time range.", advice));
@@ -67,16 +72,41 @@ pub(super) async fn draw(
     } })
 }
 
+async fn previous_rows(request: &RequestContext, funnel: &Funnel, shift: Shift) -> Result<ResultSet, ViewError> {
+    request.query_over(funnel.previous_sql(&request.range, request.now), &shift.period(&request.range)).await
+}
+
+/// The rows of both periods for a file, with a last column that tells them apart.
+pub(super) async fn compared(
+    request: &RequestContext,
+    chart: &Description,
+    funnel: &Funnel,
+    shift: Shift,
+) -> Result<ResultSet, ViewError> {
+    let current = request.run(&described::prepared(request, chart)).await?;
+    let previous = previous_rows(request, funnel, shift).await?;
+    let fields = current.schema.fields().iter().map(|field| Field::clone(field).with_nullable(true));
+    let schema = Arc::new(Schema::new(Vec::from_iter(fields.chain([Field::new("period", DataType::Utf8, false)]))));
+    let mut batches = Vec::new();
+    for (period, rows) in [("current", current), ("previous", previous)] {
+        for batch in rows.batches {
+            let names: ArrayRef = Arc::new(StringArray::from(vec![period; batch.num_rows()]));
+            let labelled = RecordBatch::try_new(Arc::clone(&schema), [batch.columns(), &[names]].concat());
+            batches.push(labelled.map_err(|error| ViewError::new(error.to_string()))?);
+        }
+    }
+    Ok(ResultSet { schema, batches, partial: None })
+}
+
 impl Drawing<'_> {
     /// The largest groups first. Without a field, there is one.
-    async fn read(&self, range: &Range) -> Result<Vec<Steps>, ViewError> {
-        let rows = self.request.run(&self.chart.statement(range, self.request.now).over(range)).await?;
+    fn steps_of(&self, rows: &ResultSet) -> Vec<Steps> {
         let steps = |row: Vec<Cell>| {
             let (key, counts) = row.split_at(usize::from(self.funnel.by.is_some()));
             let value = key.first().filter(|key| **key != Cell::Null).map(Cell::text);
             Steps { value, users: counts.iter().take(self.funnel.steps.len()).map(Cell::count).collect() }
         };
-        Ok(rows.iter().map(steps).collect())
+        rows.iter().map(steps).collect()
     }
 
     /// A user is in only one group, so groups add up.

@@ -16,7 +16,8 @@ const LABELS_MAX: usize = 6;
 
 #[derive(Deserialize)]
 struct Bin {
-    at_least: f64,
+    /// `None` for the first bin, if it has all smaller numbers.
+    at_least: Option<f64>,
     /// `None` for the last bin, if it has all greater numbers.
     below: Option<f64>,
     count: f64,
@@ -24,14 +25,17 @@ struct Bin {
 
 /// The bins, with the empty ones between them.
 fn filled(found: Vec<Bin>) -> Vec<Bin> {
+    let width = found.iter().find_map(|bin| Some(bin.below? - bin.at_least?));
     let mut all: Vec<Bin> = Vec::new();
     for bin in found {
-        if let Some(&Bin { at_least, below: Some(end), .. }) = all.last() {
-            let width = end - at_least;
+        if let Some(&Bin { below: Some(end), .. }) = all.last()
+            && let Some(start) = bin.at_least
+            && let Some(width) = width
+        {
             let bound = |step: usize| ((end + step as f64 * width) * 1e9).round() / 1e9;
-            let missing = (((bin.at_least - end) / width).round() as usize).min(BINS_MAX);
+            let missing = (((start - end) / width).round() as usize).min(BINS_MAX);
             all.extend((0..missing).map(|step| Bin {
-                at_least: bound(step),
+                at_least: Some(bound(step)),
                 below: Some(bound(step + 1)),
                 count: 0.0,
             }));
@@ -55,9 +59,12 @@ pub(super) async fn draw(
     let Histogram { events, field, .. } = histogram;
     let total: f64 = bins.iter().map(|bin| bin.count).sum();
     let most = bins.iter().map(|bin| bin.count).fold(0.0, f64::max);
-    let bounds = |bin: &Bin| match bin.below {
-        Some(below) => format!("{} to under {}", with_unit(bin.at_least, unit), with_unit(below, unit)),
-        None => format!("{} or more", with_unit(bin.at_least, unit)),
+    // Rounded bounds of narrow bins would be the same.
+    let exact = |bound: f64| format!("{bound} {unit}").trim_end().to_owned();
+    let bounds = |bin: &Bin| match (bin.at_least.map(exact), bin.below.map(exact)) {
+        (Some(start), Some(end)) => format!("{start} to under {end}"),
+        (Some(start), None) => format!("{start} or more"),
+        (None, end) => format!("under {}", end.unwrap_or_default()),
     };
     let link = |bin: &Bin| {
         let search = all_of([events.filter.to_string(), field.search_between(bin.at_least, bin.below)]);
@@ -68,7 +75,7 @@ pub(super) async fn draw(
         figure.histogram {
             figcaption.note { "The highest column has " (with_unit(most, "")) " of " (with_unit(total, "")) "." }
             // The table has the same numbers and links, for keyboards and screen readers.
-            ol aria-hidden="true" { @for (at, bin) in bins.iter().enumerate() { li.rest[bin.below.is_none()] {
+            ol aria-hidden="true" { @for (at, bin) in bins.iter().enumerate() { li.rest[bin.at_least.and(bin.below).is_none()] {
                 @let height = 100.0 * bin.count / most;
                 @let tip = format!("{}: {} ({})", bounds(bin), with_unit(bin.count, ""), share(bin));
                 a href=[link(bin)] tabindex="-1" title=(tip) {
@@ -76,7 +83,9 @@ pub(super) async fn draw(
                         @if bin.count > 0.0 { rect y=(100.0 - height.max(0.7)) width="1" height="100" {} }
                     }
                 }
-                @if at % bins.len().div_ceil(LABELS_MAX) == 0 { span { (with_unit(bin.at_least, unit)) } }
+                @if let Some(bound) = bin.at_least.filter(|_| at % bins.len().div_ceil(LABELS_MAX) == 0) {
+                    span { (with_unit(bound, unit)) }
+                }
             } } }
             details.numbers {
                 summary { "Data table" }
@@ -95,6 +104,9 @@ pub(super) async fn draw(
         }
         (block::footnotes(html! {
             p.note { "Rows without a number in " code { (visible(&field.name)) } " are left out." }
+            @if let Some(first) = bins.first().filter(|bin| bin.at_least.is_none()) {
+                p.note { "The first column has " (bounds(first)) "." }
+            }
             @if let Some(last) = bins.last().filter(|bin| bin.below.is_none()) {
                 p.note { "The last column has " (bounds(last)) "." }
             }

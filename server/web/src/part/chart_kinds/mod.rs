@@ -35,7 +35,7 @@ pub(crate) async fn draw(request: &RequestContext, chart: &Description, look: &L
         Kind::Funnel(funnel) => funnel::draw(request, chart, funnel, shift).await,
         Kind::Retention(retention) => retention::draw(request, retention).await,
         Kind::Metric(metric) => metric::draw(request, metric, look, shift).await,
-        Kind::Scraped(metric) => scraped::draw(request, chart, metric, &look.style, shift).await,
+        Kind::Scraped(metric) => scraped::draw(request, chart, metric, look, shift).await,
         Kind::List(_) | Kind::Exceptions(_) | Kind::Incidents(_) => {
             let rows = request.run(&prepared(request, chart)).await?;
             Ok(Table::new(&rows, chart.title()).show())
@@ -58,7 +58,12 @@ pub(crate) async fn numbers(request: &RequestContext, chart: &Description) -> Re
             groups::Reader { request, chart, shift }.all().await?
         }
         Kind::Metric(metric) => metric::all(request, metric, shift).await?,
-        Kind::Scraped(metric) if metric.has_previous => scraped::read(request, chart, shift, true).await?.0,
+        Kind::Scraped(metric) if metric.has_previous || metric.is_of_range() => {
+            scraped::read(request, chart, metric, shift).await?.0
+        }
+        Kind::Funnel(it) if it.has_previous && it.left.is_none() => {
+            return funnel::compared(request, chart, it, shift).await.map(Numbers::Read);
+        }
         // Without empty buckets to fill or periods to join, a table would only hold the rows in memory.
         _ => return Ok(Numbers::Query(prepared(request, chart).into())),
     };

@@ -1,39 +1,49 @@
-//! Draws a scraped metric over time, or as its latest values.
-use super::drawing::{Drawing, Look, period_note};
+//! Draws a scraped metric over time, or as big numbers.
+use super::drawing::{Drawing, Form, Look, period_note};
 use super::table::{Buckets, CURRENT, ChartTable, Line, PREVIOUS};
 use crate::part::block;
-use crate::part::chart::{Links, SERIES_MAX};
+use crate::part::chart::{Chart, Links, SERIES_MAX, Series};
 use crate::part::measure::pinned;
 use crate::part::pivot::{Missing, Pivot};
 use crate::part::style::{Style, promql_label};
-use crate::query::ViewError;
+use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_reports::chart::{Column, Description, Scraped};
 use metlog_reports::parameter::bucket_seconds;
 use metlog_reports::period::Shift;
+use metlog_reports::range::Range;
+use metlog_reports::statement::{Prepared, Statement};
 use std::collections::HashMap;
 
-/// The table, with the previous period if it `is_compared`; and the warnings of its queries.
+fn prepare(metric: &Scraped, statement: &Statement, range: &Range) -> Prepared {
+    if metric.is_of_range() { statement.at_end_of(range) } else { statement.over(range) }
+}
+
+/// The series in a result. A value for the whole range counts as one at its end.
+fn series(metric: &Scraped, rows: &ResultSet, range: &Range) -> Result<Chart, ViewError> {
+    if metric.is_of_range() {
+        let each = rows.rows().map(|row| Series { name: row["series"].text(), values: vec![row["value"].number()] });
+        return Ok(Chart { times: vec![range.end], series: each.collect(), ..Chart::default() });
+    }
+    let bucket_seconds = bucket_seconds(range);
+    Pivot { time: "time", name: Some("series"), values: vec!["value"], bucket_seconds, missing: Missing::Gap }
+        .chart(rows, range)
+}
+
+/// The table, and the warnings of its queries.
 pub(super) async fn read(
     request: &RequestContext,
     chart: &Description,
+    metric: &Scraped,
     shift: Shift,
-    is_compared: bool,
 ) -> Result<(ChartTable, Markup), ViewError> {
     let range = &request.range;
     let statement = chart.statement(range, request.now);
     let seconds = bucket_seconds(range);
-    let pivot = Pivot {
-        time: "time",
-        name: Some("series"),
-        values: vec!["value"],
-        bucket_seconds: seconds,
-        missing: Missing::Gap,
-    };
-    let rows = request.run(&statement.over(range)).await?;
-    let current = pivot.chart(&rows, range)?;
-    let previous = is_compared.then(|| shift.period(range));
+    let rows = request.run(&prepare(metric, &statement, range)).await?;
+    let current = series(metric, &rows, range)?;
+    let previous = metric.has_previous.then(|| shift.period(range));
     // PromQL counts its steps back from the end, so the earlier range must be as long. Its times are whole ms.
     let distance = previous.as_ref().map_or(0, |previous| (range.start - previous.start) / 1_000 * 1_000);
     let earlier_time = |at: &i64| Some(at - distance).filter(|at| previous.as_ref().is_some_and(|it| *at <= it.end));
@@ -42,15 +52,16 @@ pub(super) async fn read(
         title: chart.title(),
         keys: vec!["series".to_owned()],
         columns: vec![Column::new("value".to_owned(), "")],
-        buckets: Some(Buckets { seconds, starts: current.times.clone(), earlier }),
+        buckets: (!metric.is_of_range()).then(|| Buckets { seconds, starts: current.times.clone(), earlier }),
         previous,
         lines: Vec::new(),
         link: request.link_with_range("/explore", &[statement.pair()]),
     };
     let mut periods = vec![current];
-    if is_compared {
-        let before = pinned(range.start - distance, range.end - distance);
-        periods.push(pivot.chart(&request.run(&statement.over(&before)).await?, &before)?);
+    if let Some(previous) = &table.previous {
+        let end = if metric.is_of_range() { previous.end } else { range.end - distance };
+        let before = pinned(range.start - distance, end);
+        periods.push(series(metric, &request.run(&prepare(metric, &statement, &before)).await?, &before)?);
     }
     // A series that has ended since the previous period is left out.
     let line = |name: &String| Line { group: vec![Some(name.clone())], label: name.clone(), ..Line::default() };
@@ -71,11 +82,11 @@ pub(super) async fn draw(
     request: &RequestContext,
     chart: &Description,
     metric: &Scraped,
-    style: &Style,
+    look: &Look,
     shift: Shift,
 ) -> Result<Markup, ViewError> {
-    let (mut table, warnings) = read(request, chart, shift, metric.has_previous).await?;
-    let style = style.or_unit(metric.unit());
+    let (mut table, warnings) = read(request, chart, metric, shift).await?;
+    let style = look.style.or_unit(metric.unit());
     table.columns[0].unit.clone_from(&style.unit);
     let is_alone = table.lines.len() == 1;
     for line in &mut table.lines {
@@ -83,15 +94,20 @@ pub(super) async fn draw(
         let own = own.unwrap_or_else(|| if is_alone { metric.title() } else { "(none)".to_owned() });
         line.label = style.name(&own, |label| promql_label(&line.label, label));
     }
-    let Some(buckets) = table.buckets.as_ref().filter(|_| !table.lines.is_empty()) else {
+    if table.lines.is_empty() {
         return Ok(html! { (warnings) (block::empty("No data in this time range.", "")) });
-    };
-    let look = Look::default();
+    }
+    // The labels already follow the report's legend.
+    let look = Look { style: Style { legend: String::new(), ..style.clone() }, ..look.clone() };
     let drawing = Drawing::new(request, &table, &look, 0..1)?;
     Ok(html! { (warnings) div.grouped {
-        @if metric.is_number { (latest(&table, buckets, request.now, &style)) } @else {
-            @let (plot, current, links) = drawing.plot(buckets, &[0], false);
-            (plot.show_marked(current, &Links { series: Vec::new(), ..links }, None, &style.levels()))
+        @match (table.buckets.as_ref().filter(|_| !metric.is_number), look.form) {
+            (None, _) => (numbers(&table, request.now, &style)),
+            (Some(buckets), Form::Number(summary)) => (drawing.summaries(buckets, summary, false)),
+            (Some(buckets), _) => {
+                @let (plot, current, links) = drawing.plot(buckets, &[0], false);
+                (plot.show_marked(current, &Links { series: Vec::new(), ..links }, None, &style.levels()))
+            }
         }
         (block::footnotes(html! {
             @if metric.is_estimate() { p.note { "These are estimates from the samples, as in Prometheus." } }
@@ -100,13 +116,13 @@ pub(super) async fn draw(
     } })
 }
 
-/// A big number for each line: its value at the end of the time range, or at the present if that comes first.
-fn latest(table: &ChartTable, buckets: &Buckets, now: i64, style: &Style) -> Markup {
-    let last = buckets.starts.partition_point(|at| *at <= now).saturating_sub(1);
+/// A big number for each line. Of values over time, that is the last one that is not in the future.
+fn numbers(table: &ChartTable, now: i64, style: &Style) -> Markup {
+    let last = table.buckets.as_ref().map_or(0, |it| it.starts.partition_point(|at| *at <= now).saturating_sub(1));
     html! { div.big-numbers { @for line in table.lines.iter().take(SERIES_MAX) {
         @let values = [CURRENT, PREVIOUS].map(|period| table.value(line, period, last, 0));
         (style.tile(&line.label, values[CURRENT], html! {
-            span.note { "latest" }
+            span.note { @if table.buckets.is_some() { "latest" } @else { "whole range" } }
             @if table.previous.is_some() { (style.comparison(values)) }
         }))
     } } @if table.lines.len() > SERIES_MAX { (block::truncated(SERIES_MAX, Some(table.lines.len() as u64))) } }

@@ -5,7 +5,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
-use metlog_reports::chart::{Description, InvalidChart, Kind, Show};
+use metlog_reports::chart::{Description, InvalidChart, Kind, Show, Statistic};
 use metlog_reports::parameter::Value;
 use metlog_reports::statement::Statement;
 
@@ -51,14 +51,24 @@ impl Typed {
 fn as_chart_type(chart: Description, report: &Report) -> Result<Description, InvalidChart> {
     let Some(settings) = &report.chart else { return Ok(chart) };
     match (&chart.kind, settings.kind) {
-        (Kind::Grouped(_) | Kind::Metric(_), ChartKind::Line | ChartKind::Columns) => chart.with("show", "time"),
+        (Kind::Grouped(_) | Kind::Metric(_) | Kind::Scraped(_), ChartKind::Line | ChartKind::Columns) => {
+            chart.with("show", "time")
+        }
         (Kind::Grouped(_), ChartKind::Bars) => chart.with("show", "top"),
         (Kind::Metric(_), ChartKind::Bars) => chart.with("show", "number"),
-        // A user of several days is still one, so a total is not the sum of the points.
-        (Kind::Grouped(grouped), ChartKind::Number)
-            if grouped.show != Show::Time || settings.summary == Summary::Sum =>
-        {
+        (Kind::Grouped(grouped), ChartKind::Number) if grouped.show != Show::Time => {
             chart.with("show", "number")?.with("previous", "true")
+        }
+        // A total is not the sum of the points: a user of several days is still one, and a rate's total is its count.
+        (kind, ChartKind::Number) if settings.summary == Summary::Sum => {
+            let is_rate = match kind {
+                Kind::Metric(metric) => metric.statistics == [Statistic::Rate],
+                Kind::Scraped(metric) => metric.is_rate(),
+                _ => false,
+            };
+            let keeps_rate = !settings.values.is_empty() || !settings.style.unit.is_empty();
+            let whole = chart.with("show", "number")?;
+            if is_rate && !keeps_rate { whole.with("stat", "count") } else { Ok(whole) }
         }
         _ => Ok(chart),
     }

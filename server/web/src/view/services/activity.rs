@@ -1,5 +1,5 @@
 //! What each version of each service sent in the time range and the period before. It takes one pass over each table,
-//! which the lists of services, deploys and versions all share.
+//! which the lists of deploys and versions share.
 use super::service::{ERRORS, filter};
 use crate::part::measure::with_lead_up;
 use crate::query::periods::over;
@@ -94,10 +94,7 @@ pub(super) struct Activity {
 impl Activity {
     /// For the time range and the time right before it, since a deploy shows only where no time is left out.
     pub(super) fn new(request: &RequestContext, service: Option<&str>) -> Activity {
-        Activity::from_periods(request, service, &with_lead_up(&request.range))
-    }
-
-    pub(super) fn from_periods(request: &RequestContext, service: Option<&str>, periods: &[Range]) -> Activity {
+        let periods = &with_lead_up(&request.range);
         Activity {
             messages: Senders::new(request, Table::Messages, service, periods),
             spans: Senders::new(request, Table::Spans, service, periods),

@@ -117,6 +117,9 @@ pub(super) async fn show(request: RequestContext) -> Page {
         let asking = request.clone();
         let title = "Matching spans";
         page.card(title, block::extras(title), async move { draw(&asking, &chart, &Look::default()).await });
+    } else if let Some(chart) = count(&request) {
+        let link = html! { a href=(described::address(&request, &chart.keys)) { "Chart the whole time range" } };
+        page.now(html! { p.note #matching-spans { (link) ", which reads every matching span." } });
     }
     page.end();
     page.now(html! {

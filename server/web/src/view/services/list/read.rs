@@ -4,13 +4,11 @@ use crate::part::measure::periods;
 use crate::query::periods::over;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
-use crate::view::services::activity::Activity;
 use crate::view::services::service::{REQUESTS, Source, filter};
 use crate::view::services::summary::{Requests, Summary};
 use crate::view::services::totals::{ByName, Group, Rows, of_sketches};
 use crate::view::services::trends;
 use futures::try_join;
-use metlog_incidents::activity::Sender;
 use metlog_incidents::conventions::has_failed_sql;
 use metlog_model::table::Table;
 use metlog_model::window::LOSS_COUNTERS;
@@ -73,7 +71,7 @@ async fn courses(request: &RequestContext) -> Result<Courses, ViewError> {
 
 pub(super) async fn summaries(request: &RequestContext) -> Result<(BTreeMap<String, Summary>, Courses), ViewError> {
     let periods = periods(request);
-    let activity = Activity::from_periods(request, None, &periods);
+    let all_messages = Rows::Messages(String::new());
     let of_spans = async {
         let names = over(&periods, |time| format!("select service, count(*) as n from spans where {time} group by 1"));
         let traced = request.query(&format!("select distinct service from ({names})")).await?.texts();
@@ -86,16 +84,14 @@ pub(super) async fn summaries(request: &RequestContext) -> Result<(BTreeMap<Stri
     };
     let of_series = series_sql(&periods);
     let (messages, (traced, spans, courses), series) =
-        try_join!(activity.messages.get(), of_spans, request.query(&of_series))?;
+        try_join!(all_messages.totals(request, &periods, OF_MESSAGE), of_spans, request.query(&of_series))?;
     let mut services: BTreeMap<String, Summary> = BTreeMap::new();
     services.extend(request.rights.loggers().into_iter().flatten().map(|name| (name.clone(), Summary::default())));
     for name in traced {
         services.entry(name).or_default();
     }
-    for Sender { service, period, seen, .. } in messages {
-        let totals = &mut services.entry(service).or_default().messages.get_or_insert_default()[period];
-        totals.count += seen.count;
-        totals.errors += seen.errors;
+    for (name, totals) in messages.by_name() {
+        services.entry(name).or_default().messages = Some(totals);
     }
     for (name, totals) in spans {
         services.entry(name).or_default().requests = Some(Requests::from_spans(totals));
