@@ -51,6 +51,12 @@ impl Outlines {
             .collect()
     }
 
+    /// True if inputs of a table's merged objects only wait for running queries before they are deleted.
+    pub(super) fn is_replacing(&self, table: Table) -> bool {
+        let mut days = self.days.iter().filter(|((of, _), _)| *of == table);
+        days.any(|((_, day), outline)| day.hours().any(|hour| outline.hour(hour).replacing_bytes > 0))
+    }
+
     /// The size of the hours that only wait for running queries before they are deleted.
     pub(super) fn released_bytes(&self) -> u64 {
         let hours = self.days.iter().flat_map(|((_, day), outline)| day.hours().map(move |hour| (hour, outline)));

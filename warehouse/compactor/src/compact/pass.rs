@@ -130,7 +130,8 @@ impl Compactor {
                 let outcome = Box::pin(self.sweep(&task, *table, &wanted, &mut report)).await;
                 self.or_report(*table, outcome, &mut report);
             }
-            if mode == Mode::Complete && self.context.export_url.is_some() {
+            let may_skip_wait = mode == Mode::Complete || (mode == Mode::Background && self.context.is_disk_full());
+            if may_skip_wait && self.context.export_url.is_some() {
                 let outcome = self.exporter().delete_unused_links(*table).await;
                 self.or_report(*table, outcome, &mut report);
             }

@@ -112,7 +112,11 @@ impl Refusals {
             warnings.push(format!("{SKIPPED} to deliver, as it does archived objects: {}{more}", named.join(", ")));
         }
         let is_wanted = |of: Table, error: &Error| table.is_none_or(|table| table == of) && is_refused_request(error);
-        warnings.extend(report.describe_first_error(is_wanted).map(|error| format!("{SKIPPED}: {error}")));
+        let more = match report.errors.iter().filter(|(of, _, error)| is_wanted(*of, error)).count() {
+            0 | 1 => String::new(),
+            count => format!(", and {} more", count - 1),
+        };
+        warnings.extend(report.describe_first_error(is_wanted).map(|error| format!("{SKIPPED}: {error}{more}")));
         warnings
     }
 }

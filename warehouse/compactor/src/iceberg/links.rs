@@ -37,7 +37,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// The key of a file's link, which is made unless it exists. `None` if that fails, as it does for an archived object.
+    /// The key of a file's link, which is made unless it exists. `None` if the store will not copy the object.
     async fn link(&self, file: &DataFile, object: &Object) -> Result<Option<String>> {
         let exists = |key: &&String| {
             key.rsplit('/').next().and_then(|name| self.files.get(name)).is_some_and(|meta| meta.size == file.size)
@@ -50,11 +50,13 @@ impl Transaction {
         }
         match self.storage.copy(&file.key, &new).await {
             Ok(()) => Ok(Some(new)),
-            Err(Error::Conflict) => Err(Error::Conflict),
-            Err(error) => {
+            Err(error)
+                if matches!(error, Error::Refused { .. }) || error.to_string().contains("501 Not Implemented") =>
+            {
                 tracing::debug!("warehouse: the Iceberg export names {} without a link: {error}", file.key);
                 Ok(None)
             }
+            Err(error) => Err(error),
         }
     }
 

@@ -191,8 +191,9 @@ fn simulate_first_export(requests: u64, bug: Option<Bug>) -> Vec<String> {
     run.client.world().stop_faults();
     finish(store_segments(&run));
     run.client.world().now += 2 * HOUR;
-    // Without memory it merges nothing, and so exports the originals.
-    let mut compactor = run.compactor().without_replacement().with_memory(0);
+    let mut compactor = run.compactor().without_replacement();
+    // All originals then stay unmerged, so the export names them.
+    compactor.context.limits.staying_bytes_min = 0;
     let mut first = compactor.run_tables(Mode::Complete, &[Table::Messages]).boxed_local();
     let mut is_running = true;
     while is_running && run.client.world().below("iceberg/").next().is_none() {

@@ -211,6 +211,22 @@ async fn size_cap_waits_for_running_queries_and_takes_no_more_meanwhile() {
 }
 
 #[tokio::test]
+async fn erasure_does_not_make_an_expired_hour_wait_again() {
+    for is_capped in [true, false] {
+        let warehouse = Warehouse::remote();
+        let capped = fill_beyond_cap(&warehouse).await;
+        let settings = if is_capped { capped } else { keep_hours(24) };
+        warehouse.export(Mode::Background, &settings).await;
+        warehouse.ahead.set(20 * MINUTE);
+        warehouse.exporter(&settings).erase(Table::Messages, &Logger("nobody")).await.unwrap();
+        assert_eq!(warehouse.exported().await, ["new"]);
+        warehouse.ahead.set(31 * MINUTE);
+        warehouse.export(Mode::Background, &settings).await;
+        assert_eq!(warehouse.glob("messages", "payload").await, ["new"]);
+    }
+}
+
+#[tokio::test]
 async fn hour_returns_to_the_snapshot_if_the_size_cap_is_raised_while_it_waits() {
     let warehouse = Warehouse::remote();
     let capped = fill_beyond_cap(&warehouse).await;

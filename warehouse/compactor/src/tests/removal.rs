@@ -353,7 +353,11 @@ async fn erasure_reaches_expired_rows_that_wait_in_a_listeners_last_segment() {
     let warehouse = Warehouse::remote();
     store_two_mixed_segments(&warehouse).await;
     warehouse.compact(Mode::Complete, &keeping(Table::Messages, None, &[("debug", 5)])).await;
-    let report = warehouse.compactor(&Settings::default()).erase(Table::Messages, &Logger("debug")).await.unwrap();
+    let mut eraser = warehouse.compactor(&Settings::default());
+    for (logger, rows) in [("debug", 1), ("app", 2)] {
+        assert_eq!(eraser.count(Table::Messages, &Logger(logger)).await.unwrap().erased_rows, rows);
+    }
+    let report = eraser.erase(Table::Messages, &Logger("debug")).await.unwrap();
     assert!(report.errors.is_empty(), "{report:?}");
     assert_eq!(warehouse.glob("messages", "payload").await, ["app 1", "app 2", "trace 1", "trace 2"]);
 }

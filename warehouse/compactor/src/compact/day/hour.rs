@@ -170,6 +170,14 @@ impl DayJob<'_> {
         Err(if is_outdated { Error::Conflict } else { Error::UnknownGuard(guard.path.key()) })
     }
 
+    /// True if the disk is low, and a copy of this table is already waiting beside its inputs. More would take the room
+    /// that the journal needs.
+    fn lacks_room_for_waiting_copy(&self) -> bool {
+        self.compactor.context.is_low_on_disk()
+            && self.planner().wait() > 0
+            && (self.has_filtered() || self.compactor.outlines.is_replacing(self.table))
+    }
+
     /// What must be deleted or replaced before anything is merged, if anything.
     async fn plan_removal(&mut self, manifest: &mut Manifest, hour: Hour, listing: &Listing) -> Result<Option<Action>> {
         let objects = &listing.objects;
@@ -179,6 +187,9 @@ impl DayJob<'_> {
         let unused = leftovers(manifest.hour(hour), listing);
         if !unused.is_empty() {
             return Ok(Some(Action::Delete(unused)));
+        }
+        if !self.task.cutoffs.expires_all(hour) && self.lacks_room_for_waiting_copy() {
+            return Ok(None);
         }
         let inputs = match self.expirer().plan(manifest, hour, objects).await? {
             Due::Nothing => return Ok(None),

@@ -325,7 +325,7 @@ impl<'j> DayJob<'j> {
                 Ok(()) => acted.push(hour),
                 // An object under a lock must not keep the other hours.
                 Err(error) if is_refused_request(&error) => {
-                    self.report.note_once(self.table, self.day, error);
+                    self.report.errors.push((self.table, self.day, error));
                     queue.remove(&hour);
                 }
                 Err(error) => return Err(error),

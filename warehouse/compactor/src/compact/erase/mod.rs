@@ -9,14 +9,15 @@ use super::moves::delete_staged;
 use super::report::{Progress, Report};
 use super::settings::{Cutoffs, Mode, Task};
 use super::traces::forget_traces;
-use crate::catalog::Cover;
+use crate::catalog::{self, Cover, Versions};
 use crate::codec::RowFilter;
 use crate::error::{Error, Result};
-use crate::layout;
+use crate::layout::{self, Day};
 use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use metlog_runtime::boxed;
+use object_store::ObjectMeta;
 use std::time::Duration;
 
 /// An erasure is given up after it has started this often because rows were being moved.
@@ -33,16 +34,45 @@ impl Compactor {
         let view = self.context.verified_view(table).await?;
         let days = view.days().await?;
         let mut report = Report::default();
+        let versions = Versions::list(&self.context.storage, table).await?;
         let hours = days.iter().map(|day| day.hours().map(Partition::Hour).collect());
         for (days_done, partitions) in hours.chain([vec![Partition::Unknown]]).enumerate() {
             (self.on_progress)(Progress { table, days_done, days: days.len() });
             let found = view.find(&partitions).await?;
             found.losses.iter().for_each(|loss| report.note_unreadable(&loss.path.key(), &Error::Lost(loss.clone())));
-            let objects = found.objects.into_iter().map(|object| object.meta).collect();
+            let mut objects = found.objects.into_iter().map(|object| object.meta).collect();
+            if let Some(day) = days.get(days_done) {
+                Box::pin(self.prefer_held_inputs(table, *day, &versions, &mut objects)).await?;
+            }
             report.erased_rows += self.context.count_rows(table, objects, filter, &mut report).await?;
         }
         self.context.report_refusals(&mut report);
         Ok(report)
+    }
+
+    /// Among a day's `objects`, puts the inputs of each copy that is held back in its place. They also have the expired
+    /// rows, which other engines can still read.
+    async fn prefer_held_inputs(
+        &self,
+        table: Table,
+        day: Day,
+        versions: &Versions,
+        objects: &mut Vec<ObjectMeta>,
+    ) -> Result<()> {
+        let storage = &self.context.storage;
+        let manifest = match catalog::load(storage, versions.newest(day)).await {
+            Err(Error::DamagedManifest(_)) => return Ok(()),
+            other => other?,
+        };
+        for (hour, merged) in manifest.merged_by_hour(day).filter(|(_, merged)| merged.is_held_back()) {
+            let listing = storage.list_objects(&layout::directory(table.name(), hour)).await?;
+            let copy = storage.path(&merged.id.copy_key(table, hour));
+            if merged.is_intact(&listing) && objects.iter().any(|meta| meta.location == copy) {
+                objects.retain(|meta| meta.location != copy);
+                objects.extend(merged.inputs_in(&listing).map(|input| input.meta.clone()));
+            }
+        }
+        Ok(())
     }
 
     /// Removes the matching rows from all stored objects of a table, and deletes the copies and side objects that held
@@ -78,7 +108,8 @@ impl Compactor {
             let notes = read_notes(&self.context.storage).await?;
             Box::pin(self.note_checker().enter_notes(notes, true, &mut report)).await;
         }
-        self.exporter().export(table, &task.cutoffs, &mut report).await;
+        let cutoffs = self.context.cutoffs(table, 0);
+        self.exporter().export(table, &cutoffs, &mut report).await;
         if let Err(error) = self.exporter().delete_unused_links(table).await {
             report.errors.push((table, Hour::of(self.context.now()).into(), error));
         }

@@ -130,7 +130,8 @@ impl Planner<'_> {
         let is_spared = listed == state.listed && self.task.erase.is_none() && !self.task.cutoffs.expires_all(hour);
         state.is_expired &= !objects.is_empty() && !is_spared;
         state.listed = listed;
-        state.released_at = None;
+        // An erasure applies no retention, so it must not make an expired hour wait again.
+        state.released_at = state.released_at.filter(|_| self.task.erase.is_some() && !objects.is_empty());
         state.first_stored_at = objects.iter().map(|it| it.meta.last_modified.timestamp_micros()).min();
         state.listed_at = listing.started_at;
         state.summary_bytes = listing.summaries.iter().map(|meta| meta.size).sum();

@@ -47,8 +47,9 @@ impl Replacer<'_> {
         let mut copies = Vec::new();
         while !pending.is_empty() {
             // A disk that is nearly full may have room for only one more object at a time.
-            let is_cramped = worker.stores && self.context.is_low_on_disk() && self.planner.wait() == 0;
-            if is_cramped && !self.planner.due_swaps(state, hour, listing).is_empty() {
+            let is_low = worker.stores && self.context.is_low_on_disk();
+            let is_cramped = is_low && self.planner.wait() == 0;
+            if is_low && state.merged.iter().any(|it| it.id.version() == version && it.is_filtered && !it.is_held) {
                 break;
             }
             self.runner.lease.renew(&self.context.storage, self.context.now()).await?;

@@ -75,6 +75,11 @@ impl Compactor {
             }
             None => self.delete_expired(&mut room).await?,
         }
+        if self.context.export_url.is_some() {
+            for table in Table::ALL {
+                self.exporter().delete_unused_links(table).await?;
+            }
+        }
         self.room_maker().delete_spare(&room).await?;
         room.note.write(&self.context.storage, &self.freed).await;
         self.context.has_run_full = true;
