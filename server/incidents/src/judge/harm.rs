@@ -1,7 +1,7 @@
 //! How much a finding harms requests or jobs, and whether that is certain enough to wake somebody.
 use super::figures::Micros;
 use super::rules::{Episode, Judged, MINUTES_MAX, OUTAGE, Shares, Symptom};
-use super::tally::{BAD_MIN, CLUMP_MINUTES, DIFFERS, FACTOR, SAMPLES_MIN, Tally, surprise};
+use super::tally::{BAD_MIN, CLUMP_MINUTES, DIFFERS, FACTOR, SAMPLES_MIN, Tally, clump_size_in, surprise};
 use metlog_model::time::{MINUTE, SECOND, minute_of};
 use serde::{Deserialize, Serialize};
 
@@ -62,7 +62,8 @@ impl Harm {
         let is_late = |minute: &Tally| minute.first >= start + LASTING && minute.share() >= harmful;
         let rest = without_worst(minutes);
         let is_spread = all.share() >= harmful && rest.bad >= BAD_MIN && FACTOR * rest.share() >= harmful;
-        let is_certain = surprise(rest, judged.usual.min(OUTAGE / FACTOR)) / judged.clump_size >= DIFFERS;
+        let clump_size = clump_size_in(minutes, judged.clump_size);
+        let is_certain = surprise(rest, judged.usual.min(OUTAGE / FACTOR)) / clump_size >= DIFFERS;
         let pages = outage.is_some() || (minutes.iter().any(is_late) && is_spread && is_certain);
         let unserved = part * all.share().max(outage.unwrap_or_default());
         let (severity, size) = match episode.symptom {

@@ -31,7 +31,7 @@ const IMAGINED_MESSAGES: f64 = 100.0;
 /// Once this share of requests fails, a user is more likely refused than served, whatever is usual.
 pub(super) const OUTAGE: f64 = 0.5;
 /// A smaller share of a service's requests or messages is within most budgets for errors.
-const NOTABLE: f64 = 0.01;
+pub(super) const NOTABLE: f64 = 0.01;
 /// The share of requests that are slower than the p95 anyway. As many failures are an episode even without a past.
 const COMMON: f64 = 0.05;
 
@@ -234,7 +234,7 @@ impl Scan<'_> {
             tally.bad >= BAD_MIN && tally.share() >= self.bar && matters
         });
         let (first, surprise) = most_surprising(bad.map(|(first, tally)| (first, surprise(tally, self.expected))))?;
-        (surprise / self.clump_size >= BEGINS).then_some(first)
+        (surprise / tally::clump_size_in(&self.minutes[first..=now], self.clump_size) >= BEGINS).then_some(first)
     }
 
     /// The first good minute after the episode that began at `start`, if that is certain by the minute `now`.

@@ -3,7 +3,7 @@ use super::baseline;
 use super::figures::{Figures, Micros, Minutes, during, merged};
 use super::findings::{Extent, Finding, Measure, Usually};
 use super::harm::{CLEAR_OUTAGE, Harm, LASTING, Severity};
-use super::rules::{self, CALM, Episode, Known, Past, Shares, Symptom};
+use super::rules::{self, CALM, Episode, Known, NOTABLE, Past, Shares, Symptom};
 use super::series::{Series, counted_time};
 use super::silence::{Silence, Traffic};
 use super::system::{Operations, Sent, System};
@@ -126,7 +126,8 @@ fn harm_of_silence(system: &System, silence: &Finding) -> Harm {
     let has_lasted = system.observed.end - silence.episode.since >= LASTING;
     let pages = !silence.may_be_daily && (has_lasted || is_clear_outage(system, silence));
     match silence.operation {
-        Some(_) => Harm { severity: Severity::Error, size: MISSED_SHARE, pages },
+        // The operation may have been retired, so its alert must not hide failures of the others.
+        Some(_) => Harm { severity: Severity::Error, size: NOTABLE, pages },
         None => Harm { severity: Severity::Critical, size: 1.0, pages },
     }
 }

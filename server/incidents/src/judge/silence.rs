@@ -111,10 +111,10 @@ impl<'t> Traffic<'t> {
     }
 
     /// The silence before its first recent row, which began before what was read. What sent nothing a week ago,
-    /// while other services did, has the day off.
+    /// while other services did, has the day off. What sent only a week ago was retired, or ran once.
     pub(super) fn absence(&self) -> Option<Silence> {
-        let [.., week_ago] = &self.days;
-        if !self.has_days() || (week_ago.is_none() && self.system.has_rows_of(DAYS[2])) {
+        let [last_days @ .., week_ago] = &self.days;
+        if last_days.iter().all(Option::is_none) || (week_ago.is_none() && self.system.has_rows_of(DAYS[2])) {
             return None;
         }
         let silence = self.judge(0, self.system.read_from, 0)?;

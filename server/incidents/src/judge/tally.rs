@@ -140,6 +140,13 @@ pub(super) fn clump_size(minutes: &[Tally], usual: f64) -> f64 {
     if clumps.len() as f64 >= BAD_MIN { clumps[clumps.len() / 2] } else { 1.0 }
 }
 
+/// The usual size of a clump, but no more than a clump in these minutes can have had. Otherwise a few brief outages
+/// would hide milder failures that last.
+pub(super) fn clump_size_in(minutes: &[Tally], usual_size: f64) -> f64 {
+    let worst = minutes.iter().map(|minute| minute.bad).fold(1.0, f64::max);
+    usual_size.min(CLUMP_MINUTES as f64 * worst)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

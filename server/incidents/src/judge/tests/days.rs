@@ -57,6 +57,7 @@ fn silence_pages_only_where_earlier_days_had_traffic() {
     assert_eq!(severities(WEDNESDAY, 1, dead_for(4 * MINUTE)), [None], "its rows may be late");
     assert_eq!(severities(WEDNESDAY, 1, dead_for(6 * MINUTE)), [Some(Severity::Critical)]);
     assert_eq!(severities(WEDNESDAY, 1, dead_for(9 * HOUR)), [Some(Severity::Critical)]);
+    assert_eq!(severities(WEDNESDAY, 7, dead_for(4 * DAY)), [], "it was retired");
     let office = |ago: Micros| WELL.filter(|_| (20 * MINUTE..10 * HOUR).contains(&(ago % DAY)));
     assert_eq!(severities(WEDNESDAY, 1, office), []);
 }
@@ -126,4 +127,42 @@ fn a_clear_outage_pages_at_once_and_other_failures_once_they_have_lasted() {
     assert_eq!(failing(2 * MINUTE, 1), [Some(Severity::Critical)]);
     assert_eq!(failing(4 * MINUTE, 4), [None]);
     assert_eq!(failing(6 * MINUTE, 4), [Some(Severity::Error)]);
+}
+
+#[test]
+fn brief_outages_hide_no_milder_failures_that_last() {
+    let mut system = stored(WEDNESDAY, 1, |_| WELL);
+    let minutes = system.services.get_mut("api").unwrap().requests.get_mut(&Operation::default()).unwrap();
+    for (number, ago) in (1..2 * HOUR).step_by(SECOND as usize / 10).enumerate() {
+        let is_deploy = ago > 30 * MINUTE && ago % (25 * MINUTE) < 30 * SECOND;
+        record(minutes, WEDNESDAY - ago, 30.0, is_deploy || (ago < 14 * MINUTE && number % 10 == 0));
+    }
+    assert_eq!(Vec::from_iter(lasting(system).into_iter().map(|(severity, _)| severity)), [Some(Severity::Error)]);
+}
+
+#[test]
+fn a_silent_operation_hides_no_failures() {
+    let harm = |has_failures: bool| {
+        let mut system =
+            stored(WEDNESDAY, 1, |ago| Some((30.0, has_failures && ago < 10 * MINUTE && ago % (20 * SECOND) == 0)));
+        let mut retired =
+            stored(WEDNESDAY, 1, |ago| WELL.filter(|_| ago > 30 * MINUTE)).services.remove("api").unwrap();
+        let sent = system.services.get_mut("api").unwrap();
+        let name = Operation { name: "GET /old".to_owned(), ..Operation::default() };
+        sent.requests.insert(name.clone(), retired.requests.pop_first().unwrap().1);
+        sent.earlier.requests.insert(name, retired.earlier.requests.pop_first().unwrap().1);
+        Report::from_figures(system, &|_| Vec::new(), &Memory::default()).incidents[0].harm.unwrap()
+    };
+    assert!(harm(true).is_clearly_worse_than(&harm(false)));
+}
+
+#[test]
+fn batches_wake_nobody_on_their_first_day() {
+    for (busy, every) in [(10, 60), (20, 30), (40, 600)] {
+        for idle in (1..(every - busy).min(70)).step_by(4) {
+            let is_busy = |ago: Micros| (ago / MINUTE - idle).rem_euclid(every) < busy;
+            let found = severities(WEDNESDAY, 0, |ago| WELL.filter(|_| is_busy(ago)));
+            assert!(found.iter().all(Option::is_none), "busy for {busy} in {every} minutes, and idle for {idle}");
+        }
+    }
 }

@@ -126,4 +126,5 @@ fn random_weeks_wake_somebody_once_for_each_fault_and_rarely_otherwise() {
     assert_eq!(score.hidden, 0, "an open alert hid an outage");
     assert!(score.outage_seconds.iter().all(|seconds| *seconds <= 180), "an outage was told late");
     assert!(score.death_seconds.iter().all(|seconds| *seconds <= 180), "a dead service was told late");
+    assert!(score.unwitnessed_death_seconds.iter().all(|seconds| *seconds <= 365), "late rows were awaited too long");
 }
