@@ -1,5 +1,5 @@
 //! Keeps the results of queries from one judgement to the next, within a limit on memory.
-use super::warehouse::Error;
+use super::error::Error;
 use crate::judge::figures::Micros;
 use arrow::array::{AsArray, RecordBatch, UInt32Array};
 use arrow::compute::take_record_batch;

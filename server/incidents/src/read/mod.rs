@@ -6,6 +6,7 @@
 //! `kept` of earlier days.
 pub(crate) mod cache;
 mod earlier;
+mod error;
 pub(crate) mod evidence;
 mod figures;
 mod histograms;

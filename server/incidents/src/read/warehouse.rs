@@ -1,5 +1,6 @@
 //! What the analysis needs from its caller, and the rows that it gets.
 use super::cache::Cache;
+pub use super::error::Error;
 use crate::judge::figures::Micros;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::compute::cast;
@@ -9,26 +10,6 @@ use futures::future::BoxFuture;
 use metlog_filter::Filter;
 use metlog_model::table::Table;
 use std::ops::Range;
-
-/// Why the services cannot be judged.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{message}")]
-pub struct Error {
-    /// What happened, for the reader.
-    pub message: String,
-    /// True if trying again may help.
-    pub is_temporary: bool,
-}
-
-impl Error {
-    pub(super) fn new(cause: impl std::fmt::Display) -> Error {
-        Error { message: cause.to_string(), is_temporary: false }
-    }
-
-    pub(super) fn from_column(name: &str) -> Error {
-        Error::new(format!("the result has no column `{name}` of the expected type"))
-    }
-}
 
 /// An exception that a service did not have before.
 #[derive(Debug, Clone)]
