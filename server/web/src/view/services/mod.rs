@@ -11,6 +11,7 @@ mod deploys;
 mod errors;
 mod health;
 mod list;
+mod list_table;
 mod losses;
 mod mean;
 mod offer;

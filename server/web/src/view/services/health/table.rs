@@ -1,5 +1,5 @@
 //! A row for each service and dependency, the worst first: its state, and its last minutes beside its usual level.
-use super::super::list::table::{CHARTED, course, show, unknown};
+use super::super::list_table::{CHARTED, course, show, unknown};
 use super::super::service::{ERRORS, Service};
 use super::sentence::{badge, clock};
 use crate::part::measure::{Measure, Periods, Unit, pinned};

@@ -1,7 +1,7 @@
 //! All services that sent something in the time range or the period before, busiest first.
 mod read;
-pub(super) mod table;
 
+use super::list_table as table;
 use super::service::{Service, Source};
 use super::summary::Summary;
 use super::totals::Totals;

@@ -3,10 +3,10 @@ use crate::part::spark::spark;
 use maud::{Markup, html};
 
 /// The names of the numbers that have a small chart, which are also the classes of their colours.
-pub(in crate::view::services) const CHARTED: [&str; 3] = ["errors", "p95", "rate"];
+pub(super) const CHARTED: [&str; 3] = ["errors", "p95", "rate"];
 
 /// `first` and `rate` are the headings of the names and of the rate, and `last` those after the charted numbers.
-pub(in crate::view::services) fn show(caption: &str, [first, rate]: [&str; 2], last: &[&str], rows: Markup) -> Markup {
+pub(super) fn show(caption: &str, [first, rate]: [&str; 2], last: &[&str], rows: Markup) -> Markup {
     html! { div.scroll tabindex="0" role="group" aria-label=(caption) { table.data.health {
         thead { tr {
             th scope="col" { (first) }
@@ -18,7 +18,7 @@ pub(in crate::view::services) fn show(caption: &str, [first, rate]: [&str; 2], l
 }
 
 /// The cell with the small chart of one of the [`CHARTED`] numbers. It is blank without values.
-pub(in crate::view::services) fn course(name: &str, values: &[f64]) -> Markup {
+pub(super) fn course(name: &str, values: &[f64]) -> Markup {
     let is_flat = values.iter().all(|value| *value == 0.0 || value.is_nan());
     html! { td class={ "course " (if is_flat { "flat" } else { name }) } {
         @if !values.is_empty() { (spark(values, &format!("{name} over time"))) }
@@ -26,6 +26,6 @@ pub(in crate::view::services) fn course(name: &str, values: &[f64]) -> Markup {
 }
 
 /// The cell of a number that a service sends no data for.
-pub(in crate::view::services) fn unknown() -> Markup {
+pub(super) fn unknown() -> Markup {
     html! { td.n { span.null { "–" } } }
 }
