@@ -41,24 +41,9 @@ PAGES = [
 def write_demo(binary: str, folder: Path) -> Path:
     """Returns the warehouse. The demo has written its history by the time that it names its address."""
     config = folder / "demo.toml"
-    config.write_text(
-        "[listener]\n" + "".join(f'{key} = ""\n' for key in TRACE_ADDRESSES)
-    )
-    addresses = [
-        word
-        for flag in ["--http", "--metlog", "--statsd"]
-        for word in [flag, "127.0.0.1:0"]
-    ]
-    command = [
-        binary,
-        "up",
-        "--demo",
-        "--config",
-        str(config),
-        "--data",
-        str(folder / "demo"),
-        *addresses,
-    ]
+    config.write_text("[listener]\n" + "".join(f'{key} = ""\n' for key in TRACE_ADDRESSES))
+    addresses = [word for flag in ["--http", "--metlog", "--statsd"] for word in [flag, "127.0.0.1:0"]]
+    command = [binary, "up", "--demo", "--config", str(config), "--data", str(folder / "demo"), *addresses]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as demo:
         assert demo.stdout is not None
         assert any("web UI" in line for line in demo.stdout), "the demo did not start"
@@ -68,9 +53,7 @@ def write_demo(binary: str, folder: Path) -> Path:
 
 
 def load(server: Metlog, path: str) -> str:
-    with urllib.request.urlopen(
-        f"http://127.0.0.1:{server.http}{path}", timeout=300
-    ) as response:
+    with urllib.request.urlopen(f"http://127.0.0.1:{server.http}{path}", timeout=300) as response:
         return str(response.read().decode())
 
 
@@ -96,28 +79,14 @@ def main() -> None:
         servers = []
         for name, binary in [("older", options.against), ("newer", options.binary)]:
             (folder / name).mkdir()
-            servers.append(
-                Metlog(binary, folder / name, command="serve", warehouse=warehouse)
-            )
+            servers.append(Metlog(binary, folder / name, command="serve", warehouse=warehouse))
             stack.callback(servers[-1].stop)
-        dashboards = re.findall(
-            r'href="(/dashboards/demo-[^"/?]*)"', load(servers[0], "/dashboards")
-        )
-        print(
-            "| page | first load, CPU ms: older | newer | reload: older | newer |\n|---|---|---|---|---|"
-        )
+        dashboards = re.findall(r'href="(/dashboards/demo-[^"/?]*)"', load(servers[0], "/dashboards"))
+        print("| page | first load, CPU ms: older | newer | reload: older | newer |\n|---|---|---|---|---|")
         for path in [*PAGES, *sorted(set(dashboards))]:
-            first, *later = (
-                [cost_ms(server, path) for server in servers]
-                for _ in range(1 + options.turns)
-            )
+            first, *later = ([cost_ms(server, path) for server in servers] for _ in range(1 + options.turns))
             reloads = [statistics.median(costs) for costs in zip(*later, strict=True)]
-            print(
-                f"| {path} | "
-                + " | ".join(f"{ms:.0f}" for ms in first + reloads)
-                + " |",
-                flush=True,
-            )
+            print(f"| {path} | " + " | ".join(f"{ms:.0f}" for ms in first + reloads) + " |", flush=True)
 
 
 main()

@@ -27,23 +27,12 @@ FIRST = int(datetime(2025, 10, 24, tzinfo=UTC).timestamp())
 ZONES = ["Europe/Berlin", "America/Los_Angeles", "Asia/Kolkata"]
 # The hours in UTC around those changes and the zones' midnights. Using only these keeps the objects few.
 HOURS = [0, 1, 7, 8, 9, 18, 22, 23]
-SEVERAL = {
-    "measure": "count",
-    "measure2": "count",
-    "only2": "fields.status>=500",
-    "measure3": "p95",
-    "field3": "ms",
-}
+SEVERAL = {"measure": "count", "measure2": "count", "only2": "fields.status>=500", "measure3": "p95", "field3": "ms"}
 
 
 def generate():
     chance = random.Random(1)
-    times = [
-        FIRST + day * DAY + hour * HOUR + at
-        for day in range(12)
-        for hour in HOURS
-        for at in range(1, HOUR, 2)
-    ]
+    times = [FIRST + day * DAY + hour * HOUR + at for day in range(12) for hour in HOURS for at in range(1, HOUR, 2)]
     for number, at in enumerate(sorted(chance.sample(times, 900))):
         user = chance.randrange(5 + (at - FIRST) // (2 * HOUR))
         yield SimpleNamespace(
@@ -54,9 +43,7 @@ def generate():
             route=chance.choice(["/", "/", "/", "/cart", "/cart", "/pay"]),
             status=chance.choice([200, 200, 200, 500, 503]),
             ms=chance.randrange(1, 200),
-            amount=chance.randrange(100, 20_000) / 100
-            if number % 300 != 150
-            else 90_000.25,
+            amount=chance.randrange(100, 20_000) / 100 if number % 300 != 150 else 90_000.25,
         )
 
 
@@ -79,9 +66,7 @@ def users(events):
 
 
 def p95(events):
-    return sorted(event.ms for event in events)[
-        math.ceil(0.95 * len(events) - 1e-9) - 1
-    ]
+    return sorted(event.ms for event in events)[math.ceil(0.95 * len(events) - 1e-9) - 1]
 
 
 def query_of(address):
@@ -91,32 +76,21 @@ def query_of(address):
 def exact_rows(markup):
     """The exact values in each row, by its name."""
     found = re.findall(r'<th scope="row"[^>]*>(.*?)</th>(.*?)</tr>', markup)
-    return {
-        text(name): [float(it) for it in re.findall(r'title="([^"]*)"', cells)]
-        for name, cells in found
-    }
+    return {text(name): [float(it) for it in re.findall(r'title="([^"]*)"', cells)] for name, cells in found}
 
 
 def big_numbers(markup):
-    return [
-        text(found) for found in re.findall(r"<strong[^>]* title=.*?</strong>", markup)
-    ]
+    return [text(found) for found in re.findall(r"<strong[^>]* title=.*?</strong>", markup)]
 
 
 def get(metlog, path, **keys):
-    page = metlog.get(
-        f"{path}?{urllib.parse.urlencode(keys, doseq=True)}" if keys else path
-    ).decode()
+    page = metlog.get(f"{path}?{urllib.parse.urlencode(keys, doseq=True)}" if keys else path).decode()
     assert 'class="fault"' not in page, text(page.split('class="fault"')[1])
     return page
 
 
 def in_file(metlog, page):
-    return list(
-        csv.DictReader(
-            io.StringIO(metlog.get(dict(links(page))["CSV"]).decode("utf-8-sig"))
-        )
-    )
+    return list(csv.DictReader(io.StringIO(metlog.get(dict(links(page))["CSV"]).decode("utf-8-sig"))))
 
 
 def save_chart(metlog, page, **changes):
@@ -125,11 +99,7 @@ def save_chart(metlog, page, **changes):
     form = get(metlog, address).split('method="post"')[1]
     offered = dict(re.findall(r'<input name="(from|to)" value="([^"]*)"', form))
     offered |= dict(re.findall(r'name="(keep_range)" value="(true)" checked', form))
-    keys = {
-        key: value
-        for key, value in query_of(address).items()
-        if key not in ("from", "to")
-    }
+    keys = {key: value for key, value in query_of(address).items() if key not in ("from", "to")}
     return save(metlog, address, keys | offered | changes).partition("?")[0]
 
 
@@ -147,19 +117,10 @@ class Reader:
         return datetime.fromisoformat(date).replace(tzinfo=self.zone).timestamp()
 
     def between(self, first, end):
-        return [
-            event
-            for event in EVENTS
-            if self.midnight(first) <= event.at < self.midnight(end)
-        ]
+        return [event for event in EVENTS if self.midnight(first) <= event.at < self.midnight(end)]
 
     def page(self, first, end, /, **keys):
-        return get(
-            self.metlog,
-            "/messages/chart",
-            **keys,
-            **{"from": first, "to": end, "zone": self.zone.key},
-        )
+        return get(self.metlog, "/messages/chart", **keys, **{"from": first, "to": end, "zone": self.zone.key})
 
     def panel(self, page, **changes):
         """The chart on a dashboard that shows the last hour."""
@@ -169,88 +130,43 @@ class Reader:
     def check_days(self):
         days = grouped(EVENTS, lambda event: self.local(event.at).date())
         dates = [datetime(2025, 10, 30).date() + timedelta(count) for count in range(5)]
-        expected = [
-            [revenue(days[date - timedelta(back)]) for date in dates] for back in [0, 5]
-        ]
-        page = self.page(
-            "2025-10-30",
-            "2025-11-04",
-            measure="sum",
-            field="amount",
-            every="1d",
-            previous="true",
-        )
-        for shown in [
-            page,
-            self.panel(page),
-            self.panel(page, **{"chart.type": "columns"}),
-        ]:
+        expected = [[revenue(days[date - timedelta(back)]) for date in dates] for back in [0, 5]]
+        page = self.page("2025-10-30", "2025-11-04", measure="sum", field="amount", every="1d", previous="true")
+        for shown in [page, self.panel(page), self.panel(page, **{"chart.type": "columns"})]:
             assert chart(shown)["values"] == expected
             assert chart(shown)["times"] == [self.midnight(str(date)) for date in dates]
         file = in_file(self.metlog, page)
-        assert [row["time"][:19] for row in file] == [
-            f"{date}T00:00:00" for date in dates
-        ]
+        assert [row["time"][:19] for row in file] == [f"{date}T00:00:00" for date in dates]
         columns = ["sum of amount", "sum of amount, previous period"]
         assert [[float(row[name]) for row in file] for name in columns] == expected
 
         within = self.between("2025-10-30", "2025-11-04")
         total = {"chart.type": "number", "chart.summary": "sum"}
         amount = f"{sum(event.amount for event in within):,.2f}".removesuffix(".00")
-        assert big_numbers(self.panel(page, **total, **{"chart.unit": "€"})) == [
-            f"{amount} €"
-        ]
-        page = self.page(
-            "2025-10-30", "2025-11-04", measure="distinct", field="user", every="1d"
-        )
+        assert big_numbers(self.panel(page, **total, **{"chart.unit": "€"})) == [f"{amount} €"]
+        page = self.page("2025-10-30", "2025-11-04", measure="distinct", field="user", every="1d")
         assert big_numbers(self.panel(page, **total)) == [str(users(within))]
 
     def check_hours_and_months(self):
         within = self.between("2025-10-25", "2025-11-04")
         for every, hours in [("1h", 1), ("2h", 2), ("6h", 6)]:
-            page = self.page(
-                "2025-10-25",
-                "2025-11-04",
-                measure="count",
-                measure2="rate",
-                every=every,
-            )
+            page = self.page("2025-10-25", "2025-11-04", measure="count", measure2="rate", every=every)
             times = chart(page)["times"]
-            assert all(
-                self.local(at).minute == 0 and self.local(at).hour % hours == 0
-                for at in times
-            )
-            buckets = list(
-                zip(times, [*times[1:], self.midnight("2025-11-04")], strict=True)
-            )
-            counts = [
-                sum(start <= event.at < end for event in within)
-                for start, end in buckets
-            ]
+            assert all(self.local(at).minute == 0 and self.local(at).hour % hours == 0 for at in times)
+            buckets = list(zip(times, [*times[1:], self.midnight("2025-11-04")], strict=True))
+            counts = [sum(start <= event.at < end for event in within) for start, end in buckets]
             assert chart(page)["values"] == [counts] and sum(counts) == len(within)
             file = in_file(self.metlog, page)
-            assert [
-                datetime.fromisoformat(row["time"]).timestamp() for row in file
-            ] == times
-            rates = [
-                count / (end - start)
-                for count, (start, end) in zip(counts, buckets, strict=True)
-            ]
+            assert [datetime.fromisoformat(row["time"]).timestamp() for row in file] == times
+            rates = [count / (end - start) for count, (start, end) in zip(counts, buckets, strict=True)]
             assert [float(row["per second"]) for row in file] == pytest.approx(rates)
 
-        page = self.page(
-            "2025-10-01", "2025-12-01", measure="count", measure2="rate", every="1mo"
-        )
+        page = self.page("2025-10-01", "2025-12-01", measure="count", measure2="rate", every="1mo")
         starts = [self.midnight(f"2025-{month}-01") for month in [10, 11, 12]]
-        counts = [
-            len(self.between("2025-10-01", "2025-11-01")),
-            len(self.between("2025-11-01", "2025-12-01")),
-        ]
+        counts = [len(self.between("2025-10-01", "2025-11-01")), len(self.between("2025-11-01", "2025-12-01"))]
         assert (chart(page)["times"], chart(page)["values"]) == (starts[:2], [counts])
         rates = [counts[at] / (starts[at + 1] - starts[at]) for at in [0, 1]]
-        assert [
-            float(row["per second"]) for row in in_file(self.metlog, page)
-        ] == pytest.approx(rates)
+        assert [float(row["per second"]) for row in in_file(self.metlog, page)] == pytest.approx(rates)
         page = self.page("2025-11-01", "2025-12-01", show="number", previous="true")
         assert big_numbers(page) == [str(counts[1])] and f"was {counts[0]}<" in page
 
@@ -261,36 +177,17 @@ class Reader:
             errors = sum(event.status >= 500 for event in events)
             return [len(events), errors, p95(events), 100 * errors / len(events)]
 
-        expected = {
-            route: values(events)
-            for route, events in grouped(within, lambda event: event.route).items()
-        }
-        page = self.page(
-            "2025-10-26", "2025-11-03", **SEVERAL, divide="2/1", by="route", show="top"
-        )
-        file = {
-            row.pop("route"): [float(it) for it in row.values()]
-            for row in in_file(self.metlog, page)
-        }
+        expected = {route: values(events) for route, events in grouped(within, lambda event: event.route).items()}
+        page = self.page("2025-10-26", "2025-11-03", **SEVERAL, divide="2/1", by="route", show="top")
+        file = {row.pop("route"): [float(it) for it in row.values()] for row in in_file(self.metlog, page)}
         for found in [exact_rows(page), exact_rows(self.panel(page)), file]:
             assert list(found) == ["/", "/cart", "/pay"]
             assert found == {route: pytest.approx(it) for route, it in expected.items()}
 
-        compared = self.page(
-            "2025-10-30", "2025-11-03", by="route", show="top", previous="true"
-        )
-        periods = [
-            self.between("2025-10-30", "2025-11-03"),
-            self.between("2025-10-26", "2025-10-30"),
-        ]
-        counts = {
-            route: [sum(it.route == route for it in events) for events in periods]
-            for route in expected
-        }
-        file = {
-            row.pop("route"): [int(it) for it in row.values()]
-            for row in in_file(self.metlog, compared)
-        }
+        compared = self.page("2025-10-30", "2025-11-03", by="route", show="top", previous="true")
+        periods = [self.between("2025-10-30", "2025-11-03"), self.between("2025-10-26", "2025-10-30")]
+        counts = {route: [sum(it.route == route for it in events) for events in periods] for route in expected}
+        file = {row.pop("route"): [int(it) for it in row.values()] for row in in_file(self.metlog, compared)}
         assert exact_rows(compared) == file == counts
 
         by_share = sorted(expected, key=lambda route: expected[route][3])
@@ -301,112 +198,54 @@ class Reader:
             by_share[-1]: pytest.approx(expected[by_share[-1]]),
             "(other)": pytest.approx(values(others)),
         }
-        assert list(exact_rows(get(self.metlog, dict(links(descending))[heading]))) == [
-            by_share[0],
-            "(other)",
-        ]
+        assert list(exact_rows(get(self.metlog, dict(links(descending))[heading]))) == [by_share[0], "(other)"]
 
         orders = [event for event in within if event.token == "paid"]
-        keys = {
-            "filter": "token=paid",
-            "measure2": "distinct",
-            "field2": "user",
-            "divide": "1/2",
-        }
-        [shown] = big_numbers(
-            self.page("2025-10-26", "2025-11-03", **keys, show="number")
-        )
+        keys = {"filter": "token=paid", "measure2": "distinct", "field2": "user", "divide": "1/2"}
+        [shown] = big_numbers(self.page("2025-10-26", "2025-11-03", **keys, show="number"))
         assert float(shown) == round(len(orders) / users(orders), 2)
         days = grouped(orders, lambda event: self.local(event.at).date()).values()
         drawn = chart(self.page("2025-10-26", "2025-11-03", **keys, every="1d"))
-        assert drawn["values"] == [
-            pytest.approx([len(events) / users(events) for events in days])
-        ]
+        assert drawn["values"] == [pytest.approx([len(events) / users(events) for events in days])]
 
     def check_histogram(self):
         amounts = [event.amount for event in self.between("2025-10-24", "2025-11-05")]
         for width, keys in [(10, {}), (0.1, {"width": "0.1"})]:
-            page = self.page(
-                "2025-10-24", "2025-11-05", kind="histogram", field="amount", **keys
-            )
+            page = self.page("2025-10-24", "2025-11-05", kind="histogram", field="amount", **keys)
             *bins, rest = in_file(self.metlog, page)
             end = float(rest["at_least"])
-            expected = Counter(
-                round(amount * 100) // round(width * 100)
-                for amount in amounts
-                if amount < end
-            )
-            assert {
-                round(float(it["at_least"]) / width): int(it["count"]) for it in bins
-            } == expected
+            expected = Counter(round(amount * 100) // round(width * 100) for amount in amounts if amount < end)
+            assert {round(float(it["at_least"]) / width): int(it["count"]) for it in bins} == expected
             # A few extreme amounts have one bin, and leave the others to the usual ones.
-            assert rest["below"] == "" and int(rest["count"]) == sum(
-                amount >= end for amount in amounts
-            )
-            counts = [
-                expected[at] for at in range(min(expected), round(end / width))
-            ] + [int(rest["count"])]
+            assert rest["below"] == "" and int(rest["count"]) == sum(amount >= end for amount in amounts)
+            counts = [expected[at] for at in range(min(expected), round(end / width))] + [int(rest["count"])]
             for shown in [page, self.panel(page)]:
                 assert [count for [count] in exact_rows(shown).values()] == counts
         name, address = links(page.split("<tbody>")[1])[0]
-        behind = self.page(
-            "2025-10-24",
-            "2025-11-05",
-            filter=query_of(address)["filter"],
-            show="number",
-        )
+        behind = self.page("2025-10-24", "2025-11-05", filter=query_of(address)["filter"], show="number")
         assert big_numbers(behind) == [str(counts[0])], name
 
     def check_funnel(self):
-        starts = grouped(
-            [
-                it
-                for it in self.between("2025-11-02", "2025-11-03")
-                if it.token == "visit"
-            ],
-            user_of,
-        )
+        starts = grouped([it for it in self.between("2025-11-02", "2025-11-03") if it.token == "visit"], user_of)
         paid = grouped([event for event in EVENTS if event.token == "paid"], user_of)
         bought = {
-            user: any(
-                0 < order.at - visit.at <= DAY
-                for visit in visits
-                for order in paid[user]
-            )
+            user: any(0 < order.at - visit.at <= DAY for visit in visits for order in paid[user])
             for user, visits in starts.items()
         }
         variants = grouped(starts, lambda user: starts[user][0].variant)
-        expected = {
-            variant: [len(it), sum(bought[user] for user in it)]
-            for variant, it in variants.items()
-        }
-        page = self.page(
-            "2025-11-02",
-            "2025-11-03",
-            kind="funnel",
-            step=["token=visit", "token=paid"],
-            by="variant",
-        )
+        expected = {variant: [len(it), sum(bought[user] for user in it)] for variant, it in variants.items()}
+        page = self.page("2025-11-02", "2025-11-03", kind="funnel", step=["token=visit", "token=paid"], by="variant")
         for shown in [page, self.panel(page)]:
-            assert [int(row.split()[1]) for row in rows(shown)] == [
-                len(starts),
-                sum(bought.values()),
-            ]
+            assert [int(row.split()[1]) for row in rows(shown)] == [len(starts), sum(bought.values())]
             groups = [row.split() for row in rows(shown.split("funnel-groups")[1])]
             assert {row[0]: [int(row[1]), int(row[2])] for row in groups} == expected
         file = in_file(self.metlog, page)
-        assert {
-            row["variant"]: [int(row["step_1"]), int(row["step_2"])] for row in file
-        } == expected
+        assert {row["variant"]: [int(row["step_1"]), int(row["step_2"])] for row in file} == expected
 
         losses = [address for label, address in links(page) if label.startswith("−")]
         assert len(losses) == 3
         for address in losses:
-            left = {
-                user
-                for user in variants.get(query_of(address).get("group"), starts)
-                if not bought[user]
-            }
+            left = {user for user in variants.get(query_of(address).get("group"), starts) if not bought[user]}
             listed = get(self.metlog, address)
             assert (
                 {row.split()[0] for row in rows(listed)}
@@ -420,31 +259,16 @@ class Reader:
         cohorts = grouped(visits, lambda user: self.local(visits[user][0].at).date())
         expected = {}
         for first in [datetime(2025, 11, day).date() for day in [1, 2]]:
-            days = [
-                {self.local(order.at).date() for order in paid[user]}
-                for user in cohorts[first]
-            ]
-            expected[str(first)] = [len(days)] + [
-                sum(first + timedelta(n) in it for it in days) for n in range(5)
-            ]
-        keys = {
-            "kind": "retention",
-            "first": "token=visit",
-            "again": "token=paid",
-            "new": "true",
-        }
+            days = [{self.local(order.at).date() for order in paid[user]} for user in cohorts[first]]
+            expected[str(first)] = [len(days)] + [sum(first + timedelta(n) in it for it in days) for n in range(5)]
+        keys = {"kind": "retention", "first": "token=visit", "again": "token=paid", "new": "true"}
         page = self.page("2025-11-01", "2025-11-03", **keys)
         for shown in [page, self.panel(page)]:
-            assert {
-                row[:10]: [int(it) for it in row.split()[1::3]][:6]
-                for row in rows(shown)
-            } == expected
-        own = [
-            row for row in in_file(self.metlog, page) if row["cohort"] == row["period"]
-        ]
-        assert {
-            it["cohort"][:10]: [int(it["users"]), int(it["returned"])] for it in own
-        } == {first: counts[:2] for first, counts in expected.items()}
+            assert {row[:10]: [int(it) for it in row.split()[1::3]][:6] for row in rows(shown)} == expected
+        own = [row for row in in_file(self.metlog, page) if row["cohort"] == row["period"]]
+        assert {it["cohort"][:10]: [int(it["users"]), int(it["returned"])] for it in own} == {
+            first: counts[:2] for first, counts in expected.items()
+        }
 
 
 def user_of(event):
@@ -453,25 +277,14 @@ def user_of(event):
 
 def test_page_file_and_panel_equal_plain_python_in_three_zones(start_metlog):
     port = free_port()
-    metlog = start_metlog(
-        listener=f'http = "127.0.0.1:{port}"\n',
-        extra='[warehouse]\ncompactor = "none"\n',
-    )
+    metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n', extra='[warehouse]\ncompactor = "none"\n')
     messages = [
         {"type": "event", "logger": "shop", "tokens": [event.token]}
         | {"timestamp": datetime.fromtimestamp(event.at, UTC).isoformat()}
-        | {
-            "fields": {
-                key: value
-                for key, value in vars(event).items()
-                if key not in ("at", "token")
-            }
-        }
+        | {"fields": {key: value for key, value in vars(event).items() if key not in ("at", "token")}}
         for event in EVENTS
     ]
-    requests.post(
-        f"http://127.0.0.1:{port}/api/messages", json=messages, timeout=60
-    ).raise_for_status()
+    requests.post(f"http://127.0.0.1:{port}/api/messages", json=messages, timeout=60).raise_for_status()
     all_stored(metlog)
     for zone in ZONES:
         reader = Reader(metlog, zone)
@@ -496,104 +309,49 @@ def test_today_meets_yesterday_morning_and_yesterday_stays_yesterday(start_metlo
     for hours, count in [(8, 5), (8 - 24, 4), (20 - 24, 30)]:
         send(metlog, [midnight + hours * HOUR] * count)
     today = {"from": "today", "zone": zone}
-    assert "+25 %</b>, was 4<" in get(
-        metlog, "/messages/chart", show="number", previous="true", **today
-    )
+    assert "+25 %</b>, was 4<" in get(metlog, "/messages/chart", show="number", previous="true", **today)
     drawn = chart(get(metlog, "/messages/chart", every="1h", previous="true", **today))
-    assert [values[8] for values in drawn["values"]] == [5, 4] and drawn["cut"] == [
-        False,
-        True,
-    ]
-    assert "messages 5 +25 % , was 4 " in text(
-        get(metlog, "/services", service="shop", **today)
-    )
+    assert [values[8] for values in drawn["values"]] == [5, 4] and drawn["cut"] == [False, True]
+    assert "messages 5 +25 % , was 4 " in text(get(metlog, "/services", service="shop", **today))
     assert "5 +25 %" in text(get(metlog, "/services", **today))
 
-    page = get(
-        metlog,
-        dict(links(get(metlog, "/messages/chart", show="number", zone=zone)))[
-            "Yesterday"
-        ],
-    )
+    page = get(metlog, dict(links(get(metlog, "/messages/chart", show="number", zone=zone)))["Yesterday"])
     kept = save_chart(metlog, page)
     assert big_numbers(get(metlog, kept, zone=zone)) == ["34"]
-    shown = get(
-        metlog,
-        dashboard(metlog, kept, save_chart(metlog, page, keep_range="")),
-        **today,
-    )
+    shown = get(metlog, dashboard(metlog, kept, save_chart(metlog, page, keep_range="")), **today)
     assert big_numbers(shown) == ["34", "5"] and 'own-range">Yesterday<' in shown
 
-    refused = post(
-        metlog,
-        NEW,
-        {"title": "T", "query.kind": "measure", "from": "today", "to": "yesterday"},
-    )
-    assert (
-        refused.status_code == 422
-        and "from (today) is not before to (yesterday)" in refused.text
-    )
+    refused = post(metlog, NEW, {"title": "T", "query.kind": "measure", "from": "today", "to": "yesterday"})
+    assert refused.status_code == 422 and "from (today) is not before to (yesterday)" in refused.text
 
 
 def test_total_of_a_counter_has_its_incomplete_buckets(start_metlog):
     metlog = start_metlog()
     zone, midnight = zone_at_noon()
     metlog.send(
-        metlog.statsd,
-        [
-            f"mails:{count}|c|T{midnight + hours * HOUR}"
-            for hours, count in [(-30, 100), (9, 250)]
-        ],
+        metlog.statsd, [f"mails:{count}|c|T{midnight + hours * HOUR}" for hours, count in [(-30, 100), (9, 250)]]
     )
     until("the counters", lambda: metlog.one("select count(*) from metrics") == 2)
-    page = get(
-        metlog,
-        "/series",
-        name="mails",
-        stat="count",
-        every=DAY,
-        zone=zone,
-        **{"from": "-7d"},
-    )
-    assert [it for it in chart(page)["values"][0] if it] == [
-        int(row["count"]) for row in in_file(metlog, page)
-    ]
+    page = get(metlog, "/series", name="mails", stat="count", every=DAY, zone=zone, **{"from": "-7d"})
+    assert [it for it in chart(page)["values"][0] if it] == [int(row["count"]) for row in in_file(metlog, page)]
     for summary, expected in [("sum", "350"), ("max", "250"), ("mean", "100")]:
-        path = save_chart(
-            metlog, page, **{"chart.type": "number", "chart.summary": summary}
-        )
+        path = save_chart(metlog, page, **{"chart.type": "number", "chart.summary": summary})
         assert big_numbers(get(metlog, path, zone=zone)) == [expected]
     rates = get(metlog, "/series", name="mails", **{"from": "-7d"})
-    assert big_numbers(
-        get(
-            metlog,
-            save_chart(
-                metlog, rates, **{"chart.type": "number", "chart.summary": "sum"}
-            ),
-        )
-    ) == ["350"]
+    assert big_numbers(get(metlog, save_chart(metlog, rates, **{"chart.type": "number", "chart.summary": "sum"}))) == [
+        "350"
+    ]
 
 
 def test_funnel_of_today_meets_yesterday_at_the_same_hour(start_metlog):
     metlog = start_metlog()
     zone, midnight = zone_at_noon()
     for hours, step in [(8, "visit"), (8 - 24, "visit"), (15 - 24, "paid")]:
-        send(
-            metlog,
-            [midnight + hours * HOUR],
-            fields={"user": f"u{hours < 0}", "step": step},
-        )
-    keys = {
-        "kind": "funnel",
-        "step": ["fields.step=visit", "fields.step=paid"],
-        "previous": "true",
-        "by": "token",
-    }
+        send(metlog, [midnight + hours * HOUR], fields={"user": f"u{hours < 0}", "step": step})
+    keys = {"kind": "funnel", "step": ["fields.step=visit", "fields.step=paid"], "previous": "true", "by": "token"}
     page = get(metlog, "/messages/chart", **keys, zone=zone, **{"from": "today"})
     assert [row.split()[-3] for row in rows(page)] == ["1", "0"]
-    file = [
-        (row["period"], row["step_1"], row["step_2"]) for row in in_file(metlog, page)
-    ]
+    file = [(row["period"], row["step_1"], row["step_2"]) for row in in_file(metlog, page)]
     assert file == [("current", "1", "0"), ("previous", "1", "0")]
 
 
@@ -601,15 +359,9 @@ def test_histogram_sets_a_low_extreme_apart(start_metlog):
     metlog = start_metlog()
     amounts = [-5000, *range(1, 200)]
     for first in range(0, len(amounts), 50):
-        events = [
-            json.dumps({"type": "order", "fields": {"amount": it}})
-            for it in amounts[first : first + 50]
-        ]
+        events = [json.dumps({"type": "order", "fields": {"amount": it}}) for it in amounts[first : first + 50]]
         metlog.send(metlog.metlog, events)
-        until(
-            "the orders",
-            lambda sent=first + 50: metlog.one("select count(*) from messages") == sent,
-        )
+        until("the orders", lambda sent=first + 50: metlog.one("select count(*) from messages") == sent)
     page = get(metlog, "/messages/chart", kind="histogram", field="amount", width=10)
     assert [int(row["count"]) for row in in_file(metlog, page)] == [1, 9, *[10] * 19]
     label, address = links(page.split("<tbody>")[1])[0]
@@ -621,39 +373,19 @@ def test_one_filter_narrows_every_panel_that_it_can(start_metlog):
     now = int(time.time())
     for country, count in [("DE", 2), ("FR", 5)]:
         send(metlog, [now - 60] * count, fields={"country": country})
-        metlog.send(
-            metlog.statsd, [f"orders:{10 * count}|c|#country:{country}|T{now - 60}"]
-        )
+        metlog.send(metlog.statsd, [f"orders:{10 * count}|c|#country:{country}|T{now - 60}"])
     until("the counters", lambda: metlog.one("select count(*) from metrics") == 2)
     total = {"chart.type": "number", "chart.summary": "sum"}
     reports = [
-        {
-            "query.kind": "measure",
-            "query.show": "number",
-            "query.filter": "type=log or type=event",
-        },
-        {
-            "query.kind": "metric",
-            "query.type": "counter",
-            "query.name": "orders",
-            "query.stat": "count",
-        }
-        | total,
+        {"query.kind": "measure", "query.show": "number", "query.filter": "type=log or type=event"},
+        {"query.kind": "metric", "query.type": "counter", "query.name": "orders", "query.stat": "count"} | total,
         {"sql": "select count(*) as n from messages"},
     ]
-    path = dashboard(
-        metlog,
-        *[save(metlog, NEW, {"title": f"T{at}"} | it) for at, it in enumerate(reports)],
-    )
+    path = dashboard(metlog, *[save(metlog, NEW, {"title": f"T{at}"} | it) for at, it in enumerate(reports)])
     assert big_numbers(get(metlog, path)) == ["7", "70", "7"]
     narrowed = get(metlog, path, **{"panel-filter": "country:DE"})
-    assert (
-        big_numbers(narrowed) == ["2", "20", "7"]
-        and narrowed.count(">not filtered<") == 1
-    )
-    assert (
-        metlog.get(f"{path}?panel-filter=(country").decode().count('class="fault"') == 2
-    )
+    assert big_numbers(narrowed) == ["2", "20", "7"] and narrowed.count(">not filtered<") == 1
+    assert metlog.get(f"{path}?panel-filter=(country").decode().count('class="fault"') == 2
 
 
 def test_alerts_compare_the_last_of_several_measures(start_metlog):
@@ -666,31 +398,14 @@ def test_alerts_compare_the_last_of_several_measures(start_metlog):
         ("Share", SEVERAL | {"divide": "2/1"}, ">", 20),
         ("Silent", {"measure": "mean", "field": "ms", "measure2": "count"}, "<", 1),
     ]:
-        address = dict(links(get(metlog, "/messages/chart", **keys, by="route")))[
-            "Alert on this"
-        ]
-        rule = {
-            "title": title,
-            "alert.comparison": comparison,
-            "alert.threshold": threshold,
-            "alert.window": "5m",
-        }
+        address = dict(links(get(metlog, "/messages/chart", **keys, by="route")))["Alert on this"]
+        rule = {"title": title, "alert.comparison": comparison, "alert.threshold": threshold, "alert.window": "5m"}
         save(metlog, address, query_of(address) | rule)
 
     def firing():
         rules = json.loads(metlog.get("/api/alerts"))["rules"]
-        return {
-            rule["title"]: [
-                (alert["labels"], alert["value"]) for alert in rule["alerts"]
-            ]
-            for rule in rules
-        }
+        return {rule["title"]: [(alert["labels"], alert["value"]) for alert in rule["alerts"]] for rule in rules}
 
     until(
-        "they fire",
-        lambda: (
-            firing()
-            == {"Share": [({"route": "/pay"}, 25)], "Silent": [({"route": "/old"}, 0)]}
-        ),
-        120,
+        "they fire", lambda: firing() == {"Share": [({"route": "/pay"}, 25)], "Silent": [({"route": "/old"}, 0)]}, 120
     )

@@ -30,21 +30,9 @@ ZONE = ZoneInfo("America/Los_Angeles")
 FIRST = int(datetime(2025, 10, 26, tzinfo=UTC).timestamp())
 START = FIRST + 5 * DAY
 END = FIRST + 10 * DAY
-PLANS = [
-    "free",
-    "free",
-    "free",
-    "other",
-    "other",
-    'it\'s "a" <b> or :to*',
-    "team",
-    "",
-    None,
-]
+PLANS = ["free", "free", "free", "other", "other", 'it\'s "a" <b> or :to*', "team", "", None]
 MEASURES = {"sum": sum, "mean": statistics.mean, "min": min, "max": max}
-MEASURES["p95"] = lambda values: sorted(values)[
-    math.ceil(0.95 * len(values) - 1e-9) - 1
-]
+MEASURES["p95"] = lambda values: sorted(values)[math.ceil(0.95 * len(values) - 1e-9) - 1]
 ACCESS = "".join(
     f'[[access.tokens]]\nname = "{name}"\nsha256 = "{hashlib.sha256(name.encode()).hexdigest()}"\n{rights}\n'
     for name, rights in [("root", 'role = "admin"'), ("reader", 'loggers = ["notes"]')]
@@ -54,12 +42,7 @@ ACCESS = "".join(
 def generate():
     chance = random.Random(1)
     # Two hours of each day keep the objects few.
-    times = [
-        FIRST + day * DAY + hour * 3600 + at
-        for day in range(10)
-        for hour in [7, 20]
-        for at in range(3600)
-    ]
+    times = [FIRST + day * DAY + hour * 3600 + at for day in range(10) for hour in [7, 20] for at in range(3600)]
     for at in sorted(chance.sample(times, 1200)):
         yield SimpleNamespace(
             at=at,
@@ -67,15 +50,7 @@ def generate():
             tokens=chance.choices(["open", "save", "share"], k=chance.randrange(3)),
             user=chance.choice([None, *[f"u{n}" for n in range(70)]]),
             plan=chance.choice(PLANS),
-            ms=chance.choice(
-                [
-                    None,
-                    "NaN",
-                    "inf",
-                    "-",
-                    *[chance.randrange(-50, 9000) for _ in range(9)],
-                ]
-            ),
+            ms=chance.choice([None, "NaN", "inf", "-", *[chance.randrange(-50, 9000) for _ in range(9)]]),
         )
 
 
@@ -109,26 +84,17 @@ def measured(measure, events):
 def top_list(markup):
     """The exact values in each row, by its name."""
     found = re.findall(r'<th scope="row"[^>]*>(.*?)</th>(.*?)</tr>', markup)
-    return {
-        text(name): [float(it) for it in re.findall(r'title="([^"]*)"', cells)]
-        for name, cells in found
-    }
+    return {text(name): [float(it) for it in re.findall(r'title="([^"]*)"', cells)] for name, cells in found}
 
 
 def result(metlog, path="/messages/chart", **keys):
-    markup = card(
-        metlog, f"{path}?{urllib.parse.urlencode(keys, doseq=True)}", "result"
-    )
+    markup = card(metlog, f"{path}?{urllib.parse.urlencode(keys, doseq=True)}", "result")
     assert 'class="fault"' not in markup, text(markup)
     return markup
 
 
 def table_in_file(metlog, markup):
-    return list(
-        csv.DictReader(
-            io.StringIO(metlog.get(dict(links(markup))["CSV"]).decode("utf-8-sig"))
-        )
-    )
+    return list(csv.DictReader(io.StringIO(metlog.get(dict(links(markup))["CSV"]).decode("utf-8-sig"))))
 
 
 def query_of(address):
@@ -142,93 +108,49 @@ class Reader:
         self.before = [event for event in events if event.at < START]
 
     def show(self, **keys):
-        return result(
-            self.metlog, **keys, **{"from": START, "to": END, "zone": ZONE.key}
-        )
+        return result(self.metlog, **keys, **{"from": START, "to": END, "zone": ZONE.key})
 
     def check_measure(self, measure):
         def near(values):
-            return [
-                it and pytest.approx(it, rel=0.004 if measure == "p95" else 1e-9)
-                for it in values
-            ]
+            return [it and pytest.approx(it, rel=0.004 if measure == "p95" else 1e-9) for it in values]
 
         keys = {"measure": measure, "field": "ms", "by": "plan", "top": 3}
         shown = top_list(self.show(**keys, show="top", previous="true"))
-        values = [
-            measured(measure, events) for events in grouped(self.events, plan).values()
-        ]
-        assert [now for now, _ in shown.values()][:3] == near(
-            sorted(values, reverse=measure != "min")[:3]
-        )
+        values = [measured(measure, events) for events in grouped(self.events, plan).values()]
+        assert [now for now, _ in shown.values()][:3] == near(sorted(values, reverse=measure != "min")[:3])
         assert list(shown)[3:] == ["(other)"]
         for column, period in enumerate([self.events, self.before]):
-            groups = grouped(
-                period, lambda event: plan(event) if plan(event) in shown else "(other)"
-            )
-            assert [it[column] for it in shown.values()] == near(
-                [measured(measure, groups[name]) for name in shown]
-            )
+            groups = grouped(period, lambda event: plan(event) if plan(event) in shown else "(other)")
+            assert [it[column] for it in shown.values()] == near([measured(measure, groups[name]) for name in shown])
 
         markup = self.show(**keys, every="1d")
         drawn = chart(markup)
-        groups = grouped(
-            self.events,
-            lambda it: (
-                plan(it) if plan(it) in drawn["names"] else "(other)",
-                day(it.at),
-            ),
-        )
-        assert (
-            len(drawn["names"]) == 4
-            and "The first and the last day are incomplete." in markup
-        )
+        groups = grouped(self.events, lambda it: (plan(it) if plan(it) in drawn["names"] else "(other)", day(it.at)))
+        assert len(drawn["names"]) == 4 and "The first and the last day are incomplete." in markup
         for name, values in zip(drawn["names"], drawn["values"], strict=True):
-            assert values == near(
-                [measured(measure, groups[name, day(at)]) for at in drawn["times"]]
-            )
+            assert values == near([measured(measure, groups[name, day(at)]) for at in drawn["times"]])
 
     def check_links_and_file(self):
         for top in [2, 10]:
-            markup = self.show(
-                filter="token=open or token=save", by="plan", show="top", top=top
-            )
+            markup = self.show(filter="token=open or token=save", by="plan", show="top", top=top)
             for name, address in links(markup.split("<tbody>")[1]):
                 if text(name):
                     total = self.show(filter=query_of(address)["filter"], show="number")
-                    assert (
-                        f'<strong title="{top_list(markup)[text(name)][0]:.0f}"'
-                        in total
-                    ), name
-        pairs = grouped(
-            [
-                (token, event.logger)
-                for event in self.events
-                for token in set(event.tokens)
-            ],
-            " · ".join,
-        )
+                    assert f'<strong title="{top_list(markup)[text(name)][0]:.0f}"' in total, name
+        pairs = grouped([(token, event.logger) for event in self.events for token in set(event.tokens)], " · ".join)
         markup = self.show(by=["token", "logger"], show="top")
         assert top_list(markup) == {name: [len(found)] for name, found in pairs.items()}
-        in_file = {
-            f"{it['token']} · {it['logger']}": [int(it["count"])]
-            for it in table_in_file(self.metlog, markup)
-        }
+        in_file = {f"{it['token']} · {it['logger']}": [int(it["count"])] for it in table_in_file(self.metlog, markup)}
         assert in_file == top_list(markup)
         pairs = grouped(self.events, lambda event: f"{plan(event)} · {event.logger}")
         shown = top_list(self.show(by=["plan", "logger"], show="top", top=9))
         [others] = shown.pop("(other)")
-        assert shown == {
-            name: [len(pairs.pop(name))] for name in shown
-        } and others == sum(map(len, pairs.values()))
+        assert shown == {name: [len(pairs.pop(name))] for name in shown} and others == sum(map(len, pairs.values()))
 
     def check_rate_and_previous_days(self):
         drawn = chart(self.show(measure="rate", every="1d"))
         buckets = itertools.pairwise([START, *drawn["times"][1:], END])
-        rates = [
-            sum(start <= event.at < end for event in self.events) / (end - start)
-            for start, end in buckets
-        ]
+        rates = [sum(start <= event.at < end for event in self.events) / (end - start) for start, end in buckets]
         assert drawn["values"] == [pytest.approx(rates)]
         days = grouped(self.before, lambda event: day(event.at) + timedelta(5))
         drawn = chart(self.show(every="1d", previous="true"))
@@ -236,51 +158,29 @@ class Reader:
 
     def check_ratio(self):
         def users(events, token):
-            return len(
-                {event.user for event in events if token in event.tokens} - {None}
-            )
+            return len({event.user for event in events if token in event.tokens} - {None})
 
         keys = {"kind": "ratio", "part": "token=save", "by": "plan", "show": "top"}
         shares = top_list(self.show(**keys))
-        of_users = top_list(
-            self.show(**keys, whole="token=open", measure="distinct", field="user")
-        )
+        of_users = top_list(self.show(**keys, whole="token=open", measure="distinct", field="user"))
         for name, events in grouped(self.events, plan).items():
-            assert shares[name] == pytest.approx(
-                [100 * sum("save" in it.tokens for it in events) / len(events)]
-            )
-            assert of_users[name] == pytest.approx(
-                [100 * users(events, "save") / users(events, "open")]
-            )
+            assert shares[name] == pytest.approx([100 * sum("save" in it.tokens for it in events) / len(events)])
+            assert of_users[name] == pytest.approx([100 * users(events, "save") / users(events, "open")])
 
     def by_user(self):
-        return [
-            events
-            for user, events in grouped(self.events, lambda event: event.user).items()
-            if user
-        ]
+        return [events for user, events in grouped(self.events, lambda event: event.user).items() if user]
 
     def check_funnel(self, steps, within):
         def took(events, count):
             return any(
-                all(
-                    step in event.tokens
-                    for step, event in zip(steps, way, strict=False)
-                )
+                all(step in event.tokens for step, event in zip(steps, way, strict=False))
                 for way in itertools.combinations(events, count)
                 if way[-1].at - way[0].at <= within
             )
 
-        markup = self.show(
-            kind="funnel", step=[f"token={step}" for step in steps], within=within
-        )
-        expected = [
-            sum(took(events, count + 1) for events in self.by_user())
-            for count in range(len(steps))
-        ]
-        assert [int(row.split()[1]) for row in rows(markup)] == expected and expected[
-            0
-        ] > expected[1] > 0
+        markup = self.show(kind="funnel", step=[f"token={step}" for step in steps], within=within)
+        expected = [sum(took(events, count + 1) for events in self.by_user()) for count in range(len(steps))]
+        assert [int(row.split()[1]) for row in rows(markup)] == expected and expected[0] > expected[1] > 0
 
     def check_retention(self, length):
         def period(at):
@@ -288,59 +188,31 @@ class Reader:
 
         expected = {}
         for events in self.by_user():
-            if first := min(
-                (period(it.at) for it in events if "open" in it.tokens), default=None
-            ):
+            if first := min((period(it.at) for it in events if "open" in it.tokens), default=None):
                 # The cohort's size, and then its returns in each period until some time after the range.
                 last = period(END + {1: 30, 7: 84}[length] * DAY)
-                counts = expected.setdefault(
-                    str(first), [0] * ((last - first).days // length + 2)
-                )
+                counts = expected.setdefault(str(first), [0] * ((last - first).days // length + 2))
                 counts[0] += 1
-                for back in {
-                    period(it.at)
-                    for it in events
-                    if "save" in it.tokens and period(it.at) >= first
-                }:
+                for back in {period(it.at) for it in events if "save" in it.tokens and period(it.at) >= first}:
                     counts[1 + (back - first).days // length] += 1
-        markup = self.show(
-            kind="retention", first="token=open", again="token=save", every=f"{length}d"
-        )
-        assert {
-            row[:10]: [int(it) for it in row.split()[1::3]] for row in rows(markup)
-        } == expected
+        markup = self.show(kind="retention", first="token=open", again="token=save", every=f"{length}d")
+        assert {row[:10]: [int(it) for it in row.split()[1::3]] for row in rows(markup)} == expected
         # The file has the query that can spill.
-        in_file = [
-            (int(row["users"]), int(row["returned"]))
-            for row in table_in_file(self.metlog, markup)
-        ]
-        cells = [
-            [tuple(it[:2])] + [(count, count) for count in it[2:] if count]
-            for _, it in sorted(expected.items())
-        ]
+        in_file = [(int(row["users"]), int(row["returned"])) for row in table_in_file(self.metlog, markup)]
+        cells = [[tuple(it[:2])] + [(count, count) for count in it[2:] if count] for _, it in sorted(expected.items())]
         assert in_file == list(itertools.chain(*cells))
 
 
 def test_numbers_equal_plain_python_for_each_reader(start_metlog):
     port = free_port()
-    metlog = start_metlog(
-        listener=f'http = "127.0.0.1:{port}"\n', extra=ACCESS, token="root"
-    )
+    metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n', extra=ACCESS, token="root")
     messages = [
         {"type": "event", "logger": event.logger, "tokens": event.tokens}
         | {"timestamp": datetime.fromtimestamp(event.at, UTC).isoformat()}
-        | {
-            "fields": {
-                key: value
-                for key in ["user", "plan", "ms"]
-                if (value := getattr(event, key)) is not None
-            }
-        }
+        | {"fields": {key: value for key in ["user", "plan", "ms"] if (value := getattr(event, key)) is not None}}
         for event in EVENTS
     ]
-    requests.post(
-        f"http://127.0.0.1:{port}/api/messages", json=messages, timeout=60
-    ).raise_for_status()
+    requests.post(f"http://127.0.0.1:{port}/api/messages", json=messages, timeout=60).raise_for_status()
     all_stored(metlog)
 
     admin = Reader(metlog, EVENTS)
@@ -367,53 +239,23 @@ def test_spans_are_weighted_by_sampling(start_metlog):
     metlog.otlp = port
     start = time.time_ns() - 60 * 10**9
     spans = [
-        {
-            "traceId": f"{ms:032x}",
-            "spanId": f"{ms:016x}",
-            "name": "pay",
-            "traceState": state,
-        }
+        {"traceId": f"{ms:032x}", "spanId": f"{ms:016x}", "name": "pay", "traceState": state}
         | {"startTimeUnixNano": str(start), "endTimeUnixNano": str(start + ms * 10**6)}
         # The first stands for four.
         for ms, state in [(10, "ot=th:c"), (100, ""), (160, "")]
     ]
-    send_otlp(
-        metlog,
-        "traces",
-        {
-            "resourceSpans": [
-                {"resource": resource("shop"), "scopeSpans": [{"spans": spans}]}
-            ]
-        },
-    )
-    for measure, scaled, value in [
-        ("count", "", 3),
-        ("count", "true", 6),
-        ("mean", "", 50),
-        ("p50", "", 10),
-    ]:
-        keys = {
-            "measure": measure,
-            "field": "duration",
-            "scaled": scaled,
-            "by": ["service", "name"],
-            "show": "top",
-        }
-        assert top_list(result(metlog, "/traces/chart", **keys)) == {
-            "shop · pay": [value]
-        }
+    send_otlp(metlog, "traces", {"resourceSpans": [{"resource": resource("shop"), "scopeSpans": [{"spans": spans}]}]})
+    for measure, scaled, value in [("count", "", 3), ("count", "true", 6), ("mean", "", 50), ("p50", "", 10)]:
+        keys = {"measure": measure, "field": "duration", "scaled": scaled, "by": ["service", "name"], "show": "top"}
+        assert top_list(result(metlog, "/traces/chart", **keys)) == {"shop · pay": [value]}
 
 
 def test_a_relative_range_has_all_of_its_first_day(start_metlog):
     metlog = start_metlog()
     midnight = int(time.time()) // DAY * DAY - 2 * DAY
     send(metlog, [midnight - 1, midnight, midnight + DAY - 1])
-    markup = result(
-        metlog, every="1d", **{"from": f"-{int(time.time()) - midnight - DAY // 2}s"}
-    )
-    assert chart(markup)["values"][0][0] == 2 and [
-        it["count"] for it in table_in_file(metlog, markup)
-    ][:2] == [
+    markup = result(metlog, every="1d", **{"from": f"-{int(time.time()) - midnight - DAY // 2}s"})
+    assert chart(markup)["values"][0][0] == 2 and [it["count"] for it in table_in_file(metlog, markup)][:2] == [
         "2",
         "0",
     ]
@@ -423,22 +265,14 @@ def test_a_group_without_the_field_takes_no_line(start_metlog):
     metlog = start_metlog()
     send(metlog, [time.time() - 9] * 3, fields={"route": "/health"})
     send(metlog, [time.time() - 9], fields={"route": "/pay", "ms": 7})
-    assert chart(result(metlog, measure="mean", field="ms", by="route", top=1))[
-        "names"
-    ] == ["/pay"]
+    assert chart(result(metlog, measure="mean", field="ms", by="route", top=1))["names"] == ["/pay"]
 
 
 def test_a_field_that_no_row_has_is_named(start_metlog):
     metlog = start_metlog()
     send(metlog, [time.time() - 9], fields={"route": "/pay"})
-    for typed, meant in [
-        ("host", "hostname"),
-        ("tokens", "token"),
-        ("message", "payload"),
-    ]:
-        assert f"<code>{typed}</code>. Did you mean <code>{meant}</code>?" in result(
-            metlog, by=["route", typed]
-        )
+    for typed, meant in [("host", "hostname"), ("tokens", "token"), ("message", "payload")]:
+        assert f"<code>{typed}</code>. Did you mean <code>{meant}</code>?" in result(metlog, by=["route", typed])
     assert "None of these" not in result(metlog, by="route")
 
 
@@ -446,103 +280,50 @@ def controls(page):
     """What a browser would send of a chart's controls, without the empty ones."""
     page = page.split("<main")[1]
     found = re.findall(
-        r'<input (?:type="hidden" |id="filter" )?name="([^"]*)" (?:type="search" )?value="([^"]+)"',
-        page,
+        r'<input (?:type="hidden" |id="filter" )?name="([^"]*)" (?:type="search" )?value="([^"]+)"', page
     )
     found += re.findall(r'name="([^"]*)" value="(true)" checked', page)
-    found += re.findall(
-        r'<select name="([^"]*)">(?:(?!</select>).)*?value="([^"]+)" selected', page
-    )
+    found += re.findall(r'<select name="([^"]*)">(?:(?!</select>).)*?value="([^"]+)" selected', page)
     return {name.removeprefix("query."): html.unescape(value) for name, value in found}
 
 
 def test_saved_charts_reopen_in_their_controls_and_mistakes_are_named(start_metlog):
     metlog = start_metlog()
     for keys in [
-        {
-            "kind": "measure",
-            "filter": 'fields.a="<b> :x"',
-            "measure": "p97",
-            "field": "ms",
-            "by": "a",
-            "by.2": "token",
-        },
-        {
-            "kind": "ratio",
-            "part": "type=a",
-            "whole": "type=b",
-            "every": "2h",
-            "top": "4",
-            "previous": "true",
-        },
-        {
-            "kind": "funnel",
-            "step": "type=a",
-            "step.2": "type=b",
-            "step.3": "type=a",
-            "user": "id",
-            "within": "5m",
-        },
-        {
-            "kind": "retention",
-            "first": "type=a",
-            "again": "type=b",
-            "every": "1mo",
-            "new": "true",
-        },
-        {
-            "kind": "measure",
-            "only": "type=a",
-            "measure3": "sum",
-            "field3": "ms",
-            "divide": "3/1",
-            "sort": "2",
-        },
+        {"kind": "measure", "filter": 'fields.a="<b> :x"', "measure": "p97", "field": "ms", "by": "a", "by.2": "token"},
+        {"kind": "ratio", "part": "type=a", "whole": "type=b", "every": "2h", "top": "4", "previous": "true"},
+        {"kind": "funnel", "step": "type=a", "step.2": "type=b", "step.3": "type=a", "user": "id", "within": "5m"},
+        {"kind": "retention", "first": "type=a", "again": "type=b", "every": "1mo", "new": "true"},
+        {"kind": "measure", "only": "type=a", "measure3": "sum", "field3": "ms", "divide": "3/1", "sort": "2"},
         {"kind": "histogram", "field": "ms", "width": "0.5"},
     ]:
-        address = dict(links(result(metlog, **keys, **{"from": "-3d"})))[
-            "Save as report"
-        ]
+        address = dict(links(result(metlog, **keys, **{"from": "-3d"})))["Save as report"]
         path = save(metlog, address, query_of(address))
         own_page = dict(links(metlog.get(path).decode()))["Open the chart"]
         assert query_of(own_page)["from"] == "-3d"
         for page in [f"{path}/edit", own_page]:
             shown = metlog.get(page).decode()
-            assert (
-                keys.items() <= controls(shown).items() and 'class="fault"' not in shown
-            )
+            assert keys.items() <= controls(shown).items() and 'class="fault"' not in shown
 
     for keys, message in [
         ({"measure": "p101", "field": "ms"}, "measure: must be count"),
         ({"measure": "sum"}, "enter the field to measure"),
         ({"measure2": "count"}, "measure2: repeats an earlier measure"),
         ({"divide": "2/1"}, "divide: must name two measures"),
-        (
-            {"kind": "histogram", "field": "ms", "width": "-1"},
-            "width: must be a positive number",
-        ),
+        ({"kind": "histogram", "field": "ms", "width": "-1"}, "width: must be a positive number"),
         ({"every": "0"}, "every: must be a duration"),
         ({"kind": "funnel", "step": "type=a", "step.2": "(type=b"}, "step 2: "),
     ]:
-        assert (
-            message
-            in metlog.get(f"/messages/chart?{urllib.parse.urlencode(keys)}").decode()
-        )
+        assert message in metlog.get(f"/messages/chart?{urllib.parse.urlencode(keys)}").decode()
         refused = post(
-            metlog,
-            NEW,
-            {"title": "T", "query.kind": "measure"}
-            | {f"query.{k}": v for k, v in keys.items()},
+            metlog, NEW, {"title": "T", "query.kind": "measure"} | {f"query.{k}": v for k, v in keys.items()}
         )
         assert refused.status_code == 422 and message in refused.text
 
 
 def alerts(metlog):
     rules = json.loads(metlog.get("/api/alerts"))["rules"]
-    return {
-        rule["title"]: [(alert["labels"], alert["value"]) for alert in rule["alerts"]]
-        for rule in rules
-    }
+    return {rule["title"]: [(alert["labels"], alert["value"]) for alert in rule["alerts"]] for rule in rules}
 
 
 def test_alerts_of_charts_fire_and_a_silent_group_is_zero(start_metlog):
@@ -553,100 +334,24 @@ def test_alerts_of_charts_fire_and_a_silent_group_is_zero(start_metlog):
     send(metlog, [now - 7], fields={"plan": "pro", "user": "c", "ms": 5})
     send(metlog, [now - 6], fields={"plan": "pro", "user": "b"}, severity=3)
     # Of those whose hour has passed, one in two paid. The others are too early, or still have time.
-    for user, ago in [
-        ("early", 7900),
-        ("paid", 4600),
-        ("lost", 4600),
-        ("late", 900),
-        ("later", 600),
-    ]:
-        send(
-            metlog,
-            [now - ago],
-            fields={"plan": "pro", "id": user, "did": "open"},
-            type="step",
-        )
-    send(
-        metlog,
-        [now - 2000],
-        fields={"plan": "pro", "id": "paid", "did": "pay"},
-        type="step",
-    )
-    funnel = {
-        "kind": "funnel",
-        "step": ["fields.did=open", "fields.did=pay"],
-        "user": "id",
-        "within": "1h",
-    }
+    for user, ago in [("early", 7900), ("paid", 4600), ("lost", 4600), ("late", 900), ("later", 600)]:
+        send(metlog, [now - ago], fields={"plan": "pro", "id": user, "did": "open"}, type="step")
+    send(metlog, [now - 2000], fields={"plan": "pro", "id": "paid", "did": "pay"}, type="step")
+    funnel = {"kind": "funnel", "step": ["fields.did=open", "fields.did=pay"], "user": "id", "within": "1h"}
     expected = {}
     for title, keys, comparison, threshold, labels, value in [
-        (
-            "Silent",
-            {"measure": "distinct", "field": "user", "by": "plan"},
-            "<",
-            1,
-            {"plan": "free"},
-            0,
-        ),
-        (
-            "Slow",
-            {"measure": "p95", "field": "ms", "filter": "service=shop"},
-            ">",
-            500,
-            {"service": "shop"},
-            700,
-        ),
-        (
-            "Share",
-            {"kind": "ratio", "part": "severity=3", "filter": "type=log"},
-            ">",
-            20,
-            {},
-            25,
-        ),
+        ("Silent", {"measure": "distinct", "field": "user", "by": "plan"}, "<", 1, {"plan": "free"}, 0),
+        ("Slow", {"measure": "p95", "field": "ms", "filter": "service=shop"}, ">", 500, {"service": "shop"}, 700),
+        ("Share", {"kind": "ratio", "part": "severity=3", "filter": "type=log"}, ">", 20, {}, 25),
         ("Funnel", funnel, "<", 60, {}, 50),
         ("Undecided", funnel | {"within": "1d"}, "<", 60, {}, None),
-        (
-            "No traffic",
-            {"kind": "ratio", "part": "severity=6", "filter": "type=none"},
-            "<",
-            50,
-            {},
-            0,
-        ),
-        (
-            "Silent share",
-            {"kind": "ratio", "part": "severity!=3", "by": "plan"},
-            "<",
-            50,
-            {"plan": "free"},
-            0,
-        ),
-        (
-            "All fail",
-            {"kind": "ratio", "part": "severity=3", "whole": "type=none"},
-            ">",
-            5,
-            {},
-            100,
-        ),
-        (
-            "Nobody",
-            {"kind": "funnel", "step": ["type=none", "type=log"]},
-            "<",
-            60,
-            {},
-            0,
-        ),
+        ("No traffic", {"kind": "ratio", "part": "severity=6", "filter": "type=none"}, "<", 50, {}, 0),
+        ("Silent share", {"kind": "ratio", "part": "severity!=3", "by": "plan"}, "<", 50, {"plan": "free"}, 0),
+        ("All fail", {"kind": "ratio", "part": "severity=3", "whole": "type=none"}, ">", 5, {}, 100),
+        ("Nobody", {"kind": "funnel", "step": ["type=none", "type=log"]}, "<", 60, {}, 0),
     ]:
-        address = dict(links(result(metlog, **keys, **{"from": "-7d"})))[
-            "Alert on this"
-        ]
-        rule = {
-            "title": title,
-            "alert.comparison": comparison,
-            "alert.threshold": threshold,
-        }
+        address = dict(links(result(metlog, **keys, **{"from": "-7d"})))["Alert on this"]
+        rule = {"title": title, "alert.comparison": comparison, "alert.threshold": threshold}
         save(metlog, address, query_of(address) | rule)
         expected[title] = [] if value is None else [(labels, value)]
 
@@ -664,44 +369,23 @@ def test_charts_take_the_variables_of_a_dashboard(start_metlog):
         return save(metlog, NEW, {"title": title} | keys | more)
 
     def numbers(path, *plans):
-        page = metlog.get(
-            f"{path}?{urllib.parse.urlencode({'plan': plans}, doseq=True)}"
-        ).decode()
+        page = metlog.get(f"{path}?{urllib.parse.urlencode({'plan': plans}, doseq=True)}").decode()
         return [int(number) for number in re.findall(r'<strong title="(\d+)"', page)]
 
     several = {"type": "text", "multiple": "true", "choices": f"free\npro\n{odd}"}
-    chosen = report(
-        "Chosen",
-        "plan:$plan",
-        {f"parameters.plan.{key}": value for key, value in several.items()},
-    )
+    chosen = report("Chosen", "plan:$plan", {f"parameters.plan.{key}": value for key, value in several.items()})
     others = report("Others", "type=log and plan!=${plan}", {})
     undeclared = report("Undeclared", "plan:$plan", {})
     assert [numbers(others), numbers(others, odd)] == [[15], [11]]
-    assert (
-        controls(metlog.get(f"{others}/edit").decode())["filter"]
-        == "type=log and fields.plan!=${plan}"
-    )
+    assert controls(metlog.get(f"{others}/edit").decode())["filter"] == "type=log and fields.plan!=${plan}"
 
-    layout = [
-        {"report": path.rpartition("/")[2]} for path in [chosen, others, undeclared]
-    ]
-    dashboard = save(
-        metlog, "/dashboards/-/new", {"title": "Plans", "layout": json.dumps(layout)}
-    )
+    layout = [{"report": path.rpartition("/")[2]} for path in [chosen, others, undeclared]]
+    dashboard = save(metlog, "/dashboards/-/new", {"title": "Plans", "layout": json.dumps(layout)})
     assert numbers(dashboard) == [7, 8, 8]
     assert numbers(dashboard, "pro", odd) == [6, 9, 8]
 
-    report(
-        "Default",
-        "plan:${plan}",
-        {"parameters.plan.default": "pro", "alert.threshold": 0},
-    )
-    until(
-        "the alert has the default",
-        lambda: alerts(metlog) == {"Default": [({}, 2)]},
-        120,
-    )
+    report("Default", "plan:${plan}", {"parameters.plan.default": "pro", "alert.threshold": 0})
+    until("the alert has the default", lambda: alerts(metlog) == {"Default": [({}, 2)]}, 120)
 
 
 def test_scraped_metrics_and_sums_of_gauges(start_metlog):
@@ -710,42 +394,23 @@ def test_scraped_metrics_and_sums_of_gauges(start_metlog):
     now = int(time.time())
 
     def growing(name, per_second, **labels):
-        return series(
-            name,
-            [(now - 1800 + at, per_second * at) for at in range(0, 1200, 15)],
-            job="shop",
-            **labels,
-        )
+        return series(name, [(now - 1800 + at, per_second * at) for at in range(0, 1200, 15)], job="shop", **labels)
 
-    sent = [
-        growing("orders_total", 3, plan="free"),
-        growing("orders_total", 1, plan='p"$to'),
-    ]
+    sent = [growing("orders_total", 3, plan="free"), growing("orders_total", 1, plan='p"$to')]
     sent += [
         growing("failed_total", 0.3, plan="free"),
         growing("wait_seconds_count", 4),
         growing("wait_seconds_sum", 2),
     ]
-    sent += [
-        growing("wait_seconds_bucket", rate, le=le)
-        for le, rate in [("1", 2), ("2", 4), ("+Inf", 4)]
-    ]
-    sent += [
-        series("queue", [(now - 960, size)], instance=host)
-        for host, size in [("a", 2), ("b", 8)]
-    ]
+    sent += [growing("wait_seconds_bucket", rate, le=le) for le, rate in [("1", 2), ("2", 4), ("+Inf", 4)]]
+    sent += [series("queue", [(now - 960, size)], instance=host) for host, size in [("a", 2), ("b", 8)]]
     write(port, b"".join(sent))
     gauges = [("a", 1, 950), ("a", 3, 940), ("b", 10, 950)]
-    metlog.send(
-        metlog.statsd,
-        [f"pool:{size}|g|#node:{node}|T{now - ago}" for node, size, ago in gauges],
-    )
+    metlog.send(metlog.statsd, [f"pool:{size}|g|#node:{node}|T{now - ago}" for node, size, ago in gauges])
     until("the gauges", lambda: metlog.one("select count(*) from metrics") == 3)
 
     def part(name, query):
-        return card(
-            metlog, f"/series?{urllib.parse.urlencode(query | {'to': now - 900})}", name
-        )
+        return card(metlog, f"/series?{urllib.parse.urlencode(query | {'to': now - 900})}", name)
 
     assert text(part("names", {"find": "text=total tags.plan~re"})).endswith(
         "failed_total counter orders_total counter"
@@ -753,14 +418,7 @@ def test_scraped_metrics_and_sums_of_gauges(start_metlog):
     assert top_list(part("chart", {"name": "pool", "stat": "sum"}))["pool"][0] == 12
     for query, expected in [
         ({"name": "orders_total", "by": "tag:plan"}, [3, 1]),
-        (
-            {
-                "name": "orders_total",
-                "stat": "count",
-                "find": r'service=shop tags.plan="p\"$to"',
-            },
-            [300],
-        ),
+        ({"name": "orders_total", "stat": "count", "find": r'service=shop tags.plan="p\"$to"'}, [300]),
         ({"name": "failed_total", "per": "orders_total", "by": "tag:plan"}, [10, 0]),
         ({"name": "wait_seconds_bucket"}, [1.9]),
         ({"name": "wait_seconds_bucket", "stat": "mean"}, [0.5]),
@@ -768,50 +426,22 @@ def test_scraped_metrics_and_sums_of_gauges(start_metlog):
         ({"name": "queue", "by": "host"}, [8, 2]),
         ({"name": "queue", "stat": "sum", "find": "hostname=. or hostname~^b"}, [8]),
     ]:
-        assert [
-            values[-1] for values in chart(part("chart", query))["values"]
-        ] == pytest.approx(expected), query
+        assert [values[-1] for values in chart(part("chart", query))["values"]] == pytest.approx(expected), query
 
-    compared = {
-        "name": "orders_total",
-        "stat": "last",
-        "from": now - 1200,
-        "previous": "true",
-    }
+    compared = {"name": "orders_total", "stat": "last", "from": now - 1200, "previous": "true"}
     # The samples are 15 s apart, and the counters grow by 4 a second.
-    assert [values[-1] for values in chart(part("chart", compared))["values"]] == [
-        3600,
-        2400,
-    ]
-    assert "3,600 latest +50 % , was 2,400" in text(
-        part("chart", compared | {"show": "number"})
-    )
-    last = (
-        metlog.get(dict(links(part("chart", compared)))["CSV"])
-        .decode()
-        .splitlines()[-1]
-    )
+    assert [values[-1] for values in chart(part("chart", compared))["values"]] == [3600, 2400]
+    assert "3,600 latest +50 % , was 2,400" in text(part("chart", compared | {"show": "number"}))
+    last = metlog.get(dict(links(part("chart", compared)))["CSV"]).decode().splitlines()[-1]
     assert [float(cell) for cell in last.split(",")[-2:]] == [3600, 2400]
 
-    total = part(
-        "chart",
-        {"name": "orders_total", "stat": "count", "show": "number", "from": now - 1500},
-    )
-    assert "2,400 whole range" in text(total)
+    total = {"name": "orders_total", "stat": "count", "show": "number", "from": now - 1500}
+    assert "2,400 whole range" in text(part("chart", total))
+    assert "free 1,800 whole range" in text(part("chart", total | {"by": "tag:plan"}))
 
     for title, per in [("Rate", ""), ("Share", "orders_total")]:
-        address = dict(
-            links(part("chart", {"name": "failed_total", "by": "tag:plan", "per": per}))
-        )["Alert on this"]
-        rule = {
-            "title": title,
-            "alert.comparison": "<",
-            "alert.threshold": 0.1,
-            "alert.window": "5m",
-        }
+        address = dict(links(part("chart", {"name": "failed_total", "by": "tag:plan", "per": per})))["Alert on this"]
+        rule = {"title": title, "alert.comparison": "<", "alert.threshold": 0.1, "alert.window": "5m"}
         save(metlog, address, query_of(address) | rule)
-    expected = {
-        "Rate": [({"plan": "free"}, 0)],
-        "Share": [({"plan": "free"}, 0), ({"plan": 'p"$to'}, 0)],
-    }
+    expected = {"Rate": [({"plan": "free"}, 0)], "Share": [({"plan": "free"}, 0), ({"plan": 'p"$to'}, 0)]}
     until("the stopped counters fire", lambda: alerts(metlog) == expected, 120)

@@ -1,6 +1,7 @@
 //! Draws a scraped metric over time, or as big numbers.
 use super::drawing::{Drawing, Form, Look, period_note};
 use super::table::{Buckets, CURRENT, ChartTable, Line, PREVIOUS};
+use crate::cell::Cell;
 use crate::part::block;
 use crate::part::chart::{Chart, Links, SERIES_MAX, Series};
 use crate::part::measure::pinned;
@@ -14,6 +15,7 @@ use metlog_reports::parameter::bucket_seconds;
 use metlog_reports::period::Shift;
 use metlog_reports::range::Range;
 use metlog_reports::statement::{Prepared, Statement};
+use serde_json::json;
 use std::collections::HashMap;
 
 fn prepare(metric: &Scraped, statement: &Statement, range: &Range) -> Prepared {
@@ -23,7 +25,12 @@ fn prepare(metric: &Scraped, statement: &Statement, range: &Range) -> Prepared {
 /// The series in a result. A value for the whole range counts as one at its end.
 fn series(metric: &Scraped, rows: &ResultSet, range: &Range) -> Result<Chart, ViewError> {
     if metric.is_of_range() {
-        let each = rows.rows().map(|row| Series { name: row["series"].text(), values: vec![row["value"].number()] });
+        // Such a result has a column for its one label, unless no series has that.
+        let name = |row: &[Cell]| match (&metric.by, row) {
+            (Some(by), [label, _]) if *label != Cell::Null => format!("{{{}={}}}", json!(by), json!(label.text())),
+            _ => "{}".to_owned(),
+        };
+        let each = rows.iter().map(|row| Series { name: name(&row), values: vec![row.last().and_then(Cell::number)] });
         return Ok(Chart { times: vec![range.end], series: each.collect(), ..Chart::default() });
     }
     let bucket_seconds = bucket_seconds(range);
