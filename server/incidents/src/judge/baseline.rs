@@ -1,7 +1,7 @@
 //! What is usual: the successful requests at the same time of day on earlier days, or else those of the recent hours.
 use super::figures::{Figures, Micros, Minutes, during};
-use super::tally::{DIFFERS, FACTOR, SAMPLES_MIN, Tally, surprise};
-use metlog_model::time::{DAY, HOUR};
+use super::tally::{Bad, DIFFERS, FACTOR, SAMPLES_MIN, Tally, surprise};
+use metlog_model::time::{DAY, HOUR, minute_of};
 use std::ops::Range;
 
 /// How many days ago the earlier days are. One of the first two is always a working day, and the last is the same day
@@ -17,13 +17,14 @@ const SLOWER_MIN: f64 = 20.0;
 /// A value for each of the [`DAYS`] that has one.
 pub(super) type Daily<T> = [Option<T>; DAYS.len()];
 
-/// The day that is the measure. A fault on one of the last days must not hide today's, so the better of these counts.
-/// But whatever was as bad a week ago is usual.
-pub(super) fn typical<T>(days: Daily<T>, badness: impl Fn(&T) -> f64) -> Option<T> {
-    let [yesterday, earlier, week_ago] = days;
-    let order = |one: &T, two: &T| badness(one).total_cmp(&badness(two));
-    let better = yesterday.into_iter().chain(earlier).min_by(order);
-    better.into_iter().chain(week_ago).max_by(order)
+/// The day that is the measure: the median of three, or the better of two. So a fault on one day does not hide today's.
+fn typical<T: Copy>(days: Daily<T>, badness: impl Fn(&T) -> f64) -> Option<T> {
+    median(days.into_iter().flatten().collect(), badness)
+}
+
+/// True if it is Saturday or Sunday in some time zone. 1970 began on a Thursday.
+pub(super) fn is_weekend_somewhere(at: Micros) -> bool {
+    [at - DAY / 2, at + DAY / 2].into_iter().any(|local| matches!(local.div_euclid(DAY).rem_euclid(7), 2 | 3))
 }
 
 /// A time with its [`SLACK`], on each of the [`DAYS`].
@@ -66,6 +67,9 @@ impl Durations {
 pub(super) struct Baseline {
     /// Its requests on the earlier days, at the time that is judged.
     pub(super) days: Daily<Figures>,
+    /// On a weekend, the requests of a week ago without their faults. The other days may all be working days, so
+    /// these requests are the measure if they fared worse.
+    pub(super) weekend: Option<Figures>,
     /// `None` if too few requests have a duration.
     pub(super) durations: Option<Durations>,
     /// The requests that the durations come from, if these are from an earlier hour of the last day.
@@ -80,20 +84,39 @@ impl Baseline {
         };
         let times = on_earlier_days(time);
         let days = times.each_ref().map(|time| Some(during(earlier, time)).filter(|day| day.stored >= SAMPLES_MIN));
+        let [.., week_ago] = &times;
+        let weekend = is_weekend_somewhere(time.end).then(|| without_faults(earlier, week_ago)).flatten();
         let daily = typical(days.each_ref().map(|day| Durations::from_figures(day.as_ref()?)), |it| it.p95);
         if daily.is_some() {
-            return Baseline { days, durations: daily, earlier_hour: None };
+            let candidates = daily.into_iter().chain(weekend.as_ref().and_then(Durations::from_figures));
+            let durations = candidates.max_by(|one, two| one.p95.total_cmp(&two.p95));
+            return Baseline { days, weekend, durations, earlier_hour: None };
         }
         let durations = Durations::from_recent(recent, Micros::MIN);
         // A slowdown may fill all recent hours. Another time of day has another load, so only a far quicker one counts.
         for hour in earlier.range(times[0].end..).map(|(_, figures)| figures).rev() {
             let once = Durations::from_figures(hour);
             if once.zip(durations).is_some_and(|(once, now)| now.median > FACTOR * once.limit()) {
-                return Baseline { days, durations: once, earlier_hour: Some(hour.clone()) };
+                return Baseline { days, weekend, durations: once, earlier_hour: Some(hour.clone()) };
             }
         }
-        Baseline { days, durations, earlier_hour: None }
+        Baseline { days, weekend, durations, earlier_hour: None }
     }
+}
+
+/// The requests of a time, without the buckets that failed far more often or were far slower than the median bucket.
+fn without_faults(buckets: &Minutes, time: &Range<Micros>) -> Option<Figures> {
+    let mut own = Vec::new();
+    for (_, bucket) in buckets.range(minute_of(time.start)..time.end) {
+        let durations = bucket.quantiles_of_successes([0.5, 0.95]).map(|[median, p95]| Durations { median, p95 });
+        own.extend(durations.map(|durations| (bucket, durations, Tally::new(&[(bucket, Bad::Failed)]))));
+    }
+    let (_, usual_durations, _) = median(own.clone(), |(_, durations, _)| durations.p95)?;
+    let (_, _, usual_failures) = median(own.clone(), |(_, _, failures)| failures.share())?;
+    own.retain(|(_, durations, failures)| {
+        durations.p95 <= usual_durations.limit() && failures.share() <= FACTOR * usual_failures.expected_share()
+    });
+    Some(Figures::sum(own.into_iter().map(|(bucket, ..)| bucket))).filter(|sum| sum.stored >= SAMPLES_MIN)
 }
 
 /// The samples of the [typical] day, and of the other days that are not clearly worse.

@@ -179,7 +179,9 @@ fn earlier_samples(members: &[&Member<'_>], question: &Question<'_>) -> Option<T
         Some(Tally::new(&Vec::from_iter(own))).filter(|tally| tally.all > 0.0)
     };
     let of_days = baseline::of_days(std::array::from_fn(|day| tally(&|it| it.days[day].as_ref())));
-    of_days.or_else(|| tally(&|it| it.earlier_hour.as_ref().filter(|_| question.symptom == Symptom::Slow)))
+    let daily = of_days.into_iter().chain(tally(&|it| it.weekend.as_ref()));
+    let worse = daily.max_by(|one, two| one.share().total_cmp(&two.share()));
+    worse.or_else(|| tally(&|it| it.earlier_hour.as_ref().filter(|_| question.symptom == Symptom::Slow)))
 }
 
 /// The time of an episode's [`Extent`]. Its first minute may be only partly bad, and is left out if others follow.

@@ -1,5 +1,5 @@
 //! When requests or messages have stopped, or nearly so: far fewer have come than the baseline expects.
-use super::baseline::{DAYS, Daily, SLACK, on_earlier_days, typical};
+use super::baseline::{DAYS, Daily, SLACK, is_weekend_somewhere, on_earlier_days};
 use super::figures::{Figures, Micros, Minutes};
 use super::rules::{CALM, Episode, Symptom};
 use super::system::System;
@@ -50,6 +50,36 @@ fn count_in(rows: &[Rows], time: Range<Micros>) -> f64 {
     count
 }
 
+/// The pauses between some rows, the longest first.
+fn pauses(rows: &[Rows]) -> Vec<Micros> {
+    let mut pauses = Vec::from_iter(rows.windows(2).map(|two| two[1].first - two[0].last));
+    pauses.sort_unstable_by_key(|pause| -pause);
+    pauses
+}
+
+/// The pauses that are a habit, as of a worker that gets its jobs in batches, the longest first. The pauses of one day
+/// may all have been outages, as in a crash loop, so the day with the longest pause is left out.
+fn ordinary_pauses(days: &Daily<Vec<Rows>>, recent: &[Rows]) -> Vec<Micros> {
+    let mut by_day = Vec::from_iter(days.iter().flatten().map(|rows| pauses(rows)));
+    let earlier_days = by_day.len();
+    if earlier_days == 0 {
+        // Nobody is woken without earlier days, so a few pauses may stand out.
+        let exceptions = if recent.len() >= 2 * BUSY_MINUTES_MIN { OUTAGES_MAX } else { 0 };
+        return pauses(recent).into_iter().skip(exceptions).collect();
+    }
+    // Today stands in for a missing day.
+    by_day.extend((earlier_days < DAYS.len()).then(|| pauses(recent)));
+    let worst = (0..by_day.len()).max_by_key(|day| by_day[*day].first()).unwrap_or_default();
+    let left_out = by_day.remove(worst);
+    if earlier_days == 1 && worst == 0 {
+        // Today is too short to refute the only earlier day, so that day loses just its longest pause.
+        by_day.push(left_out.into_iter().skip(1).collect());
+    }
+    let mut ordinary = by_day.concat();
+    ordinary.sort_unstable_by_key(|pause| -pause);
+    ordinary
+}
+
 /// A time with far too few rows.
 pub(super) struct Silence {
     pub(super) episode: Episode,
@@ -80,17 +110,7 @@ impl<'t> Traffic<'t> {
             let own = Vec::from_iter(earlier.iter().copied().filter(|rows| time.contains(&rows.first)));
             (!own.is_empty()).then_some(own)
         });
-        let all = days.iter().flatten().chain([&recent]);
-        let mut pauses = Vec::from_iter(all.flat_map(|rows| rows.windows(2)).map(|two| two[1].first - two[0].last));
-        pauses.sort_unstable_by_key(|pause| -pause);
-        // The longest pause may have been an outage. More are a habit, as of a worker that gets its jobs in batches.
-        // Without earlier days nobody is woken, so a few more may stand out.
-        let exceptions = match days.iter().any(Option::is_some) {
-            true => 1,
-            false if recent.len() >= 2 * BUSY_MINUTES_MIN => OUTAGES_MAX,
-            false => 0,
-        };
-        let ordinary = pauses.get(exceptions..).unwrap_or_default();
+        let ordinary = ordinary_pauses(&days, &recent);
         let longest = ordinary.first().copied().unwrap_or_default();
         // A job on a schedule pauses equally long between its runs, and briefly within them.
         let long = &ordinary[..ordinary.partition_point(|pause| 5 * pause > longest)];
@@ -184,11 +204,12 @@ impl<'t> Traffic<'t> {
         (figures.p95().unwrap_or_default() * 1e3) as Micros
     }
 
-    /// The fewest rows that the typical day had in so long a time, a little earlier or later. If today has been quieter
-    /// than that day, so many fewer are expected.
+    /// The fewest rows that an earlier day had in so long a time, a little earlier or later. If today has been quieter
+    /// than that day, so many fewer are expected. An outage on one of the last days must not hide today's, so the
+    /// busier day counts, unless a week ago was quieter: each day of the week may have its own hours.
     fn expected_by_days(&self, before: &[Rows], time: &Range<Micros>) -> f64 {
         let today: f64 = before.iter().map(|rows| rows.count).sum();
-        let expected = std::array::from_fn(|place| {
+        let [yesterday, earlier, week_ago]: Daily<f64> = std::array::from_fn(|place| {
             let day = self.days[place].as_ref()?;
             let ago = DAYS[place] * DAY;
             let shifts = (-SLACK..=SLACK).step_by(MINUTE as usize).map(|shift| shift - ago);
@@ -196,7 +217,8 @@ impl<'t> Traffic<'t> {
             let so_far = count_in(day, self.system.read_from - ago..time.start - ago);
             Some(counts.fold(f64::INFINITY, f64::min) * if today < so_far { today / so_far } else { 1.0 })
         });
-        typical(expected, |count| -count).unwrap_or_default()
+        let busier = yesterday.into_iter().chain(earlier).reduce(f64::max);
+        busier.into_iter().chain(week_ago).reduce(f64::min).unwrap_or_default()
     }
 
     /// The rows per µs in the last minutes with any; `None` if too little was sent to be missed.
@@ -211,11 +233,6 @@ impl<'t> Traffic<'t> {
         let rate = (counts.iter().sum::<f64>() / length as f64).min(counts[counts.len() / 2] / MINUTE as f64);
         (has_enough && before.len() >= BUSY_MINUTES_MIN && !is_job).then_some(rate)
     }
-}
-
-/// True if it is Saturday or Sunday in some time zone. 1970 began on a Thursday.
-fn is_weekend_somewhere(at: Micros) -> bool {
-    [at - DAY / 2, at + DAY / 2].into_iter().any(|local| matches!(local.div_euclid(DAY).rem_euclid(7), 2 | 3))
 }
 
 /// The rows per µs in the quietest of some minutes, so that neither the end of a burst nor the evening is a slump. The

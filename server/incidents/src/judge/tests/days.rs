@@ -109,7 +109,52 @@ fn one_bad_day_is_not_usual_but_every_day_is() {
     let sentence = "Since 11:40 UTC, api is slow. 100 % of 180 requests take about 400 ms, usually 30 ms.";
     assert_eq!(judged(WEDNESDAY, 7, slow_on(&[0, 1])), [(Some(Severity::Warning), sentence.to_owned())]);
     assert_eq!(severities(WEDNESDAY, 3, slow_on(&[0, 1, 3])), []);
-    assert_eq!(severities(WEDNESDAY, 7, slow_on(&[0, 7])), []);
+    assert_eq!(severities(WEDNESDAY, 7, slow_on(&[0, 3, 7])), []);
+}
+
+#[test]
+fn a_fault_a_week_ago_does_not_hide_todays() {
+    let one_in_four = |ago: Micros| Some((30.0, ago % (20 * SECOND) == 0));
+    for (now, length) in [(WEDNESDAY, 10 * MINUTE), (WEDNESDAY, 5 * HOUR), (SATURDAY, 50 * MINUTE)] {
+        let with_faults = |then: Request, today: &dyn Fn(Micros) -> Request| {
+            severities(now, 7, |ago| match ago {
+                _ if ago <= 20 * MINUTE => today(ago),
+                _ if (ago - 7 * DAY).abs() <= length / 2 => then,
+                _ => WELL,
+            })
+        };
+        let slow = Some((400.0, false));
+        assert_eq!(with_faults(slow, &|_| slow), [Some(Severity::Warning)], "{now}, {length}");
+        assert_eq!(with_faults(Some((30.0, true)), &one_in_four), [Some(Severity::Error)], "{now}, {length}");
+    }
+}
+
+#[test]
+fn what_lasted_through_the_last_weekend_is_usual_on_this_one() {
+    let on_days = |days: &[i64], request: &dyn Fn(Micros) -> Request| {
+        severities(SATURDAY, 7, |ago| if days.contains(&((ago + DAY / 2) / DAY)) { request(ago) } else { WELL })
+    };
+    let slow = |_| Some((400.0, false));
+    assert_eq!(on_days(&[0], &slow), [Some(Severity::Warning)]);
+    assert_eq!(on_days(&[0, 7], &slow), []);
+    let one_in_four = |ago: Micros| Some((30.0, ago % (20 * SECOND) == 0));
+    assert_eq!(on_days(&[0], &one_in_four), [Some(Severity::Error)]);
+    assert_eq!(on_days(&[0, 7], &one_in_four), []);
+}
+
+#[test]
+fn a_crash_loop_is_no_habit_unless_other_days_have_it_too() {
+    let is_down = |ago: Micros| ago % (12 * MINUTE) <= 7 * MINUTE;
+    let loops_on = |day: i64, ago: Micros| ago / DAY == day && ago % DAY < 100 * MINUTE && is_down(ago);
+    for days in [1, 3, 7] {
+        let today = |ago: Micros| WELL.filter(|_| !loops_on(0, ago));
+        assert_eq!(severities(WEDNESDAY, days, today), [Some(Severity::Critical)], "with {days} days");
+        assert_eq!(severities(WEDNESDAY, days, |ago| WELL.filter(|_| !is_down(ago))), [], "with {days} days");
+    }
+    for (days, day) in [(3, 1), (3, 3), (7, 1), (7, 3)] {
+        let dead_again = |ago: Micros| WELL.filter(|_| ago > 6 * MINUTE && !loops_on(day, ago));
+        assert_eq!(severities(WEDNESDAY, days, dead_again), [Some(Severity::Critical)], "day {day} of {days}");
+    }
 }
 
 #[test]

@@ -19,10 +19,20 @@ use traffic::Traffic;
 const WEEK: Micros = 7 * DAY;
 /// Each kind of fault is planted so many times in a week.
 const FAULTS_PER_KIND: usize = 3;
-const KINDS: [Kind; 7] =
-    [Kind::Outage, Kind::SomeFail, Kind::Slow, Kind::Death, Kind::CrashLoop, Kind::SlowThenOutage, Kind::Leak];
+const KINDS: [Kind; 8] = [
+    Kind::Outage,
+    Kind::SomeFail,
+    Kind::Slow,
+    Kind::Death,
+    Kind::CrashLoop,
+    Kind::DeathLoop,
+    Kind::SlowThenOutage,
+    Kind::Leak,
+];
 /// A busy service has so many samples a minute.
 const BUSY: f64 = 30.0;
+/// Late rows are awaited for five minutes, and then comes the next evaluation.
+const UNWITNESSED_SECONDS_MAX: i64 = 365;
 
 #[derive(Debug, Default)]
 struct Score {
@@ -36,6 +46,8 @@ struct Score {
     repeated: usize,
     /// The faults that were told as slowness, and not again when all requests failed.
     hidden: usize,
+    /// The crash loops of busy services whose alert resolved while they went on.
+    resolved_early: usize,
     /// For each time that all requests of a busy service failed, the seconds until that was told.
     outage_seconds: Vec<i64>,
     /// The same for a busy service that stopped. On the first day, that is told only if its callers suffer.
@@ -67,20 +79,24 @@ impl Score {
         let seconds = pages.first().map_or(i64::MAX, |page| (page.at - fault.time.start) / SECOND);
         match fault.kind {
             Kind::Outage | Kind::CrashLoop if fault.samples >= BUSY => self.outage_seconds.push(seconds),
-            Kind::Death if fault.samples < BUSY || pages.is_empty() => (),
-            Kind::Death if fault.has_witness => self.death_seconds.push(seconds),
-            Kind::Death => self.unwitnessed_death_seconds.push(seconds),
+            Kind::Death | Kind::DeathLoop if fault.samples < BUSY || pages.is_empty() => (),
+            Kind::Death | Kind::DeathLoop if fault.has_witness => self.death_seconds.push(seconds),
+            Kind::Death | Kind::DeathLoop => self.unwitnessed_death_seconds.push(seconds),
             _ => (),
         }
         let Some(first) = pages.first() else { return false };
         let gets_worse = matches!(fault.kind, Kind::SlowThenOutage | Kind::Leak);
         let is_repeated = pages.len() > 1 + usize::from(gets_worse);
         let is_hidden = fault.kind == Kind::SlowThenOutage && !pages.iter().any(|page| page.summary.contains(" fail"));
+        let is_busy_loop = matches!(fault.kind, Kind::CrashLoop | Kind::DeathLoop) && fault.samples >= BUSY;
+        let is_resolved_early = is_busy_loop && first.resolved.is_some_and(|at| at < fault.time.end);
         self.told += 1;
+        self.resolved_early += usize::from(is_resolved_early);
         self.rightly_named += usize::from(first.cause == fault.node);
         self.repeated += usize::from(is_repeated);
         self.hidden += usize::from(is_hidden);
-        first.cause == fault.node && !is_repeated && !is_hidden
+        let is_late = matches!(fault.kind, Kind::Death | Kind::DeathLoop) && seconds > UNWITNESSED_SECONDS_MAX;
+        first.cause == fault.node && !is_repeated && !is_hidden && !is_resolved_early && !is_late
     }
 }
 
@@ -96,6 +112,15 @@ fn examine(seed: u64, score: &mut Score) {
     let places = Vec::from_iter(stories.iter().enumerate().flat_map(|(at, it)| vec![at; it.application.paths.len()]));
     for kind in KINDS.repeat(FAULTS_PER_KIND) {
         while !stories[*chance.pick(&places)].plant(kind, start + 2 * HOUR..stored.end - 10 * HOUR, &mut chance) {}
+    }
+    // The stored week has had its faults too, which nobody is told of now.
+    if stored.start < start {
+        for kind in KINDS.repeat(FAULTS_PER_KIND) {
+            while !stories[*chance.pick(&places)].plant(kind, stored.start..start - 10 * HOUR, &mut chance) {}
+        }
+    }
+    for story in &mut stories {
+        story.faults.retain(|fault| fault.time.start >= start);
     }
     for story in &stories {
         let (pages, open) = pager::pages(story, &Traffic::new(story, &mut chance), start..stored.end - HOUR);
@@ -124,7 +149,11 @@ fn random_weeks_wake_somebody_once_for_each_fault_and_rarely_otherwise() {
     assert!(20 * score.repeated <= score.told, "more than one fault in twenty was told too often");
     assert!(score.left_open <= score.needless, "the alert of a fault did not resolve");
     assert_eq!(score.hidden, 0, "an open alert hid an outage");
+    assert_eq!(score.resolved_early, 0, "a service that kept dying was declared recovered");
     assert!(score.outage_seconds.iter().all(|seconds| *seconds <= 180), "an outage was told late");
     assert!(score.death_seconds.iter().all(|seconds| *seconds <= 180), "a dead service was told late");
-    assert!(score.unwitnessed_death_seconds.iter().all(|seconds| *seconds <= 365), "late rows were awaited too long");
+    assert!(
+        score.unwitnessed_death_seconds.iter().all(|seconds| *seconds <= UNWITNESSED_SECONDS_MAX),
+        "late rows were awaited too long"
+    );
 }

@@ -25,6 +25,8 @@ pub(super) struct Page {
     pub(super) at: Micros,
     pub(super) cause: String,
     pub(super) summary: String,
+    /// When an alert with its cause next resolved.
+    pub(super) resolved: Option<Micros>,
 }
 
 /// The pages of a time, and how many alerts were still open at its end.
@@ -41,7 +43,7 @@ pub(super) fn pages(story: &Story, traffic: &Traffic<'_>, time: Range<Micros>) -
     }
     let mut pager = Pager::new();
     let mut memory = Memory::default();
-    let mut pages = Vec::new();
+    let mut pages: Vec<Page> = Vec::new();
     for hour in time.step_by(HOUR as usize) {
         let end = hour + HOUR;
         let ahead = Report::from_figures(traffic.system(hour, end + DELAY), &|_| Vec::new(), &memory);
@@ -61,9 +63,13 @@ pub(super) fn pages(story: &Story, traffic: &Traffic<'_>, time: Range<Micros>) -
             let report = judge(STEP, at + DELAY, &memory);
             memory = report.memory.unwrap();
             for tracked in pager.evaluate(report.incidents, at + DELAY) {
+                let cause = tracked.alert.labels["cause"].clone();
                 if tracked.alert.phase == Phase::Firing {
-                    let cause = tracked.alert.labels["cause"].clone();
-                    pages.push(Page { at: at + DELAY, cause, summary: tracked.alert.summary });
+                    pages.push(Page { at: at + DELAY, cause, summary: tracked.alert.summary, resolved: None });
+                } else {
+                    for page in pages.iter_mut().filter(|page| page.cause == cause) {
+                        page.resolved.get_or_insert(at + DELAY);
+                    }
                 }
             }
             due.extend((pager.open() > 0).then_some((at + STEP) / STEP * STEP));

@@ -1,4 +1,5 @@
 //! What happens to an application in its week: its habits, the untidy things that need nobody, and its faults.
+use super::WEEK;
 use super::applications::{Application, Hop, Path, Rhythm, Telemetry};
 use super::chance::Chance;
 use crate::range::Micros;
@@ -44,6 +45,8 @@ pub(super) enum Kind {
     Slow,
     Death,
     CrashLoop,
+    /// A crash loop in which the node sends nothing, not even failures.
+    DeathLoop,
     SlowThenOutage,
     Leak,
 }
@@ -190,13 +193,14 @@ impl Story {
         let end = start
             + match kind {
                 Kind::Leak => 8 * HOUR,
-                Kind::CrashLoop | Kind::SlowThenOutage => HOUR,
+                Kind::CrashLoop | Kind::DeathLoop | Kind::SlowThenOutage => HOUR,
                 _ => chance.time(15 * MINUTE..50 * MINUTE),
             };
         let minutes = Vec::from_iter((start..end).step_by(MINUTE as usize).map(|at| self.samples(&path, at)));
         let is_met = minutes.chunks(10).all(|some| some.iter().sum::<f64>() >= 2.0 * some.len() as f64);
         let is_near = |other: &Fault| other.time.start < end + HOUR && start < other.time.end + HOUR;
-        let is_possible = path.rhythm != Rhythm::Probes && (kind != Kind::Death || hop.operation.is_some());
+        let is_death = matches!(kind, Kind::Death | Kind::DeathLoop);
+        let is_possible = path.rhythm != Rhythm::Probes && (!is_death || hop.operation.is_some());
         if !is_met || !is_possible || self.faults.iter().any(is_near) {
             return false;
         }
@@ -208,10 +212,18 @@ impl Story {
             Kind::Slow => vec![(start..end, slow)],
             Kind::Death => vec![(start..end, Change::Dead)],
             Kind::CrashLoop => bouts.map(|at| (at..at + 8 * MINUTE, Change::Fails(1.0))).collect(),
+            Kind::DeathLoop => bouts.map(|at| (at..at + 8 * MINUTE, Change::Dead)).collect(),
             Kind::SlowThenOutage => vec![(start..end, slow), (end - 20 * MINUTE..end, Change::Fails(1.0))],
             Kind::Leak => vec![(start..end, Change::Creeps(10.0))],
         };
-        self.events.extend(changes.into_iter().map(|(time, change)| Event { node: hop.node, time, change }));
+        // Half of the faults also happened exactly a week earlier. A death then could not be told from a weekly pause.
+        let is_second_time = !is_death && start - WEEK >= self.time.start && chance.next() < 0.5;
+        for (time, change) in changes {
+            if is_second_time {
+                self.events.push(Event { node: hop.node, time: time.start - WEEK..time.end - WEEK, change });
+            }
+            self.events.push(Event { node: hop.node, time, change });
+        }
         let samples = minutes[..4].iter().copied().fold(f64::INFINITY, f64::min);
         let has_witness = self.has_witness(&path, hop.node);
         self.faults.push(Fault { kind, node: hop.node, time: start..end, samples, has_witness });

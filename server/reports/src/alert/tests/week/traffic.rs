@@ -61,7 +61,7 @@ impl Condition {
                 Change::Fails(share) => it.failing = (it.failing + part * share).min(1.0),
                 Change::Slow(factor) => it.slowness *= 1.0 + part * (factor - 1.0),
                 Change::Creeps(factor) => it.slowness *= 1.0 + part * progress * (factor - 1.0),
-                Change::Dead => it.dead = part,
+                Change::Dead => it.dead = it.dead.max(part),
                 Change::Idle => it.idle = it.idle.max(part),
                 Change::CallsFail(share) => it.failing_calls = part * share,
                 Change::CallsWait => it.call_slowness = 1.0 + 30.0 * part,
