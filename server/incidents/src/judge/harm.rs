@@ -4,6 +4,7 @@ use super::rules::{Episode, Judged, MINUTES_MAX, OUTAGE, Shares, Symptom};
 use super::tally::{BAD_MIN, CLUMP_MINUTES, DIFFERS, FACTOR, SAMPLES_MIN, Tally, clump_size_in, surprise};
 use metlog_model::time::{MINUTE, SECOND, minute_of};
 use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
 
 /// What is over sooner needed nobody, and late spans have arrived by then. An incident is also explained by this much
 /// of its beginning, so its cause stays the same afterwards.
@@ -78,16 +79,21 @@ impl Harm {
     /// True if whoever was told of the `earlier` harm must be told again. A share that wavers around the limit of a
     /// severity is no news.
     pub fn is_clearly_worse_than(&self, earlier: &Harm) -> bool {
-        let has_doubled = self.size >= (FACTOR * earlier.size).min(f64::midpoint(earlier.size, 1.0));
-        match self.severity.cmp(&earlier.severity) {
-            std::cmp::Ordering::Greater => earlier.severity == Severity::Warning || has_doubled,
-            std::cmp::Ordering::Equal => self.size >= FACTOR * FACTOR * earlier.size,
-            std::cmp::Ordering::Less => false,
+        // A large share cannot double, but the odds of going unserved can.
+        let have_odds_doubled = self.size * (1.0 - earlier.size) >= FACTOR * earlier.size * (1.0 - self.size);
+        match (self.severity.cmp(&earlier.severity), earlier.severity) {
+            (Ordering::Greater, Severity::Warning) => true,
+            (Ordering::Greater, _) => have_odds_doubled,
+            // Half the way from an outage to a total one.
+            (Ordering::Equal, Severity::Critical) => self.size - earlier.size > (1.0 - OUTAGE) / FACTOR,
+            (Ordering::Equal, _) => self.size >= FACTOR * FACTOR * earlier.size,
+            (Ordering::Less, _) => false,
         }
     }
 }
 
-/// The share of failures in the last minutes, if they amount to a [`CLEAR_OUTAGE`].
+/// The share of failures in the last minutes, if they amount to a [`CLEAR_OUTAGE`]. The share leaves out the first
+/// minute, which may be only partly bad, or every outage would seem to get worse.
 fn clear_outage(minutes: &[Tally]) -> Option<f64> {
     let latest = &minutes[minutes.len().saturating_sub(CLUMP_MINUTES + 1)..];
     let mut lost = 0.0;
@@ -97,7 +103,7 @@ fn clear_outage(minutes: &[Tally]) -> Option<f64> {
         reached = minute.last;
     }
     let all = Tally::sum(latest);
-    (lost >= CLEAR_OUTAGE as f64 && all.bad >= SAMPLES_MIN).then(|| all.share())
+    (lost >= CLEAR_OUTAGE as f64 && all.bad >= SAMPLES_MIN).then(|| Tally::sum(&latest[1..]).share())
 }
 
 /// All samples but those of the worst minutes, which one clump could explain.

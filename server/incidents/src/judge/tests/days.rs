@@ -202,6 +202,25 @@ fn a_silent_operation_hides_no_failures() {
 }
 
 #[test]
+fn a_large_share_of_failures_can_still_get_clearly_worse() {
+    let harm = |request: &dyn Fn(Micros) -> Request| {
+        let system = stored(WEDNESDAY, 1, request);
+        Report::from_figures(system, &|_| Vec::new(), &Memory::default()).incidents[0].harm.unwrap()
+    };
+    let failing = |percent: i64, time: Micros| {
+        harm(&|ago| Some((30.0, ago <= time && ago / (5 * SECOND) * percent % 100 < percent)))
+    };
+    let lasting = |percent: i64| failing(percent, 20 * MINUTE);
+    for (earlier, later, is_news) in
+        [(50, 100, true), (60, 100, true), (45, 70, true), (45, 55, false), (90, 100, false)]
+    {
+        assert_eq!(lasting(later).is_clearly_worse_than(&lasting(earlier)), is_news, "{earlier} % to {later} %");
+    }
+    assert!(harm(&|ago| WELL.filter(|_| ago > 6 * MINUTE)).is_clearly_worse_than(&lasting(50)));
+    assert!(!lasting(100).is_clearly_worse_than(&failing(100, 125 * SECOND)), "its first minute was partly well");
+}
+
+#[test]
 fn batches_wake_nobody_on_their_first_day() {
     for (busy, every) in [(10, 60), (20, 30), (40, 600)] {
         for idle in (1..(every - busy).min(70)).step_by(4) {
