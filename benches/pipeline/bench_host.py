@@ -2,6 +2,7 @@
 """What a listener costs its host: idle, under a steady load, and flooded within the lowest memory limit."""
 
 import argparse
+import hashlib
 import secrets
 import shutil
 import socket
@@ -80,7 +81,8 @@ def forwarding(binary: str, agent: str, statsd: int, seconds: int) -> str:
     with tempfile.TemporaryDirectory() as directory, tempfile.TemporaryDirectory() as gateway_directory:
         gateway_command = metlog_command(binary, Path(gateway_directory), free_port(socket.SOCK_DGRAM))
         config = Path(gateway_command[-1])
-        keys = f'http = "127.0.0.1:{port}"\ngateway.tokens = [{{ token = "{token}", hosts = ["*"] }}]\n'
+        entry = f'name = "hosts", sha256 = "{hashlib.sha256(token.encode()).hexdigest()}", hosts = ["*"]'
+        keys = f'http = "127.0.0.1:{port}"\ngateway.tokens = [{{ {entry} }}]\n'
         config.write_text(config.read_text().replace("[listener]\n", f"[listener]\n{keys}"))
         command = metlog_command(agent, Path(directory), statsd)
         with open(command[-1], "a") as file:
