@@ -245,7 +245,8 @@ impl Run {
         let plan = workarounds::physical::null_ranges::apply(plan)?;
         let plan = single_stage::large_aggregates(window_memory::count_windows(plan)?)?;
         let plan = aggregate_cache::apply(plan, &engine.aggregates, gaps, state.config().target_partitions())?;
-        let plan = if self.can_spill { buckets::apply(plan)? } else { plan };
+        // Buckets hold states beside a table, which a query that has already run out of memory has no room for.
+        let plan = if self.can_spill && !self.prefers_spilling { buckets::apply(plan)? } else { plan };
         Ok(window_batches::apply(plan)?)
     }
 
