@@ -18,8 +18,15 @@ use std::collections::HashMap;
 const GROWTH_BYTES_MAX: usize = 4 << 20;
 
 /// A cache of which streams the rules leave unchanged. The key is a stream's index with a message type and a logger,
-/// which select the rules. The value is the stream's index in the output, or `None` if the rules may change the stream.
-type Untouched<'a> = HashMap<(usize, &'a str, &'a str), Option<usize>>;
+/// which select the rules.
+type Untouched<'a> = HashMap<(usize, &'a str, &'a str), CheckedStream>;
+
+struct CheckedStream {
+    is_untouched: bool,
+    /// The stream's index in the output. A stream is copied only for a message that keeps it, since the rules may
+    /// mask its values in all other messages.
+    copied_to: Option<usize>,
+}
 
 pub(super) fn redact(reader: &Reader<'_>, rules: &dyn Redactor) -> Redacted {
     let mut redacted = Redacted::default();
@@ -48,12 +55,13 @@ fn redact_message<'a>(
     writer: &mut Writer,
 ) -> Result<(), &'static str> {
     let shared = &reader.streams[stream];
-    let kept = *untouched
+    let checked = untouched
         .entry((stream, view.r#type, view.logger))
-        .or_insert_with(|| is_untouched(view, shared, rules).then(|| writer.stream(shared.iter().copied())));
-    if let Some(stream) = kept {
+        .or_insert_with(|| CheckedStream { is_untouched: is_untouched(view, shared, rules), copied_to: None });
+    if checked.is_untouched {
         let mut own = view.to_message();
         if !rules.selects_by(&own.fields) && rules.message(&mut own).is_ok() && is_same(&own, view) {
+            let stream = *checked.copied_to.get_or_insert_with(|| writer.stream(shared.iter().copied()));
             return push(writer, &own, own.fields.len(), stream);
         }
     }
