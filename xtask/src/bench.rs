@@ -20,7 +20,7 @@ const SETTINGS: [&str; 10] = [
     "--parts",
 ];
 /// Options without a value that are passed on to a script as they are.
-const SWITCHES: [&str; 2] = ["--lz4", "--split"];
+const SWITCHES: [&str; 3] = ["--lz4", "--split", "--without-lnav"];
 /// Options that name a peer's program or other input. Scripts run in the workspace, so they get absolute paths.
 const FILES: [&str; 6] = ["--victoria-logs", "--victoria-metrics", "--prometheus", "--fluent-bit", "--rotel", "--logs"];
 /// Lets `live` see what remains of its data after a week.
