@@ -2,7 +2,7 @@
 use std::path::PathBuf;
 
 /// Options that take no value.
-const FLAGS: [&str; 6] = ["--again", "--all", "--check", "--full", "--lz4", "--split"];
+const FLAGS: [&str; 7] = ["--again", "--all", "--check", "--full", "--lz4", "--split", "--without-lnav"];
 
 #[derive(Clone, Default)]
 pub struct Arguments {
