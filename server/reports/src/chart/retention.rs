@@ -50,6 +50,13 @@ impl Retention {
         })
     }
 
+    /// The same chart for a range that ends now, after which there is nothing to read. The range's end is then no part
+    /// of what is computed for each row, so a reload finds its aggregates in the cache.
+    #[must_use]
+    pub fn ending_now(&self) -> Retention {
+        Retention { beyond: 0, ..self.clone() }
+    }
+
     /// What its period is called.
     pub fn period(&self) -> &'static str {
         unit_name(self.every).unwrap_or_default()
@@ -93,14 +100,17 @@ impl Retention {
             period = format!("case when timestamp < :from then {LONG_AGO} else {period} end");
             start = LONG_AGO;
         }
-        let is_first = format!("(timestamp < :to and ({}))", self.first.to_sql());
+        let first = self.first.to_sql();
+        let (is_first, end) = match self.beyond {
+            0 => (format!("({first})"), ":to".to_owned()),
+            beyond => (format!("(timestamp < :to and ({first}))"), format!(":to + {}", interval(beyond))),
+        };
         let again = format!("({})", self.again.to_sql());
         format!(
             "select {who} as who, {period} as period, {is_first} as is_first, {again} as is_again\n  \
              from {rows} and (({first}) or {again})",
             who = self.user.user_hash(),
-            first = self.first.to_sql(),
-            rows = self.events.between(start, &format!(":to + {}", interval(self.beyond))),
+            rows = self.events.between(start, &end),
         )
     }
 }

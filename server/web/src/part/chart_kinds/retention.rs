@@ -33,6 +33,7 @@ struct Returned {
 /// The cells of the cohorts, whose returns are read until `end`.
 async fn read(request: &RequestContext, retention: &Retention, end: Micros) -> Result<Vec<Returned>, ViewError> {
     let range = &request.range;
+    let retention = if range.end >= request.now { retention.ending_now() } else { retention.clone() };
     if (end - range.start) / SECOND / retention.every <= IN_MEMORY_PERIODS_MAX {
         match request.query_over(retention.in_memory_sql(), range).await {
             Err(error) if error.is_out_of_memory() => {}
