@@ -276,6 +276,17 @@ def test_a_field_that_no_row_has_is_named(start_metlog):
     assert "None of these" not in result(metlog, by="route")
 
 
+def test_retention_that_ends_now_counts_the_returns_so_far(start_metlog):
+    metlog = start_metlog()
+    noon = time.time() // DAY * DAY - DAY / 2
+    for user, days_back in [("ann", [2, 1, 0]), ("bob", [2, 0]), ("cy", [2])]:
+        send(metlog, [noon - back * DAY for back in days_back], fields={"user": user})
+    until("all events", lambda: metlog.one("select count(*) from messages") == 6)
+    [cohort] = rows(result(metlog, kind="retention", zone="UTC", **{"from": "-7d"}))
+    # The cohort's size, and its users on each day.
+    assert [int(count) for count in cohort.split()[1::3]][:4] == [3, 3, 1, 2]
+
+
 def controls(page):
     """What a browser would send of a chart's controls, without the empty ones."""
     page = page.split("<main")[1]
