@@ -65,10 +65,18 @@ fn spanning(a: (i64, i64), b: (i64, i64)) -> (i64, i64) {
 }
 
 impl HourState {
-    /// The rows in an object of this size, if all that its footer tells is known.
+    /// The rows in an object of this size, if they are known.
     pub fn contents(&self, key: &str, size: u64) -> Option<Contents> {
-        let checked = self.checked.get(key).filter(|checked| checked.size == size)?;
-        Some(Contents { rows: checked.rows, times: checked.times }).filter(Contents::is_complete)
+        let checked = self.checked.get(key).filter(|checked| checked.size == size && checked.tag.is_none())?;
+        let contents = Contents { rows: checked.rows, times: checked.times };
+        // Releases that recorded no times may have overwritten the object since.
+        (contents.is_complete() || self.has_size_as_merged(key, size)).then_some(contents)
+    }
+
+    /// True for a merged object that still has the size with which it was written.
+    fn has_size_as_merged(&self, key: &str, size: u64) -> bool {
+        let id = key.rsplit('/').next().and_then(MergedId::parse);
+        self.merged.iter().any(|merged| Some(merged.id) == id && merged.size == size)
     }
 
     /// The objects in the table that are known to have no rows. Nothing is lost with such an object.
@@ -114,13 +122,13 @@ impl HourState {
             digest = digest.wrapping_add(hash(&key, size_in_table.unwrap_or(merged.size), ""));
         }
         let rows = all.iter().map(|contents| contents.map(|it| it.rows)).sum();
-        let is_complete = all.iter().all(Option::is_some);
+        let is_complete = all.iter().all(|contents| contents.is_some_and(|it| it.is_complete()));
         let times = all.iter().flatten().filter_map(|it| it.times).reduce(spanning).filter(|_| is_complete);
         Some(HourTotals { hour, objects: all.len() as u64, rows, times, digest })
     }
 
-    /// Earlier releases overwrote objects to erase rows, and may have read a footer before that. Forgets the times of
-    /// each object in the table whose tag is not the seal's, so that its rows count as unknown until it is read again.
+    /// Earlier releases overwrote objects to erase rows, and may have read a footer before that. Keeps the tag of
+    /// each object in the table only if it is not the seal's, so that the rows count as unknown until it is read again.
     pub(super) fn doubt_overwritten(&mut self) {
         if self.checked.values().all(|checked| checked.tag.is_none()) {
             return;
@@ -132,6 +140,7 @@ impl HourState {
             let Some(tag) = checked.tag.take().filter(|_| !key.starts_with(COPIES)) else { continue };
             let e_tag = ObjectPath::parse(key).and_then(|path| sealed.get(&(&*path.listener, path.segment)).copied());
             if e_tag.is_none_or(|e_tag| crc32c::crc32c(e_tag.trim_matches('"').as_bytes()) != tag) {
+                checked.tag = Some(tag);
                 checked.times = None;
                 self.is_described = false;
             }
@@ -142,6 +151,23 @@ impl HourState {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rows_without_times_are_known_only_for_a_merged_object_of_its_first_size() {
+        let key = MergedId::from_segment(7).path(Table::Messages, Hour(0)).key();
+        for (merged_size, rows) in [(64, Some(4)), (80, None)] {
+            let stored = serde_json::json!({
+                "listed_at": 0,
+                "merged": [{
+                    "id": 7, "state": "replaced", "size": merged_size, "created_at": 0, "cover": {},
+                    "inputs": {"objects": 2, "bytes": 90, "checksum": 1},
+                }],
+                "checked": {&key: {"size": 64, "rows": 4}},
+            });
+            let state: HourState = serde_json::from_value(stored).unwrap();
+            assert_eq!(state.contents(&key, 64).map(|contents| contents.rows), rows);
+        }
+    }
 
     #[test]
     fn rows_that_were_counted_before_an_earlier_release_overwrote_the_object_are_unknown() {

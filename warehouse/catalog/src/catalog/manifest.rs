@@ -213,8 +213,8 @@ pub struct Checked {
     /// The first and the last time of its rows, in µs. Earlier releases drop this field.
     #[serde(default, skip_serializing_if = "is_default")]
     pub times: Option<(i64, i64)>,
-    /// Only in manifests of releases that overwrote objects: identifies the version that was read.
-    #[serde(default, skip_serializing)]
+    /// Identifies the version that a release which overwrote objects has read. Kept only if the object has changed.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub tag: Option<u32>,
 }
 

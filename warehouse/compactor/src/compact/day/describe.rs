@@ -47,7 +47,9 @@ impl DayJob<'_> {
                 objects.push(Listed { path: copy.path, meta: copy.meta });
             }
         }
-        objects.retain(|Listed { meta, .. }| state.contents(storage.key(&meta.location), meta.size).is_none());
+        objects.retain(|Listed { meta, .. }| {
+            state.contents(storage.key(&meta.location), meta.size).is_none_or(|contents| !contents.is_complete())
+        });
         if !objects.is_empty() && !self.may_describe {
             return Ok(());
         }
