@@ -216,10 +216,7 @@ async fn background_pass_converts_what_an_earlier_release_has_committed() {
     let start = fleet.warehouse.hours_ago(AGE);
     assert_eq!((converted.rows, converted.times), (Some(4), Some((start, start + 6))));
     fleet.commit_as_earlier_release().await;
-    assert_eq!(
-        (fleet.check().await, fleet.split().await),
-        (Some(HourTotals { rows: None, times: None, ..converted }), None)
-    );
+    assert_eq!((fleet.check().await, fleet.split().await), (Some(HourTotals { times: None, ..converted }), None));
     fleet.compact(Mode::Background).await;
     assert_eq!(fleet.check().await, Some(converted));
 
@@ -245,7 +242,7 @@ async fn digest_outlasts_a_replacement_but_no_erasure() {
     assert_eq!((copied.rows, erased.rows), (Some(5), Some(4)));
     assert_ne!(erased.digest, copied.digest);
     fleet.commit_as_earlier_release().await;
-    assert_eq!(fleet.check().await.unwrap().rows, None, "nothing tells which version had that many");
+    assert_eq!(fleet.check().await.unwrap().rows, Some(4), "the erasure wrote a new object, which has one version");
 }
 
 #[tokio::test]
