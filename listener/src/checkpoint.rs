@@ -18,16 +18,16 @@
 //! Checkpoints are encrypted with a key that only the data directory and its copies have. The reason is that a position
 //! includes checksums of raw lines, from which someone could guess a secret that privacy rules have removed.
 use crate::journal::{self, state_file};
-use crate::lock;
 use crate::positions::Positions;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use parking_lot::Mutex;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 const KEY_FILE: &str = "checkpoint.key";
@@ -82,7 +82,7 @@ impl Checkpoints {
     }
 
     fn create_key(&self) -> io::Result<()> {
-        let _creating = lock(&self.sealed);
+        let _creating = self.sealed.lock();
         match self.key() {
             Some(_) => Ok(()),
             None => journal::replace(&self.data.join(KEY_FILE), &rand::random::<[u8; KEY_BYTES]>()),
@@ -91,13 +91,13 @@ impl Checkpoints {
 
     /// Records the positions at the end of a segment that is being sealed.
     pub fn seal(&self, segment: u64, positions: Positions) {
-        *lock(&self.sealed) = Some(Checkpoint { segment, positions });
+        *self.sealed.lock() = Some(Checkpoint { segment, positions });
     }
 
     /// The encrypted checkpoint to store with a sealed segment; `None` if no logs are followed.
     pub fn for_segment(&self, segment: u64) -> Option<String> {
         let key = self.key()?;
-        let sealed = lock(&self.sealed).clone().filter(|sealed| sealed.segment == segment);
+        let sealed = self.sealed.lock().clone().filter(|sealed| sealed.segment == segment);
         let positions = match sealed {
             Some(sealed) => sealed.positions,
             None => state_file::read(&self.data.join("journal"), segment + 1)?.senders.positions,

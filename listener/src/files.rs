@@ -7,15 +7,16 @@ use crate::pipeline::{Inlet, Pipeline};
 use crate::positions::Positions;
 use crate::rules::Fields;
 use crate::undated::Undated;
-use crate::{clock, config, intake, lock};
+use crate::{clock, config, intake};
 use metlog_logs::files::{Changes, Follower, Input, Lag, LogPlan, Options, Summary};
 use metlog_logs::pack::Bulk;
 use metlog_logs::parse::{Parsed, Throttle};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -194,7 +195,7 @@ impl Files {
     fn finish(&mut self) {
         let failures = self.follower.problems().iter().chain(&self.scan_failure).cloned().collect();
         let warnings = self.notices.drain(..).collect();
-        lock(&self.status).finished = Some(FilesFinished { summaries: self.follower.summaries(), failures, warnings });
+        self.status.lock().finished = Some(FilesFinished { summaries: self.follower.summaries(), failures, warnings });
         while !self.is_interrupted() {
             std::thread::sleep(POLL);
         }
@@ -202,7 +203,7 @@ impl Files {
 
     /// Switches to the files of the new settings, if there are any. Everything read so far is already in the journal.
     fn take_settings(&mut self) {
-        let Some(options) = lock(&self.next).take() else { return };
+        let Some(options) = self.next.lock().take() else { return };
         let name = |input: &Input| Vec::from_iter(input.paths.iter().map(|path| path.to_string_lossy())).join(", ");
         self.inputs = options.files.iter().map(|input| (name(input), Throttle::default())).collect();
         self.follower.set_mentions(options.mentions());
@@ -228,7 +229,7 @@ impl Files {
     }
 
     fn is_interrupted(&self) -> bool {
-        self.has_ended() || lock(&self.next).is_some()
+        self.has_ended() || self.next.lock().is_some()
     }
 
     fn has_ended(&self) -> bool {
@@ -289,7 +290,7 @@ impl Files {
             if self.has_ended() {
                 return false;
             }
-            lock(&self.status).is_waiting = true;
+            self.status.lock().is_waiting = true;
             std::thread::sleep(POLL);
         }
         true
@@ -301,7 +302,7 @@ impl Files {
         if self.reads_once {
             // Problems are reported only once, when reading has finished.
             let files = self.follower.lags();
-            *lock(&self.status) = FilesStatus { files, plans: self.plans(), is_waiting, ..FilesStatus::default() };
+            *self.status.lock() = FilesStatus { files, plans: self.plans(), is_waiting, ..FilesStatus::default() };
             return;
         }
         let problems = self.follower.problems().iter().chain(&self.scan_failure).chain(&self.notices);
@@ -328,7 +329,7 @@ impl Files {
         problems.extend(self.missing_levels());
         let undated = self.follower.undated().into_iter().map(undated_row).collect();
         let check_interval_ms = self.follower.rest().as_millis() as u64;
-        *lock(&self.status) = FilesStatus {
+        *self.status.lock() = FilesStatus {
             files: self.follower.lags(),
             plans: self.plans(),
             is_waiting,

@@ -9,12 +9,13 @@ use crate::intake::server::BoundServer;
 use crate::intake::tls::Tls;
 use crate::pipeline::CacheAccount;
 use crate::problems::{Level, Subject};
-use crate::{Inner, Listener, files, gateway, intake, journald, kubernetes, lock};
+use crate::{Inner, Listener, files, gateway, intake, journald, kubernetes};
 use axum::Router;
 use axum::extract::Request;
+use parking_lot::Mutex;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tower::ServiceExt;
@@ -50,7 +51,7 @@ impl Inputs {
     /// Stops accepting on inherited sockets, so that new connections wait for the next process. This process would
     /// refuse their requests.
     pub fn stop_accepting(&self) {
-        for task in lock(&self.accepting).drain(..) {
+        for task in self.accepting.lock().drain(..) {
             task.abort();
         }
     }
@@ -58,7 +59,7 @@ impl Inputs {
     fn accept(&self, address: SocketAddr, serving: impl Future<Output = ()> + Send + 'static) {
         let task = tokio::spawn(serving);
         if inherited::outlives_process(address) {
-            lock(&self.accepting).push(task.abort_handle());
+            self.accepting.lock().push(task.abort_handle());
         }
     }
 }
@@ -91,7 +92,7 @@ impl Listener {
             gateway.replace_tokens(gateway_tokens);
         }
         let gateway = gateway.clone().filter(|gateway| gateway.is_on());
-        *lock(&inputs.routes) = routes.merge(gateway.map(gateway::router).unwrap_or_default());
+        *inputs.routes.lock() = routes.merge(gateway.map(gateway::router).unwrap_or_default());
     }
 
     /// Replaces the signing keys, the privacy rules, the rules and the constant fields at once, for all later input.
@@ -122,7 +123,7 @@ impl Listener {
         let budget = &pipeline.config.budget;
         let limits = Limits::default();
         let current = Arc::clone(&inputs.routes);
-        let router = Router::new().fallback(move |request: Request| lock(&current).clone().oneshot(request));
+        let router = Router::new().fallback(move |request: Request| current.lock().clone().oneshot(request));
         for (address, socket) in http {
             let socket = tokio::net::TcpListener::from_std(socket)?;
             inputs.accept(
@@ -152,7 +153,7 @@ impl Inner {
     pub(crate) fn start_logs(&self, options: &Options, runtime: &Handle) -> io::Result<()> {
         let pods = options.kubernetes.clone().filter(|_| !options.files.is_empty()).map(|config| {
             let pods = Arc::new(kubernetes::Pods::open(&self.pipeline.config.data, self.problems.clone()));
-            lock(&self.deliveries).push(runtime.spawn(kubernetes::watch(config, pods.clone())));
+            self.deliveries.lock().push(runtime.spawn(kubernetes::watch(config, pods.clone())));
             pods
         });
         self.follow_files(options, pods)?;
@@ -168,9 +169,9 @@ impl Inner {
     /// Passes new settings to the thread that follows files, or starts the thread if these are the first files. `pods`
     /// is used only when the thread starts.
     fn follow_files(&self, options: &Options, pods: Option<Arc<kubernetes::Pods>>) -> io::Result<()> {
-        let mut started = lock(&self.inputs.next_files);
+        let mut started = self.inputs.next_files.lock();
         if let Some(next) = &*started {
-            *lock(next) = Some(options.clone());
+            *next.lock() = Some(options.clone());
         } else if !options.files.is_empty() {
             let next = Arc::new(Mutex::new(Some(options.clone())));
             let pipeline = self.pipeline.clone();

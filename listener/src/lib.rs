@@ -104,25 +104,21 @@ use intake::ending::Barrier;
 use intake::scrape::Scrapers;
 use intake::tls::PortTls;
 use metlog_sink::{Role, Sink};
+use parking_lot::Mutex;
 use pipeline::Pipeline;
 use problems::Problems;
 use recovery::Damage;
 use sampling::Sampling;
 use scheduling::Urgency;
 use std::fs::File;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use threads::Threads;
 use tokio::runtime::Handle;
 
 /// How often windows, segments and batches are checked.
 const TICK: Duration = Duration::from_millis(10);
-
-/// Locks a mutex, ignoring poisoning: every change under these locks is complete, even if the holder panicked.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Why a listener did not start.
 #[derive(Debug, thiserror::Error)]
@@ -276,7 +272,7 @@ impl Listener {
         };
         let started = inner.start_clock().and_then(|()| inner.start_intake(sources));
         if let Err(error) = started.and_then(|()| inner.start_logs(&options, runtime)) {
-            for delivery in lock(&inner.deliveries).iter() {
+            for delivery in inner.deliveries.lock().iter() {
                 delivery.abort();
             }
             for threads in inner.threads() {
@@ -286,7 +282,7 @@ impl Listener {
         }
         for mut sink in sinks {
             if let Some(reporter) = sink.as_forward().and_then(|forward| forward.reporter()) {
-                *lock(&inner.reports) = Some(Reports::start(reporter, pipeline.clone(), runtime));
+                *inner.reports.lock() = Some(Reports::start(reporter, pipeline.clone(), runtime));
             }
             let task = runtime.spawn(delivery::deliver(
                 pipeline.outbox.clone(),
@@ -294,7 +290,7 @@ impl Listener {
                 sink,
                 states.clone(),
             ));
-            lock(&inner.deliveries).push(task);
+            inner.deliveries.lock().push(task);
         }
         inner.addresses.extend(http.iter().map(|(address, _)| ("http".to_owned(), address.to_string())));
         inner.addresses.extend(servers.iter().map(|bound| (bound.server.key.to_owned(), bound.address.to_string())));

@@ -1,7 +1,6 @@
 //! The current problems of inputs such as journald, Kubernetes and scraping, which are logged and shown in the status.
-use crate::lock;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
 /// How bad a problem is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,7 +22,7 @@ impl Problems {
     /// Replaces a subject's problems, and logs those that are new.
     pub fn set(&self, subject: Subject, problems: impl IntoIterator<Item = String>) {
         let problems = Vec::from_iter(problems);
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         let known = all.entry(subject).or_default();
         if *known != problems {
             for problem in problems.iter().filter(|problem| !known.contains(problem)) {
@@ -36,7 +35,7 @@ impl Problems {
     /// The current problems of all subjects with this level.
     pub fn at_level(&self, level: Level) -> Vec<String> {
         let mut found = Vec::new();
-        for ((subject_level, _), problems) in lock(&self.0).iter() {
+        for ((subject_level, _), problems) in self.0.lock().iter() {
             if *subject_level == level {
                 found.extend_from_slice(problems);
             }

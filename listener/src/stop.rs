@@ -8,7 +8,7 @@
 //! 3. [`Listener::end_deliveries`] ends the listener's tasks on the async runtime. The process then shuts down its
 //!    other parts.
 //! 4. [`Listener::close`] closes the datagram sockets, just before the exit. Their last input stays in the journal.
-use crate::{Inner, Listener, TICK, lock};
+use crate::{Inner, Listener, TICK};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -72,7 +72,7 @@ impl Listener {
         self.end_intake();
         let outbox = &self.inner.pipeline.outbox;
         let is_failing =
-            |sink: &String| lock(&self.inner.sinks).get(&**sink).is_some_and(|state| state.failing.is_some());
+            |sink: &String| self.inner.sinks.lock().get(&**sink).is_some_and(|state| state.failing.is_some());
         let ended = async {
             wait_until(|| self.inner.intake.have_ended()).await;
             self.inner.submit.finished().await;
@@ -122,7 +122,7 @@ impl Listener {
     pub async fn end_deliveries(&self) {
         self.end_intake();
         wait_until(|| self.inner.intake.have_ended()).await;
-        let deliveries = std::mem::take(&mut *lock(&self.inner.deliveries));
+        let deliveries = std::mem::take(&mut *self.inner.deliveries.lock());
         for delivery in &deliveries {
             delivery.abort();
         }
@@ -134,7 +134,7 @@ impl Listener {
         for warning in outbox.queue_warnings() {
             tracing::warn!("{warning}");
         }
-        let reports = lock(&self.inner.reports).take();
+        let reports = self.inner.reports.lock().take();
         if let Some(reports) = reports {
             reports.stop().await;
         }

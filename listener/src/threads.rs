@@ -1,7 +1,7 @@
 //! A group of threads that are told to end together.
-use crate::lock;
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ impl Threads {
     }
 
     pub fn add(&self, thread: JoinHandle<()>) {
-        lock(&self.running).push(thread);
+        self.running.lock().push(thread);
     }
 
     /// Tells the threads to end, without waiting for them.
@@ -30,17 +30,17 @@ impl Threads {
     }
 
     pub fn have_ended(&self) -> bool {
-        lock(&self.running).iter().all(JoinHandle::is_finished)
+        self.running.lock().iter().all(JoinHandle::is_finished)
     }
 
     /// True if a thread has ended without being told to.
     pub fn has_lost_one(&self) -> bool {
-        !self.is_ending() && lock(&self.running).iter().any(JoinHandle::is_finished)
+        !self.is_ending() && self.running.lock().iter().any(JoinHandle::is_finished)
     }
 
     /// Blocks until all threads have ended.
     pub fn join(&self) {
-        let threads = std::mem::take(&mut *lock(&self.running));
+        let threads = std::mem::take(&mut *self.running.lock());
         for thread in threads {
             let _ = thread.join();
         }

@@ -1,10 +1,9 @@
 //! Counts undated lines for each file and sender. An undated line has no readable time, and gets the time of reading.
-use crate::lock;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Mutex;
 
 /// How many senders are counted separately.
 const SENDERS_MAX: usize = 100;
@@ -69,14 +68,14 @@ impl UndatedSenders {
     pub fn add(&self, protocol: Protocol, source: Option<SocketAddr>, lines: u64) {
         if lines > 0 {
             let sender = source.map_or(Sender::UnixSocket, |source| Sender::Address(source.ip().to_canonical()));
-            let mut counts = lock(&self.0);
+            let mut counts = self.0.lock();
             let has_room = counts.len() < SENDERS_MAX || counts.contains_key(&(protocol, sender));
             *counts.entry((protocol, if has_room { sender } else { Sender::Others })).or_default() += lines;
         }
     }
 
     pub fn rows(&self) -> Vec<Undated> {
-        lock(&self.0).iter().map(|((protocol, sender), lines)| row(*protocol, *sender, *lines)).collect()
+        self.0.lock().iter().map(|((protocol, sender), lines)| row(*protocol, *sender, *lines)).collect()
     }
 }
 

@@ -96,6 +96,7 @@
 //! All features are off by default: `tracing` (a subscriber layer), `log` (a logger), `metrics` (a recorder) and
 //! `tower` (layers for axum, hyper and tonic). See also `README.md` and `MIGRATING.md`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
+#![allow(clippy::disallowed_types, reason = "std's locks add no dependency to an application")]
 
 mod capture;
 mod client;

@@ -12,6 +12,7 @@ use hyper::body::Bytes;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
+use parking_lot::{Mutex, MutexGuard};
 use s3s::Body;
 use s3s::auth::SimpleAuth;
 use s3s::service::{S3Service, S3ServiceBuilder};
@@ -20,7 +21,6 @@ use std::collections::HashMap;
 use std::convert::Infallible;
 use std::error::Error;
 use std::io::{Read, Write};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::net::{TcpListener, TcpStream};
 
 /// Responses by their request's target; `None` until the first `OPTIONS /freeze`.
@@ -28,7 +28,7 @@ type Listings = Option<HashMap<String, Bytes>>;
 
 fn frozen_listings() -> MutexGuard<'static, Listings> {
     static LISTINGS: Mutex<Listings> = Mutex::new(None);
-    LISTINGS.lock().unwrap_or_else(PoisonError::into_inner)
+    LISTINGS.lock()
 }
 
 #[tokio::main]

@@ -16,6 +16,7 @@ use metlog_sink::parquet::{Config, Parquet};
 use metlog_sink::store::{Store, open_store};
 use metlog_sink::{Batch, Next, Sink};
 use object_store::ObjectStoreExt;
+use parking_lot::Mutex;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use s3s::auth::SimpleAuth;
 use s3s::service::{S3Service, S3ServiceBuilder};
@@ -23,8 +24,8 @@ use s3s::{Body, HttpResponse};
 use s3s_fs::FileSystem;
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::net::{TcpListener, TcpStream};
@@ -109,7 +110,7 @@ async fn serve(stream: TcpStream, service: S3Service, state: Arc<State>) {
                 return Ok::<_, Infallible>(response);
             }
             let right = right_for(request.method(), request.uri().query().unwrap_or_default());
-            if *state.denied.lock().expect("a lock") == Some(right) {
+            if *state.denied.lock() == Some(right) {
                 let mut response: HttpResponse = Response::new(Body::empty());
                 *response.status_mut() = StatusCode::FORBIDDEN;
                 return Ok(response);
@@ -216,10 +217,10 @@ async fn a_right_that_is_missing_is_named() {
         (Right::Delete, "cannot be deleted"),
     ] {
         let server = Server::new();
-        *server.state.denied.lock().expect("a lock") = Some(right);
+        *server.state.denied.lock() = Some(right);
         let error = server.sink().probe().await.expect_err("a right is missing");
         assert!(error.message.contains(said) && matches!(error.next, Next::Retry(_)), "{right:?}: {error}");
-        *server.state.denied.lock().expect("a lock") = None;
+        *server.state.denied.lock() = None;
         let left: Vec<_> = server.store("secret").objects.list(None).try_collect().await.expect("a listing");
         assert_eq!(left.len(), usize::from(right == Right::Delete), "{right:?}: {left:?}");
     }

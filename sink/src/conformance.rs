@@ -301,7 +301,7 @@ mod tests {
     use crate::fail::Memory;
     use crate::{Receipt, SinkError};
     use futures::future::BoxFuture;
-    use std::sync::Mutex;
+    use parking_lot::Mutex;
 
     /// Ways to break the contract.
     #[derive(Debug, Clone, Copy, PartialEq)]
@@ -337,8 +337,8 @@ mod tests {
             if self.dead {
                 return Err(SinkError::retry("dead"));
             }
-            let failing = *self.failing.lock().unwrap();
-            let mut lines = self.lines.lock().unwrap();
+            let failing = *self.failing.lock();
+            let mut lines = self.lines.lock();
             for line in 0..batch.fact_rows() {
                 let line = line.to_string();
                 let skip = self.defect == Defect::ForgetsToWrite;
@@ -378,11 +378,11 @@ mod tests {
         }
 
         async fn contents(&self) -> Vec<String> {
-            self.lines.lock().unwrap().clone()
+            self.lines.lock().clone()
         }
 
         fn fail_part_way(&self, failing: bool) {
-            *self.failing.lock().unwrap() = failing;
+            *self.failing.lock() = failing;
         }
     }
 

@@ -2,8 +2,9 @@
 use crate::set_aside::Redelivery;
 use crate::{Batch, Next, Receipt, Role, Sink, SinkError};
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// How a write fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,7 +84,7 @@ pub struct Memory {
 impl Memory {
     /// The stored batches, sorted by listener and segment.
     pub fn batches(&self) -> Vec<Batch> {
-        self.batches.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        self.batches.lock().values().cloned().collect()
     }
 }
 
@@ -93,7 +94,7 @@ impl Sink for Memory {
     }
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Receipt, SinkError>> {
-        let mut batches = self.batches.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut batches = self.batches.lock();
         batches.insert((batch.listener.clone(), batch.segment), batch.clone());
         Box::pin(async { Ok(Receipt { written: batch.fact_rows(), set_aside: 0 }) })
     }

@@ -1,4 +1,5 @@
 //! Runs work on several threads.
+#![allow(clippy::disallowed_types, reason = "xtask has no dependencies, so that it builds at once")]
 use std::sync::{Mutex, PoisonError};
 
 pub fn both<A: Send, B>(first: impl FnOnce() -> A + Send, second: impl FnOnce() -> B) -> (A, B) {

@@ -8,11 +8,12 @@ use metlog_model::merge_status::MergeStatus;
 use metlog_model::warehouse_status::WarehouseStatus;
 use metlog_store::Store;
 use nix::sys::signal::Signal;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{ChildStdin, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
@@ -39,10 +40,6 @@ struct Supervised {
     job: Job,
     /// The running child's, which ends when this is closed.
     input: Option<ChildStdin>,
-}
-
-fn lock(supervised: &Mutex<Supervised>) -> MutexGuard<'_, Supervised> {
-    supervised.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A line of the child's output.
@@ -102,7 +99,7 @@ fn follow_retention(supervised: Arc<Mutex<Supervised>>, reloader: &Reloader) {
         let supervised = Arc::clone(&supervised);
         let Settings { retention, max_bytes, .. } = change.config.warehouse.settings.clone();
         let apply = move || {
-            let Supervised { job, input } = &mut *lock(&supervised);
+            let Supervised { job, input } = &mut *supervised.lock();
             job.config.settings.retention = retention;
             job.config.settings.max_bytes = max_bytes;
             *input = None;
@@ -117,7 +114,7 @@ fn follow_credentials(supervised: Arc<Mutex<Supervised>>, reloader: &Reloader) {
         let Some(options) = change.store_options.clone() else { return Ok(None) };
         let supervised = Arc::clone(&supervised);
         Ok(Some(Box::new(move || {
-            let Supervised { job, input } = &mut *lock(&supervised);
+            let Supervised { job, input } = &mut *supervised.lock();
             job.options = options;
             *input = None;
         })))
@@ -160,18 +157,18 @@ fn run_child(supervised: &Mutex<Supervised>, passes: &mpsc::Sender<Option<String
         .stdout(Stdio::piped())
         .spawn()?;
     {
-        let Supervised { job, input } = &mut *lock(supervised);
+        let Supervised { job, input } = &mut *supervised.lock();
         let line = serde_json::to_string(job)?;
         // If the child is gone already, its status says why.
         let _ = child.stdin.take().map(|stdin| writeln!(input.insert(stdin), "{line}"));
     }
     let step = child.stdout.take().and_then(|output| last_step(output, |error| drop(passes.blocking_send(error))));
-    let is_replaced = lock(supervised).input.take().is_none();
+    let is_replaced = supervised.lock().input.take().is_none();
     let problem = ended(child.wait()?, step.as_ref());
     if is_replaced {
         return Ok(None);
     }
-    let job = &mut lock(supervised).job;
+    let job = &mut supervised.lock().job;
     job.crashes.extend(step);
     job.crashes.drain(..job.crashes.len().saturating_sub(CRASHES_MAX));
     Ok(Some(problem))

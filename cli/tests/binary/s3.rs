@@ -1,11 +1,12 @@
 //! The whole pipeline into an S3 server that checks signatures (`sink/s3/server.rs`), and back out through
 //! SQL.
 use crate::running::{NOBODY, Running, run, stdout_of, until};
+use parking_lot::Mutex;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tempfile::TempDir;
 
 /// A server with one bucket, `bucket`.
@@ -37,7 +38,7 @@ impl Server {
         let address = lines.next().unwrap().unwrap();
         let requests = Arc::<Mutex<Vec<String>>>::default();
         let seen = Arc::clone(&requests);
-        std::thread::spawn(move || lines.map_while(Result::ok).for_each(|line| seen.lock().unwrap().push(line)));
+        std::thread::spawn(move || lines.map_while(Result::ok).for_each(|line| seen.lock().push(line)));
         Server { process, address, root, requests }
     }
 
@@ -46,14 +47,14 @@ impl Server {
         let request = format!("OPTIONS {path}");
         let mut stream = TcpStream::connect(&self.address).unwrap();
         stream.write_all(format!("{request} HTTP/1.1\r\nhost: localhost\r\n\r\n").as_bytes()).unwrap();
-        until("the request is printed", || self.requests.lock().unwrap().contains(&request));
+        until("the request is printed", || self.requests.lock().contains(&request));
     }
 
     /// The requests since the last call, excluding writes and the periodic listing of saved alert rules.
     fn reads(&self) -> Vec<String> {
         // Requests are printed in order, so all earlier ones are there once this one is.
         self.tell("/mark");
-        let seen = std::mem::take(&mut *self.requests.lock().unwrap());
+        let seen = std::mem::take(&mut *self.requests.lock());
         let is_read = |line: &String| line.starts_with("GET ") || line.starts_with("HEAD ");
         seen.into_iter().filter(|line| is_read(line) && !line.contains("saved")).collect()
     }

@@ -20,9 +20,10 @@ use metlog_model::table::{Table, TableMap};
 use metlog_runtime::backoff::Backoff;
 use metlog_runtime::budget::Use;
 use metlog_sink::{Batch, Destination, Next, Receipt, Role, Sink, SinkError};
+use parking_lot::Mutex;
 use probe::Probe;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -165,7 +166,7 @@ async fn segment(
         has_paused = true;
     }
     if has_paused {
-        crate::lock(states).entry(name).or_default().failing = None;
+        states.lock().entry(name).or_default().failing = None;
     }
     Ok(true)
 }
@@ -239,7 +240,7 @@ fn require_room(outbox: &Outbox, number: u64, why: &str) -> std::io::Result<()> 
 async fn pause(sink: &'static str, states: &SinkStates, why: impl ToString) {
     let why = why.to_string();
     tracing::error!("{sink}: {why}");
-    crate::lock(states).entry(sink).or_default().failing = Some(why);
+    states.lock().entry(sink).or_default().failing = Some(why);
     tokio::time::sleep(NO_ROOM_WAIT).await;
 }
 
@@ -267,7 +268,7 @@ async fn wait(backoff: &mut Backoff, sink: &str, error: &SinkError) {
 
 /// Updates a sink's state with the result of an attempt.
 fn note(states: &SinkStates, name: &'static str, result: &Result<Receipt, SinkError>) {
-    let mut states = crate::lock(states);
+    let mut states = states.lock();
     let state = states.entry(name).or_default();
     match result {
         Ok(receipt) => {
@@ -293,7 +294,7 @@ fn set_aside_unreadable(
 ) -> std::io::Result<()> {
     if messages > 0 {
         set_aside(outbox, number, sink, messages, "some of its records cannot be read back")?;
-        crate::lock(states).entry(sink).or_default().set_aside += messages;
+        states.lock().entry(sink).or_default().set_aside += messages;
     }
     Ok(())
 }
@@ -320,7 +321,7 @@ fn set_aside(outbox: &Outbox, number: u64, sink: &str, messages: u64, why: &str)
         listener,
     };
     // Several sinks can fail on an unreadable segment at the same moment, and they all update the same note.
-    let _noting = crate::lock(&NOTING);
+    let _noting = NOTING.lock();
     note.merge(Note::read(&folder, number), outbox.is_store(sink)).keep(&outbox.config().data, number)
 }
 

@@ -2,7 +2,6 @@
 //! and is repeated until it passes. A wrong address or a missing permission is thus reported even before there is data
 //! to deliver.
 use super::SinkStates;
-use crate::lock;
 use metlog_sink::{Sink, probe};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -47,6 +46,6 @@ impl Probe {
         }
         self.is_reported = result.is_err();
         let failed = result.err().map(|error| format!("start-up check failed: {error}"));
-        lock(states).entry(name).or_default().probe_failure = failed;
+        states.lock().entry(name).or_default().probe_failure = failed;
     }
 }

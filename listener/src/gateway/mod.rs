@@ -11,16 +11,16 @@ mod routes;
 pub use routes::{OPENAPI, router};
 
 use crate::config::submit::{SubmitConfig, SubmitToken};
-use crate::lock;
 use decode::Decoded;
 use memory::{Memory, Room};
 use metlog_runtime::budget::Budget;
 use metlog_runtime::exposition::Exposition;
 use metlog_sink::forward::protocol::Kind;
 use metlog_sink::parquet::{History, Host, Relay};
+use parking_lot::Mutex;
 use refusal::{KINDS, Refusal};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
@@ -63,12 +63,12 @@ impl Gateway {
     }
 
     pub fn replace_tokens(&self, tokens: Vec<SubmitToken>) {
-        lock(&self.tokens).tokens = tokens;
+        self.tokens.lock().tokens = tokens;
     }
 
     /// True if any token is configured; otherwise the gateway is not served.
     pub fn is_on(&self) -> bool {
-        lock(&self.tokens).is_on()
+        self.tokens.lock().is_on()
     }
 
     /// An empty memory reservation for a request.
@@ -98,7 +98,7 @@ impl Gateway {
             }
             self.admit(&host, &batch.listener).await?;
             self.relay.store(&batch, &origin).await?;
-            let mut counts = lock(&self.counts);
+            let mut counts = self.counts.lock();
             counts.segments += 1;
             counts.messages += messages;
             Ok(messages)
@@ -118,7 +118,7 @@ impl Gateway {
 
     /// Counts a refusal of a request from the host `name`, and logs it at a limited rate.
     fn record_refusal(&self, name: &str, refusal: &Refusal) {
-        let mut counts = lock(&self.counts);
+        let mut counts = self.counts.lock();
         let (count, logged_at) = counts.refused.entry(refusal.kind()).or_default();
         *count += 1;
         if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
@@ -133,7 +133,7 @@ impl Gateway {
         if !self.is_on() {
             return String::new();
         }
-        let counts = lock(&self.counts);
+        let counts = self.counts.lock();
         let mut page = Exposition::default();
         page.value("metlog_gateway_segments_total", counts.segments);
         page.value("metlog_gateway_messages_total", counts.messages);

@@ -106,7 +106,7 @@ async fn perform(
 }
 
 fn authorize(gateway: &Gateway, name: &str, headers: &HeaderMap) -> Result<(), Refusal> {
-    crate::lock(&gateway.tokens).allow(name, headers, crate::clock::wall() / SECOND).map_err(|denied| match denied {
+    gateway.tokens.lock().allow(name, headers, crate::clock::wall() / SECOND).map_err(|denied| match denied {
         Denied::WrongToken => Refusal::OtherName(name.to_owned()),
         // Do not reveal to a client without a token which names have one.
         Denied::UnknownLogger => Refusal::Token(Denied::NoToken),

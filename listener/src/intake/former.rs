@@ -12,13 +12,13 @@
 //! 10:00:14.999  memory{env="old"}  no value    added here
 //! 10:00:15.000  memory{env="new"}  6
 //! ```
-use crate::lock;
 use crate::pipeline::{Ingest, Inlet, Trust};
 use metlog_formats::otlp::Signal;
 use metlog_formats::otlp::proto::{Cursor, Malformed, Value, put_bytes, put_fixed64, put_number};
+use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// PromQL's lookback: after this time without a point, PromQL treats a series as ended anyway.
@@ -83,7 +83,7 @@ impl FormerFields {
         current: &[(String, String)],
         request: &[u8],
     ) -> Vec<(Fields, Vec<u8>)> {
-        let mut inputs = lock(&self.0);
+        let mut inputs = self.0.lock();
         let history = inputs.entry(input).or_insert_with(|| History { current: current.into(), former: Vec::new() });
         history.former.retain(|former| former.replaced_at.elapsed() < LOOKBACK && *former.fields != *current);
         if *history.current != *current {

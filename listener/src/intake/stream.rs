@@ -8,10 +8,11 @@ use super::tls::Tls;
 use crate::pipeline::{Ingest, IngestOutcome, Inlet, Source, Trust};
 use metlog_formats::syslog::{Flow, Frame, Framer};
 use metlog_runtime::budget::Use;
+use parking_lot::Mutex;
 use socket2::Socket;
 use std::io::{self, Read};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// A connection that sends nothing for this long is closed. Syslog connections are exempt, since syslog senders are
@@ -148,7 +149,7 @@ impl Lines<'_> {
             if is_syslog {
                 self.ingest.reject("tls_handshake_failed", 1, self.source, reason.as_bytes());
             }
-            let mut warned_at = crate::lock(self.warned_at);
+            let mut warned_at = self.warned_at.lock();
             if warned_at.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
                 *warned_at = Some(Instant::now());
                 let peer = self.source.map(|peer| format!(" from {peer}")).unwrap_or_default();

@@ -1,8 +1,9 @@
 //! TLS for the served addresses: one certificate, reloaded when its file changes.
 use crate::config::TlsConfig;
+use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
@@ -55,7 +56,7 @@ pub struct Renewal {
 impl Renewal {
     /// Starts using the certificate for new connections.
     pub fn apply(self) {
-        *crate::lock(&self.resolver.current) = self.next;
+        *self.resolver.current.lock() = self.next;
     }
 }
 
@@ -210,7 +211,7 @@ impl std::fmt::Debug for CertificateResolver {
 
 impl CertificateResolver {
     fn key(&self, now: Instant) -> Arc<CertifiedKey> {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         if now.duration_since(current.checked_at) < CHECK_INTERVAL {
             return Arc::clone(&current.key);
         }

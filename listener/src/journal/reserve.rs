@@ -1,10 +1,10 @@
 //! The *reserve*: a file that only takes up disk space. When the disk is full, the file is deleted to make room for the
 //! sinks' receipts and the next segment. Once those are written, delivered segments can be deleted, which frees more
 //! space.
+use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Enough for receipts and a state of a few thousand series.
@@ -64,7 +64,7 @@ impl Reserve {
 
     /// Like [`Reserve::restore`], but rate-limited, because each failed attempt fills the disk for a moment.
     pub fn restore_at_times(&self) {
-        let mut tried_at = self.tried_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tried_at = self.tried_at.lock();
         if tried_at.is_none_or(|at| at.elapsed() >= RESTORE_INTERVAL) {
             *tried_at = Some(Instant::now());
             self.restore();

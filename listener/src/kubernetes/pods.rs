@@ -1,14 +1,15 @@
 //! The known pods, and what their labels, owners and annotations mean for their logs.
 use super::unknown::Unknown;
+use crate::atomic_file;
 use crate::problems::{Level, Problems, Subject};
-use crate::{atomic_file, lock};
 use metlog_logs::files::{Container, ContainerName};
 use metlog_logs::parse::{Format, Keys};
 use metlog_logs::record::Fields;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The annotations that metlog reads. Each key can be followed by `.` and the name of a container, and then takes
@@ -153,11 +154,11 @@ impl Pods {
     /// Describes a container for its log; `None` if its pod is unknown, and no longer waited for.
     pub fn describe(&self, name: ContainerName<'_>, now: Instant) -> Option<Container> {
         let full_name = format!("{}/{}", name.namespace, name.pod);
-        let known = lock(&self.known);
+        let known = self.known.lock();
         let pod =
             known.get(&full_name).and_then(|pods| pods.iter().rfind(|pod| name.uid.is_none_or(|uid| uid == pod.uid)));
         let mut container = Container::default();
-        let mut unknown = lock(&self.unknown);
+        let mut unknown = self.unknown.lock();
         match pod.and_then(|pod| pod.fields.as_ref()) {
             Some(fields) => {
                 unknown.has_known_a_log = true;
@@ -177,7 +178,7 @@ impl Pods {
 
     /// Records why the API cannot be used, or with `None` that it works.
     pub(super) fn set_failure(&self, failure: Option<String>) {
-        lock(&self.unknown).set_failing(failure.is_some(), Instant::now());
+        self.unknown.lock().set_failing(failure.is_some(), Instant::now());
         let problem =
             |reason| format!("listener.kubernetes: the logs of new pods get no labels or annotations: {reason}");
         self.problems.set(API, failure.map(problem));
@@ -186,7 +187,7 @@ impl Pods {
     /// Applies a full list of the node's pods. Known pods that are not in the list are marked as gone.
     pub(super) fn replace(&self, pods: impl Iterator<Item = Metadata>, node: &str) {
         let now = Instant::now();
-        for pod in lock(&self.known).values_mut().flatten() {
+        for pod in self.known.lock().values_mut().flatten() {
             pod.gone_since.get_or_insert(now);
         }
         for metadata in pods {
@@ -196,29 +197,29 @@ impl Pods {
 
     /// True if any log is waiting for its pod's metadata.
     pub(super) fn has_awaited(&self) -> bool {
-        lock(&self.unknown).has_awaited(Instant::now())
+        self.unknown.lock().has_awaited(Instant::now())
     }
 
     /// True if a log is waiting for a pod that the watch should have reported by now.
     pub(super) fn needs_list(&self) -> bool {
-        lock(&self.unknown).needs_list(Instant::now())
+        self.unknown.lock().needs_list(Instant::now())
     }
 
     /// Adds the awaited pods from a list that was requested at `asked_at`. Other pods are left alone, since the watch
     /// may know newer versions of them.
     pub(super) fn complete(&self, pods: impl Iterator<Item = Metadata>, node: &str, asked_at: Instant) {
         for metadata in pods {
-            let is_awaited = lock(&self.unknown).found(&metadata.full_name(), metadata.uid_on_node());
+            let is_awaited = self.unknown.lock().found(&metadata.full_name(), metadata.uid_on_node());
             if is_awaited {
                 self.update(metadata, node, false);
             }
         }
-        lock(&self.unknown).listed_at = Some(asked_at);
+        self.unknown.lock().listed_at = Some(asked_at);
     }
 
     /// Reports the pods whose logs were read without metadata, because a working API did not know the pods.
     pub(super) fn report_unknown(&self, node: &str) {
-        let mut unknown = lock(&self.unknown);
+        let mut unknown = self.unknown.lock();
         let names = unknown.given_up(Instant::now());
         // The logs of a deleted pod stay for a while, so unknown pods are normal. But if no log has ever belonged to a
         // known pod, the node's name is probably wrong.
@@ -241,8 +242,8 @@ impl Pods {
         let fields = Some(metadata.fields(node));
         let uid = metadata.uid_on_node().to_owned();
         metadata.annotations.retain(|key, _| key.starts_with("metlog/"));
-        let mut known = lock(&self.known);
-        lock(&self.unknown).found(&name, &uid);
+        let mut known = self.known.lock();
+        self.unknown.lock().found(&name, &uid);
         let pods = known.entry(name.clone()).or_default();
         pods.retain(|pod| pod.uid != uid);
         pods.push(Pod { name, uid, annotations: metadata.annotations, fields, gone_since: is_gone.then(Instant::now) });
@@ -250,8 +251,8 @@ impl Pods {
 
     /// Forgets old pods, reports an invalid annotation, and saves the annotations if they have changed. Blocking.
     pub(super) fn save(&self) {
-        let mut saved = lock(&self.saved);
-        let mut known = lock(&self.known);
+        let mut saved = self.saved.lock();
+        let mut known = self.known.lock();
         known.retain(|_, pods| {
             pods.retain(|pod| pod.gone_since.is_none_or(|since| since.elapsed() < KEEP_GONE));
             !pods.is_empty()

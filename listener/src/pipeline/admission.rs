@@ -4,7 +4,8 @@ use crate::config::Config;
 use crate::dry_run;
 use crate::rules::{Rewriter, Rewritten, Rules, Settings};
 use metlog_model::wire::v1::SigningKey;
-use std::sync::{Arc, PoisonError, RwLock};
+use parking_lot::RwLock;
+use std::sync::Arc;
 
 /// Holds the current [`Checks`], which a reload can replace at any time.
 #[derive(Debug)]
@@ -75,11 +76,11 @@ impl Admission {
     /// Replaces the checks for the batches that begin later.
     pub fn replace(&self, config: &Config, settings: &Settings) {
         let checks = Checks::new(config, settings);
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = checks;
+        *self.current.write() = checks;
     }
 
     pub fn current(&self) -> Arc<Checks> {
-        self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current.read().clone()
     }
 }
 

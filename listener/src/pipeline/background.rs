@@ -11,10 +11,11 @@ use crate::config::Config;
 use crate::journal::Spare;
 use crate::journal::state_file::{self, StateAt};
 use crate::senders::Senders;
+use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Delay before retrying after a failure.
@@ -83,7 +84,7 @@ impl<T> Queue<T> {
     }
 
     fn wake(&self) {
-        *self.is_woken.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *self.is_woken.lock() = true;
         self.wakeup.notify_all();
     }
 
@@ -92,9 +93,8 @@ impl<T> Queue<T> {
     }
 
     fn wait(&self, at_most: Duration) {
-        let is_woken = self.is_woken.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = self.wakeup.wait_timeout_while(is_woken, at_most, |is_woken| !*is_woken);
-        let (mut is_woken, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let mut is_woken = self.is_woken.lock();
+        self.wakeup.wait_while_for(&mut is_woken, |is_woken| !*is_woken, at_most);
         *is_woken = false;
     }
 }

@@ -4,8 +4,8 @@ use super::lock::{Rank, Ranked};
 use super::rejects::{Rejected, Rejects};
 use crate::clock::Clock;
 use crate::ledger::Totals;
-use crate::lock;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 /// How long a loss counts as recent, in µs.
 const RECENT_MICROS: i64 = 10_000_000;
@@ -78,7 +78,7 @@ impl Counters {
 
     pub(super) fn add_kernel_drops(&self, socket: &str, datagrams: u64) {
         let steady = self.clock.now().steady;
-        let mut drops = lock(&self.kernel);
+        let mut drops = self.kernel.lock();
         if !drops.is_recent(steady) {
             drops.recent = 0;
             drops.socket = socket.to_owned();
@@ -91,12 +91,12 @@ impl Counters {
 
     /// Datagrams that the kernel dropped since the start.
     pub(super) fn kernel_drops(&self) -> u64 {
-        lock(&self.kernel).total
+        self.kernel.lock().total
     }
 
     /// Describes what the kernel dropped recently, if anything.
     pub(super) fn kernel_problem(&self) -> Option<String> {
-        let drops = lock(&self.kernel);
+        let drops = self.kernel.lock();
         let KernelDrops { recent, socket, .. } = &*drops;
         if !drops.is_recent(self.clock.now().steady) {
             return None;

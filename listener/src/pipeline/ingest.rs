@@ -25,8 +25,9 @@ use metlog_formats::Decoded;
 use metlog_formats::metlog_json::RECORD_CODE as METLOG;
 use metlog_logs::fragment::{Fragment, Reassembly};
 use metlog_runtime::budget::Budget;
+use parking_lot::Mutex;
 use std::borrow::Cow;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 /// Once the journal uses more than 1/n of its budget, input that would be rejected anyway is not journaled.
 const TIGHT_FRACTION: u64 = 2;
@@ -169,7 +170,7 @@ impl Ingest {
 
     /// Forgets fragments whose datagram was never completed.
     pub(super) fn expire_fragments(&self) {
-        crate::lock(&self.fragments).expire(self.active.clock.now().steady);
+        self.fragments.lock().expire(self.active.clock.now().steady);
     }
 
     /// Counts input that is rejected before it becomes a datagram.
@@ -271,7 +272,7 @@ impl Ingest {
             let reassembled;
             if let Some(fragment) = Fragment::decode(datagram).filter(|_| code == METLOG && slot.items.is_none()) {
                 let now = self.active.clock.now().steady;
-                let Some(complete) = crate::lock(&self.fragments).add(fragment, now) else { continue };
+                let Some(complete) = self.fragments.lock().add(fragment, now) else { continue };
                 reassembled = complete;
                 datagram = &reassembled;
             }

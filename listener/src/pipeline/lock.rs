@@ -1,8 +1,8 @@
 //! Locks with a fixed order, which rules out deadlocks. Each lock has a *rank*, and taking one out of order panics if
 //! debug assertions are enabled, as in every test.
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
 
 /// All pipeline locks, in acquisition order: a thread that holds one lock may take only later ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,18 +84,14 @@ impl<T> Ranked<T> {
 
     /// Takes the lock if it is free. This never waits, so it is safe in any order.
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
-        match self.inner.try_lock() {
-            Ok(guard) => Some(guard),
-            Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
-            Err(TryLockError::WouldBlock) => None,
-        }
+        self.inner.try_lock()
     }
 
     /// Blocks until the lock is acquired.
     #[track_caller]
     pub fn lock(&self) -> Guard<'_, T> {
         let held = Held::take(self.rank);
-        Guard { inner: self.inner.lock().unwrap_or_else(PoisonError::into_inner), _held: held }
+        Guard { inner: self.inner.lock(), _held: held }
     }
 }
 
@@ -121,14 +117,14 @@ impl Gate {
     #[track_caller]
     pub fn shared(&self) -> (Held, RwLockReadGuard<'_, ()>) {
         let held = Held::take(Rank::Gate);
-        (held, self.0.read().unwrap_or_else(PoisonError::into_inner))
+        (held, self.0.read())
     }
 
     /// Takes the gate exclusively. While it is held, every appended record has been applied.
     #[track_caller]
     pub fn exclusive(&self) -> (Held, RwLockWriteGuard<'_, ()>) {
         let held = Held::take(Rank::Gate);
-        (held, self.0.write().unwrap_or_else(PoisonError::into_inner))
+        (held, self.0.write())
     }
 }
 
@@ -149,12 +145,12 @@ mod tests {
     #[test]
     fn a_lock_whose_holder_panicked_is_free() {
         let journal = Ranked::new(Rank::Journal, ());
-        let _ = std::panic::catch_unwind(|| {
+        let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             let _held = journal.lock();
             panic!("on purpose");
-        });
+        }));
         let held = journal.try_lock();
-        assert!(journal.inner.is_poisoned() && held.is_some());
+        assert!(outcome.is_err() && held.is_some());
         assert!(journal.try_lock().is_none());
     }
 

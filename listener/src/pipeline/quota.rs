@@ -5,9 +5,9 @@
 use super::writer::Writer;
 use crate::config::Config;
 use crate::journal::set_aside::Usage;
-use crate::lock;
+use parking_lot::Mutex;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The least time between periodic measurements.
@@ -44,13 +44,13 @@ impl SetAsideQuota {
     pub fn measure(&self) -> Usage {
         let started = Instant::now();
         let usage = Usage::measure(&self.folder);
-        *lock(&self.measured) = (usage, started + MEASURE_INTERVAL.max(started.elapsed() * REST_FACTOR));
+        *self.measured.lock() = (usage, started + MEASURE_INTERVAL.max(started.elapsed() * REST_FACTOR));
         self.writer.journal.lock().set_budget_bytes(self.budget_bytes - usage.bytes.min(self.bytes_max()));
         usage
     }
 
     pub(super) fn measure_if_due(&self) {
-        let (_, due) = *lock(&self.measured);
+        let (_, due) = *self.measured.lock();
         if Instant::now() >= due {
             self.measure();
         }
@@ -64,7 +64,7 @@ impl SetAsideQuota {
 
     /// Describes the contents of the directory for `/health`; `None` if the directory is empty.
     pub(super) fn problem(&self) -> Option<String> {
-        let (Usage { files, bytes }, _) = *lock(&self.measured);
+        let (Usage { files, bytes }, _) = *self.measured.lock();
         if files == 0 {
             return None;
         }

@@ -1,9 +1,9 @@
 //! A bounded sample of rejected input, so that a faulty sender can be found: reason, address, first bytes.
+use parking_lot::Mutex;
 use serde::Serialize;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 /// Maximum number of entries; the oldest are evicted.
 const KEPT_MAX: usize = 128;
@@ -49,7 +49,7 @@ impl Rejects {
         }
         let text = String::from_utf8_lossy(&bytes[..bytes.len().min(BYTES_MAX)]).into_owned();
         tracing::debug!(target: "metlog::rejected", reason, source = ?source, text, "rejected");
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.kept.lock();
         if kept.len() >= KEPT_MAX {
             kept.pop_front();
         }
@@ -58,7 +58,7 @@ impl Rejects {
 
     /// The sampled entries, newest first.
     pub fn kept(&self) -> Vec<Rejected> {
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.kept.lock();
         kept.iter().rev().cloned().collect()
     }
 }

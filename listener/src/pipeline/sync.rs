@@ -1,8 +1,9 @@
 //! Syncs the journal to disk. One sync serves all waiting requests, which are woken together (group commit).
 use super::failure::Failure;
 use super::writer::Writer;
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -77,7 +78,7 @@ impl Syncer {
 
     /// Wakes the thread in [`Syncer::wait_for_request`].
     pub fn wake(&self) {
-        *self.is_requested.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *self.is_requested.lock() = true;
         self.request.notify_one();
     }
 
@@ -88,9 +89,8 @@ impl Syncer {
 
     /// Waits up to `at_most` for a sync request.
     pub fn wait_for_request(&self, at_most: Duration) {
-        let is_requested = self.is_requested.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = self.request.wait_timeout_while(is_requested, at_most, |is_requested| !*is_requested);
-        let (mut is_requested, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let mut is_requested = self.is_requested.lock();
+        self.request.wait_while_for(&mut is_requested, |is_requested| !*is_requested, at_most);
         *is_requested = false;
     }
 
@@ -99,7 +99,7 @@ impl Syncer {
     /// The kernel reports a failed write only once, so nothing appended before a failure is ever considered durable,
     /// and its waiters are told so.
     pub fn sync(&self) -> bool {
-        self.sync_locked(self.syncing.lock().unwrap_or_else(PoisonError::into_inner))
+        self.sync_locked(self.syncing.lock())
     }
 
     /// Syncs on the calling thread, unless `position` is on disk or another sync is running. For a small request,
@@ -107,7 +107,7 @@ impl Syncer {
     /// way.
     pub fn sync_if_idle(&self, position: u64) {
         let is_synced = self.reached.borrow().synced >= position;
-        if !is_synced && let Ok(syncing) = self.syncing.try_lock() {
+        if !is_synced && let Some(syncing) = self.syncing.try_lock() {
             self.sync_locked(syncing);
         }
     }

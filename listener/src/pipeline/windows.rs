@@ -11,8 +11,7 @@
 //! ```
 use crate::aggregate::Aggregator;
 use crate::clock::Now;
-use crate::lock;
-use std::sync::Mutex;
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 /// A wall clock that is behind a window's end by less than 1/n of the window's length is considered to have drifted,
@@ -75,7 +74,7 @@ impl WindowClock {
         if now.steady < due {
             return None;
         }
-        let mut pause = lock(&self.pause);
+        let mut pause = self.pause.lock();
         if now.steady - due >= PAUSE_MIN && pause.ended_at.is_none_or(|end| end < due) {
             pause.ended_at = Some(now.steady);
             pause.reached.fill(due - 1);
@@ -87,14 +86,14 @@ impl WindowClock {
 
     /// Adds a reader that windows wait for after a pause, and returns its number.
     pub fn add_reader(&self) -> usize {
-        let mut pause = lock(&self.pause);
+        let mut pause = self.pause.lock();
         pause.reached.push(0);
         pause.reached.len() - 1
     }
 
     /// Notes that a reader has taken all datagrams that arrived before this monotonic time.
     pub fn reach(&self, reader: usize, steady: i64) {
-        lock(&self.pause).reached[reader] = steady;
+        self.pause.lock().reached[reader] = steady;
     }
 }
 

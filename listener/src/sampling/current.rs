@@ -2,9 +2,8 @@
 use super::adaptive::{Adaptive, Goal};
 use super::file::{Strategies, StrategiesError};
 use super::strategy::Strategy;
-use crate::lock;
+use parking_lot::Mutex;
 use std::path::PathBuf;
-use std::sync::Mutex;
 
 /// The file in the data folder that keeps adapted probabilities across restarts.
 pub(super) const STATE_FILE: &str = "sampling.json";
@@ -62,9 +61,9 @@ impl Sampling {
     /// The strategy for a service's client. An entry for the service in the file takes precedence over adaptive
     /// sampling.
     pub fn strategy(&self, service: &str) -> Strategy {
-        let strategies = lock(&self.strategies);
+        let strategies = self.strategies.lock();
         match &self.adaptive {
-            Some(adaptive) if !strategies.services.contains_key(service) => lock(adaptive).strategy(service),
+            Some(adaptive) if !strategies.services.contains_key(service) => adaptive.lock().strategy(service),
             _ => strategies.of(service).clone(),
         }
     }

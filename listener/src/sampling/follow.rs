@@ -3,7 +3,6 @@
 use super::adaptive::STEP_SECONDS;
 use super::current::{Sampling, read};
 use crate::live::{Live, LiveEvent};
-use crate::lock;
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::Float64Type;
 use metlog_model::table::Table;
@@ -44,7 +43,7 @@ impl Sampling {
     /// One step: adjusts and saves the probabilities, and reloads the file.
     fn step(&self, step: Step) {
         if let Some(adaptive) = &self.adaptive {
-            let mut adaptive = lock(adaptive);
+            let mut adaptive = adaptive.lock();
             let scale = step.scale();
             for ((service, operation, probability), count) in step.roots {
                 let count = (count as f64 * scale).round() as u64;
@@ -64,7 +63,7 @@ impl Sampling {
         if let Some(file) = &self.config.strategies {
             match read(file, self.config.probability) {
                 Ok(strategies) => {
-                    let mut current = lock(&self.strategies);
+                    let mut current = self.strategies.lock();
                     if *current != strategies {
                         for warning in &strategies.warnings {
                             tracing::warn!("sampling.strategies: {warning}");

@@ -1,7 +1,7 @@
 //! The part of the health report about inputs: failures of inputs that have stopped working, and warnings about data
 //! that the other inputs have lost or skipped.
+use crate::Listener;
 use crate::problems::Level;
-use crate::{Listener, lock};
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -10,7 +10,7 @@ const LISTED_MAX: usize = 10;
 
 impl Listener {
     pub(super) fn input_failures(&self) -> Vec<String> {
-        let files = lock(&self.inner.files).failures.clone();
+        let files = self.inner.files.lock().failures.clone();
         let is_deleted =
             |path: &str| Path::new(path).metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound);
         let sockets = self.inner.addresses.iter().filter_map(|(key, address)| {
@@ -21,7 +21,7 @@ impl Listener {
     }
 
     pub(super) fn input_warnings(&self) -> Vec<String> {
-        let files = lock(&self.inner.files).warnings.clone();
+        let files = self.inner.files.lock().warnings.clone();
         abridged(self.inner.problems.at_level(Level::Warning)).chain(abridged(files)).collect()
     }
 }

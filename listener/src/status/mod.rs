@@ -6,13 +6,13 @@ mod report;
 
 pub use metlog_model::status::{Health, JournalRow, SinkRow};
 
+use crate::Listener;
 use crate::problems::Level;
-use crate::{Listener, lock};
 
 impl Listener {
     /// The delivery status of each sink, sorted by name.
     pub fn sinks(&self) -> Vec<SinkRow> {
-        let states = lock(&self.inner.sinks).clone();
+        let states = self.inner.sinks.lock().clone();
         let now = crate::clock::wall();
         let mut rows = Vec::new();
         for backlog in self.inner.pipeline.outbox.backlog() {
@@ -35,7 +35,7 @@ impl Listener {
     /// The status of the log files that the listener follows, and the files and senders whose lines have no readable
     /// time.
     pub fn files(&self) -> crate::FilesStatus {
-        let mut status = lock(&self.inner.files).clone();
+        let mut status = self.inner.files.lock().clone();
         for level in [Level::Failure, Level::Warning] {
             status.problems.extend(self.inner.problems.at_level(level));
         }

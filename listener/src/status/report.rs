@@ -1,7 +1,6 @@
 //! What a listener reports about itself: metrics, health and the senders table.
 use super::metric::{Exposition, Metric};
 use crate::Listener;
-use crate::lock;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use metlog_model::status::Health;
@@ -17,7 +16,7 @@ impl Listener {
         if has_lost_thread {
             problems.push("a thread that receives or stores messages has exited: see the log, and restart".to_owned());
         }
-        for (sink, state) in lock(&self.inner.sinks).iter() {
+        for (sink, state) in self.inner.sinks.lock().iter() {
             if let Some(failure) = state.failing.as_ref().or(state.probe_failure.as_ref()) {
                 problems.push(format!("{sink}: {failure}"));
             }
@@ -117,7 +116,7 @@ impl Listener {
     }
 
     fn sink_metrics(&self, text: &mut Exposition) {
-        let states = lock(&self.inner.sinks).clone();
+        let states = self.inner.sinks.lock().clone();
         let mut metric = |metric, value: fn(&crate::delivery::SinkState) -> u64| {
             let values = states.iter().map(|(sink, state)| (Some(("sink", (*sink).to_owned())), value(state)));
             text.metric(metric, values);

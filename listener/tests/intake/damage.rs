@@ -279,7 +279,7 @@ async fn a_new_configuration_changes_nothing_that_was_accepted_before() {
     let ledger = listener.ledger();
     assert!(ledger.is_balanced() && ledger.stored == 24, "{ledger:?}");
     assert_eq!((store.count_of("hits"), store.count_of("t")), (12.0, 12.0));
-    let segments = store.segments.lock().unwrap();
+    let segments = store.segments.lock();
     let windows: Vec<_> = segments.values().flat_map(|batch| &batch.windows).filter(|w| w.values > 0).collect();
     assert!(windows.iter().all(|window| &*window.hostname == "host"), "{windows:?}");
     assert!(windows.iter().all(|window| window.length == 1_000_000), "{windows:?}");
@@ -327,7 +327,7 @@ impl Sink for Other {
         Role::Copy
     }
     fn write<'a>(&'a mut self, _: &'a Batch) -> BoxFuture<'a, Result<Receipt, SinkError>> {
-        self.asked.lock().unwrap().push(Instant::now());
+        self.asked.lock().push(Instant::now());
         let again = Next::Retry(Some(Duration::from_millis(400)));
         Box::pin(std::future::ready(Err(SinkError { next: again, message: "busy".into() })))
     }
@@ -345,14 +345,14 @@ async fn a_sink_that_is_no_more_gives_its_room_back_and_one_that_asks_for_time_g
         send(&address(&listener, "metlog"), (0..200).map(json));
         until("it is stored", || listener.ledger().stored == n * 200).await;
     }
-    until("it was asked again and again", || other.asked.lock().unwrap().len() > 3).await;
+    until("it was asked again and again", || other.asked.lock().len() > 3).await;
     assert!(listener.health().ok && listener.health().problems.len() == 1, "{:?}", listener.health());
     // Stopping seals one more segment.
     let before = segments(&data).len();
     let hurry = until("the store has it", || segments(&data).len() > before && listener.waiting().len() < 2);
     let waiting = listener.stop(hurry).await.waiting;
     assert_eq!(waiting, ["other"]);
-    let asked = other.asked.lock().unwrap().clone();
+    let asked = other.asked.lock().clone();
     assert!(asked.windows(2).all(|pair| pair[1] - pair[0] >= Duration::from_millis(400)), "{asked:?}");
     drop(listener);
     let listener = start(config(&data), &store);

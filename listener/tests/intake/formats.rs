@@ -9,7 +9,7 @@ use std::os::unix::net::UnixDatagram;
 
 /// The `metrics` rows for a name, in window order.
 fn metrics(store: &Store, name: &str) -> Vec<Value> {
-    let segments = store.segments.lock().unwrap();
+    let segments = store.segments.lock();
     let windows = segments.values().flat_map(|batch| batch.windows.iter().map(|window| &**window));
     let mut rows = objects(&metrics_rows(windows).unwrap());
     rows.retain(|row| row["name"] == name);

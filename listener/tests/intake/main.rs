@@ -32,11 +32,12 @@ use metlog_listener::{ColdSegment, Listener};
 use metlog_model::table::{Table, metrics_rows};
 use metlog_model::wire::v1::{Draft, Encoder, SigningKey};
 use metlog_sink::{Batch, Next, Receipt, Role, Sink, SinkError};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// Size of a segment file's header, before the first record.
@@ -62,7 +63,7 @@ impl Sink for Store {
             if self.down.load(Ordering::Relaxed) {
                 return Err(SinkError { next: Next::Retry(None), message: "down".into() });
             }
-            self.segments.lock().unwrap().insert(batch.segment, batch.clone());
+            self.segments.lock().insert(batch.segment, batch.clone());
             Ok(Receipt::default())
         })
     }
@@ -73,13 +74,13 @@ impl Store {
         self.rows(Table::Messages)
     }
     fn rows(&self, table: Table) -> Vec<RecordBatch> {
-        self.segments.lock().unwrap().values().flat_map(|batch| batch.rows[table].clone()).collect()
+        self.segments.lock().values().flat_map(|batch| batch.rows[table].clone()).collect()
     }
     fn payloads(&self) -> Vec<String> {
         texts(&self.messages(), "payload")
     }
     fn count_of(&self, name: &str) -> f64 {
-        let segments = self.segments.lock().unwrap();
+        let segments = self.segments.lock();
         let windows = segments.values().flat_map(|batch| batch.windows.iter().map(|window| &**window));
         count_of(&metrics_rows(windows).unwrap(), name)
     }
@@ -272,7 +273,7 @@ async fn hot_rows_are_there_at_once_and_once() {
     let seen = || {
         let hot = listener.hot();
         let stored: usize = {
-            let segments = store.segments.lock().unwrap();
+            let segments = store.segments.lock();
             let before = segments.range(..hot.first_segment);
             before.flat_map(|(_, batch)| &batch.rows[Table::Messages]).map(RecordBatch::num_rows).sum()
         };

@@ -80,7 +80,7 @@ fn check_rows(store: &Store) {
     }
     assert_eq!(of("event ****")["fields"], json!({"title": "title", "tag.user": HASHED}));
     assert_eq!(messages.len(), 3, "{messages:?}");
-    let segments = store.segments.lock().unwrap();
+    let segments = store.segments.lock();
     let windows = segments.values().flat_map(|batch| batch.windows.iter().map(|window| &**window));
     let metrics = objects(&metrics_rows(windows).unwrap());
     assert_eq!(metrics.len(), 1, "{metrics:?}");

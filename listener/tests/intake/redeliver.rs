@@ -174,7 +174,7 @@ async fn segment_is_redelivered_under_the_name_that_it_had() {
         config.name = "after".to_owned();
         fussy.takes.store(true, Ordering::Relaxed);
         redeliver_all(&config, "configured", &mut fussy, &mut []).await.unwrap();
-        let batch = fussy.store.segments.lock().unwrap().values().find(|batch| batch.fact_rows() == 1).cloned();
+        let batch = fussy.store.segments.lock().values().find(|batch| batch.fact_rows() == 1).cloned();
         assert_eq!(&*batch.unwrap().listener, if has_old_note { "configured" } else { "before" });
     }
 }

@@ -21,7 +21,7 @@ fn answer(name: &str) -> Value {
 
 /// A gauge's stored values.
 fn gauge(store: &Store, name: &str) -> Vec<f64> {
-    let segments = store.segments.lock().unwrap();
+    let segments = store.segments.lock();
     let windows = segments.values().flat_map(|batch| batch.windows.iter().map(|window| &**window));
     let rows = metrics_rows(windows).unwrap();
     let names = rows.column_by_name("name").unwrap().as_string::<i32>().clone();

@@ -8,11 +8,12 @@ use super::outcome::ProbeResult;
 use super::packet::{self, Head, PacketKind};
 use super::socket::{Event, Stamped, wall_nanos};
 use super::train::Train;
+use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
@@ -142,7 +143,7 @@ impl Prober {
             port.crowded.notify_one();
         }
         let head = Head { kind: PacketKind::Probe, count, number: 0, prober: self.identity, train: rand::random() };
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let mut train = Train::new(count);
         for number in 0..count {
             packet::write_probe(Head { number, ..head }, order.payload_bytes, &mut state.bytes);
@@ -159,16 +160,12 @@ impl Prober {
         InFlight { prober: self, order, head, deadline: Instant::now() + order.timeout }
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn drain(&self, socket: usize) {
         _ = (0..DRAINS_MAX).any(|_| self.ports[socket].socket.drain(|event| self.take(socket, event)));
     }
 
     fn take(&self, socket: usize, event: Event<'_>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         match event {
             Event::Sent(number, stamp) => {
                 if let Some((train, number)) = state.unstamped[socket].take(number)
@@ -193,7 +190,7 @@ impl Prober {
     }
 
     fn query(&self, socket: usize, head: Head, to: SocketAddr) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         packet::write_query(head, &mut state.bytes);
         let is_taken = self.ports[socket].socket.send(&state.bytes, to).is_ok();
         state.unstamped[socket].expect(is_taken, None);
@@ -241,13 +238,13 @@ impl InFlight<'_> {
     }
 
     fn train<T: Default>(&self, with: impl FnOnce(&mut Train) -> T) -> T {
-        self.prober.state().running.get_mut(&self.head.train).map(with).unwrap_or_default()
+        self.prober.state.lock().running.get_mut(&self.head.train).map(with).unwrap_or_default()
     }
 }
 
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        self.prober.state().running.remove(&self.head.train);
+        self.prober.state.lock().running.remove(&self.head.train);
         self.prober.ports[self.order.socket].expected.fetch_sub(self.order.count.into(), Ordering::Relaxed);
     }
 }

@@ -12,8 +12,8 @@ use super::tree::Leaf;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use metlog_read::error::{Error, ErrorKind};
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 
 /// Maximum series per request, before functions are applied.
 const LEAVES_MAX: usize = 20_000;
@@ -94,15 +94,11 @@ impl<'r> Evaluator<'r> {
         Ok(all)
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Fetches everything not yet cached, in one query.
     async fn prefetch(&self, context: &Context, mut paths: Vec<String>) -> Result<(), Error> {
         paths.sort_unstable();
         paths.dedup();
-        paths.retain(|path| !self.state().fetched.contains_key(&key(context, path.clone())));
+        paths.retain(|path| !self.state.lock().fetched.contains_key(&key(context, path.clone())));
         if paths.is_empty() {
             return Ok(());
         }
@@ -139,7 +135,7 @@ impl<'r> Evaluator<'r> {
             leaves.retain(|leaf| !points.contains_key(&leaf.path));
             points.extend(leaves.iter().filter_map(|leaf| Some((leaf.path.clone(), span.nulls(leaf)?))));
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         for (path, mut leaves) in found {
             leaves.sort_by(|a, b| a.path.cmp(&b.path));
             leaves.dedup_by(|a, b| a.path == b.path);
@@ -184,7 +180,7 @@ impl<'r> Evaluator<'r> {
 
     async fn fetched(&self, context: &Context, path: String) -> Result<Value, Error> {
         self.prefetch(context, vec![path.clone()]).await?;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let mut found = state.fetched.get(&key(context, path)).cloned().unwrap_or_default();
         let factor = state.request.x_files_factor.unwrap_or(context.x_files_factor);
         found.iter_mut().for_each(|series| series.x_files_factor = factor);
@@ -200,7 +196,7 @@ impl<'r> Evaluator<'r> {
         }
         let keeps_empty = scope.context.keeps_empty || call.pairs_by_position();
         let context = &Context { keeps_empty, ..scope.context.clone() };
-        let mark = self.state().budget.mark();
+        let mark = self.state.lock().budget.mark();
         let scope = Scope { context, depth: scope.depth + 1, ..scope };
         if call.pairs_by_position() {
             let mut paths = Vec::new();
@@ -227,7 +223,7 @@ impl<'r> Evaluator<'r> {
             args.reads = self.read(scope, spec, call, reads).await?;
             self.check_room(spec, &args)?;
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let x_files_factor = state.request.x_files_factor.unwrap_or(scope.context.x_files_factor);
         args.request = std::mem::take(&mut state.request);
         let result = spec.call(&Context { x_files_factor, ..scope.context.clone() }, &mut args)?;
@@ -238,7 +234,7 @@ impl<'r> Evaluator<'r> {
 
     /// Rejects a call whose result could be far larger than its arguments.
     fn check_room(&self, spec: &Spec, args: &Args) -> Result<(), Error> {
-        let state = self.state();
+        let state = self.state.lock();
         let count = args.all_series().count();
         if spec.aligns_series() {
             let longest = args.all_series().map(|series| series.values.len()).max().unwrap_or_default();
@@ -267,9 +263,9 @@ impl<'r> Evaluator<'r> {
                         let first = call.arguments.first().or(named.map(|(_, argument)| argument));
                         self.count_read()?;
                         // The argument has been stacked once already.
-                        let stacks = std::mem::take(&mut self.state().request.stacks);
+                        let stacks = std::mem::take(&mut self.state.lock().request.stacks);
                         found.extend(self.all(Scope { context: &context, ..scope }, Vec::from_iter(first)).await?);
-                        self.state().request.stacks = stacks;
+                        self.state.lock().request.stacks = stacks;
                     }
                     Read::Events(tags) => {
                         self.count_read()?;
@@ -289,7 +285,7 @@ impl<'r> Evaluator<'r> {
     }
 
     fn count_read(&self) -> Result<(), Error> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.reads += 1;
         if state.reads > READS_MAX {
             let message = format!("more than {READS_MAX} calls need data from other time ranges or targets");

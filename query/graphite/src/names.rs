@@ -12,9 +12,10 @@ use metlog_model::carbon::{self, Naming};
 use metlog_model::time::{HOUR, Hour, SECOND};
 use metlog_model::window::MetricKind;
 use metlog_read::error::{Error, ErrorKind};
+use parking_lot::Mutex;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// Hours covered by a name search that specifies no range.
 pub const FIND_HOURS: i64 = 7 * 24;
@@ -99,10 +100,6 @@ impl Names {
         &self.naming
     }
 
-    fn known(&self) -> std::sync::MutexGuard<'_, HashMap<String, Known>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Names of series with values in a time range, in seconds since 1970 UTC. Loads any missing hours.
     ///
     /// # Errors
@@ -127,7 +124,7 @@ impl Names {
                 hours = rows_per_hour(&found).map_or(hours, |rows| (ROWS_AT_ONCE / rows).clamp(1, FIND_HOURS));
             }
         }
-        let mut known = self.known();
+        let mut known = self.known.lock();
         let Some(known) = known.get_mut(rows.reader()) else { return Ok(Arc::new(Tree::default())) };
         match &known.tree {
             Some((f, l, version, tree)) if (*f, *l, *version) == (first, last, known.version) => Ok(Arc::clone(tree)),
@@ -176,7 +173,7 @@ impl Names {
             return Ok(true);
         }
         // That leaves names with an empty node: `a..b` has the path of `a.b`.
-        let unchecked: Vec<i64> = match self.known().get(rows.reader()) {
+        let unchecked: Vec<i64> = match self.known.lock().get(rows.reader()) {
             Some(known) if !known.series.iter().any(|series| series.name.split('.').any(str::is_empty)) => {
                 let is_checked = |hour: i64| known.regular_hours.get(&hour).is_some_and(|at| is_fresh(hour, *at, now));
                 (first..=last).filter(|hour| !is_checked(*hour)).collect()
@@ -190,14 +187,14 @@ impl Names {
         if found.reason().is_some() || found.complete_unless_allowed()?.iter().any(|batch| batch.num_rows() > 0) {
             return Ok(true);
         }
-        if let Some(known) = self.known().get_mut(rows.reader()) {
+        if let Some(known) = self.known.lock().get_mut(rows.reader()) {
             known.regular_hours.extend((begin..=end).map(|hour| (hour, now)));
         }
         Ok(false)
     }
 
     fn turn(&self, reader: &str) -> Arc<tokio::sync::Mutex<()>> {
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut turns = self.turns.lock();
         if turns.len() >= READERS_MAX && !turns.contains_key(reader) {
             turns.clear();
         }
@@ -206,7 +203,7 @@ impl Names {
 
     /// The newest inclusive range of hours that must be read, up to this length.
     fn missing(&self, reader: &str, first: i64, last: i64, now: i64, length: i64) -> Option<(i64, i64)> {
-        let known = self.known();
+        let known = self.known.lock();
         let hours = known.get(reader).map(|known| &known.hours);
         let is_known =
             |hour: i64| hours.and_then(|hours| hours.get(&hour)).is_some_and(|read| is_fresh(hour, read.at, now));
@@ -225,7 +222,7 @@ impl Names {
     ) -> Result<(), Error> {
         let reader = source.reader();
         let series_max = SERIES_MAX.min((source.budget_bytes() / BUDGET_BYTES_PER_SERIES) as usize);
-        let mut all = self.known();
+        let mut all = self.known.lock();
         let of_all: usize = all.values().map(|known| known.series.len()).sum();
         if of_all > series_max || (all.len() >= READERS_MAX && !all.contains_key(reader)) {
             all.retain(|other, _| other == reader);

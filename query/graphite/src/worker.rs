@@ -17,8 +17,9 @@ use metlog_engine::{Engine, Query, Scanned, Task};
 use metlog_model::carbon::Naming;
 use metlog_read::error::{Error, ErrorKind};
 use metlog_read::permissions::Permissions;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// The name under which a pool's workers must run [`evaluate`].
 pub const EVALUATOR: &str = "graphite";
@@ -98,7 +99,7 @@ pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
 }
 
 fn names(naming: Naming) -> Arc<Names> {
-    let mut kept = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut kept = NAMES.lock();
     kept.take_if(|names| *names.naming() != naming);
     Arc::clone(kept.get_or_insert_with(|| Arc::new(Names::new(naming))))
 }

@@ -4,8 +4,9 @@
 //! Memory for data that is already accepted is **measured** or **charged**, which cannot fail but leaves less to
 //! reserve. Each use that clients can increase is limited to a [share](Budget::share), so that no use starves the
 //! others.
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 /// What memory is used for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -175,7 +176,7 @@ impl Reservation {
     pub fn grow(&mut self, bytes: u64) -> bool {
         let added = bytes.saturating_sub(self.bytes);
         let inner = &self.budget.0;
-        let _guard = inner.reserving.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = inner.reserving.lock();
         let available = inner.bytes_max.saturating_sub(self.budget.committed());
         if added > available.min(self.budget.share(self.purpose).saturating_sub(self.budget.used_by(self.purpose))) {
             self.budget.refuse(self.purpose);

@@ -15,10 +15,11 @@ use axum::http::Uri;
 use hyper_util::rt::TokioIo;
 use metlog_read::Permissions;
 use metlog_store::secret::redact;
+use parking_lot::Mutex;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -165,7 +166,7 @@ impl Client {
     }
 
     fn connection(&self, slot: &Slot) -> Arc<Connection> {
-        let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = slot.lock();
         slot.take_if(|connection| connection.is_spent());
         Arc::clone(slot.get_or_insert_with(|| Arc::new(self.dial())))
     }

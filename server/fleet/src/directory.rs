@@ -8,9 +8,10 @@ use futures::{StreamExt, TryStreamExt, stream};
 use metlog_model::fleet::ANNOUNCEMENTS;
 use metlog_store::Store;
 use object_store::ObjectMeta;
+use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
@@ -61,10 +62,6 @@ impl Directory {
         Arc::new(Directory { store, own, dialer, known: Mutex::default(), refreshing: tokio::sync::Mutex::default() })
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// True for a listener without peers.
     fn is_alone(&self, known: &Known) -> bool {
         self.own.is_some() && known.peers.is_empty()
@@ -94,7 +91,7 @@ impl Directory {
         let mut late = None;
         let limit = self.dialer.config.timeout;
         let (age, AgeLimits { refresh_after, wait_after }) = {
-            let known = self.known();
+            let known = self.known.lock();
             (known.listed.map(|listed| listed.elapsed()), self.age_limits(&known))
         };
         let has_reached = |threshold: Duration| age.is_none_or(|age| age >= threshold);
@@ -105,7 +102,7 @@ impl Directory {
                 late = Some(no_response(limit));
             }
         }
-        let known = self.known();
+        let known = self.known.lock();
         // A single host need not be allowed to list the directory, and an outage of its store is reported by the scan.
         let error = late.or_else(|| known.error.clone()).filter(|_| !self.is_alone(&known));
         let error = error.map(|why| format!("the listeners of the warehouse cannot be listed: {why}"));
@@ -115,13 +112,13 @@ impl Directory {
     /// Lists the announcements, unless a listing has begun since the given time.
     pub(crate) async fn refresh(self: Arc<Self>, since: Option<Instant>) {
         let _turn = self.refreshing.lock().await;
-        if since.is_some_and(|since| self.known().listed >= Some(since)) {
+        if since.is_some_and(|since| self.known.lock().listed >= Some(since)) {
             return;
         }
         let started = Instant::now();
-        self.known().running = Some(started);
+        self.known.lock().running = Some(started);
         let error = self.update().await.err().map(|error| error.to_string());
-        let mut known = self.known();
+        let mut known = self.known.lock();
         if let (Some(error), None) = (&error, &known.error) {
             tracing::warn!("cannot list `{ANNOUNCEMENTS}` of the warehouse: {error}");
         }
@@ -139,7 +136,7 @@ impl Directory {
                 .map(|name| (name, Some(object)))))
         });
         let mut listed: BTreeMap<String, Option<ObjectMeta>> = listed.try_collect().await?;
-        for (name, peer) in &self.known().peers {
+        for (name, peer) in &self.known.lock().peers {
             // Some file systems omit a file that is replaced during the listing, so a missing one is read to be sure.
             let object = listed.entry(name.clone()).or_default();
             if object.is_some() && *object == peer.object {
@@ -152,7 +149,7 @@ impl Directory {
         for some in changed.chunks(READS_BETWEEN_CHECKS) {
             let reads = stream::iter(some.to_vec());
             reads.for_each_concurrent(READS_AT_ONCE, |(name, object)| self.read(name, object)).await;
-            let active = self.known().peers.values().filter(|peer| peer.is_active(&self.dialer.config)).count();
+            let active = self.known.lock().peers.values().filter(|peer| peer.is_active(&self.dialer.config)).count();
             if active > LISTENERS_MAX {
                 return Err(std::io::Error::other(format!("more than {LISTENERS_MAX} are running")));
             }
@@ -163,13 +160,13 @@ impl Directory {
     /// Reads one announcement now. `None` if it no longer exists.
     pub(crate) async fn reread(&self, name: &str) -> Option<Arc<Peer>> {
         let _ = timeout(self.dialer.config.timeout, self.read(name.to_owned(), None)).await;
-        self.known().peers.get(name).cloned()
+        self.known.lock().peers.get(name).cloned()
     }
 
     /// `listed` is how a listing describes the object, which may differ from a response's headers.
     async fn read(&self, name: String, listed: Option<ObjectMeta>) {
         let found = Announcement::read(&self.store, &name).await;
-        let peers = &mut self.known().peers;
+        let peers = &mut self.known.lock().peers;
         let previous = peers.get(&name).map(Arc::as_ref);
         let peer = match (found, listed) {
             (Ok((announcement, object)), listed) => {

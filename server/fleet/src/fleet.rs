@@ -206,7 +206,7 @@ struct Snapshots {
     of_peers: Vec<Snapshot>,
     patience: Duration,
     /// Dropping these responses releases the snapshots. The mutex only makes them `Sync`.
-    _open: std::sync::Mutex<Vec<Streaming<FlightData>>>,
+    _open: parking_lot::Mutex<Vec<Streaming<FlightData>>>,
 }
 
 /// One peer's snapshot.

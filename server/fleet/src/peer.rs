@@ -10,7 +10,8 @@ use arrow_flight::FlightData;
 use metlog_model::fleet::{ListenerRow, Report, State};
 use metlog_read::Permissions;
 use object_store::ObjectMeta;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tonic::{Status, Streaming};
@@ -160,16 +161,16 @@ impl Peer {
 
     /// True unless the last call failed, or the peer cannot be called.
     pub(crate) fn is_expected(&self) -> bool {
-        self.link().is_some_and(|link| link.history().failure.is_none())
+        self.link().is_some_and(|link| link.history.lock().failure.is_none())
     }
 
     /// True if the last call timed out.
     pub(crate) fn is_slow(&self) -> bool {
-        self.link().is_some_and(|link| link.history().failure.as_ref().is_some_and(|failure| failure.is_timeout))
+        self.link().is_some_and(|link| link.history.lock().failure.as_ref().is_some_and(|failure| failure.is_timeout))
     }
 
     fn is_silent(&self, config: &Config) -> bool {
-        let responded = self.link().and_then(|link| Some(link.history().response.as_ref()?.0));
+        let responded = self.link().and_then(|link| Some(link.history.lock().response.as_ref()?.0));
         let last = responded.map_or(self.announced_at, |at| at.max(self.announced_at));
         u128::try_from(now().saturating_sub(last)).is_ok_and(|silence| silence > config.gone_after.as_micros())
             || self.behind().is_some_and(|(seconds, _)| seconds > config.gone_after.as_secs_f64())
@@ -189,7 +190,7 @@ impl Peer {
         if is_silent {
             link.client.set_in_doubt(true);
         }
-        let patience = match &mut link.history().failure {
+        let patience = match &mut link.history.lock().failure {
             Some(failure) if is_silent && failure.at.elapsed() < PROBE_INTERVAL => return None,
             Some(failure) if is_silent => {
                 failure.at = Instant::now();
@@ -215,14 +216,14 @@ impl Peer {
             }
             Route::Isolated => (State::Isolated, None),
             Route::Blocked(why) => (State::Down, Some(why.clone())),
-            Route::Call(link) => match &link.history().failure {
+            Route::Call(link) => match &link.history.lock().failure {
                 // Without a fleet token the peer is no member, and must not make every result partial.
                 Some(Failure { is_closed: true, .. }) => (State::Isolated, None),
                 Some(Failure { why, .. }) => (State::Down, Some(why.clone())),
                 None => (State::Down, Some("no response".to_owned())),
             },
         };
-        let response = self.link().and_then(|link| link.history().response.clone());
+        let response = self.link().and_then(|link| link.history.lock().response.clone());
         let announced =
             || (self.announced_at, self.announcement.as_ref().map(|it| it.report.clone()).unwrap_or_default());
         let (last_contact, report) =
@@ -234,15 +235,11 @@ impl Peer {
 }
 
 impl Link {
-    fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn attempt(self: Arc<Self>, call: Call, permissions: Permissions, limit: Duration) -> Option<Reply> {
         let started = Instant::now();
         let (why, is_closed) = match timeout(limit, self.start(call, &permissions)).await {
             Ok(Ok(reply)) => {
-                *self.history() = History { response: Some((now(), reply.summary.report.clone())), failure: None };
+                *self.history.lock() = History { response: Some((now(), reply.summary.report.clone())), failure: None };
                 return Some(reply);
             }
             // The message is part of the protocol, because every refusal has the same status code.
@@ -251,7 +248,7 @@ impl Link {
         };
         // Connecting has a timeout of its own.
         let is_timeout = started.elapsed() > limit / 2;
-        self.history().failure = Some(Failure { at: Instant::now(), why, is_timeout, is_closed });
+        self.history.lock().failure = Some(Failure { at: Instant::now(), why, is_timeout, is_closed });
         None
     }
 

@@ -22,8 +22,9 @@ use metlog_model::table::Table;
 use metlog_read::peers::{Portion, SENDERS, Selector};
 use metlog_read::{ColdSegment, Decoder, HotRows, decode_cold};
 use metlog_runtime::budget::{Budget, Use};
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use tokio::sync::Semaphore;
 use tonic::Status;
 use tonic::server::{Grpc, ServerStreamingService};
@@ -111,10 +112,6 @@ impl Service {
         Err(Status::unauthenticated(problem))
     }
 
-    fn snapshots(&self) -> MutexGuard<'_, HashMap<u64, Weak<HotRows>>> {
-        self.snapshots.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn respond(self: Arc<Self>, ticket: Ticket, signature: Option<Vec<u8>>) -> Result<Messages, Status> {
         let request: Request = serde_json::from_slice(&ticket.ticket)
             .map_err(|error| Status::invalid_argument(format!("it does not understand the request: {error}")))?;
@@ -160,7 +157,7 @@ impl Service {
     }
 
     fn keep(&self, number: u64, rows: HotRows) -> Result<Arc<HotRows>, Status> {
-        let mut snapshots = self.snapshots();
+        let mut snapshots = self.snapshots.lock();
         let rows = Arc::new(rows);
         snapshots.retain(|_, rows| rows.strong_count() > 0);
         if snapshots.len() >= SNAPSHOTS_MAX {
@@ -171,7 +168,7 @@ impl Service {
     }
 
     fn rows(self: Arc<Self>, snapshot: u64, selector: Selector, portion: Portion) -> Result<Messages, Status> {
-        let rows = self.snapshots().get(&snapshot).and_then(Weak::upgrade);
+        let rows = self.snapshots.lock().get(&snapshot).and_then(Weak::upgrade);
         let rows = rows.ok_or_else(|| Status::not_found("the connection to it was interrupted"))?;
         let selector = Arc::new(selector);
         let batches = match selector.table() {

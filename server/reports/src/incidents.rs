@@ -13,8 +13,9 @@ use metlog_model::sql::string;
 use metlog_model::time::MINUTE;
 use metlog_promql::Timing;
 use metlog_runtime::boxed;
+use parking_lot::Mutex;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The parameter that stands for a table of the incidents in the time range.
 pub const PARAMETER: &str = "incidents";
@@ -74,17 +75,13 @@ impl Baselines {
         }
     }
 
-    fn latest(&self) -> MutexGuard<'_, Latest> {
-        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// When the present was last judged.
     pub(crate) fn judged(&self) -> Micros {
-        self.latest().judged
+        self.latest.lock().judged
     }
 
     fn replace(&self, memory: Memory, judged: Micros) {
-        let mut latest = self.latest();
+        let mut latest = self.latest.lock();
         // A later judgement may have been quicker. One in the future comes from a clock that has since been set back.
         if judged < latest.judged && latest.judged <= chrono::Utc::now().timestamp_micros() {
             return;
@@ -95,7 +92,7 @@ impl Baselines {
     /// Judgements must not queue up behind a slow disk. So if one is still writing, the file is left to the next.
     async fn save(&self) {
         let Ok(mut file) = Arc::clone(&self.file).try_lock_owned() else { return };
-        let memory = Arc::clone(&self.latest().memory);
+        let memory = Arc::clone(&self.latest.lock().memory);
         let written = tokio::task::spawn_blocking(move || {
             if let Err(error) = file.save(&memory) {
                 tracing::error!(%error, file = %file.path.display(), "cannot write the incidents' baselines");
@@ -182,7 +179,7 @@ impl Reader<'_> {
     /// If the figures cannot be read.
     #[boxed]
     pub async fn report(&self, range: &Range, now: Micros) -> Result<Report, metlog_incidents::Error> {
-        let memory = self.baselines.map(|baselines| Arc::clone(&baselines.latest().memory)).unwrap_or_default();
+        let memory = self.baselines.map(|baselines| Arc::clone(&baselines.latest.lock().memory)).unwrap_or_default();
         let mut report = Report::read(self, range.start..range.end, now, &memory).await?;
         // A restricted reader's judgement lacks the other services.
         if let Some((baselines, next)) = self.baselines.zip(report.memory.take())

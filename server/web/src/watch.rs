@@ -4,8 +4,9 @@
 use crate::live::{Live, Snapshot, compat};
 use metlog_model::merge_status::MergeStatus;
 use metlog_model::warehouse_status::WarehouseStatus;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::watch::{Receiver, channel};
 
@@ -94,7 +95,7 @@ impl Watch {
     }
 
     pub(crate) fn record(&self, status: &Snapshot, now: i64) {
-        let mut seen = self.lock();
+        let mut seen = self.seen.lock();
         let keys: Vec<String> = status.problems.iter().map(|problem| key(problem)).collect();
         seen.problems.retain(|known, _| keys.contains(known));
         for key in keys {
@@ -112,17 +113,17 @@ impl Watch {
 
     /// When an ongoing problem was first seen.
     pub fn since(&self, problem: &str) -> Option<i64> {
-        self.lock().problems.get(&key(problem)).copied()
+        self.seen.lock().problems.get(&key(problem)).copied()
     }
 
     /// When a loss was last counted; `None` if there was none since the start.
     pub fn last_loss(&self) -> Option<i64> {
-        self.lock().last_loss
+        self.seen.lock().last_loss
     }
 
     /// All samples, oldest first.
     pub fn samples(&self) -> Vec<Sample> {
-        self.lock().samples.iter().copied().collect()
+        self.seen.lock().samples.iter().copied().collect()
     }
 
     /// A counter's per-second rate between samples.
@@ -136,31 +137,27 @@ impl Watch {
     }
 
     pub(crate) fn has_mesh(&self) -> bool {
-        self.lock().has_mesh
+        self.seen.lock().has_mesh
     }
 
     pub(crate) fn set_has_mesh(&self, has_mesh: bool, now: i64) {
-        let mut seen = self.lock();
+        let mut seen = self.seen.lock();
         seen.has_mesh = has_mesh;
         seen.mesh_absent_at = (!has_mesh).then_some(now);
     }
 
     pub(crate) fn mesh_absent_at(&self) -> Option<i64> {
-        self.lock().mesh_absent_at
+        self.seen.lock().mesh_absent_at
     }
 
     /// True if the caller should find out whether there is a mesh, because nobody has lately.
     pub(crate) fn begin_looking_for_mesh(&self, now: i64) -> bool {
-        let mut seen = self.lock();
+        let mut seen = self.seen.lock();
         let is_due = seen.mesh_asked_at.is_none_or(|at| (now - at).abs() >= MESH_KNOWN_FOR);
         if is_due {
             seen.mesh_asked_at = Some(now);
         }
         is_due
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

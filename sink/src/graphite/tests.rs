@@ -9,12 +9,13 @@ use arrow::error::ArrowError;
 use metlog_model::carbon::number;
 use metlog_model::time::SECOND;
 use metlog_model::window::{Metric, MetricData, Percentile, Window};
+use parking_lot::Mutex;
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 fn sample_window() -> Arc<Window> {
@@ -267,7 +268,7 @@ impl Carbon {
     }
 
     fn values(&self) -> Vec<String> {
-        self.heard.values.lock().unwrap().iter().map(|(name, value)| format!("{name} {value}")).collect()
+        self.heard.values.lock().iter().map(|(name, value)| format!("{name} {value}")).collect()
     }
 }
 
@@ -282,7 +283,7 @@ impl Heard {
             let [name, value, at] = line.split(' ').collect::<Vec<_>>().try_into().unwrap();
             // The sink's own statistics differ from flush to flush.
             if !name.contains("graphiteStats") {
-                self.values.lock().unwrap().insert(format!("{name} {at}"), value.to_owned());
+                self.values.lock().insert(format!("{name} {at}"), value.to_owned());
             }
         }
     }

@@ -10,11 +10,11 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use flate2::read::GzDecoder;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::net::SocketAddr;
-use std::sync::Mutex;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tempfile::TempDir;
 
@@ -44,21 +44,21 @@ impl Receiver {
             json = String::from_utf8(body.to_vec()).unwrap();
         }
         let messages: Vec<Value> = serde_json::from_str(&json).unwrap();
-        *self.headers.lock().unwrap() = headers;
-        let mut answered = self.answered.lock().unwrap();
-        let answer = if *self.failing.lock().unwrap() && !answered.is_empty() {
+        *self.headers.lock() = headers;
+        let mut answered = self.answered.lock();
+        let answer = if *self.failing.lock() && !answered.is_empty() {
             (503, String::new())
         } else if self.messages_max.is_some_and(|max| messages.len() > max) {
             (413, String::new())
         } else {
-            let answers = self.payload_answers.lock().unwrap();
+            let answers = self.payload_answers.lock();
             let held = |payload: &str| messages.iter().any(|message| message["payload"] == payload);
             let found = answers.iter().find(|(payload, ..)| held(payload));
             found.map_or((201, String::new()), |(_, status, after)| (*status, after.to_string()))
         };
         answered.push((answer.0, messages.len()));
         if answer.0 == 201 {
-            self.documents.lock().unwrap().insert(key, messages);
+            self.documents.lock().insert(key, messages);
         }
         answer
     }
@@ -112,11 +112,11 @@ impl Server {
     }
 
     fn answered(&self) -> Vec<(u16, usize)> {
-        std::mem::take(&mut *self.receiver.answered.lock().unwrap())
+        std::mem::take(&mut *self.receiver.answered.lock())
     }
 
     fn stored(&self) -> usize {
-        self.receiver.documents.lock().unwrap().values().map(Vec::len).sum()
+        self.receiver.documents.lock().values().map(Vec::len).sum()
     }
 
     /// The set-aside documents, each with its reason.
@@ -145,12 +145,12 @@ impl Place for Server {
     }
 
     async fn contents(&self) -> Vec<String> {
-        let documents = self.receiver.documents.lock().unwrap();
+        let documents = self.receiver.documents.lock();
         documents.iter().map(|(key, messages)| format!("{key:?} {}", json!(messages))).collect()
     }
 
     fn fail_part_way(&self, failing: bool) {
-        *self.receiver.failing.lock().unwrap() = failing;
+        *self.receiver.failing.lock() = failing;
     }
 }
 
@@ -168,7 +168,7 @@ async fn messages_go_as_metlog_json_by_logger() {
     });
     let receipt = sink.write(&sample_batch().unwrap()).await.unwrap();
     assert_eq!(receipt, Receipt { written: 6, set_aside: 0 });
-    let documents = server.receiver.documents.lock().unwrap();
+    let documents = server.receiver.documents.lock();
     let loggers: Vec<_> = documents.iter().map(|((logger, _), messages)| (logger.as_str(), messages.len())).collect();
     assert_eq!(loggers, [("none", 4), ("web", 2)]);
     let web = documents.iter().find(|((logger, _), _)| logger == "web").map(|(_, messages)| messages).unwrap();
@@ -178,7 +178,7 @@ async fn messages_go_as_metlog_json_by_logger() {
         "metlog_hostname": "host.example", "tokens": ["browserid", "token 0"],
     });
     assert_eq!(web[0], first);
-    let headers = server.receiver.headers.lock().unwrap();
+    let headers = server.receiver.headers.lock();
     let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     assert_eq!(header("authorization"), Some("Bearer t0ken"));
     assert_eq!(header("x-team"), Some("ops"));
@@ -257,7 +257,7 @@ async fn set_aside_documents_are_redelivered_under_their_uuids() {
     let server = Server::new(Receiver { payload_answers, ..Receiver::default() });
     assert_eq!(server.sink().write(&batch).await.unwrap().set_aside, 6);
     let redeliver = async |answers| {
-        *server.receiver.payload_answers.lock().unwrap() = answers;
+        *server.receiver.payload_answers.lock() = answers;
         let outcomes = server.sink().redeliver(&batch.listener).await.unwrap();
         let delivered = outcomes.iter().flat_map(|outcome| outcome.result.as_ref()).sum::<u64>();
         (outcomes.len(), delivered, server.set_aside().len())
@@ -293,7 +293,7 @@ async fn a_retry_goes_on_where_it_stopped() {
     let mut sink = server.sink();
     assert!(sink.write(&batch).await.is_err());
     assert_eq!(server.answered(), [(201, 2), (413, 4), (201, 2), (503, 2)]);
-    server.receiver.payload_answers.lock().unwrap().clear();
+    server.receiver.payload_answers.lock().clear();
     assert_eq!(sink.write(&batch).await.unwrap().written, 6);
     assert_eq!(server.answered(), [(201, 2)], "only what had failed");
     let contents = server.contents().await;

@@ -10,10 +10,11 @@ use futures::future::try_join_all;
 use metlog_store::{Store, UNHURRIED_BYTES_MIN};
 use object_store::path::Path;
 use object_store::{Error, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt};
+use parking_lot::Mutex;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, TryLockError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Objects larger than this many bytes are uploaded in parts of this size.
@@ -140,10 +141,8 @@ impl ObjectWriter {
         let writing = self.writing.clone();
         let number = self.number;
         let write = move || {
-            let _writing = match writing.try_lock() {
-                Ok(writing) => writing,
-                Err(TryLockError::Poisoned(writing)) => writing.into_inner(),
-                Err(TryLockError::WouldBlock) => return Err(SinkError::retry("the last file is still being written")),
+            let Some(_writing) = writing.try_lock() else {
+                return Err(SinkError::retry("the last file is still being written"));
             };
             put_file(&path, number, &bytes).map_err(SinkError::retry)
         };

@@ -7,13 +7,14 @@ use metlog_model::table::Table;
 use metlog_sink::Sink;
 use metlog_sink::conformance::{Place, check};
 use metlog_sink::kafka::{self, Config, Format, Topic};
+use parking_lot::Mutex;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{LazyLock, Mutex};
+use std::sync::LazyLock;
 use std::thread;
 use std::time::Duration;
 
@@ -55,7 +56,7 @@ fn forward(mut client: TcpStream) -> io::Result<()> {
     loop {
         let request = frame(&mut client)?;
         let is_commit_of = |group: &str| request[4..6] == END_TXN && String::from_utf8_lossy(&request).contains(group);
-        let lost = FAULTS.lock().unwrap().iter().find(|(group, _)| is_commit_of(group)).map(|(_, lost)| *lost);
+        let lost = FAULTS.lock().iter().find(|(group, _)| is_commit_of(group)).map(|(_, lost)| *lost);
         if lost == Some(Lost::Request) {
             return client.shutdown(Shutdown::Both);
         }
@@ -133,7 +134,7 @@ impl Place for Topics {
     }
 
     fn fail_part_way(&self, failing: bool) {
-        let mut faults = FAULTS.lock().unwrap();
+        let mut faults = FAULTS.lock();
         let group = self.config.group.clone();
         if failing {
             faults.insert(group, self.lost)

@@ -1,6 +1,7 @@
 //! Where a remote store is, for other engines that read it with credentials of their own.
 use object_store::ObjectStore;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use parking_lot::Mutex;
+use std::sync::{Arc, Weak};
 use url::Url;
 
 /// The address of each store that is open. Programs build a [`crate::Store`] from its fields, so it cannot gain one.
@@ -37,7 +38,7 @@ pub(crate) fn public_endpoint(endpoint: &str) -> Option<String> {
 }
 
 pub(crate) fn register(client: &Arc<dyn ObjectStore>, address: Address) {
-    let mut addresses = ADDRESSES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut addresses = ADDRESSES.lock();
     addresses.retain(|(client, _)| client.strong_count() > 0);
     addresses.push((Arc::downgrade(client), address));
 }
@@ -45,6 +46,6 @@ pub(crate) fn register(client: &Arc<dyn ObjectStore>, address: Address) {
 /// The address of a remote store, given the client that [`crate::open_store`] has made for it.
 pub fn address(client: &Arc<dyn ObjectStore>) -> Option<Address> {
     let client = Arc::downgrade(client);
-    let addresses = ADDRESSES.lock().unwrap_or_else(PoisonError::into_inner);
+    let addresses = ADDRESSES.lock();
     addresses.iter().find(|(known, _)| known.ptr_eq(&client)).map(|(_, address)| address.clone())
 }

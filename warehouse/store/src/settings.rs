@@ -204,7 +204,8 @@ mod tests {
     use axum::http::HeaderMap;
     use axum::routing::{get, put};
     use object_store::ObjectStoreExt;
-    use std::sync::{Arc, Mutex};
+    use parking_lot::Mutex;
+    use std::sync::Arc;
 
     type Pairs<'a> = &'a [(&'a str, &'a str)];
 
@@ -293,7 +294,7 @@ mod tests {
         let authorization = Arc::new(Mutex::new(None));
         let seen = authorization.clone();
         let store = move |headers: HeaderMap| async move {
-            *seen.lock().unwrap() = headers.get("authorization").cloned();
+            *seen.lock() = headers.get("authorization").cloned();
             [("etag", "1")]
         };
         let token = || async { r#"{"access_token": "issued", "expires_on": "9999999999"}"# };
@@ -309,6 +310,6 @@ mod tests {
         assert_eq!(azure(&options, &environment, "endpoint").as_ref(), Some(&server));
         let store = open_store("az://container", &owned(&options), owned(&environment)).unwrap();
         store.objects.put(&store.path("object"), "x".into()).await.unwrap();
-        assert_eq!(authorization.lock().unwrap().as_ref().unwrap(), "Bearer issued");
+        assert_eq!(authorization.lock().as_ref().unwrap(), "Bearer issued");
     }
 }

@@ -1,10 +1,11 @@
 //! A temporary directory that is removed however the command ends, short of a kill.
 use crate::client::runtime;
 use crate::failure::Failure;
+use parking_lot::Mutex;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -42,7 +43,7 @@ impl Scratch {
             let left_to_caller = Arc::clone(&left_to_caller);
             runtime.spawn(async move {
                 while signal.recv().await.is_some() {
-                    if !left_to_caller.lock().unwrap_or_else(PoisonError::into_inner).contains(&kind) {
+                    if !left_to_caller.lock().contains(&kind) {
                         remove_and_exit(&path, kind);
                     }
                 }
@@ -66,7 +67,7 @@ impl Scratch {
 
     /// From now on, these signals do not end the process.
     pub fn leave_to_caller(&self, kinds: &[SignalKind]) {
-        self.left_to_caller.lock().unwrap_or_else(PoisonError::into_inner).extend(kinds);
+        self.left_to_caller.lock().extend(kinds);
     }
 }
 

@@ -1,7 +1,8 @@
 //! Recently accepted ids, so that a retry after a lost response is not stored twice.
+use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 /// Maximum number of documents remembered.
 pub const REMEMBERED_MAX: usize = 65_536;
@@ -48,7 +49,7 @@ impl Repeats {
     /// Looks up a document, and marks it as in flight if it is new.
     pub fn begin(&self, logger: &str, id: &str, body: &[u8]) -> Begun {
         let key = self.hasher.hash_one((logger, id, body));
-        let mut known = crate::lock(&self.known);
+        let mut known = self.known.lock();
         match known.states.get(&key) {
             Some(State::Done) => Begun::Repeated,
             Some(State::UnderWay) => Begun::UnderWay,
@@ -63,7 +64,7 @@ impl Repeats {
 impl UnderWay {
     /// Marks the document as being on disk.
     pub fn done(self) {
-        let mut known = crate::lock(&self.known);
+        let mut known = self.known.lock();
         known.states.insert(self.key, State::Done);
         known.done.push_back(self.key);
         if known.done.len() > REMEMBERED_MAX
@@ -76,7 +77,7 @@ impl UnderWay {
 
 impl Drop for UnderWay {
     fn drop(&mut self) {
-        let mut known = crate::lock(&self.known);
+        let mut known = self.known.lock();
         if known.states.get(&self.key) == Some(&State::UnderWay) {
             known.states.remove(&self.key);
         }
@@ -103,6 +104,6 @@ mod tests {
             one.done();
         }
         assert!(matches!(repeats.begin("a", "1", b"x"), Begun::New(_)), "the oldest is forgotten");
-        assert_eq!(crate::lock(&repeats.known).states.len(), REMEMBERED_MAX);
+        assert_eq!(repeats.known.lock().states.len(), REMEMBERED_MAX);
     }
 }

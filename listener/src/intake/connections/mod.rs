@@ -83,14 +83,14 @@ pub fn raise_descriptor_limit() -> usize {
 #[derive(Debug, Default)]
 pub struct TurnedAway {
     count: AtomicU64,
-    logged_at: std::sync::Mutex<Option<Instant>>,
+    logged_at: parking_lot::Mutex<Option<Instant>>,
 }
 
 impl TurnedAway {
     /// Records a refused connection.
     pub fn note(&self, what: &str, peer: Option<SocketAddr>) {
         let count = self.count.fetch_add(1, Ordering::Relaxed) + 1;
-        let mut logged_at = self.logged_at.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut logged_at = self.logged_at.lock();
         if logged_at.is_none_or(|at| at.elapsed() > Duration::from_secs(10)) {
             *logged_at = Some(Instant::now());
             self.count.store(0, Ordering::Relaxed);

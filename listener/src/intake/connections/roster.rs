@@ -4,10 +4,11 @@
 //! the most connections loses the connection that has been idle longest. A request in progress is cut off only for a
 //! new client whose address has fewer connections.
 use metlog_runtime::budget::{Budget, Reservation, Use};
+use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 use tokio::sync::Notify;
 
@@ -37,7 +38,7 @@ pub struct Busy(Arc<Peer>);
 
 impl Peer {
     pub fn busy(self: &Arc<Peer>) -> Busy {
-        crate::lock(&self.activity).requests += 1;
+        self.activity.lock().requests += 1;
         Busy(Arc::clone(self))
     }
 
@@ -49,7 +50,7 @@ impl Peer {
 
 impl Drop for Busy {
     fn drop(&mut self) {
-        let mut activity = crate::lock(&self.0.activity);
+        let mut activity = self.0.activity.lock();
         *activity = Activity { requests: activity.requests - 1, idle_since: Instant::now() };
     }
 }
@@ -89,7 +90,7 @@ impl Roster {
         let Some(victim) = self.victim(address.ip()) else { return Entry::Refused };
         self.open.retain(|peer| peer.as_ptr() != Arc::as_ptr(&victim));
         victim.evicted.notify_one();
-        let memory = crate::lock(&victim.memory).take();
+        let memory = victim.memory.lock().take();
         Entry::Replaced(self.add(address, memory), victim.address)
     }
 
@@ -110,7 +111,7 @@ impl Roster {
         let mut candidates = Vec::new();
         for peer in open {
             let count = counts[&peer.address.ip()];
-            let activity = *crate::lock(&peer.activity);
+            let activity = *peer.activity.lock();
             let is_busy = activity.requests > 0;
             let may_be_evicted = if is_busy { count > counts[&newcomer] } else { count >= counts[&newcomer] };
             if may_be_evicted {

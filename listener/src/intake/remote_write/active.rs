@@ -10,8 +10,9 @@ use hashbrown::{DefaultHashBuilder, HashMap, HashSet};
 use metlog_formats::Redactor;
 use metlog_formats::prometheus::{Receiver, TOO_MANY_SERIES};
 use metlog_model::time::SECOND;
+use parking_lot::Mutex;
 use std::hash::BuildHasher;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 /// The rejection reason for a series that has the same labels as another series after privacy rules.
@@ -77,7 +78,7 @@ impl ActiveSeries {
     }
 
     fn begin_at<'a>(&'a self, minute: u32, rules: &'a Rules) -> Admission<'a> {
-        let mut known = crate::lock(&self.known);
+        let mut known = self.known.lock();
         if minute > known.minute {
             let Tracked { series, rewritten, .. } = &mut *known;
             series.retain(|_, last| minute - *last <= ACTIVE_MINUTES);
@@ -151,7 +152,7 @@ impl Admission<'_> {
 
     /// Records that the request's metadata is in the journal.
     pub fn commit_metadata(self) {
-        let metadata = &mut crate::lock(&self.active.known).metadata;
+        let metadata = &mut self.active.known.lock().metadata;
         metadata.extend(self.new_metadata.into_iter().take(METADATA_MAX.saturating_sub(metadata.len())));
     }
 }
@@ -164,14 +165,14 @@ impl Receiver for Admission<'_> {
     fn admit_as_of(&mut self, labels: &[(&str, &str)], ends: bool, newest: i64) -> Result<(), &'static str> {
         let id = self.active.hasher.hash_one(labels);
         let stored_as = self.rewritten(labels);
-        self.track(&mut crate::lock(&self.active.known), id, stored_as, ends, newest)
+        self.track(&mut self.active.known.lock(), id, stored_as, ends, newest)
     }
 
     // Privacy rules for tags must see every series' labels, so the cache is not used while there are any.
     fn remember(&mut self, encoded: &[u8], labels: &[(&str, &str)], label_bytes: usize) {
         if !self.rules.has_tag_rules() {
             let parse = || Parsed { id: self.active.hasher.hash_one(labels), label_bytes };
-            crate::lock(&self.active.known).valid.add(encoded, parse);
+            self.active.known.lock().valid.add(encoded, parse);
         }
     }
 
@@ -179,14 +180,14 @@ impl Receiver for Admission<'_> {
         if self.rules.has_tag_rules() {
             return None;
         }
-        let mut known = crate::lock(&self.active.known);
+        let mut known = self.active.known.lock();
         let Parsed { id, label_bytes } = known.valid.find(encoded)?;
         self.track(&mut known, id, None, ends, newest).ok().map(|()| label_bytes)
     }
 
     fn wants_metadata(&mut self, metadata: [&str; 4]) -> bool {
         let id = self.active.hasher.hash_one(metadata);
-        let is_new = !crate::lock(&self.active.known).metadata.contains(&id);
+        let is_new = !self.active.known.lock().metadata.contains(&id);
         if is_new {
             self.new_metadata.push(id);
         }

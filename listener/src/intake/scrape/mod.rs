@@ -13,12 +13,12 @@ pub use names::as_regex;
 use super::remote_write::ActiveSeries;
 use super::submit::Submit;
 use crate::config::ScrapeJob;
-use crate::lock;
 use crate::problems::{Level, Problems};
 use fetch::Fetcher;
 use metlog_runtime::budget::{Budget, Use};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use target::{Findings, Order, Plan, Scraper};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -68,10 +68,10 @@ impl Scrapers {
     }
 
     fn set_jobs(&self, jobs: Vec<ScrapeJob>) {
-        let mut tasks = lock(&self.tasks);
+        let mut tasks = self.tasks.lock();
         let Some(tasks) = tasks.as_mut() else { return };
         while tasks.try_join_next().is_some() {}
-        let mut running = lock(&self.targets.running);
+        let mut running = self.targets.running.lock();
         let mut previous = std::mem::take(&mut *running);
         for fetcher in jobs.into_iter().map(|job| Arc::new(Fetcher::new(job))) {
             for (url, target) in &fetcher.job.targets {
@@ -103,13 +103,13 @@ impl Scrapers {
 
     /// Abandons the scrapes in progress. No staleness markers are written, since the series continue after a restart.
     pub fn stop(&self) {
-        lock(&self.tasks).take();
+        self.tasks.lock().take();
     }
 }
 
 impl Targets {
     fn report(&self, labels: &Labels, findings: Findings) {
-        let mut running = lock(&self.running);
+        let mut running = self.running.lock();
         if let Some(target) = running.get_mut(labels).filter(|target| target.findings != findings) {
             target.findings = findings;
             self.publish(&running);

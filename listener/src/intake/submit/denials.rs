@@ -4,8 +4,8 @@ use crate::clock::wall_seconds;
 use crate::config::submit::{Denied, SubmitConfig};
 use crate::intake::peer::peer_of;
 use axum::extract::Request;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// Each reason is logged at most this often.
@@ -19,7 +19,7 @@ impl Denials {
     /// Checks that a request may post to all loggers, and logs a denial at a limited rate.
     pub fn check(&self, config: &SubmitConfig, request: &Request) -> Result<(), Denied> {
         let Err(denied) = config.allow_any(request.headers(), wall_seconds()) else { return Ok(()) };
-        let mut logged_at = crate::lock(&self.0);
+        let mut logged_at = self.0.lock();
         if logged_at.get(reason(denied)).is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             logged_at.insert(reason(denied), Instant::now());
             let sender = peer_of(request).map(|peer| format!(" from {}", peer.ip())).unwrap_or_default();

@@ -1,8 +1,8 @@
 //! Lets requests wait until their rows are in the warehouse, and not just in the journal, if the configuration asks for
 //! that. The waiting requests share a journal segment, which is sealed early for them.
-use crate::lock;
 use crate::pipeline::Pipeline;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// A store that keeps a request waiting for this long counts as stalled.
@@ -32,7 +32,7 @@ impl Storing {
     /// True if the store is stalled, so further requests should be refused. Their clients would time out, and each
     /// retry would add another copy of the rows.
     pub fn is_stalled(&self) -> bool {
-        let oldest = *lock(&self.oldest);
+        let oldest = *self.oldest.lock();
         oldest.is_some_and(|wait| wait.since.elapsed() >= STALLED_AFTER && !self.is_stored(wait.segment))
     }
 
@@ -61,7 +61,7 @@ impl Storing {
 
     fn record_if_oldest(&self, wait: Wait) {
         let last_stored = self.pipeline.outbox.last_stored();
-        let mut oldest = lock(&self.oldest);
+        let mut oldest = self.oldest.lock();
         if oldest.is_none_or(|oldest| Some(oldest.segment) <= last_stored) {
             *oldest = Some(wait);
         }

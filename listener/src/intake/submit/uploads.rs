@@ -1,8 +1,8 @@
 //! Limits the memory of unfinished request bodies per client address, so that one stalled client cannot take all
 //! memory.
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::Mutex;
 
 /// The bytes of unfinished bodies by client address. An address with no bytes has no entry.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl Uploads {
 impl Upload<'_> {
     /// Sets the body's size. Returns false, and changes nothing, if the address would exceed its limit.
     pub fn resize(&mut self, bytes: usize) -> bool {
-        let mut by_address = crate::lock(&self.uploads.bytes);
+        let mut by_address = self.uploads.bytes.lock();
         let total = by_address.get(&self.address).copied().unwrap_or(0) - self.bytes + bytes;
         if total > self.uploads.address_bytes_max {
             return false;

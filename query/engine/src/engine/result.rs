@@ -12,7 +12,8 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -25,11 +26,11 @@ pub(crate) struct CurrentPlan(Arc<Mutex<Option<Arc<dyn ExecutionPlan>>>>);
 
 impl CurrentPlan {
     pub(crate) fn get(&self) -> Option<Arc<dyn ExecutionPlan>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     pub(super) fn set(&self, plan: Option<Arc<dyn ExecutionPlan>>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = plan;
+        *self.0.lock() = plan;
     }
 }
 

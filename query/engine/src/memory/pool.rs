@@ -6,8 +6,8 @@
 use super::size_text;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool, MemoryReservation};
+use parking_lot::Mutex;
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 /// The name under which window functions reserve their input.
@@ -76,7 +76,7 @@ impl QueryMemory {
 
     /// Lets hash joins and windows have all of the memory, since no plan that spills will replace them.
     pub(crate) fn settle_on_plan(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.is_last_plan = true;
         // The refusal was of an earlier plan, in which a hash join may have taken the memory.
         state.has_refused_loop = false;
@@ -84,7 +84,7 @@ impl QueryMemory {
 
     /// Declares that the plan has groups that each hold a set of values.
     pub(crate) fn expect_sets(&self) {
-        self.state().has_sets = true;
+        self.state.lock().has_sets = true;
     }
 
     /// Waits until an aggregate of such a plan is told to spill. It should not: each set becomes one row, and a batch
@@ -95,16 +95,12 @@ impl QueryMemory {
 
     /// True if a sort or an aggregate has been told to spill.
     pub(crate) fn has_spilled(&self) -> bool {
-        self.state().has_spilled
+        self.state.lock().has_spilled
     }
 
     /// True if a join without an equality could not hold its side.
     pub(crate) fn has_refused_loop(&self) -> bool {
-        self.state().has_refused_loop
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().has_refused_loop
     }
 
     fn allows(&self, state: &State, consumer: Consumer, has: usize, more: usize) -> bool {
@@ -148,18 +144,18 @@ impl MemoryPool for QueryMemory {
     }
 
     fn grow(&self, reservation: &MemoryReservation, additional: usize) {
-        self.state().add(Consumer::of(reservation), additional);
+        self.state.lock().add(Consumer::of(reservation), additional);
     }
 
     fn shrink(&self, reservation: &MemoryReservation, shrink: usize) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.total -= shrink;
         state.held -= if Consumer::of(reservation).yields() { 0 } else { shrink };
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
         let consumer = Consumer::of(reservation);
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if self.allows(&state, consumer, reservation.size(), additional) {
             state.add(consumer, additional);
             return Ok(());
@@ -174,7 +170,7 @@ impl MemoryPool for QueryMemory {
     }
 
     fn reserved(&self) -> usize {
-        self.state().total
+        self.state.lock().total
     }
 
     fn memory_limit(&self) -> MemoryLimit {

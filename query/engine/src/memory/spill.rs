@@ -8,6 +8,7 @@ use bytes::Bytes;
 use datafusion::error::Result;
 use datafusion::execution::{SpillFile, SpillWriter, TempFileFactory};
 use futures::{Stream, stream};
+use parking_lot::Mutex;
 use rustix::fs::{Access, access, statvfs};
 use serde::{Deserialize, Serialize};
 use std::ffi::OsString;
@@ -16,7 +17,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 const BLOCK_BYTES: u64 = 128 << 10;
 
@@ -118,10 +119,6 @@ struct Blocks {
     free: Vec<u64>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl SpillSpace {
     pub(crate) fn new(spill: Spill) -> SpillSpace {
         let space = Space { spill, file: OnceLock::new(), blocks: Mutex::default(), obstacle: OnceLock::new() };
@@ -151,7 +148,7 @@ impl Space {
 
     /// The start of a block that no file has.
     fn take_block(&self) -> io::Result<u64> {
-        let mut blocks = lock(&self.blocks);
+        let mut blocks = self.blocks.lock();
         if let Some(start) = blocks.free.pop() {
             return Ok(start);
         }
@@ -191,7 +188,7 @@ impl Extent {
 impl Part {
     /// The bytes from an offset to the end of its block; `None` at the end of the file.
     fn read(&self, offset: u64) -> io::Result<Option<Bytes>> {
-        let extent = lock(&self.extent);
+        let extent = self.extent.lock();
         let length = (extent.bytes - offset).min(BLOCK_BYTES - offset % BLOCK_BYTES);
         if length == 0 {
             return Ok(None);
@@ -204,7 +201,7 @@ impl Part {
 
 impl Drop for Part {
     fn drop(&mut self) {
-        lock(&self.space.blocks).free.append(&mut lock(&self.extent).blocks);
+        self.space.blocks.lock().free.append(&mut self.extent.lock().blocks);
     }
 }
 
@@ -213,7 +210,7 @@ struct Handle(Arc<Part>);
 
 impl SpillFile for Handle {
     fn size(&self) -> Option<u64> {
-        Some(lock(&self.0.extent).bytes)
+        Some(self.0.extent.lock().bytes)
     }
 
     fn read_stream(&self) -> Result<Pin<Box<dyn Stream<Item = Result<Bytes>> + Send>>> {
@@ -236,7 +233,7 @@ impl SpillFile for Handle {
 impl io::Write for Handle {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let space = &self.0.space;
-        let mut extent = lock(&self.0.extent);
+        let mut extent = self.0.extent.lock();
         if extent.bytes == extent.blocks.len() as u64 * BLOCK_BYTES {
             extent.blocks.push(space.take_block()?);
         }

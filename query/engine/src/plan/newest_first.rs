@@ -34,8 +34,9 @@ use futures::future::try_join_all;
 use futures::{TryStreamExt, stream};
 use metlog_model::table::Table;
 use metlog_model::time::{HOUR, Hour};
+use parking_lot::Mutex;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -255,7 +256,7 @@ pub(crate) struct NewestFirstExec {
 impl NewestFirstExec {
     /// The plans of the windows that have been reached.
     pub(crate) fn plans(&self) -> Vec<Plan> {
-        self.plans.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.plans.lock().clone()
     }
 }
 
@@ -282,7 +283,7 @@ impl Progress {
             };
             let Some(window) = window else { return Ok(None) };
             let plan = self.node.rows.plan(window, rest).await?;
-            self.node.plans.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::clone(&plan));
+            self.node.plans.lock().push(Arc::clone(&plan));
             self.rows = execute_stream(plan, Arc::clone(&self.context))?;
         }
     }

@@ -18,8 +18,9 @@ use datafusion::logical_expr::{
 };
 use metlog_model::table::Table;
 use metlog_model::trace_summary;
+use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// The estimated memory of a node of a plan or an expression, without the value of a literal.
 const NODE_BYTES: usize = 256;
@@ -68,7 +69,7 @@ impl PlanCache {
     }
 
     fn get(&self, template: &LogicalPlan) -> Option<Arc<Entry>> {
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock();
         let place = entries.iter().position(|entry| entry.template == *template)?;
         let entry = entries.remove(place)?;
         entries.push_front(Arc::clone(&entry));
@@ -79,7 +80,7 @@ impl PlanCache {
         if entry.bytes > self.bytes_max {
             return;
         }
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock();
         entries.push_front(Arc::new(entry));
         let mut bytes = 0;
         entries.retain(|entry| {
@@ -217,6 +218,6 @@ fn micros(constant: &Expr) -> Option<i64> {
 #[cfg(test)]
 impl PlanCache {
     pub(crate) fn count(&self) -> usize {
-        self.entries.lock().unwrap().len()
+        self.entries.lock().len()
     }
 }

@@ -1,8 +1,8 @@
 //! Notices the second execution of a plan node whose first one has used up its work, and which would return fewer rows.
 use datafusion::common::internal_err;
 use datafusion::error::Result;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 
 /// The partitions of a node that have been executed.
 #[derive(Debug, Default)]
@@ -14,7 +14,7 @@ impl Started {
     /// # Errors
     /// If it has been executed before.
     pub(crate) fn enter(&self, partition: usize) -> Result<()> {
-        match self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(partition) {
+        match self.0.lock().insert(partition) {
             true => Ok(()),
             false => internal_err!("partition {partition} of a scan was executed twice"),
         }

@@ -25,8 +25,9 @@ use metlog_model::time::Hour;
 use metlog_model::trace_index;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore};
+use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
@@ -77,7 +78,7 @@ impl Warehouse {
         if !missing.is_empty() && Box::pin(self.resolve_from_recent_listing(table, &missing)).await.is_none() {
             self.resolve_or_skip(table, &missing).await?;
         }
-        let seen = self.seen();
+        let seen = self.seen.lock();
         // Listings of earlier queries may be from before rows were moved to their hours.
         let mut epochs = seen.values().filter_map(|listing| listing.epoch.filter(|epoch| epoch.table == table));
         if epochs.next().is_some_and(|first| epochs.any(|other| other != first)) {
@@ -144,7 +145,12 @@ impl Warehouse {
 
     /// What the catalog knows about the rows of a listed object, if its hour is busy.
     pub(crate) fn contents(&self, object: &Object) -> Option<Contents> {
-        self.seen().get(&Of::Partition(object.path.table, object.path.partition))?.contents.get(&object.path).copied()
+        self.seen
+            .lock()
+            .get(&Of::Partition(object.path.table, object.path.partition))?
+            .contents
+            .get(&object.path)
+            .copied()
     }
 
     /// A lost object fails a strict query, and makes any other partial.
@@ -307,8 +313,8 @@ impl Warehouse {
     /// Makes the next call of [`Warehouse::files`] list this directory again, and that of
     /// [`Warehouse::index_demands`] ask the store.
     pub(crate) fn forget_files(&self, directory: &str) {
-        self.seen().remove(&Of::Files(self.path(directory)));
-        self.seen().remove(&Of::IndexDemands);
+        self.seen.lock().remove(&Of::Files(self.path(directory)));
+        self.seen.lock().remove(&Of::IndexDemands);
         self.store.shared.listings.clear();
     }
 
@@ -344,18 +350,14 @@ impl Warehouse {
         }
     }
 
-    fn seen(&self) -> MutexGuard<'_, HashMap<Of, Arc<Listing>>> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The first listing that the query sees is the one that it keeps.
     fn see(&self, of: Of, listing: Arc<Listing>) -> Arc<Listing> {
-        Arc::clone(self.seen().entry(of).or_insert(listing))
+        Arc::clone(self.seen.lock().entry(of).or_insert(listing))
     }
 
     /// A listing of this query, or one of an earlier query that is still fresh.
     fn known(&self, of: &Of) -> Option<Arc<Listing>> {
-        let seen = self.seen().get(of).cloned();
+        let seen = self.seen.lock().get(of).cloned();
         let fresh = || self.store.shared.listings.fresh(of, &self.progress, Instant::now());
         seen.or_else(|| Some(self.see(of.clone(), fresh()?)))
     }
@@ -433,7 +435,7 @@ impl Warehouse {
     }
 
     fn substitute(&self, objects: &mut Vec<Object>) -> Vec<Substitute> {
-        let seen = self.seen();
+        let seen = self.seen.lock();
         substitute_daily(objects, |object| {
             let parts = &seen.get(&Of::Partition(object.path.table, object.path.partition))?.daily;
             parts.iter().find(|it| it.daily_for(object).is_some_and(|it| self.gaps().sides.allows(&it.meta.location)))

@@ -64,12 +64,12 @@ impl FakeStore {
 
     /// The most reads that were in flight at once since the last call.
     pub(super) fn most_in_flight(&self) -> usize {
-        std::mem::take(&mut self.in_flight.lock().unwrap().1)
+        std::mem::take(&mut self.in_flight.lock().1)
     }
 
     /// The listings and the number of reads since the last call.
     pub(super) fn requests(&self) -> (Vec<String>, usize) {
-        (std::mem::take(&mut self.listed.lock().unwrap()), std::mem::take(&mut self.reads.lock().unwrap()))
+        (std::mem::take(&mut self.listed.lock()), std::mem::take(&mut self.reads.lock()))
     }
 }
 
@@ -111,15 +111,15 @@ impl ObjectStore for FakeStore {
         self.inner.put_multipart_opts(path, options).await
     }
     async fn get_opts(&self, path: &Path, options: GetOptions) -> StoreResult<GetResult> {
-        *self.reads.lock().unwrap() += 1;
-        let exception = self.reading_of.lock().unwrap().get(path.as_ref()).copied();
-        let behavior = exception.unwrap_or(*self.reading.lock().unwrap());
+        *self.reads.lock() += 1;
+        let exception = self.reading_of.lock().get(path.as_ref()).copied();
+        let behavior = exception.unwrap_or(*self.reading.lock());
         {
-            let mut in_flight = self.in_flight.lock().unwrap();
+            let mut in_flight = self.in_flight.lock();
             *in_flight = (in_flight.0 + 1, in_flight.1.max(in_flight.0 + 1));
         }
         let told = tell(behavior).await;
-        self.in_flight.lock().unwrap().0 -= 1;
+        self.in_flight.lock().0 -= 1;
         told?;
         self.inner.get_opts(path, options).await
     }
@@ -128,17 +128,17 @@ impl ObjectStore for FakeStore {
     }
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, StoreResult<ObjectMeta>> {
         let name = prefix.map(ToString::to_string).unwrap_or_default();
-        let behavior = *self.listing.lock().unwrap();
+        let behavior = *self.listing.lock();
         let objects = self.inner.list(prefix);
         let all = self.inner.list(prefix).try_collect::<Vec<_>>().now_or_never().unwrap().unwrap();
         let pages = all.len().div_ceil(PAGE).max(1);
-        self.listed.lock().unwrap().extend(std::iter::repeat_n(name, pages));
+        self.listed.lock().extend(std::iter::repeat_n(name, pages));
         let objects = async move { tell(behavior).await.map(|()| objects) };
         futures::stream::once(objects).try_flatten().boxed()
     }
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> StoreResult<ListResult> {
-        self.listed.lock().unwrap().push(prefix.map(ToString::to_string).unwrap_or_default());
-        let behavior = *self.listing.lock().unwrap();
+        self.listed.lock().push(prefix.map(ToString::to_string).unwrap_or_default());
+        let behavior = *self.listing.lock();
         tell(behavior).await?;
         self.inner.list_with_delimiter(prefix).await
     }

@@ -230,7 +230,7 @@ async fn memory_and_sql_agree_on_missing_values() {
     };
     let batch = metrics_rows([&window]).unwrap();
     let hot = FakeHot::new(1, Vec::new());
-    hot.metrics.lock().unwrap().push(batch.clone());
+    hot.metrics.lock().push(batch.clone());
     let engine = engine(&Arc::new(InMemory::new()), Some(hot));
     for (text, expected) in [
         ("count=2", "c"),

@@ -36,10 +36,11 @@ use metlog_test_libraries::random_cases;
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
+use parking_lot::Mutex;
 use parquet::arrow::ArrowWriter;
 use parquet::file::properties::WriterProperties;
 use serde_json::Value;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// 2026-03-04T05:00:00Z.
@@ -114,7 +115,7 @@ impl ColdSegment for FakeCold {
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> std::io::Result<usize> {
         if offset == 0 {
-            *self.reads.lock().unwrap() += 1;
+            *self.reads.lock() += 1;
         }
         let rest = &self.bytes[offset as usize..];
         let read = rest.len().min(buffer.len());
@@ -165,14 +166,14 @@ impl FakeHot {
 impl Hot for FakeHot {
     fn rows(&self) -> BoxFuture<'_, Result<HotRows, ArrowError>> {
         async move {
-            *self.calls.lock().unwrap() += 1;
+            *self.calls.lock() += 1;
             let mut batches = TableMap::default();
-            batches[Table::Messages] = self.messages.lock().unwrap().clone();
-            batches[Table::Metrics] = self.metrics.lock().unwrap().clone();
-            let cold = self.cold.lock().unwrap().iter().map(|cold| Arc::new(cold.clone()) as _).collect();
-            let first_segment = *self.first_segment.lock().unwrap();
+            batches[Table::Messages] = self.messages.lock().clone();
+            batches[Table::Metrics] = self.metrics.lock().clone();
+            let cold = self.cold.lock().iter().map(|cold| Arc::new(cold.clone()) as _).collect();
+            let first_segment = *self.first_segment.lock();
             let rows = HotRows { listener: "a".into(), first_segment, batches, cold };
-            let after = self.after.lock().unwrap().take();
+            let after = self.after.lock().take();
             if let Some(after) = after {
                 after.await;
             }

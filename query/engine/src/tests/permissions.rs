@@ -48,7 +48,7 @@ async fn two_services() -> Engine {
     put(&*store, &key(Table::Messages, HOUR, "a", 1), &stored).await;
     let hot = FakeHot::new(3, vec![of_loggers(&[("browserid", SECRET), ("sync", "hot")])]);
     let cold = FakeCold::of(&[(Table::Messages, of_loggers(&[("sync.b", SECRET), ("sync", "cold")]))]);
-    hot.cold.lock().unwrap().push(cold);
+    hot.cold.lock().push(cold);
     let names: [(&str, &[(&str, &str)]); 6] = [
         ("sync.requests", &[]),
         ("sync", &[]),
@@ -57,7 +57,7 @@ async fn two_services() -> Engine {
         ("a", &[("host", "x"), ("service", "sync")]),
         ("b.hunter2", &[("other", "sync")]),
     ];
-    hot.metrics.lock().unwrap().push(series(&names));
+    hot.metrics.lock().push(series(&names));
     engine(&store, Some(hot))
 }
 

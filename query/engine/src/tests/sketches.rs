@@ -46,10 +46,7 @@ async fn percentiles_over_hours_are_those_of_all_values() {
     put(&*store, &key(Table::Metrics, HOUR, "a", 1), &timers(HOUR, &[("t", Some(sketch(slow.clone())))])).await;
     let parts: Vec<_> = fast.chunks(7).map(|chunk| ("t", Some(sketch(chunk.iter().copied())))).collect();
     let hot = FakeHot::new(2, Vec::new());
-    hot.metrics
-        .lock()
-        .unwrap()
-        .extend([timers(HOUR, &parts), timers(HOUR, &[("t", None), ("other", Some(sketch([5.0])))])]);
+    hot.metrics.lock().extend([timers(HOUR, &parts), timers(HOUR, &[("t", None), ("other", Some(sketch([5.0])))])]);
     let engine = engine(&store, Some(hot));
     let mut all = [fast, slow].concat();
     all.sort_by(f64::total_cmp);
@@ -68,7 +65,7 @@ async fn sketches_in_different_units_merge_once_they_are_scaled() {
     let seconds = sketch((501..=1_000).map(|n| f64::from(n) / 1e3));
     let rows = [("ms", Some(sketch((1..=500).map(f64::from)))), ("s", Some(seconds)), ("By", Some(sketch([1e9])))];
     let hot = FakeHot::new(0, Vec::new());
-    hot.metrics.lock().unwrap().extend([timers(HOUR, &rows), timers(HOUR, &[("us", None), ("ns", Some(sketch([])))])]);
+    hot.metrics.lock().extend([timers(HOUR, &rows), timers(HOUR, &[("us", None), ("ns", Some(sketch([])))])]);
     let engine = engine(&Arc::new(InMemory::new()), Some(hot));
     for (q, exact, error) in [("0", 1.0, 0.0), ("0.25", 250.0, 0.0101), ("0.75", 750.0, 0.0203), ("1", 1e3, 0.0)] {
         let sql =
@@ -84,7 +81,7 @@ async fn sketches_in_different_units_merge_once_they_are_scaled() {
 #[tokio::test]
 async fn nothing_has_no_percentile() {
     let hot = FakeHot::new(0, Vec::new());
-    hot.metrics.lock().unwrap().push(timers(HOUR, &[("t", None), ("e", Some(sketch([])))]));
+    hot.metrics.lock().push(timers(HOUR, &[("t", None), ("e", Some(sketch([])))]));
     let engine = engine(&Arc::new(InMemory::new()), Some(hot));
     for filter in ["name = 't'", "name = 'e'", "false"] {
         let sql = format!("select sketch_quantile(sketch_merge(sketch), 0.5) as p from metrics where {filter}");
@@ -105,7 +102,7 @@ async fn nothing_has_no_percentile() {
 async fn sketches_of_different_accuracy_are_not_mixed() {
     let coarse = DDSketch::new(Accuracy::new(0.1, 2048, 1e-9)).to_java_bytes();
     let hot = FakeHot::new(0, Vec::new());
-    hot.metrics.lock().unwrap().push(timers(HOUR, &[("t", Some(sketch([1.0]))), ("t", Some(coarse))]));
+    hot.metrics.lock().push(timers(HOUR, &[("t", Some(sketch([1.0]))), ("t", Some(coarse))]));
     let engine = engine(&Arc::new(InMemory::new()), Some(hot));
     let error = ask(&engine, "select sketch_merge(sketch) from metrics").await.unwrap_err();
     assert!(error.message.contains("different accuracy"), "{error}");

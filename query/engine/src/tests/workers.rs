@@ -26,7 +26,7 @@ fn worker() {
         let folder = store["folder"].as_str().ok_or("no folder")?;
         let local = LocalFileSystem::new_with_prefix(folder).map_err(|error| error.to_string())?;
         let stuck = FakeStore::new(Arc::new(InMemory::new()));
-        *stuck.listing.lock().unwrap() = Behavior::Stuck;
+        *stuck.listing.lock() = Behavior::Stuck;
         let store = if store["is_stuck"] == true { stuck as Arc<dyn ObjectStore> } else { Arc::new(local) };
         Ok(Opened { store, prefix: Path::default() })
     };
@@ -154,7 +154,7 @@ async fn stored_hot_and_cold_rows_come_over_the_channel() {
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
     let hot = FakeHot::new(2, vec![messages(HOUR, &many), no_rows(Table::Messages), messages(HOUR, &["hot"])]);
     let segment = FakeCold::of(&[(Table::Messages, messages(HOUR, &["cold"]))]);
-    hot.cold.lock().unwrap().push(segment.clone());
+    hot.cold.lock().push(segment.clone());
     // One at a time: a query that comes before the last one's worker is back would start another.
     let query = Config { concurrency: 1, store_wait: Duration::from_secs(30), ..Config::default() };
     let server = Server::new(config(query), folder, Some(hot.clone()));
@@ -165,7 +165,7 @@ async fn stored_hot_and_cold_rows_come_over_the_channel() {
     server.check(few, json!([row("cold"), row("hot"), row("stored")])).await;
     let both = "select (select count(distinct payload) from messages) as a, (select count(*) from metrics) as b";
     server.check(both, json!([{"a": 20_003, "b": 0}])).await;
-    assert_eq!((*hot.calls.lock().unwrap(), *segment.reads.lock().unwrap()), (3, 3), "once a query");
+    assert_eq!((*hot.calls.lock(), *segment.reads.lock()), (3, 3), "once a query");
     server.check("select hostname, lost from senders", json!([{"hostname": "h1", "lost": 3}])).await;
     let text = server.pool.metrics_text();
     assert!(
@@ -195,7 +195,7 @@ async fn memory_beyond_its_limit_ends_only_the_query() {
 /// Waits until this many queries have asked for hot rows, which shows that their workers run them.
 async fn running(hot: &FakeHot, queries: usize) {
     let started = std::time::Instant::now();
-    while *hot.calls.lock().unwrap() < queries {
+    while *hot.calls.lock() < queries {
         assert!(started.elapsed() < Duration::from_secs(60), "{queries} queries did not start");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -209,7 +209,7 @@ async fn what_never_pauses_ends_with_its_time() {
     let time_max = Duration::from_secs(30);
     let server = Server::stuck(config(Config { time_max, concurrency: 2, ..Config::default() }), hot.clone());
     server.check("select 1 as n", json!([{"n": 1}])).await;
-    *hot.calls.lock().unwrap() = 0;
+    *hot.calls.lock() = 0;
     let all = futures::future::join_all((0..4).map(|_| server.error("select count(*) from messages")));
     // The clock skips to the deadline, since a short limit would also apply to the queries that must succeed.
     let skip = async {
@@ -245,7 +245,7 @@ async fn a_query_ends_when_nobody_waits_for_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_panic_is_an_error_of_one_question() {
     let hot = FakeHot::new(0, Vec::new());
-    *hot.after.lock().unwrap() = Some(Box::pin(async { panic!("on purpose") }));
+    *hot.after.lock() = Some(Box::pin(async { panic!("on purpose") }));
     let server = Server::new(PoolConfig::default(), tempfile::tempdir().unwrap(), Some(hot));
     assert_eq!(server.ask("select * from messages").await.0, StatusCode::SERVICE_UNAVAILABLE);
     server.check("select * from messages", json!([])).await;

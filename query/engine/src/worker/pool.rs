@@ -17,11 +17,12 @@ use crate::scan::store::cache::ObjectCache;
 use crate::trace::find::KnownCalls;
 use metlog_runtime::budget::{Budget, Reservation, Use};
 use metlog_runtime::exposition::Exposition;
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -162,13 +163,13 @@ impl Pool {
 
     /// Replaces [`Launch::store`], as for new credentials. Running queries finish, and later ones get new workers.
     pub fn replace_store(&self, store: Value) {
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        *self.store.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(store);
+        let mut idle = self.idle.lock();
+        *self.store.lock() = Arc::new(store);
         idle.clear();
     }
 
     fn store(&self) -> Arc<Value> {
-        Arc::clone(&self.store.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.store.lock())
     }
 
     /// Its limits.
@@ -267,7 +268,7 @@ impl Pool {
 
     /// An idle worker, or a new one.
     async fn worker(&self, template: Template) -> Result<Worker, Error> {
-        let idle = || match &self.idle.lock().unwrap_or_else(PoisonError::into_inner)[..] {
+        let idle = || match &self.idle.lock()[..] {
             [] => Idle::None,
             workers if workers.iter().any(|worker| worker.recent.contains(template)) => Idle::Knowing,
             _ => Idle::Other,
@@ -284,7 +285,7 @@ impl Pool {
     /// If memory is short, spare workers go first. One query may always run, so that senders cannot stop all SQL.
     fn try_memory(&self, bytes: u64) -> Option<Reservation> {
         let budget = &self.config.budget;
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         let bytes_max = budget.bytes_max() - budget.bytes_max() / INTAKE_FRACTION;
         let has_room = || budget.committed().saturating_add(bytes) <= bytes_max;
         if !has_room() {
@@ -298,7 +299,7 @@ impl Pool {
     }
 
     fn pop(&self, template: Template) -> Option<Worker> {
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         match idle.iter().rposition(|worker| worker.recent.contains(template)) {
             Some(at) => Some(idle.remove(at)),
             None => idle.pop(),
@@ -308,7 +309,7 @@ impl Pool {
     /// Returns a worker to the pool once its query has left nothing behind.
     pub(crate) fn give_back(&self, mut worker: Worker) {
         worker.idle_since = Instant::now();
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         if !Arc::ptr_eq(&worker.store, &self.store()) {
             return;
         }
@@ -322,7 +323,7 @@ impl Pool {
     pub(crate) fn keep_one_ready(self: &Arc<Pool>) {
         let pool = Arc::clone(self);
         tokio::spawn(async move {
-            if !pool.idle.lock().unwrap_or_else(PoisonError::into_inner).is_empty() {
+            if !pool.idle.lock().is_empty() {
                 return;
             }
             match pool.start().await {
@@ -379,7 +380,7 @@ async fn stop_idle_workers(pool: std::sync::Weak<Pool>) {
     loop {
         tokio::time::sleep(IDLE_CHECK_INTERVAL).await;
         let Some(pool) = pool.upgrade() else { return };
-        let mut idle = pool.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = pool.idle.lock();
         idle.retain(|worker| !worker.has_ended());
         // The first ones are the least recently used.
         while idle.len() > 1 && idle[0].idle_since.elapsed() > IDLE_TIME_MAX {

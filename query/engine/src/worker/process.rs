@@ -7,11 +7,12 @@ use crate::error::{Error, ErrorKind};
 use crate::memory::size_text;
 use metlog_runtime::budget::Reservation;
 use nix::sys::signal::Signal;
+use parking_lot::Mutex;
 use std::io::{self, Read};
 use std::os::fd::OwnedFd;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::BufReader;
 use tokio::net::UnixStream;
@@ -51,7 +52,7 @@ pub(crate) struct Worker {
 impl Drop for Worker {
     fn drop(&mut self) {
         // It may already have exited.
-        let _ = self.child.lock().unwrap_or_else(PoisonError::into_inner).kill();
+        let _ = self.child.lock().kill();
     }
 }
 
@@ -76,7 +77,7 @@ impl Worker {
         std::thread::Builder::new().name("query-worker".into()).spawn(move || watch_over(command, started, &ended))?;
         let child = is_started.await.map_err(|_| io::Error::other("a worker's thread exited"))??;
         let channel = BufReader::new(UnixStream::from_std(ours)?);
-        let process = child.lock().unwrap_or_else(PoisonError::into_inner).id();
+        let process = child.lock().id();
         Ok(Worker {
             channel,
             process,
@@ -115,7 +116,7 @@ impl Worker {
 
     /// Kills it and logs its final output, after a query hit a bug.
     pub(crate) async fn end_broken(mut self) {
-        let _ = self.child.lock().unwrap_or_else(PoisonError::into_inner).kill();
+        let _ = self.child.lock().kill();
         let words = self.wait().await.words;
         tracing::error!(words, "a query failed unexpectedly");
     }
@@ -181,10 +182,10 @@ fn watch_over(
     let child = Arc::new(Mutex::new(child));
     if started.send(Ok(Arc::clone(&child))).is_err() {
         // Nobody is waiting for it any more.
-        let _ = child.lock().unwrap_or_else(PoisonError::into_inner).kill();
+        let _ = child.lock().kill();
     }
     let words = stderr.map(last_words).unwrap_or_default();
-    let status = child.lock().unwrap_or_else(PoisonError::into_inner).wait().ok();
+    let status = child.lock().wait().ok();
     ended.send_replace(Some(End { status, words }));
 }
 

@@ -15,10 +15,11 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use metlog_model::hot::Decoder;
 use metlog_model::table::Table;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{mpsc, oneshot};
 
 /// A waiter for a reply's payload or error.
@@ -46,7 +47,7 @@ impl Channel {
 
     /// Passes a reply to its waiter.
     pub(crate) fn settle(&self, frame: Frame) {
-        let waiting = self.requests.lock().unwrap_or_else(PoisonError::into_inner).remove(&frame.id);
+        let waiting = self.requests.lock().remove(&frame.id);
         let Some(waiting) = waiting else { return };
         let reply = match frame.kind {
             FrameKind::Reply => Ok(frame.payload),
@@ -63,7 +64,7 @@ impl Channel {
     async fn exchange(&self, request: Frame) -> Result<Vec<u8>, ArrowError> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let (sender, reply) = oneshot::channel();
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner).insert(id, sender);
+        self.requests.lock().insert(id, sender);
         self.send(Frame { id, ..request }).await?;
         let gone = |_| ArrowError::from(io::Error::from(io::ErrorKind::BrokenPipe));
         reply.await.map_err(gone)?

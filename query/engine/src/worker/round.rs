@@ -4,8 +4,9 @@ use super::pool::Pool;
 use super::shared_view::SharedView;
 use crate::error::Error;
 use crate::output::{Batches, MaybePartial};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Peers keep a view's rows in memory, so it gets no more queries after the default interval of rules.
@@ -52,6 +53,6 @@ impl Round {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

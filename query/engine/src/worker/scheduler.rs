@@ -2,9 +2,10 @@
 //! permit to the next one. Stalled queries are also limited, in number and memory; the one that has waited longest is
 //! evicted.
 use metlog_runtime::budget::Reservation;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
@@ -67,7 +68,7 @@ impl Permit {
         if let Some(held) = &mut self.held {
             held.shrink(bytes);
         }
-        let mut stalled = self.scheduler.stalled.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stalled = self.scheduler.stalled.lock();
         stalled.push_back(Stalled { id: self.id, bytes, evicted: Arc::clone(&self.evicted) });
         let is_over = |stalled: &VecDeque<Stalled>| {
             let bytes: u64 = stalled.iter().map(|stalled| stalled.bytes).sum();
@@ -84,7 +85,7 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let mut stalled = self.scheduler.stalled.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stalled = self.scheduler.stalled.lock();
         stalled.retain(|stalled| stalled.id != self.id);
     }
 }

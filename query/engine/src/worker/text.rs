@@ -10,8 +10,9 @@ use crate::output::{Format, Writer, batch_bytes};
 use crate::scan::store::Gaps;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
+use parking_lot::Mutex;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// A result up to this size is complete before its first byte is sent.
 pub(crate) const HEAD_BYTES_MAX: usize = 4 << 20;
@@ -87,13 +88,13 @@ struct Buffer(Arc<Mutex<Vec<u8>>>);
 
 impl Buffer {
     fn take(&self) -> Vec<u8> {
-        std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.0.lock())
     }
 }
 
 impl io::Write for Buffer {
     fn write(&mut self, more: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(more);
+        self.0.lock().extend_from_slice(more);
         Ok(more.len())
     }
 

@@ -21,10 +21,11 @@ use metlog_model::table::{Table, TableMap, metrics_rows};
 use metlog_model::window::{Metric, MetricData, Window};
 use object_store::memory::InMemory;
 use object_store::path::Path;
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 
 /// A listener with these windows.
 struct Windows(RecordBatch);
@@ -81,11 +82,11 @@ impl Fixture {
     }
 
     async fn result(&self, sql: String) -> Result<Vec<RecordBatch>, Error> {
-        if let Some(batches) = self.results.lock().unwrap().get(&sql) {
+        if let Some(batches) = self.results.lock().get(&sql) {
             return Ok(batches.clone());
         }
         let batches = self.engine.query(&sql).await?.collect().await?;
-        self.results.lock().unwrap().insert(sql, batches.clone());
+        self.results.lock().insert(sql, batches.clone());
         Ok(batches)
     }
 }

@@ -27,9 +27,10 @@ use metlog_sink::parquet::Parquet;
 use metlog_sink::{Batch, Sink};
 use metlog_store::{Store, open_store};
 use object_store::ObjectStoreExt;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -117,7 +118,7 @@ struct Fake {
 
 impl Fake {
     fn journal(&self) -> MutexGuard<'_, Journal> {
-        self.journal.lock().unwrap()
+        self.journal.lock()
     }
 
     fn accept_at(&self, time: i64, payload: &str) {

@@ -110,7 +110,7 @@ impl Spy {
 
     /// The rows and columns that the only peer has sent since the last call.
     pub(super) fn transferred(&self) -> (usize, usize) {
-        let sent = std::mem::take(&mut *self.sent.lock().unwrap());
+        let sent = std::mem::take(&mut *self.sent.lock());
         let batches = arrow_flight::utils::flight_data_to_batches(&sent).unwrap_or_default();
         (batches.iter().map(RecordBatch::num_rows).sum(), batches.first().map_or(0, RecordBatch::num_columns))
     }
@@ -141,7 +141,7 @@ impl PeerRows for SpyRows {
     fn read_portion(&self, selection: Selection, portion: Portion) -> BoxStream<'static, Result<Piece, ArrowError>> {
         let sent = Arc::clone(&self.1.sent);
         let pieces = self.0.read_portion(selection, portion);
-        pieces.inspect(move |piece| sent.lock().unwrap().extend(piece.as_ref().unwrap().data.clone())).boxed()
+        pieces.inspect(move |piece| sent.lock().extend(piece.as_ref().unwrap().data.clone())).boxed()
     }
 }
 

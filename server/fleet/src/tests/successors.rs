@@ -38,7 +38,7 @@ fn successor(socket: TcpListener, message: &'static str) -> Calls {
         let authorization = request.headers()["authorization"].to_str().unwrap().to_owned();
         let body = axum::body::to_bytes(request.into_body(), 1 << 20).await.unwrap();
         let ticket = &body[body.windows(2).position(|pair| pair == b"{\"").unwrap()..];
-        seen.lock().unwrap().push((authorization, ticket.to_vec()));
+        seen.lock().push((authorization, ticket.to_vec()));
         Status::unauthenticated(message).into_http::<tonic::body::Body>().map(Body::new)
     };
     serve(socket, Router::new().fallback(record));
@@ -65,7 +65,7 @@ async fn announce(warehouse: &Warehouse, address: SocketAddr, is_current: bool) 
 }
 
 fn has_token(calls: &Calls) -> bool {
-    let calls = calls.lock().unwrap();
+    let calls = calls.lock();
     assert!(!calls.is_empty());
     calls.iter().any(|(authorization, _)| authorization.contains(SECRET))
 }
@@ -85,7 +85,7 @@ async fn what_a_successor_receives_opens_no_listener() {
     let calls = successor(socket, OTHER_TOKEN);
     refusal(&warehouse, own()).await;
     assert!(!has_token(&calls));
-    let (signature, ticket) = calls.lock().unwrap()[0].clone();
+    let (signature, ticket) = calls.lock()[0].clone();
 
     // The same name again, in another process.
     warehouse.start(Warehouse::fake("a", &["a1"]), Options { config: own(), ..Options::default() }).await;
@@ -101,7 +101,7 @@ async fn what_a_successor_receives_opens_no_listener() {
     alive["address"] = address.to_string().into();
     warehouse.announce("a", alive).await;
     refusal(&warehouse, own()).await;
-    let (signature, ticket) = calls.lock().unwrap().pop().unwrap();
+    let (signature, ticket) = calls.lock().pop().unwrap();
     assert!(call(target, &signature, ticket).await.unwrap_err().contains("another fleet.token"));
 }
 
@@ -142,7 +142,7 @@ async fn successor_of_such_a_listener_gets_no_token() {
     assert!(!has_token(&calls));
 
     // A server that starts when the listener is gone must not send the token either.
-    calls.lock().unwrap().clear();
+    calls.lock().clear();
     complete(&warehouse.server(Config { gone_after: Duration::ZERO, ..own() }), ALL).await;
     assert!(!has_token(&calls));
 

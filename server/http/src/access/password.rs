@@ -1,9 +1,10 @@
 //! Password hashing with argon2id, limited to the resources that intake can spare.
 use argon2::password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, SaltString};
 use argon2::{Algorithm, Argon2, Params, Version};
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 use tokio::sync::Semaphore;
 
 /// Maximum concurrent password checks: each takes 19 MiB and one CPU.
@@ -129,11 +130,11 @@ impl Passwords {
     }
 
     fn is_known(&self, digest: &[u8; 32]) -> bool {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).contains_key(digest)
+        self.known.lock().contains_key(digest)
     }
 
     fn remember(&self, digest: [u8; 32]) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         if known.len() >= KNOWN_MAX {
             known.clear();
         }
@@ -153,11 +154,11 @@ mod tests {
         check_hash(&hash).unwrap();
         assert_eq!(passwords.compare("ann", Some(&hash), "horse").await, PasswordCheck::Wrong);
         assert_eq!(passwords.compare("ann", Some(&hash), "horse:battery").await, PasswordCheck::Right);
-        assert_eq!(passwords.known.lock().unwrap().len(), 1);
+        assert_eq!(passwords.known.lock().len(), 1);
         assert_eq!(passwords.compare("ann", Some(&hash), "horse:battery").await, PasswordCheck::Right);
         assert_eq!(passwords.compare("nobody", None, "nobody's").await, PasswordCheck::Wrong);
         assert_eq!(passwords.compare("ann", Some(&hash), &"x".repeat(2_000)).await, PasswordCheck::Wrong);
-        assert_eq!(passwords.known.lock().unwrap().len(), 1, "what is wrong is not remembered");
+        assert_eq!(passwords.known.lock().len(), 1, "what is wrong is not remembered");
     }
 
     /// Guarantees: a client that tries many passwords has to wait, and the queue is bounded.

@@ -1,8 +1,8 @@
 //! Sessions that only this process knows: Flight SQL's, and logins that cannot be shared.
 use metlog_read::Permissions;
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Maximum concurrent sessions; beyond this, the one that expires first is evicted.
@@ -23,7 +23,7 @@ impl Sessions {
     /// Starts a session and returns its cookie value.
     pub fn start(&self, permissions: Permissions, now: Instant, time: Duration) -> String {
         let id = hex::encode(rand::random::<[u8; 32]>());
-        let mut sessions = self.lock();
+        let mut sessions = self.sessions.lock();
         sessions.retain(|_, session| session.until > now);
         if sessions.len() >= SESSIONS_MAX {
             let first = sessions.iter().min_by_key(|(_, session)| session.until).map(|(key, _)| *key);
@@ -35,23 +35,21 @@ impl Sessions {
 
     /// The permissions of the session's user.
     pub fn permissions(&self, id: &str, now: Instant) -> Option<Permissions> {
-        let sessions = self.lock();
+        let sessions = self.sessions.lock();
         let session = sessions.get(&key(id))?;
         (session.until > now).then(|| session.permissions.clone())
     }
 
     /// Ends the session.
     pub fn end(&self, id: &str) {
-        self.lock().remove(&key(id));
+        self.sessions.lock().remove(&key(id));
     }
 
     /// Gives each session the permissions that `next` returns for its present ones, and ends it if there are none.
     pub fn update(&self, next: impl Fn(&Permissions) -> Option<Permissions>) {
-        self.lock().retain(|_, session| next(&session.permissions).map(|next| session.permissions = next).is_some());
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<[u8; 32], Session>> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sessions
+            .lock()
+            .retain(|_, session| next(&session.permissions).map(|next| session.permissions = next).is_some());
     }
 }
 
@@ -88,7 +86,7 @@ mod tests {
         for second in 0..SESSIONS_MAX {
             sessions.start(Permissions::admin("ann"), now + Duration::from_micros(1 + second as u64), MINUTE);
         }
-        assert_eq!(sessions.lock().len(), SESSIONS_MAX);
+        assert_eq!(sessions.sessions.lock().len(), SESSIONS_MAX);
         assert!(sessions.permissions(&first, now).is_none());
     }
 }

@@ -11,9 +11,9 @@ use metlog_read::Permissions;
 use metlog_store::Store;
 use object_store::path::Path;
 use object_store::{ObjectStoreExt, PutPayload};
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -99,7 +99,7 @@ impl SharedSessions {
             tracing::warn!(?user, "the login holds only on this server: cannot write to {DIRECTORY}/ in the warehouse");
             return None;
         }
-        self.lock().sessions.insert(session, Status::Open);
+        self.known.lock().sessions.insert(session, Status::Open);
         // If this fails, the next login makes up for it.
         self.runtime.spawn(delete_expired(self.store.clone()));
         Some(cookie)
@@ -108,7 +108,7 @@ impl SharedSessions {
     /// Learns from the store whether another server has started or ended this session.
     pub async fn refresh(&self, cookie: &str, policy: &Policy) {
         let Some(session) = Session::from_cookie(cookie, policy) else { return };
-        let has_failed = self.lock().store_failed_at.is_some_and(|at| at.elapsed() < RETRY_WAIT);
+        let has_failed = self.known.lock().store_failed_at.is_some_and(|at| at.elapsed() < RETRY_WAIT);
         if has_failed && self.status(&session).is_some() {
             return;
         }
@@ -117,12 +117,12 @@ impl SharedSessions {
             Ok(Ok(_)) if self.status(&session).is_some() => (),
             Ok(Ok(_)) => {
                 self.forget_expired();
-                self.lock().sessions.entry(session).or_insert(Status::Open);
+                self.known.lock().sessions.entry(session).or_insert(Status::Open);
             }
             Ok(Err(object_store::Error::NotFound { .. })) => {
-                self.lock().sessions.remove(&session);
+                self.known.lock().sessions.remove(&session);
             }
-            _ => self.lock().store_failed_at = Some(Instant::now()),
+            _ => self.known.lock().store_failed_at = Some(Instant::now()),
         }
     }
 
@@ -135,7 +135,7 @@ impl SharedSessions {
     /// Ends a session here at once, and on the other servers as soon as the store allows.
     pub async fn end(&self, cookie: &str, policy: &Policy) {
         let Some(session) = Session::from_cookie(cookie, policy) else { return };
-        let before = self.lock().sessions.insert(session.clone(), Status::Ended);
+        let before = self.known.lock().sessions.insert(session.clone(), Status::Ended);
         if before != Some(Status::Ended) && timeout(STORE_WAIT, self.delete(&session)).await.is_err() {
             tracing::warn!(user = ?session.user, "the logout reaches other servers once the warehouse can be written");
         }
@@ -143,7 +143,7 @@ impl SharedSessions {
 
     /// Ends the sessions of passwords that are gone, so that they do not return if that change is undone.
     pub fn end_revoked(&self, before: &Policy, next: &Policy) {
-        for (session, status) in &mut self.lock().sessions {
+        for (session, status) in &mut self.known.lock().sessions {
             if *status == Status::Open && before.password(&session.user) != next.password(&session.user) {
                 *status = Status::Ended;
                 self.delete(session);
@@ -169,17 +169,13 @@ impl SharedSessions {
     /// Returns how many sessions are left.
     fn forget_expired(&self) -> usize {
         let now = now();
-        let mut known = self.lock();
+        let mut known = self.known.lock();
         known.sessions.retain(|session, _| session.until > now);
         known.sessions.len()
     }
 
     fn status(&self, session: &Session) -> Option<Status> {
-        self.lock().sessions.get(session).copied()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock().sessions.get(session).copied()
     }
 }
 

@@ -161,7 +161,8 @@ mod tests {
     use arrow::array::{ArrayRef, TimestampMicrosecondArray};
     use futures::FutureExt;
     use metlog_model::time::DAY;
-    use std::sync::{Arc, Mutex};
+    use parking_lot::Mutex;
+    use std::sync::Arc;
 
     const BUCKET: Micros = 10 * MINUTE;
 
@@ -175,7 +176,7 @@ mod tests {
 
     impl Windows {
         fn answer(&self, column: &str, times: Vec<Micros>) -> Rows<'_> {
-            let first = *self.first.lock().unwrap();
+            let first = *self.first.lock();
             let times = TimestampMicrosecondArray::from_iter_values(times.into_iter().filter(|at| *at >= first));
             let batch = RecordBatch::try_from_iter([(column, Arc::new(times) as ArrayRef)]).unwrap();
             Box::pin(async move { Ok(vec![batch]) })
@@ -186,7 +187,7 @@ mod tests {
             let batches = rows.now_or_never().unwrap().unwrap();
             let mut times = Vec::from_iter(batches.iter().flat_map(|it| times_in(it, column).unwrap()).copied());
             times.sort_unstable();
-            (times, std::mem::take(&mut *self.hours_read.lock().unwrap()))
+            (times, std::mem::take(&mut *self.hours_read.lock()))
         }
 
         fn buckets(&self, warehouse: &dyn Warehouse, times: &[Range<Micros>]) -> (Vec<Micros>, Micros) {
@@ -199,14 +200,14 @@ mod tests {
             let bounds = Vec::from_iter(sql.split([' ', '(', ')']).filter_map(|word| word.parse::<Micros>().ok()));
             let mut buckets = Vec::new();
             for time in bounds.chunks(2) {
-                *self.hours_read.lock().unwrap() += (time[1] - time[0]) / HOUR;
+                *self.hours_read.lock() += (time[1] - time[0]) / HOUR;
                 buckets.extend((time[0]..time[1]).step_by(BUCKET as usize).map(|end| end - BUCKET));
             }
             self.answer("at", buckets)
         }
 
         fn promql(&self, _: String, first: Micros, last: Micros) -> Rows<'_> {
-            *self.hours_read.lock().unwrap() += (last + MINUTE - first) / HOUR;
+            *self.hours_read.lock() += (last + MINUTE - first) / HOUR;
             self.answer("time", (first..=last).step_by(MINUTE as usize).collect())
         }
 
@@ -262,7 +263,7 @@ mod tests {
         let day = DAY..DAY + HOUR;
         let count = |first| windows.buckets(&Kept::new(&windows, first), std::slice::from_ref(&day)).0.len();
         assert_eq!(count(9), 0);
-        *windows.first.lock().unwrap() = 0;
+        *windows.first.lock() = 0;
         assert_eq!([count(9), count(8)], [0, 6]);
     }
 }

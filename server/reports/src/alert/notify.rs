@@ -1,7 +1,7 @@
 //! Sends each receiver the notifications that are due, and test notifications.
 use super::pacing::Pacing;
 use super::receiver::{DEFAULT_RECEIVER, Outcome, Receiver, ReceiverStatus};
-use super::runner::{Alerts, lock};
+use super::runner::Alerts;
 use super::shared::{Notification, NotificationLog, Turn};
 use super::state::{Audience, Group};
 use super::urgency::Urgency;
@@ -55,7 +55,7 @@ impl Alerts {
         let receivers = self.receivers();
         let mut errors: Vec<String> = receivers.iter().map(|receiver| receiver.status()).filter_map(named).collect();
         // A server without receivers leaves notifying to the others.
-        for (rule, state) in lock(&self.state).rules.iter().filter(|_| !receivers.is_empty()) {
+        for (rule, state) in self.state.lock().rules.iter().filter(|_| !receivers.is_empty()) {
             errors.extend(
                 state
                     .route
@@ -100,7 +100,7 @@ impl Alerts {
         }
         let receiver = self.receiver(name).ok_or(TestError::NoReceiver)?;
         let error = receiver.post(&Group::test(name, by.user(), now), now).await.err().map(|error| error.to_string());
-        lock(&receiver.status).test = Some((now, error.clone()));
+        receiver.status.lock().test = Some((now, error.clone()));
         error.map_or(Ok(()), |why| Err(TestError::Failed(if by.is_restricted() { HIDDEN.to_owned() } else { why })))
     }
 
@@ -117,7 +117,7 @@ impl Alerts {
 
     /// Drops the resolved alerts that have no receiver.
     pub(super) fn forget_unsendable(&self) {
-        lock(&self.state).forget_resolved(|name| self.receiver(name).is_none());
+        self.state.lock().forget_resolved(|name| self.receiver(name).is_none());
     }
 
     /// Like [`Alerts::tell`], for one receiver and until the end of the round, if `pacing` has begun one.
@@ -126,7 +126,7 @@ impl Alerts {
         let expires = receiver.is_alertmanager();
         let to = Audience { receiver: &receiver.name, repeat, expires };
         self.apply_silences(to, now).await;
-        let ready = pacing.ready(&lock(&self.state), to, now);
+        let ready = pacing.ready(&self.state.lock(), to, now);
         let mut rules = ready.into_iter().peekable();
         while let Some(rule) = rules.next().filter(|_| !pacing.is_paused()) {
             if !self.notify(receiver, pacing, to, &rule, now).await {
@@ -145,7 +145,7 @@ impl Alerts {
                 pacing.failed(&group.rule, &error);
             }
         }
-        lock(&receiver.status).error = pacing.error();
+        receiver.status.lock().error = pacing.error();
         pacing.error().is_none()
     }
 
@@ -161,19 +161,19 @@ impl Alerts {
         let log = self.shared_log().filter(|_| !receiver.is_alertmanager());
         let mut claim = None;
         if let Some(log) = log {
-            let every = lock(&self.rules).iter().find(|it| it.name == rule).map_or(0, |it| it.every);
+            let every = self.rules.lock().iter().find(|it| it.name == rule).map_or(0, |it| it.every);
             let due = Notification { webhook: &receiver.identity, to, rule, every, now };
             let Turn::Notify(claimed) = log.begin(&due, &self.state).await else { return false };
             claim = claimed;
         }
-        let Some(group) = lock(&self.state).prepare(rule, to.receiver) else { return false };
+        let Some(group) = self.state.lock().prepare(rule, to.receiver) else { return false };
         self.save();
         if receiver.is_alertmanager() {
             pacing.repeat_resolutions(group.clone(), now);
         }
         let accepted = Some(post(receiver, pacing, group, to, now).await).filter(|group| !group.alerts.is_empty());
         if let Some(group) = &accepted {
-            lock(&self.state).accepted(group, now);
+            self.state.lock().accepted(group, now);
             self.save();
         }
         if let Some((log, claim)) = log.zip(claim) {

@@ -4,7 +4,7 @@ mod mail;
 mod smtp;
 
 use super::payload::{for_alertmanager, for_pagerduty, for_slack, for_teams, for_webhook};
-use super::runner::{Config, lock};
+use super::runner::Config;
 use super::silence::Silence;
 use super::state::Group;
 use crate::range::Micros;
@@ -14,11 +14,12 @@ use metlog_model::time::{HOUR, SECOND, rfc3339};
 pub use metlog_read::receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind};
 use metlog_runtime::error::with_causes;
 use metlog_store::secret::{redact, register_header, register_url};
+use parking_lot::Mutex;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use reqwest::{RequestBuilder, Response, StatusCode, Url};
 use serde::Serialize;
 use serde_json::{Value, json};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -326,7 +327,7 @@ impl Receiver {
     }
 
     pub(super) fn status(&self) -> ReceiverStatus {
-        lock(&self.status).clone()
+        self.status.lock().clone()
     }
 
     /// True for an Alertmanager, which merges what several servers send, and resolves what is not sent again.

@@ -17,9 +17,10 @@ use futures::future::BoxFuture;
 use metlog_engine::output::MaybePartial;
 use metlog_engine::peers::Peers;
 use metlog_engine::{Permissions, Pool, PoolConfig, Query, memory_within};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -95,10 +96,6 @@ impl std::fmt::Debug for Alerts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Alerts").field("rules", &self.config.rules).finish_non_exhaustive()
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Alerts {
@@ -197,7 +194,7 @@ impl Alerts {
     }
 
     fn start_notifying(self: &Arc<Alerts>) {
-        for receiver in self.receivers().iter().filter(|it| lock(&self.notifying).insert(it.name.clone())) {
+        for receiver in self.receivers().iter().filter(|it| self.notifying.lock().insert(it.name.clone())) {
             tokio::spawn(notify_periodically(Arc::downgrade(self), receiver.name.clone()));
         }
     }
@@ -226,15 +223,15 @@ impl Alerts {
             .map(|tracked| tracked.alert.clone())
             .collect(),
         };
-        let mut all: Vec<Seen> = lock(&self.state).rules.iter().map(seen).collect();
+        let mut all: Vec<Seen> = self.state.lock().rules.iter().map(seen).collect();
         all.sort_by_key(|seen| seen.rule == OUTAGE);
         all
     }
 
     /// Each rule's name and full state, and its definition unless its file is invalid or gone.
     pub fn snapshot(&self) -> Vec<(String, RuleState, Option<Rule>)> {
-        let states = lock(&self.state).rules.clone();
-        let rules = lock(&self.rules);
+        let states = self.state.lock().rules.clone();
+        let rules = self.rules.lock();
         let rule = |name: &str| rules.iter().find(|rule| rule.name == name).cloned();
         states.into_iter().map(|(name, state)| (name.clone(), state.without_copies(), rule(&name))).collect()
     }
@@ -255,8 +252,8 @@ impl Alerts {
 
     /// A failure is only logged: a full disk must not keep an alert about it from being sent.
     pub(super) fn save(&self) {
-        let mut saved = lock(&self.saved);
-        let state = lock(&self.state).clone();
+        let mut saved = self.saved.lock();
+        let state = self.state.lock().clone();
         if state == *saved {
             return;
         }

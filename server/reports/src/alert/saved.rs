@@ -3,9 +3,9 @@ use super::rule::{RULES_MAX, Rule, RuleError, Rules};
 use crate::incidents;
 use crate::saved::{Item, Kind, Library};
 use metlog_engine::Permissions;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// How long another server's change to a remote store may go unnoticed. Each listing is a paid request.
@@ -96,15 +96,11 @@ impl SavedRules {
         &self.library
     }
 
-    fn loaded(&self) -> MutexGuard<'_, Loaded> {
-        self.loaded.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds the saved rules to those from files, which take precedence. `known` are the rules that have a state.
     pub(super) async fn add_to(&self, rules: &mut Rules, known: &[String]) {
         self.refresh().await;
         let files: BTreeSet<String> = rules.names().map(str::to_owned).collect();
-        let Loaded { items, error, grants, .. } = &mut *self.loaded();
+        let Loaded { items, error, grants, .. } = &mut *self.loaded.lock();
         let Some(items) = items else {
             // They may still exist, so their alerts must not resolve.
             let unknown = known.iter().filter(|name| !files.contains(*name));
@@ -126,13 +122,13 @@ impl SavedRules {
 
     async fn refresh(&self) {
         let changes = self.library.changes();
-        let interval = self.loaded().remote_interval();
+        let interval = self.loaded.lock().remote_interval();
         let is_fresh = |(at, seen): (Instant, u64)| seen == changes && at.elapsed() < interval;
-        if self.library.is_remote() && self.loaded().listed.is_some_and(is_fresh) {
+        if self.library.is_remote() && self.loaded.lock().listed.is_some_and(is_fresh) {
             return;
         }
         let listed = self.library.list(Kind::Report).await;
-        let mut loaded = self.loaded();
+        let mut loaded = self.loaded.lock();
         loaded.listed = Some((Instant::now(), changes));
         // Most reports have no threshold, and need not be parsed for every round.
         let may_be_rule = |item: &Item| item.text.as_ref().map_or(true, |text| text.contains("alert"));
@@ -165,17 +161,17 @@ impl SavedRules {
 
     /// True if the rule is a saved one.
     pub(super) fn contains(&self, rule: &str) -> bool {
-        self.loaded().grants.contains_key(rule)
+        self.loaded.lock().grants.contains_key(rule)
     }
 
     /// The permissions that a rule runs with, as of the last [`SavedRules::add_to`]. A file's rule sees everything.
     pub(super) fn permissions(&self, rule: &str) -> Option<Permissions> {
-        self.loaded().grants.get(rule).map_or(Some(Permissions::everything()), |grant| grant.permissions.clone())
+        self.loaded.lock().grants.get(rule).map_or(Some(Permissions::everything()), |grant| grant.permissions.clone())
     }
 
     /// True if the user may read all data that the rule's alerts can show.
     pub(super) fn is_visible(&self, rule: &str, user: &Permissions) -> bool {
-        user.covers(self.loaded().grants.get(rule).and_then(|grant| grant.loggers.as_ref()))
+        user.covers(self.loaded.lock().grants.get(rule).and_then(|grant| grant.loggers.as_ref()))
     }
 }
 
@@ -195,7 +191,7 @@ mod tests {
 
     /// How many rules there are once the last listing is older by this much.
     async fn count_after(saved: &SavedRules, time: Duration) -> usize {
-        if let Some((listed_at, _)) = &mut saved.loaded().listed {
+        if let Some((listed_at, _)) = &mut saved.loaded.lock().listed {
             *listed_at -= time;
         }
         let mut rules = Rules::default();

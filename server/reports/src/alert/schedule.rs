@@ -1,8 +1,9 @@
 //! Which rules are being evaluated, whose turn it is, and how late they are.
 use crate::range::Micros;
 use metlog_runtime::exposition::Exposition;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
@@ -39,23 +40,19 @@ impl Schedule {
         Schedule { started: OnceLock::new(), turn: tokio::sync::Mutex::default(), slots, rules: Mutex::default() }
     }
 
-    fn rules(&self) -> MutexGuard<'_, BTreeMap<String, Timing>> {
-        self.rules.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Forgets the idle rules that are not among these.
     pub fn keep(&self, names: &[&str]) {
-        self.rules().retain(|name, timing| timing.due.is_some() || names.contains(&name.as_str()));
+        self.rules.lock().retain(|name, timing| timing.due.is_some() || names.contains(&name.as_str()));
     }
 
     /// Makes a rule due, after its present evaluation if there is one.
     pub fn request(&self, rule: &str) {
-        self.rules().entry(rule.to_owned()).or_default().is_requested = true;
+        self.rules.lock().entry(rule.to_owned()).or_default().is_requested = true;
     }
 
     /// True if the caller is to evaluate the rule now, and then call [`Schedule::end`].
     pub fn begin(&self, rule: &str, is_due: bool) -> bool {
-        let mut rules = self.rules();
+        let mut rules = self.rules.lock();
         let timing = rules.entry(rule.to_owned()).or_default();
         let begins = timing.due.is_none() && (is_due || timing.is_requested);
         if begins {
@@ -67,18 +64,18 @@ impl Schedule {
 
     /// True between [`Schedule::begin`] and [`Schedule::end`].
     pub fn is_running(&self, rule: &str) -> bool {
-        self.rules().get(rule).is_some_and(|timing| timing.due.is_some())
+        self.rules.lock().get(rule).is_some_and(|timing| timing.due.is_some())
     }
 
     pub fn end(&self, rule: &str) {
-        if let Some(timing) = self.rules().get_mut(rule) {
+        if let Some(timing) = self.rules.lock().get_mut(rule) {
             timing.lateness = timing.due.take().map(|due| due.elapsed()).unwrap_or_default();
         }
     }
 
     /// Counts time that a rule will never examine.
     pub fn skip(&self, rule: &str, time: Micros) {
-        self.rules().entry(rule.to_owned()).or_default().skipped += time;
+        self.rules.lock().entry(rule.to_owned()).or_default().skipped += time;
     }
 
     /// Runs an evaluation when its turn has come. What it lists will serve so many rules.
@@ -95,7 +92,7 @@ impl Schedule {
     }
 
     pub fn metrics_text(&self) -> String {
-        let rules = self.rules();
+        let rules = self.rules.lock();
         let mut page = Exposition::default();
         let mut add = |name: &str, help: &str, value: fn(&Timing) -> f64| {
             page.help(name, help);

@@ -8,7 +8,6 @@
 //! finds that out when it starts, and says so.
 mod handover;
 
-use super::runner::lock;
 use super::state::{Audience, Group, Phase, State};
 use crate::range::Micros;
 use futures::TryStreamExt;
@@ -17,11 +16,12 @@ use metlog_store::checksum::{decode_json, encode_json};
 use metlog_store::{Quirk, REWRITE_PAUSE};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 const DIRECTORY: &str = "alerts";
@@ -116,17 +116,17 @@ impl NotificationLog {
 
     /// Why this server may repeat the notifications of others.
     pub(super) fn error(&self) -> Option<String> {
-        lock(&self.local).error.clone()
+        self.local.lock().error.clone()
     }
 
     /// Tries to keep a record, unless that is known to work.
     pub(super) async fn check(&self, now: Micros) {
-        if now < lock(&self.local).next_check {
+        if now < self.local.lock().next_check {
             return;
         }
         let directory = self.prefix.clone().join(DIRECTORY).join(CHECK);
         let outcome = bounded(self.try_record(&directory)).await;
-        let mut local = lock(&self.local);
+        let mut local = self.local.lock();
         if let (Err(error), None) = (&outcome, &local.error) {
             tracing::warn!(
                 "cannot record notifications in `{DIRECTORY}` of the warehouse, so receivers may be notified twice if \
@@ -153,28 +153,28 @@ impl NotificationLog {
 
     /// Updates the state with what other servers have told the webhook, and decides who tells it the rest.
     pub(super) async fn begin(&self, due: &Notification<'_>, state: &Mutex<State>) -> Turn {
-        if due.now >= lock(&self.local).paused_until {
+        if due.now >= self.local.lock().paused_until {
             let error = match bounded(self.claim(due, state)).await {
                 Ok(claim) => return claim.map_or(Turn::Skip, |claim| Turn::Notify(Some(claim))),
                 Err(error) => error,
             };
             tracing::warn!(%error, rule = due.rule, "other servers may send this notification too");
-            let mut local = lock(&self.local);
+            let mut local = self.local.lock();
             local.next_check = due.now;
             if error.kind() == io::ErrorKind::TimedOut {
                 local.paused_until = due.now + PAUSE;
             }
         }
-        lock(&self.local).unrecorded.insert(due.rule.to_owned(), due.now);
+        self.local.lock().unrecorded.insert(due.rule.to_owned(), due.now);
         Turn::Notify(None)
     }
 
     async fn claim(&self, due: &Notification<'_>, state: &Mutex<State>) -> io::Result<Option<Claim>> {
         let directory = self.prefix.clone().join(DIRECTORY).join(digest(&format!("{} {}", due.webhook, due.rule)));
         let (version, mut record) = self.newest(&directory).await?;
-        let outdated = lock(&self.local).unrecorded.get(due.rule).copied().unwrap_or(Micros::MIN);
+        let outdated = self.local.lock().unrecorded.get(due.rule).copied().unwrap_or(Micros::MIN);
         record.told.retain(|_, (_, at)| *at > outdated.max(due.now - MEMORY));
-        let Some(group) = adopt(&mut lock(state), &record, due) else { return Ok(None) };
+        let Some(group) = adopt(&mut state.lock(), &record, due) else { return Ok(None) };
         let (holder, until) = &record.lease;
         // A lease from a clock that is far ahead must not silence the rule.
         let is_another = !holder.is_empty() && *holder != self.server;

@@ -2,7 +2,7 @@
 //!
 //! They are saved items, so all servers of a warehouse share them. If they cannot be read, the last known ones apply.
 use super::instances::Labels;
-use super::runner::{Alerts, lock};
+use super::runner::Alerts;
 use super::saved::REMOTE_INTERVAL;
 use super::state::{Audience, RuleState};
 use crate::range::Micros;
@@ -120,7 +120,7 @@ impl Alerts {
         let library = self.saved_rules.library();
         let changes = library.changes();
         let is_fresh = {
-            let known = lock(&self.silences);
+            let known = self.silences.lock();
             // A store that has failed must not delay every notification.
             let age = if known.error.is_some() { REMOTE_INTERVAL } else { age };
             library.is_remote() && known.listed.is_some_and(|(at, seen)| seen == changes && at.elapsed() < age)
@@ -130,7 +130,7 @@ impl Alerts {
             let listed = tokio::time::timeout(STORE_TIMEOUT, library.list(Kind::Silence)).await;
             let listed =
                 listed.unwrap_or_else(|_| Err(saved::Error::Read(format!("no response in {STORE_TIMEOUT:?}"))));
-            let mut known = lock(&self.silences);
+            let mut known = self.silences.lock();
             // A listing that began later may have ended sooner.
             if known.listed.is_none_or(|(at, _)| at <= started) {
                 known.listed = Some((started, changes));
@@ -140,16 +140,16 @@ impl Alerts {
                 }
             }
         }
-        let known = lock(&self.silences);
-        lock(&self.state).silence(|rule, state, labels| known.all.iter().any(|it| it.covers(rule, state, labels, now)));
+        let known = self.silences.lock();
+        self.state.lock().silence(|rule, state, labels| known.all.iter().any(|it| it.covers(rule, state, labels, now)));
     }
 
     /// Marks the silenced alerts. The store is read only while alerts fire, and again before any is sent.
     pub(super) async fn apply_silences(&self, to: Audience<'_>, now: Micros) {
-        let is_firing = lock(&self.state).is_firing(to.receiver);
+        let is_firing = self.state.lock().is_firing(to.receiver);
         if is_firing {
             self.read_silences(REMOTE_INTERVAL, now).await;
-            let is_due = !lock(&self.state).due(to, now).is_empty();
+            let is_due = !self.state.lock().due(to, now).is_empty();
             if is_due {
                 self.read_silences(Duration::ZERO, now).await;
             }
@@ -161,7 +161,7 @@ impl Alerts {
     pub async fn silences_for(&self, user: &Permissions, now: Micros) -> (Vec<SavedSilence>, Option<String>) {
         self.read_silences(Duration::from_secs(1), now).await;
         let (mut all, error) = {
-            let known = lock(&self.silences);
+            let known = self.silences.lock();
             (known.all.clone(), known.error.clone())
         };
         let visible = self.snapshot_for(user);

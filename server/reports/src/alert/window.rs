@@ -130,7 +130,8 @@ mod tests {
     use super::*;
     use metlog_engine::{Config, Engine};
     use object_store::memory::InMemory;
-    use std::sync::{Arc, Mutex};
+    use parking_lot::Mutex;
+    use std::sync::Arc;
 
     const COUNTS: &str = "select time_bucket(:bucket, timestamp) as time, count(*) as n from messages \
                           where timestamp >= :from and timestamp < :to group by 1";
@@ -144,11 +145,11 @@ mod tests {
         let run = |query: Prepared| async {
             let sql = query.filled.sql;
             let result = engine.query(&sql).await;
-            *last.lock().unwrap() = sql;
+            *last.lock() = sql;
             result.map(|result| vec![RecordBatch::new_empty(result.schema())])
         };
         rule.rows(1_210_000_000, run).await.unwrap();
-        let sql = last.into_inner().unwrap();
+        let sql = last.into_inner();
         sql.split('\'').skip(1).step_by(2).collect::<Vec<_>>().join(", ").replace("1970-01-01T00:", "")
     }
 

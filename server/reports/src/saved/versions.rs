@@ -9,10 +9,11 @@ use metlog_runtime::error::with_causes;
 use metlog_store::files;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The content of a version that deletes its item.
@@ -63,10 +64,6 @@ impl Versions {
         self.prefix.clone().join("saved").join(kind.plural())
     }
 
-    fn cache(&self) -> MutexGuard<'_, Cache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Other files in the directory are ignored.
     async fn list(&self, kind: Kind) -> Result<Listing, Error> {
         let root = self.root(kind);
@@ -82,7 +79,7 @@ impl Versions {
                 listing.entry(name.to_owned()).or_default().insert(version, object);
             }
         }
-        self.cache().retain(|(of, name), _| *of != kind || listing.contains_key(name));
+        self.cache.lock().retain(|(of, name), _| *of != kind || listing.contains_key(name));
         Ok(listing)
     }
 
@@ -123,7 +120,7 @@ impl Versions {
 
     async fn read(&self, kind: Kind, name: String, version: u64, object: ObjectMeta) -> Option<Item> {
         let key = (kind, name);
-        if let Some((_, item)) = self.cache().get(&key).filter(|(cached, _)| *cached == object) {
+        if let Some((_, item)) = self.cache.lock().get(&key).filter(|(cached, _)| *cached == object) {
             return item.clone();
         }
         let saved_at = object.last_modified.timestamp_micros();
@@ -138,7 +135,7 @@ impl Versions {
         };
         let found = (file != DELETED)
             .then(|| Origin::split(&file).map_or_else(damaged, |(origin, text)| item((origin, Ok(text)))));
-        self.cache().insert(key, (object, found.clone()));
+        self.cache.lock().insert(key, (object, found.clone()));
         found
     }
 

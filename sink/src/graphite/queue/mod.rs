@@ -23,11 +23,12 @@ use super::sender::Sender;
 use super::totals::{MakePoints, Totals};
 use crate::{Receipt, SinkError, in_background};
 use label::Times;
+use parking_lot::Mutex;
 use spool::{GIVEN_UP, Spool, Summary, given_up};
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -83,7 +84,7 @@ impl Queue {
         let spool = self.spool.clone();
         let summary = self.summary.clone();
         in_background(move || {
-            let mut spool = spool.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut spool = spool.lock();
             let result = work(&mut spool);
             summary.send_replace(spool.summary());
             Ok(result)

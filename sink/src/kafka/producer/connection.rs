@@ -8,6 +8,7 @@ use super::records::Record;
 use crate::SinkError;
 use crate::kafka::Config;
 use crate::probe::PROBE_TIMEOUT;
+use parking_lot::Mutex;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext, ConsumerGroupMetadata};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
@@ -15,7 +16,7 @@ use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseProducer, BaseRecord, DeliveryResult, Producer, ProducerContext};
 use rdkafka::{ClientContext, Offset, TopicPartitionList};
 use std::collections::HashMap;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -38,7 +39,7 @@ struct Events {
 
 impl Events {
     fn replace_cause(&self, cause: Option<String>) -> Option<String> {
-        std::mem::replace(&mut self.cause.lock().unwrap_or_else(PoisonError::into_inner), cause)
+        std::mem::replace(&mut self.cause.lock(), cause)
     }
 }
 

@@ -9,8 +9,9 @@ use object_store::{
     CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMode,
     PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
 };
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -65,16 +66,16 @@ impl Faulty {
     }
 
     pub fn fail(&self, request: Request, fault: Fault) {
-        self.faults.lock().unwrap().insert(request, fault);
+        self.faults.lock().insert(request, fault);
     }
 
     pub fn repair(&self) {
-        self.faults.lock().unwrap().clear();
+        self.faults.lock().clear();
     }
 
     /// How many requests of a kind there were since the last call for that kind.
     pub fn take_count(&self, request: Request) -> usize {
-        self.log.lock().unwrap().extract_if(.., |logged| *logged == request).count()
+        self.log.lock().extract_if(.., |logged| *logged == request).count()
     }
 
     /// The keys below a directory of the warehouse.
@@ -84,16 +85,16 @@ impl Faulty {
     }
 
     async fn admit(&self, request: Request) -> Result<()> {
-        self.log.lock().unwrap().push(request);
+        self.log.lock().push(request);
         if self.latency_max > 0 {
             let random = {
-                let mut state = self.random.lock().unwrap();
+                let mut state = self.random.lock();
                 *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
                 *state >> 33
             };
             tokio::time::sleep(Duration::from_millis(random % self.latency_max)).await;
         }
-        let fault = self.faults.lock().unwrap().get(&request).copied();
+        let fault = self.faults.lock().get(&request).copied();
         match fault {
             None => Ok(()),
             Some(Fault::Denied) => Err(Error::PermissionDenied { path: String::new(), source: "denied".into() }),

@@ -12,8 +12,9 @@ use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use object_store::ObjectMeta;
 use object_store::path::Path;
+use parking_lot::Mutex;
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The cached manifests have at most this many bytes as JSON, and the cached parts this many.
 const MANIFEST_BYTES_MAX: u64 = 32 << 20;
@@ -97,26 +98,22 @@ impl Default for ManifestCache {
 // The lock for large manifests guards no data that a panic could leave half changed.
 impl std::panic::RefUnwindSafe for ManifestCache {}
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl ManifestCache {
     /// The whole manifest that a listing names.
     pub async fn load(&self, storage: &Storage, listed: Option<(u64, &ObjectMeta)>) -> Result<Arc<Manifest>> {
         let Some((_, meta)) = listed else { return Ok(Arc::default()) };
         let key = FileVersion::from(meta);
-        if let Some(manifest) = lock(&self.manifests).get(&key) {
+        if let Some(manifest) = self.manifests.lock().get(&key) {
             return Ok(manifest);
         }
         let _turn = if meta.size >= LARGE_BYTES_MIN { Some(self.reading_large.lock().await) } else { None };
         // Whoever had the turn before may have read it.
-        if let Some(manifest) = lock(&self.manifests).get(&key) {
+        if let Some(manifest) = self.manifests.lock().get(&key) {
             return Ok(manifest);
         }
-        lock(&self.manifests).make_room(meta.size);
+        self.manifests.lock().make_room(meta.size);
         let manifest = Arc::new(load(storage, listed).await?);
-        lock(&self.manifests).insert(key, Arc::clone(&manifest), meta.size);
+        self.manifests.lock().insert(key, Arc::clone(&manifest), meta.size);
         Ok(manifest)
     }
 
@@ -138,7 +135,7 @@ impl ManifestCache {
     ) -> Result<OpenDay> {
         let listed_split = versions.split(day, version);
         let key = FileVersion::from(listed_split.map_or(meta, |(_, split)| split));
-        if let Some(open) = lock(&self.days).get(&key).filter(|open| open.manifest.as_ref() == Some(meta)) {
+        if let Some(open) = self.days.lock().get(&key).filter(|open| open.manifest.as_ref() == Some(meta)) {
             return Ok(open);
         }
         let root = match listed_split {
@@ -155,7 +152,7 @@ impl ManifestCache {
         let losses: u64 = day.hours().map(|hour| outline.head.hour(hour).losses.count()).sum();
         let bytes = OUTLINE_BYTES + NAME_BYTES * (outline.last_segments.len() as u64 + losses);
         let open = OpenDay { outline: Arc::new(outline), manifest: Some(meta.clone()), split };
-        lock(&self.days).insert(key, open.clone(), bytes);
+        self.days.lock().insert(key, open.clone(), bytes);
         Ok(open)
     }
 
@@ -191,14 +188,14 @@ impl ManifestCache {
         let mut missing = Vec::new();
         for hour in hours {
             let part = split.part(*hour, detail);
-            let state = lock(&self.parts).get(&part.checksum);
+            let state = self.parts.lock().get(&part.checksum);
             missing.extend(state.is_none().then_some(part));
             cached.push(state);
         }
         let Some(states) = split.read(storage, &missing).await? else { return Ok(None) };
         let mut fetched = missing.iter().zip(states).map(|(part, state)| {
             let state = Arc::new(state);
-            lock(&self.parts).insert(
+            self.parts.lock().insert(
                 part.checksum,
                 Arc::clone(&state),
                 part.plain_bytes + size_of::<HourState>() as u64,

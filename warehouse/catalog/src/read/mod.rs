@@ -30,9 +30,10 @@ use metlog_model::time::Hour;
 use metlog_runtime::boxed;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Up to this many hours of a day are listed without first checking which exist.
@@ -72,12 +73,12 @@ impl Catalog {
 
     /// Reports that an object could not be found. For a while, readers then check that copies exist.
     pub fn invalidate(&self) {
-        *self.invalidated_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.invalidated_at.lock() = Some(Instant::now());
     }
 
     /// True for a while after [`Catalog::invalidate`].
     pub fn is_distrustful(&self) -> bool {
-        let invalidated_at = *self.invalidated_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let invalidated_at = *self.invalidated_at.lock();
         invalidated_at.is_some_and(|at| at.elapsed() < DISTRUST_TIME)
     }
 
@@ -96,7 +97,7 @@ impl Catalog {
     }
 
     async fn view(&self, storage: Storage, table: Table, hot: Option<Hot>, now: i64) -> Result<TableView> {
-        let epochs = || self.epochs.lock().unwrap_or_else(PoisonError::into_inner);
+        let epochs = || self.epochs.lock();
         let mut known_epoch = epochs()[table];
         for _ in 0..ATTEMPTS_MAX {
             let late = catalog::late_markers(&storage, table).await?.into_keys().collect();

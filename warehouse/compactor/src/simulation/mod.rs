@@ -15,11 +15,12 @@ use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use metlog_catalog::Catalog;
 use metlog_model::time::{HOUR, SECOND};
+use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use rows::{DEBUG, FIRST_HOUR, Tiny};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 use store::{Client, World};
@@ -325,7 +326,7 @@ fn readers_see_each_row_once_whatever_fails() {
             let model = simulate(seed, None);
             assert_eq!(model.violations, [""; 0], "seed {seed}");
             for (event, count) in model.events {
-                *events.lock().unwrap().entry(event).or_default() += count;
+                *events.lock().entry(event).or_default() += count;
             }
         }
     };
@@ -333,7 +334,7 @@ fn readers_see_each_row_once_whatever_fails() {
 
     // Only a long run has every kind of run, and so every event.
     if seeds >= SEEDS {
-        let events = events.into_inner().unwrap();
+        let events = events.into_inner();
         for event in
             ["merged", "replaced", "expired", "erased", "kills", "queries of merged objects", "exported files deleted"]
         {

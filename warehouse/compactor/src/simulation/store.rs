@@ -14,13 +14,14 @@ use object_store::{
     CopyOptions, Error, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
     PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
+use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::task::Poll;
 
 /// A listing that takes longer than this many µs times out.
@@ -194,7 +195,7 @@ impl Client {
     }
 
     pub(super) fn world(&self) -> MutexGuard<'_, World> {
-        self.world.lock().unwrap()
+        self.world.lock()
     }
 
     /// A client that lists the catalog only once.
@@ -213,7 +214,7 @@ impl Client {
 
     async fn list_all(&self, prefix: String) -> Result<Vec<ObjectMeta>> {
         let cache = self.first_catalog.as_ref().filter(|_| prefix == "catalog/messages/");
-        if let Some(cached) = cache.and_then(|cache| cache.lock().unwrap().clone()) {
+        if let Some(cached) = cache.and_then(|cache| cache.lock().clone()) {
             return Ok(cached);
         }
         let mut listed = Vec::<ObjectMeta>::new();
@@ -229,7 +230,7 @@ impl Client {
                 Ok(listed.len() - before == world.page_size)
             });
             if !page.await? {
-                cache.inspect(|cache| *cache.lock().unwrap() = Some(listed.clone()));
+                cache.inspect(|cache| *cache.lock() = Some(listed.clone()));
                 return Ok(listed);
             }
         }

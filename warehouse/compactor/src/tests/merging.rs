@@ -8,8 +8,8 @@ use metlog_model::object_path::ObjectPath;
 use metlog_model::time::HOUR;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, PutOptions, PutPayload};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 /// Records the prefixes that are listed, and ignores the conditions of writes.
@@ -47,7 +47,7 @@ impl ObjectStore for Careless {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Stored<ObjectMeta>> {
-        self.1.lock().unwrap().push(prefix.unwrap().to_string());
+        self.1.lock().push(prefix.unwrap().to_string());
         self.0.list(prefix)
     }
 
@@ -129,7 +129,7 @@ async fn sealed_hours_are_not_listed_until_a_late_object_is_announced() {
             let store = Arc::new(Careless(Arc::clone(&warehouse.store.objects), Mutex::default()));
             let view = warehouse.catalog.table(store.clone(), Table::Messages, None, warehouse.now()).await.unwrap();
             view.objects(&[hour]).await.unwrap();
-            store.1.lock().unwrap().iter().any(|prefix| prefix.contains("hour="))
+            store.1.lock().iter().any(|prefix| prefix.contains("hour="))
         };
         assert!(!is_listed().await);
         warehouse.store(3, "app", &["late"]).await;

@@ -13,8 +13,9 @@ use object_store::{
     CopyOptions, Error, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
     ObjectStoreExt, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
 };
+use parking_lot::RwLock;
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The most keys that S3 takes in one bulk delete, and the number of such deletes at a time.
@@ -56,11 +57,11 @@ impl Remote {
     /// Makes all later requests as `other` does. Those in progress, uploads included, keep their credentials.
     pub fn replace(&self, other: &Remote) {
         let client = other.client();
-        *self.client.write().unwrap_or_else(PoisonError::into_inner) = client;
+        *self.client.write() = client;
     }
 
     fn client(&self) -> Arc<dyn ObjectStore> {
-        Arc::clone(&self.client.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.client.read())
     }
 }
 

@@ -8,9 +8,10 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::{DELIMITER, Path};
 use object_store::{ListResult, ObjectMeta, ObjectStore, Result};
+use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
 use std::future::ready;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -47,7 +48,7 @@ impl Offsets {
         directory: Path,
         offset: Path,
     ) -> Result<Listing> {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&directory).copied();
+        let known = self.0.lock().get(&directory).copied();
         let verdict = match known {
             Some(Verdict::Trusted) => Verdict::Trusted,
             Some(Verdict::Distrusted { until }) if Instant::now() < until => Verdict::Distrusted { until },
@@ -57,7 +58,7 @@ impl Offsets {
                     return Ok(stream::iter(sample).map(Ok).boxed());
                 }
                 let verdict = probe(&*client, &directory, sample).await;
-                self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(directory.clone(), verdict);
+                self.0.lock().insert(directory.clone(), verdict);
                 verdict
             }
         };

@@ -5,8 +5,9 @@ use axum::extract::Request;
 use axum::http::{Method, StatusCode};
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::{Error, ObjectStoreExt};
+use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 type Responder = fn(&Request) -> (StatusCode, String);
@@ -16,7 +17,7 @@ async fn serve(respond: Responder) -> (String, Arc<Mutex<Vec<String>>>) {
     let requests = Arc::new(Mutex::new(Vec::new()));
     let seen = Arc::clone(&requests);
     let handle = move |request: Request| {
-        seen.lock().unwrap().push(format!("{} {}", request.method(), request.uri().path()));
+        seen.lock().push(format!("{} {}", request.method(), request.uri().path()));
         std::future::ready(respond(&request))
     };
     let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -94,13 +95,13 @@ async fn store_without_bulk_delete_gets_single_deletes() {
         let paths = ["dt=1/a&b", "missing"].map(|key| store.path(key));
         let deleted = store.objects.delete_stream(stream::iter(paths.clone()).map(Ok).boxed());
         assert_eq!(deleted.try_collect::<Vec<_>>().await.unwrap(), paths);
-        let mut sent: Vec<_> = requests.lock().unwrap().drain(..).filter(|line| line.starts_with("DELETE")).collect();
+        let mut sent: Vec<_> = requests.lock().drain(..).filter(|line| line.starts_with("DELETE")).collect();
         sent.sort();
         let sent = percent_encoding::percent_decode_str(&sent.join(", ")).decode_utf8_lossy().into_owned();
         assert_eq!(sent, "DELETE /logs/dt=1/a&b, DELETE /logs/missing");
         let error = store.objects.delete(&store.path("locked")).await.unwrap_err().to_string();
         assert!(error.contains("it is locked"), "{error}");
-        assert_eq!(std::mem::take(&mut *requests.lock().unwrap()), ["DELETE /logs/locked"], "bulk is not tried again");
+        assert_eq!(std::mem::take(&mut *requests.lock()), ["DELETE /logs/locked"], "bulk is not tried again");
     }
 }
 
@@ -152,7 +153,7 @@ async fn listing_from_an_offset_has_the_later_keys_whatever_the_store_makes_of_o
         let (server, requests) = serve(respond).await;
         let [store, _] = s3_and_azure(&server);
         for offset in ["t/dt=0/hour=00", "t/dt=1/hour=10", "t/dt=2/hour=03", "t/dt=0/hour=23/3", "t/dt=1/hour=18"] {
-            requests.lock().unwrap().clear();
+            requests.lock().clear();
             let listing = store.objects.list_with_offset(Some(&"t".into()), &offset.into());
             let mut listed: Vec<String> = listing.map_ok(|it| it.location.into()).try_collect().await.unwrap();
             listed.sort();
@@ -162,7 +163,7 @@ async fn listing_from_an_offset_has_the_later_keys_whatever_the_store_makes_of_o
                 "{name} {offset}"
             );
         }
-        assert_eq!(requests.lock().unwrap().len() == 1, is_trusted, "{name}");
+        assert_eq!(requests.lock().len() == 1, is_trusted, "{name}");
     }
 }
 
@@ -173,7 +174,7 @@ async fn retries_end_in_time_for_the_caller_to_get_the_stores_error() {
     let error = crate::timeout(Duration::from_secs(3), store.objects.get(&store.path("a"))).await.unwrap().unwrap_err();
     assert!(error.to_string().contains("SlowDown"), "{error}");
     assert_eq!(ErrorClass::from(&error), ErrorClass::Failing);
-    assert!(requests.lock().unwrap().len() > 3);
+    assert!(requests.lock().len() > 3);
 }
 
 #[tokio::test]

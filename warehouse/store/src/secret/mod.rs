@@ -11,7 +11,7 @@ mod values;
 pub use shapes::without_credentials;
 pub(crate) use values::Secrets;
 
-use std::sync::{PoisonError, RwLock};
+use parking_lot::RwLock;
 
 /// What is shown in the place of a credential.
 const MASK: &str = "***";
@@ -19,7 +19,7 @@ const MASK: &str = "***";
 static REGISTERED: RwLock<Secrets> = RwLock::new(Secrets::new());
 
 fn with_registry(add: impl FnOnce(&mut Secrets)) {
-    add(&mut REGISTERED.write().unwrap_or_else(PoisonError::into_inner));
+    add(&mut REGISTERED.write());
 }
 
 /// Registers a password, key or token.
@@ -44,5 +44,5 @@ pub fn register_url(url: &str) {
 
 /// The text without credentials.
 pub fn redact(text: &str) -> String {
-    shapes::mask(&REGISTERED.read().unwrap_or_else(PoisonError::into_inner).mask(text))
+    shapes::mask(&REGISTERED.read().mask(text))
 }

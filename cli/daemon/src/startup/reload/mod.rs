@@ -18,8 +18,9 @@ use metlog_http::certificate::Validity;
 use metlog_http::reload::{NotReloaded, Pending, Reload, Reloaded};
 use metlog_listener::Tls;
 use metlog_store::secret::redact;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -80,10 +81,6 @@ struct Running {
     parts: Vec<Part>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Reloader {
     /// From now on SIGHUP does not end a process that has a file, but waits for [`Reloader::start`], as
     /// `metlog reload` does. Needs a runtime.
@@ -114,13 +111,13 @@ impl Reloader {
 
     /// Adds a part, which prepares its change if it has one. Changes are applied in this order.
     pub fn add(&self, part: impl Fn(&Change<'_>) -> Result<Option<Apply>, Failure> + Send + 'static) {
-        lock(&self.running).parts.push(Box::new(part));
+        self.running.lock().parts.push(Box::new(part));
     }
 
     /// Begins to follow signals and `metlog reload`, once all parts are added. Needs a runtime.
     pub fn start(self: &Arc<Reloader>) {
-        let Some(mut hang_ups) = lock(&self.hang_ups).take() else { return };
-        if let Some(sockets) = lock(&self.sockets).take() {
+        let Some(mut hang_ups) = self.hang_ups.lock().take() else { return };
+        if let Some(sockets) = self.sockets.lock().take() {
             sockets.serve(Arc::clone(self) as Arc<dyn Reload>);
         }
         tokio::spawn(Arc::clone(self).log_expiries());
@@ -136,7 +133,7 @@ impl Reloader {
 
     async fn log_expiries(self: Arc<Reloader>) {
         let mut logged = Vec::new();
-        while !lock(&self.certificates).is_empty() {
+        while !self.certificates.lock().is_empty() {
             let notices: Vec<_> = self.certificates().iter().filter_map(|it| it.problem().or(it.warning())).collect();
             notices.iter().filter(|notice| !logged.contains(*notice)).for_each(|notice| tracing::warn!("{notice}"));
             logged = notices;
@@ -186,9 +183,9 @@ impl Reloader {
 
 impl Reload for Reloader {
     fn reload(&self) -> Result<Reloaded, NotReloaded> {
-        let mut running = lock(&self.running);
+        let mut running = self.running.lock();
         let outcome = self.apply(&mut running).map_err(|failure| NotReloaded(redact(&failure.to_string())));
-        let mut pending = lock(&self.pending);
+        let mut pending = self.pending.lock();
         match &outcome {
             Ok(reloaded) => {
                 *pending = Pending { problems: Vec::new(), warning: restart_text(reloaded) };
@@ -205,11 +202,11 @@ impl Reload for Reloader {
     }
 
     fn pending(&self) -> Pending {
-        lock(&self.pending).clone()
+        self.pending.lock().clone()
     }
 
     fn certificates(&self) -> Vec<Validity> {
-        lock(&self.certificates).iter().filter_map(|(table, tls)| Validity::new(table, tls)).collect()
+        self.certificates.lock().iter().filter_map(|(table, tls)| Validity::new(table, tls)).collect()
     }
 }
 

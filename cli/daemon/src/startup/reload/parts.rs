@@ -1,17 +1,18 @@
 //! How a listener and a certificate take a new configuration.
-use super::{Apply, Change, Reloader, live, lock};
+use super::{Apply, Change, Reloader, live};
 use crate::config::Config;
 use crate::failure::Failure;
 use metlog_http::access::TlsFiles;
 use metlog_listener::{Listener, Tls};
 use metlog_sink::forward::Token;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 /// Reads a certificate again at every reload, since its files can change while the configuration does not. `table` is the
 /// section that names them, and `files` finds them in a configuration.
 pub fn certificate(reloader: &Reloader, table: &'static str, tls: Option<Tls>, files: fn(&Config) -> Option<TlsFiles>) {
     let Some(tls) = tls else { return };
-    lock(&reloader.certificates).push((table, tls.clone()));
+    reloader.certificates.lock().push((table, tls.clone()));
     reloader.add(move |change| {
         let is_deferred = ["certificate", "key"].iter().any(|key| change.defers(&format!("{table}.{key}")));
         let Some(TlsFiles { certificate, key }) = files(change.config).filter(|_| !is_deferred) else {
@@ -57,14 +58,14 @@ fn follow_rules(reloader: &Reloader, listener: Listener) {
         }
         let mut config = change.config.listener.clone();
         if !has_keys {
-            config.keys.clone_from(&lock(&keys_in_force));
+            config.keys.clone_from(&keys_in_force.lock());
         }
         let options = change.config.intake.clone();
         let listener = listener.clone();
         let keys_in_force = Arc::clone(&keys_in_force);
         Ok(Some(Box::new(move || {
             listener.replace_rules(&config, &options);
-            *lock(&keys_in_force) = config.keys;
+            *keys_in_force.lock() = config.keys;
         })))
     });
 }

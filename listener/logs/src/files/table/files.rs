@@ -2,8 +2,8 @@
 use crate::files::Follower;
 use crate::parse::{Parser, Plan, Seen, Tally};
 use metlog_model::time::SECOND;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// This many of the newest files are kept open, so that a rotation during a query cannot remove them.
 const OPEN_FILES: usize = 64;
@@ -81,7 +81,7 @@ impl Files {
     }
 
     pub fn lock(&self) -> MutexGuard<'_, ScanState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// The entries, sorted by modification time.

@@ -6,9 +6,10 @@ use arrow_flight::sql::{Any, Command};
 use arrow_flight::{Action, CancelFlightInfoRequest, CancelFlightInfoResult, CancelStatus, FlightInfo};
 use bytes::Bytes;
 use futures::stream;
+use parking_lot::Mutex;
 use prost::Message;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::Notify;
 use tonic::{Response, Status};
 
@@ -33,15 +34,11 @@ pub(super) struct Guard {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        self.running.lock().remove(&self.number);
+        self.running.queries.lock().remove(&self.number);
     }
 }
 
 impl Running {
-    fn lock(&self) -> MutexGuard<'_, HashMap<u64, One>> {
-        self.queries.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Registers a query, which is notified if it is cancelled.
     pub(super) fn begin(self: &Arc<Running>, handle: &[u8], permissions: &Permissions) -> (Guard, Arc<Notify>) {
         let number = self.next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
@@ -51,7 +48,7 @@ impl Running {
             permissions: permissions.clone(),
             cancelled: Arc::clone(&cancelled),
         };
-        self.lock().insert(number, one);
+        self.queries.lock().insert(number, one);
         (Guard { running: Arc::clone(self), number }, cancelled)
     }
 
@@ -59,7 +56,7 @@ impl Running {
     fn cancel_all(&self, info: &FlightInfo, permissions: &Permissions) -> usize {
         let tickets = info.endpoint.iter().filter_map(|endpoint| endpoint.ticket.as_ref());
         let handles: Vec<Bytes> = tickets.filter_map(|ticket| handle_of(&ticket.ticket)).collect();
-        let queries = self.lock();
+        let queries = self.queries.lock();
         let meant = queries.values().filter(|one| one.permissions == *permissions && handles.contains(&one.handle));
         meant.map(|one| one.cancelled.notify_one()).count()
     }

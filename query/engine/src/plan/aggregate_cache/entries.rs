@@ -2,8 +2,9 @@
 use super::recipe::Recipe;
 use super::window::Window;
 use arrow::array::RecordBatch;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// Entries are searched one by one.
 const ENTRIES_MAX: usize = 4_096;
@@ -61,15 +62,11 @@ impl AggregateCache {
     }
 
     pub(super) fn session(self: &Arc<Self>) -> Session {
-        let mut entries = self.entries();
+        let mut entries = self.entries.lock();
         entries.queries += 1;
         let query = entries.queries;
         entries.list.retain(|entry| entry.was_found || query - entry.used_by <= FIRST_USE_QUERIES_MAX);
         Session { cache: Arc::clone(self), query }
-    }
-
-    fn entries(&self) -> MutexGuard<'_, Entries> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -83,14 +80,14 @@ pub(super) struct Session {
 impl Session {
     /// The cache's own copy of a recipe, if it has one.
     pub(super) fn intern(&self, recipe: Recipe) -> Arc<Recipe> {
-        let entries = self.cache.entries();
+        let entries = self.cache.entries.lock();
         let runs = entries.list.chunk_by(|a, b| Arc::ptr_eq(&a.key.recipe, &b.key.recipe));
         let known = runs.map(|run| &run[0].key.recipe).find(|known| ***known == recipe);
         known.cloned().unwrap_or_else(|| Arc::new(recipe))
     }
 
     pub(super) fn get(&self, key: &Key) -> Option<RecordBatch> {
-        let mut entries = self.cache.entries();
+        let mut entries = self.cache.entries.lock();
         let is_same = |Entry { key: other, .. }: &&mut Entry| {
             Arc::ptr_eq(&other.recipe, &key.recipe) && other.objects == key.objects && other.window == key.window
         };
@@ -102,11 +99,11 @@ impl Session {
 
     /// The times of a part's rows, if a query has read its footer.
     pub(super) fn times(&self, part: &[u8; 32]) -> Option<Window> {
-        self.cache.entries().times.get(part).copied()
+        self.cache.entries.lock().times.get(part).copied()
     }
 
     pub(super) fn put_times(&self, part: [u8; 32], times: Window) {
-        let known = &mut self.cache.entries().times;
+        let known = &mut self.cache.entries.lock().times;
         if known.len() >= TIMES_MAX {
             known.clear();
         }
@@ -125,7 +122,7 @@ impl Session {
         if bytes > self.entry_bytes_max() {
             return;
         }
-        let list = &mut self.cache.entries().list;
+        let list = &mut self.cache.entries.lock().list;
         let mut total = bytes + list.iter().map(|entry| entry.bytes).sum::<usize>();
         while total > self.cache.bytes_max || list.len() >= ENTRIES_MAX {
             let older = (0..list.len()).filter(|at| list[*at].used_by < self.query);
@@ -148,7 +145,7 @@ mod tests {
             |bytes| RecordBatch::try_from_iter([("n", Arc::new(Int8Array::from(vec![0; bytes])) as ArrayRef)]).unwrap();
         let recipe = Arc::new(Recipe::default());
         let key = |n| Key { recipe: Arc::clone(&recipe), window: Window::ALWAYS, objects: [n; 32] };
-        let kept = || cache.entries().list.iter().map(|entry| entry.key.objects[0]).collect::<Vec<_>>();
+        let kept = || cache.entries.lock().list.iter().map(|entry| entry.key.objects[0]).collect::<Vec<_>>();
         let first = cache.session();
         (0..6).for_each(|n| first.put(key(n), states(10_000)));
         assert_eq!(kept(), [0, 1, 2, 3]);

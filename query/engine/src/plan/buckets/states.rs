@@ -18,8 +18,9 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, ReplaceChildrenOptions, SpillManager};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use parking_lot::Mutex;
 use std::mem::take;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 type Batches = BoxStream<'static, Result<RecordBatch>>;
 
@@ -141,8 +142,7 @@ impl States {
         let schema = self.aggregate.input().schema();
         let states = make_cooperative(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&schema), states)));
         let unread = Mutex::new(Some(states));
-        let through: Through =
-            Arc::new(move |nothing, _| unread.lock().unwrap_or_else(PoisonError::into_inner).take().unwrap_or(nothing));
+        let through: Through = Arc::new(move |nothing, _| unread.lock().take().unwrap_or(nothing));
         PassThrough::over("Bucket", Arc::new(EmptyExec::new(schema)), through)
     }
 }

@@ -24,9 +24,10 @@ use datafusion::physical_plan::{
 use futures::future::{BoxFuture, Shared};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt, TryStreamExt};
+use parking_lot::Mutex;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -72,7 +73,7 @@ impl Rows {
     }
 
     fn part(&self, at: usize, context: &Arc<TaskContext>) -> NextPart {
-        let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut parts = self.parts.lock();
         if at == parts.len() {
             let next =
                 produce(Arc::clone(&self.producer), Arc::clone(&self.plan), self.metrics.clone(), Arc::clone(context));
@@ -189,7 +190,7 @@ impl DisplayAs for StepExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
         write!(f, "StepExec: {}", self.name)?;
         if let Some(plan) = self.plan() {
-            let has_run = !self.rows.parts.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
+            let has_run = !self.rows.parts.lock().is_empty();
             let shown = if has_run { DisplayableExecutionPlan::with_metrics } else { DisplayableExecutionPlan::new };
             for line in shown(plan.as_ref()).indent(false).to_string().lines() {
                 write!(f, "\n| {line}")?;

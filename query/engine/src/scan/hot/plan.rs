@@ -19,9 +19,10 @@ use futures::stream::{self, Stream, StreamExt, TryStreamExt};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use metlog_read::hot::CompiledPushdown;
+use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 
 /// The hot rows as one query sees them: a single snapshot across all its tables.
 pub(crate) struct HotView {
@@ -52,7 +53,7 @@ impl HotView {
     }
 
     fn planned(&self, table: Table) -> usize {
-        let planned = self.planned.lock().unwrap_or_else(PoisonError::into_inner);
+        let planned = self.planned.lock();
         planned.get(&table).copied().unwrap_or_default()
     }
 
@@ -137,7 +138,7 @@ pub(crate) async fn scan(
     if partitions.is_empty() {
         return Ok(None);
     }
-    *hot.planned.lock().unwrap_or_else(PoisonError::into_inner).entry(table).or_default() += 1;
+    *hot.planned.lock().entry(table).or_default() += 1;
     Ok(Some(Arc::new(StreamingTableExec::try_new(schema, partitions, None, None, false, limit)?)))
 }
 

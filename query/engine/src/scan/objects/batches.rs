@@ -19,10 +19,11 @@ use datafusion::execution::memory_pool::MemoryLimit;
 use datafusion::execution::{RecordBatchStream, TaskContext};
 use futures::stream::{FuturesUnordered, StreamFuture};
 use futures::{Stream, StreamExt, ready};
+use parking_lot::Mutex;
 use std::ops::Range;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 /// A larger object is read in pieces, side by side. A piece has the row groups that start in it.
@@ -100,7 +101,7 @@ impl Queue {
     }
 
     fn pop(&self) -> Option<Piece> {
-        let piece = self.pieces.lock().unwrap_or_else(PoisonError::into_inner).next()?;
+        let piece = self.pieces.lock().next()?;
         self.count.fetch_sub(1, Ordering::Relaxed);
         Some(piece)
     }

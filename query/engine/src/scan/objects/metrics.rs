@@ -7,8 +7,9 @@ use datafusion::error::Result;
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The counter of bytes that were read from objects and their indexes.
 pub(crate) const BYTES_SCANNED: &str = "bytes_scanned";
@@ -48,7 +49,7 @@ pub(super) struct Tracked {
 
 impl ScanMetrics {
     fn sets(&self) -> MutexGuard<'_, Sets> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn track(self: &Arc<Self>, metrics: ExecutionPlanMetricsSet) -> Tracked {

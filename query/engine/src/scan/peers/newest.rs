@@ -6,9 +6,9 @@
 use super::{Limit, Portion};
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::TimestampMicrosecondType;
+use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::sync::{Mutex, PoisonError};
 
 /// As an extension of the session, the portion of the peers' rows that a scan reads.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl PeerPortion {
     pub(super) fn receive(&self, rows: &RecordBatch) {
         let Portion::Newest(limit) = self.portion else { return };
         let Some(times) = rows.column_by_name(self.time_column) else { return };
-        let mut received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut received = self.received.lock();
         // The newest rows usually come last.
         for &time in times.as_primitive::<TimestampMicrosecondType>().values().iter().rev() {
             if received.len() < limit.rows {
@@ -45,7 +45,7 @@ impl PeerPortion {
     /// What must be read as well, given the times of the rows that the sort has kept.
     pub(crate) fn rest(&self, kept: &[i64]) -> Option<PeerPortion> {
         let Portion::Newest(limit) = self.portion else { return None };
-        let received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
+        let received = self.received.lock();
         let Reverse(newest_held_back) = *received.peek().filter(|_| received.len() == limit.rows)?;
         let since = kept.iter().copied().min().filter(|_| kept.len() >= limit.rows).unwrap_or(i64::MIN);
         let rest = PeerPortion { portion: Portion::Rest(limit), since, ..PeerPortion::new(self.time_column, limit) };

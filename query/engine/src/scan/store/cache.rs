@@ -8,11 +8,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use datafusion::execution::cache::lru_queue::LruQueue;
 use metlog_runtime::budget::{Budget, Reservation, Use};
+use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 pub(super) use super::key::key;
 pub(crate) use super::key::{Key, digest_version};
@@ -47,10 +48,6 @@ struct Memory {
     bytes: u64,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl ObjectCache {
     /// Keeps the most recently used `bytes_max` in memory, and charges them to `budget`.
     pub fn in_memory(bytes_max: u64, budget: Budget) -> ObjectCache {
@@ -70,12 +67,12 @@ impl ObjectCache {
 
     /// What it has charged to the budget.
     pub(crate) fn memory_bytes(&self) -> u64 {
-        lock(&self.memory).bytes
+        self.memory.lock().bytes
     }
 
     fn keep_in_memory(&self, key: Key, bytes: Bytes) {
         let size = bytes.len() as u64 + ENTRY_OVERHEAD_BYTES;
-        let mut memory = lock(&self.memory);
+        let mut memory = self.memory.lock();
         if size > self.memory_bytes_max || memory.entries.contains_key(&key) {
             return;
         }
@@ -93,9 +90,9 @@ impl ObjectCache {
 impl RangeCache for ObjectCache {
     async fn get(&self, key: Key) -> Option<Bytes> {
         if let Some(key) = ListingKey::parse(&key) {
-            return lock(&self.recent_listings).answer(key);
+            return self.recent_listings.lock().answer(key);
         }
-        let in_memory = lock(&self.memory).entries.get(&key).map(|(bytes, _)| bytes.clone());
+        let in_memory = self.memory.lock().entries.get(&key).map(|(bytes, _)| bytes.clone());
         if in_memory.is_some() {
             return in_memory;
         }
@@ -107,7 +104,7 @@ impl RangeCache for ObjectCache {
 
     async fn put(&self, key: Key, bytes: Bytes) {
         if let Some(key) = ListingKey::parse(&key) {
-            return lock(&self.recent_listings).deliver(key, &bytes);
+            return self.recent_listings.lock().deliver(key, &bytes);
         }
         self.keep_in_memory(key, bytes.clone());
         if let Some(disk) = self.disk.clone()
@@ -143,7 +140,7 @@ struct Slot {
 
 impl Disk {
     fn get(&self, key: &Key) -> Option<Bytes> {
-        let index = lock(&self.index);
+        let index = self.index.lock();
         let Slot { position, length } = *index.entries.get(key)?;
         let mut bytes = vec![0; length];
         self.file.read_exact_at(&mut bytes, position % self.bytes_max).ok()?;
@@ -152,7 +149,7 @@ impl Disk {
 
     fn put(&self, key: Key, bytes: &[u8]) -> io::Result<()> {
         let size = SLOT_BYTES.max(bytes.len() as u64);
-        let mut index = lock(&self.index);
+        let mut index = self.index.lock();
         if size > self.bytes_max || index.entries.contains_key(&key) {
             return Ok(());
         }

@@ -4,9 +4,10 @@ use crate::error::ErrorKind;
 use datafusion::error::DataFusionError;
 use metlog_store::ErrorClass;
 use object_store::Error;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -86,45 +87,41 @@ impl Gaps {
         self.is_strict
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// True once a scan has gone on without some rows of an object.
     pub(crate) fn has_skipped_objects(&self) -> bool {
-        self.state().has_skipped_objects
+        self.state.lock().has_skipped_objects
     }
 
     /// Records that the query makes do with the listing of an earlier one.
     pub(crate) fn note_old_listing(&self) {
-        self.state().has_old_listing = true;
+        self.state.lock().has_old_listing = true;
     }
 
     /// False if the versions in the query's listings may be out of date: what is cached of them may have erased rows.
     pub(crate) fn trusts_caches(&self) -> bool {
-        !self.state().has_old_listing
+        !self.state.lock().has_old_listing
     }
 
     /// Records an omission; the first description wins.
     pub(crate) fn leave_out(&self, what: &str) {
-        self.state().missing.get_or_insert_with(|| what.to_owned());
+        self.state.lock().missing.get_or_insert_with(|| what.to_owned());
     }
 
     /// Records why an evaluator's result is partial.
     pub(crate) fn adopt(&self, reason: &str) {
-        self.state().of_evaluator = Some(reason.to_owned());
+        self.state.lock().of_evaluator = Some(reason.to_owned());
     }
 
     /// Records why something is missing; the first cause wins.
     pub(crate) fn note_cause(&self, cause: &dyn Display) {
-        self.state().fail(cause);
+        self.state.lock().fail(cause);
     }
 
     /// Records that a scan goes on without an object.
     pub(crate) fn skip_object(&self, cause: &dyn Display) {
         self.leave_out("some stored rows could not be read");
         self.note_cause(cause);
-        self.state().has_skipped_objects = true;
+        self.state.lock().has_skipped_objects = true;
     }
 
     /// Records listeners whose unstored rows are missing, each with the cause, and why there may be unknown ones.
@@ -136,7 +133,7 @@ impl Gaps {
         listeners: impl IntoIterator<Item = (String, String)>,
         discovery_error: Option<String>,
     ) -> Result<(), DataFusionError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.listeners.extend(listeners);
         state.discovery_error = state.discovery_error.take().or(discovery_error);
         let Some(reason) = state.missing_listeners().filter(|_| self.is_strict) else { return Ok(()) };
@@ -151,13 +148,13 @@ impl Gaps {
         if self.is_strict {
             return Err(crate::error::Error::new(ErrorKind::Storage, backlog.to_owned()).into());
         }
-        self.state().backlog = Some(backlog.to_owned());
+        self.state.lock().backlog = Some(backlog.to_owned());
         Ok(())
     }
 
     /// Why the result is partial; `None` if it is complete.
     pub(crate) fn reason(&self) -> Option<String> {
-        let state = self.state();
+        let state = self.state.lock();
         let cause = state.failure.as_deref().unwrap_or("the store failed");
         let stored = state.missing.as_ref().map(|missing| format!("{missing}: {cause}"));
         let stored = stored.or_else(|| state.of_evaluator.clone());
@@ -167,7 +164,7 @@ impl Gaps {
 
     /// True if this operation is no longer attempted, because the store is down and a partial result is acceptable.
     pub(super) fn gives_up(&self, verb: Verb) -> bool {
-        let state = self.state();
+        let state = self.state.lock();
         let has_failed = if verb == Verb::List { state.cannot_list } else { state.cannot_read };
         has_failed && !self.is_strict
     }
@@ -175,7 +172,7 @@ impl Gaps {
     /// Records how a request ended. One object that fails says nothing about the others, so reads stop only once the
     /// store has done nothing but fail for `patience`.
     pub(super) fn note(&self, verb: Verb, error: Option<&Error>, patience: Duration) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let Some(error) = error.filter(|error| ErrorClass::from(*error) != ErrorClass::Gone) else {
             return state.failing_since = None;
         };

@@ -16,9 +16,10 @@ use metlog_model::table::Table;
 use metlog_store::LISTING_REUSE_TIME;
 use object_store::ObjectMeta;
 use object_store::path::Path;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// Maximum number of cached objects and directories across all listings.
@@ -158,8 +159,8 @@ struct All {
 pub(crate) struct Listings(Mutex<All>);
 
 impl Listings {
-    fn kept(&self) -> std::sync::MutexGuard<'_, All> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn kept(&self) -> parking_lot::MutexGuard<'_, All> {
+        self.0.lock()
     }
 
     /// A listing that is still fresh for a query that has seen this progress.

@@ -14,10 +14,11 @@ use metlog_catalog::{Contents, Object, Side};
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
 use metlog_store::LISTING_REUSE_TIME;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -51,7 +52,7 @@ impl RoundListings {
 #[async_trait]
 impl RangeCache for RoundListings {
     async fn get(&self, key: Key) -> Option<Bytes> {
-        let mut attempts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut attempts = self.0.lock();
         let Some(attempt) = attempts.get(&key) else {
             attempts.insert(key, Attempt { started: Instant::now(), delivered: None });
             return Some(Bytes::from_static(MAKE));
@@ -63,7 +64,7 @@ impl RangeCache for RoundListings {
     }
 
     async fn put(&self, key: Key, bytes: Bytes) {
-        let mut attempts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut attempts = self.0.lock();
         let kept: usize = attempts.values().filter_map(|attempt| attempt.delivered.as_ref()).map(Bytes::len).sum();
         if let Some(attempt) = attempts.get_mut(&key) {
             attempt.delivered = Some(if kept + bytes.len() <= BYTES_MAX { bytes } else { Bytes::new() });

@@ -1,9 +1,10 @@
 //! The rollups and summaries that one query could not read. They only stand in for rows, so the query starts again and
 //! reads the rows instead.
 use object_store::path::Path;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashSet;
 use std::fmt::Display;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// How far a query has got.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -30,7 +31,7 @@ struct State {
 
 impl FailedSides {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn enter(&self, stage: Stage) {

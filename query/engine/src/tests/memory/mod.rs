@@ -240,7 +240,7 @@ async fn an_export_has_time_for_as_long_as_it_makes_progress() {
 async fn an_export_has_time_for_as_long_as_it_reads() {
     use super::fake_store::{Behavior, FakeStore};
     let store = FakeStore::new(store(ROWS, 300).await);
-    *store.reading.lock().unwrap() = Behavior::Slow;
+    *store.reading.lock() = Behavior::Slow;
     let config = Config { memory_bytes: MEMORY_BYTES, time_max: Duration::from_millis(90), ..Config::default() };
     let export = async |sql: &str| store.engine(config.clone(), None).query(sql).await?.into_export().collect().await;
     let rare = "from messages where reverse(payload) like '%770000'";

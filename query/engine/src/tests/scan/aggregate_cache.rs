@@ -78,9 +78,9 @@ fn results_stay_exact_while_objects_are_added_overwritten_and_deleted() {
         let cached = store.engine(Config::default(), Some(hot.clone()));
         let compare = async |objects: &Objects| {
             // As after a seal: the store is listed again.
-            *hot.first_segment.lock().unwrap() += 1;
+            *hot.first_segment.lock() += 1;
             // One hot batch is read much sooner than all the objects.
-            let unstored = hot.messages.lock().unwrap().clone();
+            let unstored = hot.messages.lock().clone();
             let all = concat_batches(&Table::Messages.schema(), objects.values().chain(&unstored)).unwrap();
             let config = Config { cache_bytes: 0, ..Config::default() };
             let plain = engine_with(config, &Arc::default(), Some(FakeHot::new(0, vec![all])));
@@ -92,7 +92,7 @@ fn results_stay_exact_while_objects_are_added_overwritten_and_deleted() {
         for sql in CACHEABLE {
             assert!(cached_objects(&cached, sql, &crate::Permissions::everything()).await >= 35, "{sql}");
         }
-        hot.messages.lock().unwrap().push(messages(HOUR, &["z"]));
+        hot.messages.lock().push(messages(HOUR, &["z"]));
         store_hour(&store, &mut objects, 7, 1, &["p2", "p0", "p1"]).await;
         store_hour(&store, &mut objects, 39, 2, &["late"]).await;
         compare(&objects).await;
@@ -117,9 +117,9 @@ async fn a_repeated_query_reads_nothing() {
 async fn a_partial_result_is_not_cached() {
     let store = store().await;
     let engine = store.engine(Config::default(), None);
-    *store.reading.lock().unwrap() = Behavior::Failing;
+    *store.reading.lock() = Behavior::Failing;
     assert!(lenient(&engine, COUNT).await.unwrap().1.is_some());
-    *store.reading.lock().unwrap() = Behavior::Fine;
+    *store.reading.lock() = Behavior::Fine;
     assert_eq!(lenient(&engine, COUNT).await.unwrap(), (json!([{"n": 3 * HOURS}]), None));
 }
 

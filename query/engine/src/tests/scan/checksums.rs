@@ -56,11 +56,11 @@ async fn damage(store: &Arc<FakeStore>, directory: &str, sql: &str, outcome: Exp
     let engine = || store.engine(Config::default(), None);
     let (key, intact) = first_with_rows(store, directory).await;
     assert_eq!(check_parquet(&intact), Ok(Integrity::Verified), "{key}");
-    store.reading_of.lock().unwrap().insert(key.clone(), Behavior::Slow);
+    store.reading_of.lock().insert(key.clone(), Behavior::Slow);
     let started = tokio::time::Instant::now();
     let expected = rows(&engine(), sql).await;
     assert!(started.elapsed() >= Behavior::DELAY, "{sql} does not read {key}");
-    store.reading_of.lock().unwrap().clear();
+    store.reading_of.lock().clear();
     assert!(expected.as_ref().is_ok_and(|rows| !rows.is_empty()), "{sql}: {expected:?}");
     let size = intact.len();
     let footer = size - 8 - u32::from_le_bytes(intact[size - 8..size - 4].try_into().unwrap()) as usize;
@@ -204,7 +204,7 @@ async fn erased_rows_leave_every_cache() {
         let erased = Matching(Condition::new(Table::Messages, "payload = 'x'").unwrap());
         Compactor::new(warehouse(&store), Settings::default()).erase(Table::Messages, &erased).await.unwrap();
         tokio::time::sleep(LISTING_REUSE_TIME).await;
-        *store.listing.lock().unwrap() = listing;
+        *store.listing.lock() = listing;
         let (rows, partial) = lenient(&engine, ERASED).await.unwrap();
         assert_eq!((rows, partial.is_some()), (json!([{"n": 0}]), listing == Behavior::Failing));
     }

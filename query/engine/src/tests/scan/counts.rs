@@ -70,7 +70,7 @@ async fn archive_rows(store: &FakeStore) {
     let tallies = tally_keys(store).await;
     let all = [keys(store, "messages").await, keys(store, "merged").await].concat();
     let others = all.into_iter().filter(|key| !tallies.contains(key));
-    store.reading_of.lock().unwrap().extend(others.map(|key| (key, Behavior::Archived)));
+    store.reading_of.lock().extend(others.map(|key| (key, Behavior::Archived)));
 }
 
 /// A limit keeps the query as it was written.

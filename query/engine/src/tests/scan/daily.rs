@@ -86,7 +86,7 @@ async fn results_from_daily_objects_equal_those_from_originals() {
     // Nothing else is needed for whole days.
     let others = [keys(&store, "merged").await, keys(&store, "messages").await, keys(&store, "metrics").await];
     let others = others.concat().into_iter().chain(keys(&store, "spans").await).filter(|key| !key.contains(".daily-"));
-    store.reading_of.lock().unwrap().extend(others.map(|key| (key, Behavior::Archived)));
+    store.reading_of.lock().extend(others.map(|key| (key, Behavior::Archived)));
     let engine = store.engine(Config::default(), None);
     for (expected, sql) in expected.iter().filter(|(_, sql)| sql.contains("true") && !sql.contains("desc")) {
         assert_eq!(rows(&engine, sql).await.as_ref(), Ok(expected), "{sql}");
@@ -99,7 +99,7 @@ async fn a_long_range_takes_two_reads_a_day_side_by_side_and_lists_no_day() {
         let store = filled(12, &[Table::Messages]).await;
         compact(&store, 8, replace_after).await;
         let engine = store.engine(Config::default(), None);
-        *store.reading.lock().unwrap() = Behavior::Slow;
+        *store.reading.lock() = Behavior::Slow;
         let search = "select count(*) as n from messages where payload like '%id-0017-0123456789abcdef%'";
         check(ask(&engine, search).await, json!([{"n": 1}]));
         let (listed, reads) = store.requests();
@@ -147,7 +147,7 @@ async fn unreadable_daily_object_gives_way_to_its_parts() {
             match damage {
                 "deleted" => store.inner.delete(&path).await.unwrap(),
                 "overwritten" => drop(store.inner.put(&path, vec![0_u8; size].into()).await.unwrap()),
-                _ => store.reading_of.lock().unwrap().extend([(key, Behavior::Archived)]),
+                _ => store.reading_of.lock().extend([(key, Behavior::Archived)]),
             }
         }
         let found = lenient(&store.engine(Config::default(), None), "select count(payload) as n from messages").await;

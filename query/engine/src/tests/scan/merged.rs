@@ -184,7 +184,7 @@ async fn an_unreadable_manifest_costs_only_its_day() {
     let store = filled(1).await;
     compact(&store, 0, None).await;
     let of_first_day = keys(&store, "catalog/messages").await.into_iter().filter(|key| key.contains("2026-03-03"));
-    store.reading_of.lock().unwrap().extend(of_first_day.map(|key| (key, Behavior::Archived)));
+    store.reading_of.lock().extend(of_first_day.map(|key| (key, Behavior::Archived)));
     let engine = store.engine(Config::default(), None);
     let (rows, partial) = lenient(&engine, COUNT).await.unwrap();
     assert_eq!((rows, partial.is_some()), (json!([{"n": 12}]), true));

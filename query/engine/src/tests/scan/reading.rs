@@ -39,7 +39,7 @@ async fn large_object() -> Arc<FakeStore> {
 #[tokio::test(start_paused = true)]
 async fn fetches_many_small_objects_at_once_with_one_request_each() {
     let store = small_objects(300).await;
-    *store.reading.lock().unwrap() = Behavior::Slow;
+    *store.reading.lock() = Behavior::Slow;
     for (config, filter) in [(without_aggregate_cache(), "true"), (Config::default(), "payload = 'x' and pid = 7")] {
         let engine = store.engine(config, None);
         check(ask(&engine, &format!("{COUNT} where {filter}")).await, json!([{"n": 300}]));
@@ -52,7 +52,7 @@ async fn fetches_many_small_objects_at_once_with_one_request_each() {
 #[tokio::test(start_paused = true)]
 async fn reads_ahead_only_as_far_as_memory_allows() {
     let store = small_objects(100).await;
-    *store.reading.lock().unwrap() = Behavior::Slow;
+    *store.reading.lock() = Behavior::Slow;
     let size = store.inner.head(&object(0).into()).await.unwrap().size as usize;
     // An eighth of it holds four objects, and each thread may open one more.
     let engine = store.engine(Config { memory_bytes: 32 * size, ..without_aggregate_cache() }, None);
@@ -64,7 +64,7 @@ async fn reads_ahead_only_as_far_as_memory_allows() {
 #[tokio::test(start_paused = true)]
 async fn reads_pieces_of_a_large_object_at_once_and_each_row_once() {
     let store = large_object().await;
-    *store.reading.lock().unwrap() = Behavior::Slow;
+    *store.reading.lock() = Behavior::Slow;
     let engine = store.engine(without_aggregate_cache(), None);
     let sql = "select count(*) as n, count(distinct payload) as d, count(type) + count(logger) as c from messages";
     check(ask(&engine, sql).await, json!([{"n": 3_000, "d": 3_000, "c": 6_000}]));
@@ -114,7 +114,7 @@ async fn skips_only_the_object_that_cannot_be_read() {
     for behavior in [Behavior::Archived, Behavior::Failing, Behavior::Silent, Behavior::Fine] {
         for unreadable in [0, 5, 11] {
             let store = small_objects(12).await;
-            store.reading_of.lock().unwrap().insert(object(unreadable), behavior);
+            store.reading_of.lock().insert(object(unreadable), behavior);
             if behavior == Behavior::Fine {
                 store.inner.put(&object(unreadable).into(), "not parquet".into()).await.unwrap();
             }
@@ -133,7 +133,7 @@ async fn skips_only_the_object_that_cannot_be_read() {
 #[tokio::test(start_paused = true)]
 async fn reads_on_after_any_number_of_archived_objects() {
     let store = small_objects(400).await;
-    store.reading_of.lock().unwrap().extend((0..390).map(|segment| (object(segment), Behavior::Archived)));
+    store.reading_of.lock().extend((0..390).map(|segment| (object(segment), Behavior::Archived)));
     let engine = store.engine(Config { store_wait: Behavior::DELAY * 2, ..Config::default() }, None);
     let (rows, partial) = lenient(&engine, COUNT).await.unwrap();
     assert_eq!(rows, json!([{"n": 10}]));
@@ -143,7 +143,7 @@ async fn reads_on_after_any_number_of_archived_objects() {
 #[tokio::test(start_paused = true)]
 async fn stops_reading_from_a_store_that_is_down() {
     let store = small_objects(600).await;
-    *store.reading.lock().unwrap() = Behavior::Silent;
+    *store.reading.lock() = Behavior::Silent;
     let (rows, partial) = lenient(&store.engine(Config::default(), None), COUNT).await.unwrap();
     assert_eq!((rows, partial.is_some()), (json!([{"n": 0}]), true));
     assert!(store.requests().1 <= 2 * REQUESTS_MAX);

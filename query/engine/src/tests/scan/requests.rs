@@ -104,7 +104,7 @@ async fn listings_are_used_again_while_they_are_complete() {
     check(ask(&engine, &format!("{sql} and pid = 8")).await, json!([{"n": 0}]));
     assert_eq!(store.requests().1, 0);
     put(&*store.inner, &key(Table::Messages, HOUR, "a", 2), &messages(HOUR, &["new"])).await;
-    *hot.first_segment.lock().unwrap() = 3;
+    *hot.first_segment.lock() = 3;
     check(ask(&engine, sql).await, json!([{"n": 5}]));
 }
 
@@ -159,7 +159,7 @@ impl Workers {
 #[tokio::test(start_paused = true)]
 async fn the_queries_of_a_page_share_two_listings() {
     let workers = Workers::new().await;
-    *workers.store.listing.lock().unwrap() = super::fake_store::Behavior::Slow;
+    *workers.store.listing.lock() = super::fake_store::Behavior::Slow;
     let page = || futures::future::join_all([0, 1, 0].map(|past_hours| workers.count(past_hours)));
     assert_eq!(page().await, [1, 2, 1]);
     assert_eq!(workers.listed(), ["catalog/messages", "messages", "catalog/messages"]);
@@ -167,7 +167,7 @@ async fn the_queries_of_a_page_share_two_listings() {
     assert_eq!(workers.listed(), [""; 0]);
 
     put(&*workers.store.inner, &key(Table::Messages, workers.now, "a", 4), &messages(workers.now, &["y"])).await;
-    *workers.hot.first_segment.lock().unwrap() = 5;
+    *workers.hot.first_segment.lock() = 5;
     assert_eq!(page().await, [2, 3, 2]);
     assert_eq!(workers.listed(), ["messages", "catalog/messages"]);
     assert_eq!(workers.count(30).await, 4, "older hours are listed as usual");

@@ -59,14 +59,14 @@ async fn filled() -> (Arc<FakeStore>, Arc<FakeHot>) {
         store_segment(&store, host, segment as u64, vec![(Table::Metrics, metrics_rows(&windows).unwrap())]).await;
     }
     let hot = FakeHot::new(1, Vec::new());
-    *hot.metrics.lock().unwrap() = vec![metrics_rows([&window(HOUR.start() + SECOND, "a", &mut random)]).unwrap()];
+    *hot.metrics.lock() = vec![metrics_rows([&window(HOUR.start() + SECOND, "a", &mut random)]).unwrap()];
     (store, hot)
 }
 
 /// Makes the merged rows unreadable, which leaves their rollups.
 async fn archive_rows(store: &FakeStore) {
     let copies = keys(store, "merged/metrics").await;
-    store.reading_of.lock().unwrap().extend(copies.into_iter().map(|key| (key, Behavior::Archived)));
+    store.reading_of.lock().extend(copies.into_iter().map(|key| (key, Behavior::Archived)));
 }
 
 const FROM_ROLLUPS: [&str; 12] = [
@@ -185,7 +185,7 @@ async fn unreadable_rollup_or_summary_gives_way_to_the_rows() {
                     "deleted" => store.inner.delete(&path).await.unwrap(),
                     "truncated" => drop(store.inner.put(&path, vec![0_u8; size / 2].into()).await.unwrap()),
                     "overwritten" => drop(store.inner.put(&path, vec![0_u8; size].into()).await.unwrap()),
-                    _ => store.reading_of.lock().unwrap().extend([(key, Behavior::Archived)]),
+                    _ => store.reading_of.lock().extend([(key, Behavior::Archived)]),
                 }
                 assert_eq!(lenient(&engine(), sql).await, Ok((expected.clone(), None)), "{path} is {damage}");
                 assert_eq!(ask(&engine(), sql).await.as_ref(), Ok(&expected), "{path} is {damage}");
@@ -201,7 +201,7 @@ async fn unreadable_rollup_costs_only_the_rows_of_its_own_hour() {
     compact(&store, 0, None).await;
     let rollups = keys(&store, "merged/metric_hours").await;
     let copies = keys(&store, "merged/metrics").await;
-    let archive = |key: &str| store.reading_of.lock().unwrap().extend([(key.to_owned(), Behavior::Archived)]);
+    let archive = |key: &str| store.reading_of.lock().extend([(key.to_owned(), Behavior::Archived)]);
     archive(&rollups[0]);
     archive(&copies[1]);
     let (rows, partial) = lenient(&store.engine(Config::default(), None), COUNT).await.unwrap();

@@ -105,7 +105,7 @@ async fn scans_agree_with_sql_on_hot_stored_merged_and_daily_rows() {
     let store = stored().await;
     let hot = FakeHot::new(1, Vec::new());
     let unstored = window(HOUR.start() + SECOND, "a", &mut StdRng::seed_from_u64(2));
-    *hot.metrics.lock().unwrap() = vec![metrics_rows([&unstored]).unwrap()];
+    *hot.metrics.lock() = vec![metrics_rows([&unstored]).unwrap()];
     let engine = store.engine(Config::default(), Some(hot));
     let everyone = Permissions::everything();
     let reader = Permissions::reader("ann", Some(vec!["disk".into()]));

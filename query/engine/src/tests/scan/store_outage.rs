@@ -37,7 +37,7 @@ fn impatient() -> Config {
 async fn hot_rows_are_there_without_a_store() {
     for behavior in [Behavior::Failing, Behavior::Silent] {
         let store = store().await;
-        *store.listing.lock().unwrap() = behavior;
+        *store.listing.lock() = behavior;
         let engine = store.engine(impatient(), Some(FakeHot::new(2, vec![messages(HOUR, &["hot"])])));
         let (rows, partial) = lenient(&engine, PAYLOADS).await.unwrap();
         assert_eq!(rows, json!([{"payload": "hot"}]), "{behavior:?}");
@@ -46,7 +46,7 @@ async fn hot_rows_are_there_without_a_store() {
         let both = "select (select count(*) from messages) as a, (select count(*) from metrics) as b";
         assert_eq!(lenient(&engine, both).await.unwrap().0, json!([{"a": 1, "b": 0}]));
         assert_eq!(ask(&engine, PAYLOADS).await.unwrap_err().kind, ErrorKind::Storage, "{behavior:?}");
-        *store.listing.lock().unwrap() = Behavior::Fine;
+        *store.listing.lock() = Behavior::Fine;
         let all = json!([{"payload": "hot"}, {"payload": "stored"}]);
         assert_eq!(lenient(&engine, PAYLOADS).await.unwrap(), (all, None));
     }
@@ -62,13 +62,13 @@ async fn what_was_listed_is_still_read() {
         let engine = store.engine(impatient(), Some(hot.clone()));
         assert_eq!(lenient(&engine, PAYLOADS).await.unwrap().1, None);
         // The cached listing is no longer complete.
-        *hot.first_segment.lock().unwrap() = 3;
-        *store.listing.lock().unwrap() = behavior;
+        *hot.first_segment.lock() = 3;
+        *store.listing.lock() = behavior;
         let (rows, partial) = lenient(&engine, PAYLOADS).await.unwrap();
         assert!(partial.unwrap().starts_with("recently stored rows may be missing: "));
         assert_eq!(rows, json!([{"payload": "hot"}, {"payload": "stored"}]), "{behavior:?}");
-        *store.listing.lock().unwrap() = Behavior::Fine;
-        *store.reading.lock().unwrap() = behavior;
+        *store.listing.lock() = Behavior::Fine;
+        *store.reading.lock() = behavior;
         let (rows, partial) = lenient(&engine, PAYLOADS).await.unwrap();
         assert!(partial.unwrap().starts_with("some stored rows could not be read: "));
         assert_eq!(rows, json!([{"payload": "hot"}]), "{behavior:?}");
@@ -80,7 +80,7 @@ async fn what_was_listed_is_still_read() {
 #[tokio::test(start_paused = true)]
 async fn other_errors_are_none_of_the_store() {
     let store = store().await;
-    *store.listing.lock().unwrap() = Behavior::Failing;
+    *store.listing.lock() = Behavior::Failing;
     let engine = store.engine(impatient(), Some(FakeHot::new(2, vec![messages(HOUR, &["hot"])])));
     let error = lenient(&engine, "select cast(payload as int) from messages").await.unwrap_err();
     assert_eq!(error.kind, ErrorKind::Sql, "{error}");

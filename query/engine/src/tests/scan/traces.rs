@@ -127,7 +127,7 @@ async fn a_second_lookup_lists_nothing_until_another_segment_is_stored() {
     let hot = FakeHot::new(9, Vec::new());
     let engine = store.engine(Config::default(), Some(hot.clone()));
     for (first_segment, listed) in [(9, &LISTED_BY_A_LOOKUP[..]), (9, &[]), (10, &LISTED_BY_A_LOOKUP[..])] {
-        *hot.first_segment.lock().unwrap() = first_segment;
+        *hot.first_segment.lock() = first_segment;
         check(ask(&engine, &query(&id(TRACE))).await, json!([{"n": 3, "hours": 3}]));
         assert_eq!(store.requests().0, listed);
     }

@@ -27,7 +27,7 @@ async fn stored_hot_and_cold_rows_are_read_alike() {
     put(&*stored, &key(Table::Messages, HOUR, "a", 1), &rows).await;
     let hot = FakeHot::new(1, vec![rows.slice(0, 1), rows.slice(1, 2), no_rows(Table::Messages)]);
     let cold = FakeHot::new(1, Vec::new());
-    cold.cold.lock().unwrap().push(FakeCold::of(&[(Table::Messages, rows)]));
+    cold.cold.lock().push(FakeCold::of(&[(Table::Messages, rows)]));
     let empty = Arc::new(InMemory::new());
     for engine in [engine(&stored, None), engine(&empty, Some(hot)), engine(&stored, Some(cold))] {
         let paths = "select fields['headers.path'] as path, count(*) as n from messages group by 1 order by 1";
@@ -76,15 +76,15 @@ async fn a_message_counts_once_while_its_segment_is_stored() {
     let behind = store.clone();
     let forgetting = hot.clone();
     let object = rows.clone();
-    *hot.after.lock().unwrap() = Some(Box::pin(async move {
+    *hot.after.lock() = Some(Box::pin(async move {
         put(&*behind, &key(Table::Messages, HOUR, "a", 3), &object).await;
-        *forgetting.first_segment.lock().unwrap() = 4;
-        forgetting.messages.lock().unwrap().clear();
+        *forgetting.first_segment.lock() = 4;
+        forgetting.messages.lock().clear();
     }));
     check(ask(&engine, count).await, json!([{"n": 1}]));
     check(ask(&engine, count).await, json!([{"n": 1}]));
-    *hot.first_segment.lock().unwrap() = 3;
-    hot.messages.lock().unwrap().push(rows);
+    *hot.first_segment.lock() = 3;
+    hot.messages.lock().push(rows);
     check(ask(&engine, count).await, json!([{"n": 1}]));
 }
 
@@ -92,14 +92,14 @@ async fn a_message_counts_once_while_its_segment_is_stored() {
 async fn one_query_sees_one_moment() {
     let hot = FakeHot::new(0, vec![messages(HOUR, &["x"])]);
     let growing = hot.clone();
-    *hot.after.lock().unwrap() = Some(Box::pin(async move {
-        growing.messages.lock().unwrap().push(messages(HOUR, &["y"]));
+    *hot.after.lock() = Some(Box::pin(async move {
+        growing.messages.lock().push(messages(HOUR, &["y"]));
     }));
     let engine = engine(&Arc::new(InMemory::new()), Some(hot.clone()));
     let twice = "select (select count(*) from messages) as a, (select count(*) from public.messages) as b \
                  where not exists (select 1 from metrics)";
     check(ask(&engine, twice).await, json!([{"a": 1, "b": 1}]));
-    assert_eq!(*hot.calls.lock().unwrap(), 1);
+    assert_eq!(*hot.calls.lock(), 1);
     check(ask(&engine, twice).await, json!([{"a": 2, "b": 2}]));
 }
 
@@ -110,14 +110,14 @@ async fn several_tables_read_a_cold_segment_once() {
     let hot = FakeHot::new(1, Vec::new());
     let segment =
         FakeCold::of(&[(Table::Messages, messages(HOUR, &["x", "y"])), (Table::Metrics, no_rows(Table::Metrics))]);
-    hot.cold.lock().unwrap().push(segment.clone());
+    hot.cold.lock().push(segment.clone());
     let engine = engine(&Arc::new(InMemory::new()), Some(hot));
     let sql = "select (select count(*) from messages) as a, (select count(*) from metrics) as b, \
                (select count(distinct payload) from messages) as c";
     check(ask(&engine, sql).await, json!([{"a": 2, "b": 0, "c": 2}]));
-    assert_eq!(*segment.reads.lock().unwrap(), 1);
+    assert_eq!(*segment.reads.lock(), 1);
     check(ask(&engine, sql).await, json!([{"a": 2, "b": 0, "c": 2}]));
-    assert_eq!(*segment.reads.lock().unwrap(), 2);
+    assert_eq!(*segment.reads.lock(), 2);
 }
 
 #[tokio::test]
@@ -143,7 +143,7 @@ async fn only_objects_of_ours_are_read_and_only_below_the_prefix() {
 #[tokio::test]
 async fn metrics_and_senders_are_tables_too() {
     let hot = FakeHot::new(0, Vec::new());
-    hot.metrics.lock().unwrap().push(no_rows(Table::Metrics));
+    hot.metrics.lock().push(no_rows(Table::Metrics));
     let running = engine(&Arc::new(InMemory::new()), Some(hot));
     check(ask(&running, "select count(*) as n from metrics").await, json!([{"n": 0}]));
     check(ask(&running, "select hostname from senders where lost > 2").await, json!([{"hostname": "h1"}]));
@@ -192,7 +192,7 @@ async fn an_object_that_is_replaced_is_read_as_it_is_now() {
 #[tokio::test]
 async fn what_cannot_be_read_is_an_error_of_storage() {
     let hot = FakeHot::new(0, Vec::new());
-    hot.cold.lock().unwrap().push(FakeCold { bytes: b"torn".to_vec(), reads: Arc::default() });
+    hot.cold.lock().push(FakeCold { bytes: b"torn".to_vec(), reads: Arc::default() });
     let cold = engine(&Arc::new(InMemory::new()), Some(hot));
     let error = ask(&cold, "select payload from messages").await.unwrap_err();
     assert_eq!(error.kind, ErrorKind::Storage, "{error}");

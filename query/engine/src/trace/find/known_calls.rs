@@ -2,8 +2,8 @@
 //! be cached. But a page that reloads asks again for the same spans, and that is cheap to find out.
 use super::services::Dependency;
 use crate::permissions::Permissions;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 
 const RESULTS_MAX: usize = 32;
 /// A result with more pairs of services is not kept.
@@ -27,13 +27,13 @@ pub struct KnownCalls(Mutex<VecDeque<(SpanSet, Vec<Dependency>)>>);
 
 impl KnownCalls {
     pub(super) fn get(&self, spans: &SpanSet) -> Option<Vec<Dependency>> {
-        let results = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let results = self.0.lock();
         results.iter().find(|(known, _)| known == spans).map(|(_, calls)| calls.clone())
     }
 
     pub(super) fn put(&self, spans: SpanSet, calls: &[Dependency]) {
         if calls.len() <= DEPENDENCIES_MAX {
-            let mut results = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut results = self.0.lock();
             results.push_front((spans, calls.to_vec()));
             results.truncate(RESULTS_MAX);
         }

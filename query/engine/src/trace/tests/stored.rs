@@ -5,8 +5,8 @@ use crate::output::Batches;
 use crate::trace::find::{KnownCalls, SPANS_A_PAGE, Search, SpanSource, Traces};
 use crate::{Error, Permissions};
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use serde_json::json;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// 2026-03-04T05:00:00Z in nanoseconds.
@@ -192,7 +192,7 @@ async fn calls_are_counted_again_only_for_other_spans() {
     impl SpanSource for Counting {
         fn rows(&self, sql: String, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>> {
             self.queries.fetch_add(1, Ordering::Relaxed);
-            let engine = self.engine.lock().unwrap().clone();
+            let engine = self.engine.lock().clone();
             Box::pin(async move { engine.rows(sql, permissions).await })
         }
 
@@ -212,6 +212,6 @@ async fn calls_are_counted_again_only_for_other_spans() {
     assert_eq!([calls_and_queries(0).await, calls_and_queries(5_000).await], [(1, 2), (1, 1)]);
     assert_eq!(calls_and_queries(15_000).await, (0, 2), "without the caller's span");
     let all = engine(&spans).await;
-    *source.engine.lock().unwrap() = all;
+    *source.engine.lock() = all;
     assert_eq!(calls_and_queries(0).await, (2, 2), "with a late span");
 }

@@ -5,7 +5,7 @@
 use super::reach::Reach;
 use crate::alert::instances::{compared_column, instances};
 use crate::alert::rule::{Comparison, Rule};
-use crate::alert::runner::{Alerts, lock};
+use crate::alert::runner::Alerts;
 use crate::alert::state::{Certainty, Examined, Finding};
 use crate::exceptions::{self, Exception};
 use crate::incidents::{self, Reader};
@@ -18,7 +18,8 @@ use metlog_engine::output::MaybePartial;
 use metlog_engine::{AsOf, Bound, Error, ErrorKind, Permissions, Round};
 use metlog_incidents::Incident;
 use metlog_model::time::{HOUR, SECOND};
-use std::sync::{Arc, Mutex, OnceLock};
+use parking_lot::Mutex;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -145,7 +146,7 @@ impl Examination<'_> {
         let as_of = self.moment(end);
         let run = |query| self.rows_with_tables(Prepared { as_of, ..query }, &gap, is_settled, &incidents);
         let rows = rule.rows(end, run).await?;
-        let incidents = std::mem::take(&mut *lock(&incidents));
+        let incidents = std::mem::take(&mut *incidents.lock());
         let gap: Option<String> = gap.get().cloned();
         // Without stored history, an old exception would seem new.
         let lacks_history = reads_exceptions(rule) && gap.as_ref().is_some_and(|why| !why.starts_with("unstored rows"));
@@ -189,7 +190,7 @@ impl Examination<'_> {
     }
 
     fn backlogs_since(&self) -> Option<Micros> {
-        lock(&self.alerts.state).backlogs_since
+        self.alerts.state.lock().backlogs_since
     }
 
     /// If they cannot be read, the alerts go without their texts.
@@ -217,7 +218,7 @@ impl Examination<'_> {
             is_partial: &|| !is_settled || gap.get().is_some(),
         };
         let (whole, found) = whole.with_incidents(&reader).await?;
-        *lock(incidents) = found;
+        *incidents.lock() = found;
         self.rows(whole, Arc::clone(gap)).await
     }
 }

@@ -7,7 +7,7 @@ use super::details::Details;
 use super::receiver::DEFAULT_RECEIVER;
 use super::route::Route;
 use super::rule::{Rule, RuleError, Rules, read_folder};
-use super::runner::{Alerts, lock};
+use super::runner::Alerts;
 use super::schedule::Schedule;
 use super::state::{Finding, OUTAGE, RuleState, State};
 use crate::range::Micros;
@@ -62,13 +62,13 @@ impl Alerts {
             let message = format!("{} cannot be listed: {error}", self.config.rules.display());
             let unreadable = |name: &String| RuleError { name: name.clone(), message: message.clone() };
             // After a restart, only the state knows which rules are saved ones.
-            let was_saved = |name: &str| lock(&self.state).rules.get(name).is_some_and(|it| it.is_of_saved_rule);
+            let was_saved = |name: &str| self.state.lock().rules.get(name).is_some_and(|it| it.is_of_saved_rule);
             let files = known.iter().filter(|name| !self.saved_rules.contains(name) && !was_saved(name));
             Rules { errors: files.map(unreadable).collect(), ..Rules::default() }
         });
         self.saved_rules.add_incident_rule(&mut found);
         for name in found.names() {
-            if let Some(overridden) = lock(&self.state).rules.get_mut(name) {
+            if let Some(overridden) = self.state.lock().rules.get_mut(name) {
                 overridden.is_of_saved_rule = false;
             }
         }
@@ -78,13 +78,13 @@ impl Alerts {
 
     /// Reads the rules, and returns those that are due and not being evaluated already.
     pub(super) async fn due_jobs(&self, now: Micros) -> Vec<Job> {
-        let known: Vec<String> = lock(&self.state).rules.keys().filter(|name| *name != OUTAGE).cloned().collect();
+        let known: Vec<String> = self.state.lock().rules.keys().filter(|name| *name != OUTAGE).cloned().collect();
         let Some(found) = self.read_rules(&known).await else { return Vec::new() };
         let names: Vec<&str> = found.names().collect();
-        let before = std::mem::replace(&mut *lock(&self.rules), found.valid.clone());
+        let before = std::mem::replace(&mut *self.rules.lock(), found.valid.clone());
         self.schedule.started.get_or_init(|| now);
         self.schedule.keep(&names);
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.backlogs_since.get_or_insert(now);
         state.keep_rules(&names, now);
         for RuleError { name, message } in &found.errors {
@@ -142,8 +142,8 @@ impl Alerts {
             jobs.iter().zip(served).map(|(job, served)| self.evaluate_one(job, &occasion, served)).collect();
         join_all(evaluations).await;
         let has_default = self.receiver(DEFAULT_RECEIVER).is_some();
-        let names: Vec<String> = lock(&self.rules).iter().map(|rule| rule.name.clone()).collect();
-        lock(&self.state).report_outage(&names, has_default, now);
+        let names: Vec<String> = self.rules.lock().iter().map(|rule| rule.name.clone()).collect();
+        self.state.lock().report_outage(&names, has_default, now);
         self.save();
     }
 
@@ -151,19 +151,19 @@ impl Alerts {
         let now = occasion.now;
         let Job { rule, user, .. } = job;
         let _running = Running(&self.schedule, &rule.name);
-        let before = lock(&self.state).rules.get(&rule.name).and_then(|known| known.examined);
+        let before = self.state.lock().rules.get(&rule.name).and_then(|known| known.examined);
         let started = self.schedule.started.get().copied().unwrap_or(now);
         let examination = Examination { alerts: self, rule, reach: Reach::from_rule(rule), user, occasion, started };
         let outcome = self.schedule.in_turn(served, examination.run(before)).await;
         // The rule may have been edited, or replaced by one that others may see, while its query ran.
         let has_same_access = self.saved_rules.permissions(&rule.name).is_some_and(|it| it.loggers() == user.loggers());
-        if has_same_access && lock(&self.rules).contains(rule) {
+        if has_same_access && self.rules.lock().contains(rule) {
             self.record(job, outcome, now);
         }
     }
 
     fn record(&self, Job { rule, details, route, .. }: &Job, outcome: Result<Outcome, Error>, now: Micros) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let is_new = !state.rules.contains_key(&rule.name);
         let own = state.rules.entry(rule.name.clone()).or_default();
         own.route = route.clone();

@@ -1,17 +1,17 @@
 //! Mails a notification so that each recipient gets it once, however slow the server is and whomever it refuses.
 use super::smtp::{Answers, Refusal, Server};
 use crate::alert::payload::{Mail, for_mail, news};
-use crate::alert::runner::lock;
 use crate::alert::state::Group;
 use lettre::message::header::{HeaderName, HeaderValue};
 use lettre::message::{Mailbox, SinglePart};
 use lettre::{Address, Message};
 use metlog_read::receiver::MailConfig;
+use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Url;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -98,7 +98,7 @@ impl Mailer {
     pub(super) async fn send(&self, external_url: &str, group: &Group) -> Result<(), MailError> {
         let mut progress = self.resume(group);
         if let Err(error) = self.advance(&mut progress, for_mail(external_url, group)).await {
-            lock(&self.unfinished).insert(group.rule.clone(), progress);
+            self.unfinished.lock().insert(group.rule.clone(), progress);
             return Err(error);
         }
         match progress.permanent_error {
@@ -114,7 +114,7 @@ impl Mailer {
     /// a restart. It also depends on an unfinished mail that is replaced, which some recipients may have seen.
     fn resume(&self, group: &Group) -> Progress {
         let news = news(group);
-        let replaced_id = match lock(&self.unfinished).remove(&group.rule) {
+        let replaced_id = match self.unfinished.lock().remove(&group.rule) {
             Some(progress) if progress.news == news => return progress,
             replaced => replaced.map(|progress| progress.message_id),
         };

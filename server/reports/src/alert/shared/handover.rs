@@ -3,7 +3,7 @@
 //! A server that starts takes over the alerts of the rules that it has. Those of other rules may belong to a server
 //! that still runs, so they are taken over, and thus resolved, only from a list that nobody renews any more.
 use super::{DIRECTORY, MEMORY, NotificationLog, PAUSE, bounded, digest};
-use crate::alert::runner::{Alerts, lock};
+use crate::alert::runner::Alerts;
 use crate::alert::state::{Inherited, OUTAGE};
 use crate::range::Micros;
 use futures::TryStreamExt;
@@ -93,13 +93,13 @@ impl Alerts {
         };
         let renewed = lists.iter().filter(|(path, list)| !is_abandoned(path, list));
         let looked_after: BTreeSet<_> = renewed.flat_map(|(_, list)| list.alerts.iter().map(Inherited::id)).collect();
-        let has_rule = |name: &str| lock(&self.rules).iter().any(|rule| rule.name == name || name == OUTAGE);
+        let has_rule = |name: &str| self.rules.lock().iter().any(|rule| rule.name == name || name == OUTAGE);
         let is_for_us = |alert: &&Inherited| self.destination(alert.receiver()).as_ref() == Some(&alert.destination);
         let mut emptied = Vec::new();
         for (path, list) in &lists {
             for alert in list.alerts.iter().filter(is_for_us) {
                 if (is_start && has_rule(&alert.rule)) || !looked_after.contains(&alert.id()) {
-                    lock(&self.state).inherit(alert.clone());
+                    self.state.lock().inherit(alert.clone());
                     self.schedule.request(&alert.rule);
                 }
             }
@@ -122,7 +122,7 @@ impl Alerts {
     pub(in crate::alert) async fn hand_over(&self, now: Micros) {
         let Some(log) = self.shared_log().filter(|log| log.error().is_none()) else { return };
         let mut progress = log.handover.lock().await;
-        let alerts = lock(&self.state).unresolved(|receiver| self.destination(receiver));
+        let alerts = self.state.lock().unresolved(|receiver| self.destination(receiver));
         let listed: Vec<_> = alerts.iter().map(Inherited::id).collect();
         let is_due = listed != progress.listed || (!listed.is_empty() && now >= progress.next_renewal);
         if !is_due || !progress.has_read || now < progress.paused_until {

@@ -46,8 +46,7 @@ impl Server {
         let receiver = Receiver::new().await;
         let world = Arc::<Mutex<World>>::default();
         let seen = Arc::clone(&world);
-        let run_query: RunQuery =
-            Arc::new(move |sql| Box::pin(std::future::ready(Ok(vec![seen.lock().unwrap().count(&sql)]))));
+        let run_query: RunQuery = Arc::new(move |sql| Box::pin(std::future::ready(Ok(vec![seen.lock().count(&sql)]))));
         let config = Config {
             rules: folder.path().join("reports"),
             webhook: Some(format!("{}/hook", receiver.url)),
@@ -59,12 +58,12 @@ impl Server {
     }
 
     fn add(&self, seconds: impl IntoIterator<Item = i64>) {
-        self.world.lock().unwrap().events.extend(seconds.into_iter().map(|at| (at, "a".to_owned())));
+        self.world.lock().events.extend(seconds.into_iter().map(|at| (at, "a".to_owned())));
     }
 
     /// Evaluates while rows are up to `delay` seconds behind. Returns each logger, or the outage, with its status.
     async fn step(&self, second: i64, delay: i64, is_partial: bool) -> Vec<String> {
-        self.world.lock().unwrap().is_partial = is_partial;
+        self.world.lock().is_partial = is_partial;
         let now = second * SECOND;
         self.alerts.evaluate(self.alerts.due_jobs(now).await, now, Some(now - delay * SECOND)).await;
         assert!(self.alerts.tell(now).await);
@@ -95,7 +94,7 @@ async fn every_event_fires_and_then_resolves_once() {
         let mut now = 1_000;
         while now < 1_900 {
             let arrived = events.iter().filter(|(_, arrival, _)| *arrival <= now);
-            server.world.lock().unwrap().events = arrived.map(|(at, _, number)| (*at, number.to_string())).collect();
+            server.world.lock().events = arrived.map(|(at, _, number)| (*at, number.to_string())).collect();
             for news in server.step(now, delay, outage.contains(&now)).await {
                 let (name, status) = news.split_once(' ').unwrap();
                 assert!(!resolved.contains(name), "seed {seed}: {news} after its end");

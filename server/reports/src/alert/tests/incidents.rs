@@ -10,7 +10,8 @@ use crate::range::Micros;
 use metlog_incidents::{Harm, Incident, Member, Phrase, Severity, Symptom};
 use metlog_model::time::MINUTE;
 use object_store::memory::InMemory;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 const RECEIVER: Audience<'_> = Audience { receiver: "default", repeat: Micros::MAX, expires: false };
 
@@ -181,7 +182,7 @@ async fn of_two_servers_one_tells_that_a_fault_got_worse() {
             let state = Mutex::new(pager.state.clone());
             let due = Notification { webhook: "hook", to: RECEIVER, rule, every: 0, now };
             let turn = log.begin(&due, &state).await;
-            pager.state = state.into_inner().unwrap();
+            pager.state = state.into_inner();
             if let Turn::Notify(Some(claim)) = turn {
                 let group = pager.state.prepare(rule, RECEIVER.receiver).unwrap();
                 pager.state.accepted(&group, now);

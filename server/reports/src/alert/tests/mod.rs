@@ -15,9 +15,10 @@ use arrow::array::{ArrayRef, Float64Array, RecordBatch, StringArray};
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::post;
+use parking_lot::Mutex;
 use serde_json::Value;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Arc, Mutex};
 
 const SECOND: i64 = 1_000_000;
 const WEBHOOK: Audience<'_> = Audience { receiver: "default", repeat: SECOND, expires: false };
@@ -116,7 +117,7 @@ impl Receiver {
             }
             let status = StatusCode::from_u16(answer.load(Ordering::SeqCst)).unwrap();
             if status.is_success() || status == RESPONSE_LOST {
-                kept.lock().unwrap().push(serde_json::from_str(&body).unwrap());
+                kept.lock().push(serde_json::from_str(&body).unwrap());
             }
             status
         };
@@ -128,7 +129,7 @@ impl Receiver {
     }
 
     fn taken(&self) -> Vec<Value> {
-        std::mem::take(&mut self.bodies.lock().unwrap())
+        std::mem::take(&mut self.bodies.lock())
     }
 }
 
@@ -147,7 +148,7 @@ fn alerts(folder: &std::path::Path, webhook: &str, outcome: &Arc<Mutex<QueryOutc
     let outcome = Arc::clone(outcome);
     let run_query: RunQuery = Arc::new(move |sql| {
         assert!(sql.contains("timestamp '"), "{sql}");
-        let outcome = outcome.lock().unwrap().clone();
+        let outcome = outcome.lock().clone();
         Box::pin(async move { outcome })
     });
     let config = Config {
@@ -197,7 +198,7 @@ async fn the_webhook_hears_of_begin_and_end() {
         (&"1970-01-01T00:00:00.000000Z".into(), &"0001-01-01T00:00:00Z".into())
     );
     assert_eq!((body["alerts"].as_array().unwrap().len(), &body["commonLabels"]["rule"]), (1, &"errors".into()));
-    *outcome.lock().unwrap() = Ok(vec![rows(&[("a", 2.0)])]);
+    *outcome.lock() = Ok(vec![rows(&[("a", 2.0)])]);
     second.evaluate_due(5 * SECOND).await;
     assert!(second.tell(5 * SECOND).await && receiver.taken().is_empty(), "it is not due yet");
     second.evaluate_due(10 * SECOND).await;
@@ -222,7 +223,7 @@ async fn a_broken_rule_is_an_alert() {
     alerts.evaluate_due(0).await;
     assert!(alerts.tell(0).await);
     receiver.taken();
-    *outcome.lock().unwrap() = Err("no such column".to_owned());
+    *outcome.lock() = Err("no such column".to_owned());
     alerts.evaluate_due(10 * SECOND).await;
     assert!(alerts.tell(10 * SECOND).await);
     let [body] = receiver.taken().try_into().unwrap();
@@ -236,7 +237,7 @@ async fn a_broken_rule_is_an_alert() {
     alerts.evaluate_due(21 * SECOND).await;
     assert!(alerts.seen()[0].error.as_ref().unwrap().starts_with("alert.threshold: must be a number"));
     write_rule(folder.path(), RULE);
-    *outcome.lock().unwrap() = Ok(vec![rows(&[("a", 9.0)])]);
+    *outcome.lock() = Ok(vec![rows(&[("a", 9.0)])]);
     alerts.evaluate_due(40 * SECOND).await;
     assert!(alerts.tell(40 * SECOND).await);
     let [body] = receiver.taken().try_into().unwrap();
@@ -267,7 +268,7 @@ async fn a_notification_has_description_threshold_labels_and_the_time_in_questio
         assert_eq!(alert["annotations"]["threshold"], "> 5");
         let query = "from=1970-01-01T00:05:00Z&to=1970-01-01T00:10:00Z&label.logger=a&label.team=of%20a";
         assert_eq!(alert["generatorURL"], format!("https://logs.example/reports/errors?{query}"));
-        *outcome.lock().unwrap() = Ok(Vec::new());
+        *outcome.lock() = Ok(Vec::new());
     }
 }
 

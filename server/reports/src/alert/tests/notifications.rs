@@ -30,7 +30,7 @@ impl Scenario {
     /// whatever is not in the file is lost.
     async fn step(&mut self, loggers: &[&str]) -> Vec<Value> {
         let breaches: Vec<(&str, f64)> = loggers.iter().map(|logger| (*logger, 9.0)).collect();
-        *self.outcome.lock().unwrap() = Ok(vec![rows(&breaches)]);
+        *self.outcome.lock() = Ok(vec![rows(&breaches)]);
         self.now += 10 * SECOND;
         let alerts = self.start();
         alerts.evaluate_due(self.now).await;
@@ -91,7 +91,7 @@ async fn new_title_or_severity_resolves_the_old_alert_and_fires_a_new_one() {
 async fn alert_is_on_disk_before_the_webhook_responds() {
     let scenario = Scenario::new().await;
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    *scenario.outcome.lock().unwrap() = Ok(vec![rows(&[("a", 9.0)])]);
+    *scenario.outcome.lock() = Ok(vec![rows(&[("a", 9.0)])]);
     let killed = alerts(scenario.folder.path(), &format!("http://{}", silent.local_addr().unwrap()), &scenario.outcome);
     killed.evaluate_due(0).await;
     tokio::select! {

@@ -32,7 +32,7 @@ impl Server {
         let breaching = Arc::new(Mutex::new(Vec::new()));
         let found = Arc::clone(&breaching);
         let run_query: RunQueryAs = Box::new(move |_, _| {
-            let breaches: Vec<(&str, f64)> = found.lock().unwrap().iter().map(|logger| (*logger, 9.0)).collect();
+            let breaches: Vec<(&str, f64)> = found.lock().iter().map(|logger| (*logger, 9.0)).collect();
             let outcome: QueryOutcome = Ok(vec![rows(&breaches)]);
             Box::pin(async move { outcome })
         });
@@ -64,7 +64,7 @@ impl Server {
     }
 
     async fn run(&self, second: i64, loggers: &[&'static str]) {
-        *self.breaching.lock().unwrap() = loggers.to_vec();
+        *self.breaching.lock() = loggers.to_vec();
         self.alerts.evaluate_due(second * SECOND).await;
         self.alerts.tell(second * SECOND).await;
     }
@@ -236,7 +236,7 @@ async fn alertmanager_gets_a_resolution_for_five_minutes_unless_the_alert_return
     let mut pacing = Pacing::default();
     let mut resolved = Vec::new();
     for minute in 0..8 {
-        *server.breaching.lock().unwrap() = match minute {
+        *server.breaching.lock() = match minute {
             0 => vec!["a", "b"],
             1 | 2 => Vec::new(),
             _ => vec!["b"],

@@ -30,7 +30,7 @@ impl Servers {
     /// These servers evaluate and notify side by side, with these loggers in breach. Returns what the webhook got.
     async fn step(&self, servers: &[usize], second: i64, loggers: &[&str]) -> Vec<String> {
         let breaches: Vec<(&str, f64)> = loggers.iter().map(|logger| (*logger, 9.0)).collect();
-        *self.outcome.lock().unwrap() = Ok(vec![rows(&breaches)]);
+        *self.outcome.lock() = Ok(vec![rows(&breaches)]);
         let steps = servers.iter().map(|at| async move {
             self.all[*at].0.evaluate_due(second * SECOND).await;
             self.all[*at].0.tell(second * SECOND).await

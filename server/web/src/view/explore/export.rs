@@ -13,8 +13,9 @@ use metlog_engine::api::responses::explained;
 use metlog_engine::output::{Format, Writer};
 use metlog_engine::{Error, ErrorKind, Query, Streamed};
 use metlog_reports::chart::{Description, Keys};
+use parking_lot::Mutex;
 use std::io::{self, Write};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::watch;
 
 /// CSV with a byte order mark, without which Excel misreads UTF-8. Programs that ask for `csv` get none.
@@ -157,13 +158,13 @@ struct Shared(Arc<Mutex<Vec<u8>>>);
 
 impl Shared {
     fn take(&self) -> Bytes {
-        Bytes::from(std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner)))
+        Bytes::from(std::mem::take(&mut *self.0.lock()))
     }
 }
 
 impl Write for Shared {
     fn write(&mut self, more: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(more);
+        self.0.lock().extend_from_slice(more);
         Ok(more.len())
     }
 
