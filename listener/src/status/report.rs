@@ -34,9 +34,10 @@ impl Listener {
         }));
         // A stopping listener stays `ok` for as long as all its inputs work, because a load balancer may have no other
         // listener.
-        let is_closing = self.is_stopping() && self.inner.intake.is_ending();
-        if self.is_stopping() {
-            problems.insert(0, "stopping: it exits once the sinks have what came before the signal".to_owned());
+        let is_stopping = self.is_stopping();
+        let is_closing = is_stopping && self.inner.intake.is_ending();
+        if is_stopping {
+            problems.insert(0, Health::STOPPING.to_owned());
         }
         Health { ok: !self.inner.pipeline.is_losing() && !has_lost_thread && !is_closing, problems, warnings }
     }

@@ -31,6 +31,16 @@ pub struct Health {
     pub warnings: Vec<String>,
 }
 
+impl Health {
+    /// The problem that a listener reports from the moment that it begins to stop.
+    pub const STOPPING: &str = "stopping: it exits once the sinks have what came before the signal";
+
+    /// True if the listener has begun to stop.
+    pub fn is_stopping(&self) -> bool {
+        self.problems.iter().any(|problem| problem == Health::STOPPING)
+    }
+}
+
 /// A listener's counts of what happened to its messages, as shown at `/api/ledger`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "LedgerDocument", into = "LedgerDocument")]

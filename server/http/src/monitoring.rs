@@ -62,10 +62,9 @@ async fn health(
     let hides_details = permissions.is_none_or(|permissions| permissions.is_restricted());
     let (warehouse, merging) = monitored.process.warehouse();
     let failure = warehouse.error.map(|error| format!("compaction failed: {error}"));
-    // Read before the problems: a stop that begins in between must not be reported without its explanation.
-    let is_stopping = monitored.listener.as_ref().is_some_and(Listener::is_stopping);
     let without_listener = || Health { ok: true, problems: Vec::new(), warnings: Vec::new() };
     let mut health = monitored.listener.as_ref().map_or_else(without_listener, Listener::health);
+    let is_stopping = health.is_stopping();
     // Like any other dead input, a certificate leaves `ok` alone: a restart would not renew it.
     for certificate in reloading.iter().flat_map(|process| process.certificates()) {
         health.problems.extend(certificate.problem());
