@@ -14,6 +14,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::{Stream, StreamExt};
+use metlog_store::parquet::unpacked_bytes;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMetaData};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -85,7 +86,7 @@ impl BatchSize {
         let bytes_max = self.bytes * DECODING_TOLERANCE;
         let decoded_bytes = |chunk: &ColumnChunkMetaData| {
             chunk.column_path().parts().first().filter(|name| is_read(name))?;
-            usize::try_from(chunk.unencoded_byte_array_data_bytes().unwrap_or(chunk.uncompressed_size())).ok()
+            usize::try_from(unpacked_bytes(chunk)).ok()
         };
         let fitting_rows = |group: &RowGroupMetaData| {
             let rows = usize::try_from(group.num_rows()).ok()?;

@@ -1,4 +1,5 @@
 //! How much memory rows take unpacked. Their stored size does not tell: repeated labels and texts shrink a thousandfold.
+use metlog_store::parquet::unpacked_bytes;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 
 /// A batch has about this many unpacked bytes, and up to this many where its rows are longer than most.
@@ -14,11 +15,9 @@ pub(super) fn of_object(footer: &ParquetMetaData) -> u64 {
     footer.row_groups().iter().flat_map(|group| group.columns()).map(of_column).fold(0, u64::saturating_add)
 }
 
-/// The unpacked bytes of a column chunk. Its "uncompressed" size counts the texts of a dictionary once, so that is used
-/// only if the writer has recorded nothing better.
+/// The unpacked bytes of a column chunk, including offsets and levels.
 fn of_column(column: &ColumnChunkMetaData) -> u64 {
-    let texts = column.unencoded_byte_array_data_bytes().unwrap_or(column.uncompressed_size());
-    column.num_values().unsigned_abs().saturating_mul(VALUE_BYTES).saturating_add(texts.unsigned_abs())
+    column.num_values().unsigned_abs().saturating_mul(VALUE_BYTES).saturating_add(unpacked_bytes(column))
 }
 
 /// How many rows of a row group are decoded at a time.

@@ -23,7 +23,7 @@ use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, ParquetMetaDataReader};
 use std::any::Any;
 use std::ops::Range;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use tokio::sync::{Mutex, OnceCell, OwnedSemaphorePermit, Semaphore};
 
 /// An object of up to this size is fetched whole: a further request would take longer than the unwanted columns.
@@ -50,8 +50,9 @@ pub(crate) struct OpenObject {
     tail: OnceCell<Bytes>,
     /// From the tail, or from the cache of footers.
     checksums: OnceLock<Arc<Checksums>>,
-    /// Held while the footer is loaded, so that the other readers find it in the cache.
-    loading: Mutex<()>,
+    /// The footer that one of the readers has loaded. The others reuse that footer even if the query does not trust the
+    /// cache of footers. Locked during the load.
+    loaded: Mutex<Weak<ParquetMetaData>>,
 }
 
 /// An entry of the cache of footers.
@@ -100,7 +101,7 @@ impl OpenObject {
             tail_start,
             tail: OnceCell::new(),
             checksums: OnceLock::new(),
-            loading: Mutex::new(()),
+            loaded: Mutex::default(),
         })
     }
 
@@ -199,11 +200,11 @@ impl OpenObject {
     }
 
     async fn footer(&self, page_index: PageIndexPolicy) -> Result<Arc<ParquetMetaData>> {
-        let _loading = self.loading.lock().await;
+        let mut last_loaded = self.loaded.lock().await;
         let is_enough = |footer: &Arc<ParquetMetaData>| {
             page_index == PageIndexPolicy::Skip || footer.offset_index().is_some() || !has_page_index(footer)
         };
-        if let Some(footer) = self.cached_footer().filter(is_enough) {
+        if let Some(footer) = self.cached_footer().into_iter().chain(last_loaded.upgrade()).find(is_enough) {
             return Ok(footer);
         }
         let load =
@@ -220,6 +221,7 @@ impl OpenObject {
             ParquetError::External(_) => error,
             other => self.store.damaged(&self.meta, &other),
         })?);
+        *last_loaded = Arc::downgrade(&footer);
         let entry = Arc::new(CachedFooter { footer: Arc::clone(&footer), checksums });
         self.store.shared.footers.put(&self.meta.location, CachedFileMetadataEntry::new(self.meta.clone(), entry));
         Ok(footer)

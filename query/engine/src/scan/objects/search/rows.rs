@@ -318,8 +318,8 @@ impl Reader {
         }
         let footer = self.footer(Some((row_range, &selection))).await?;
         let is_read = |name: &str| columns.iter().any(|column| column.name() == name);
-        let batch_rows = self.partition.rows_to_decode(&footer, is_read);
         if conditions.is_empty()
+            && let batch_rows = self.partition.rows_to_decode(&footer, is_read)
             && let Some(rows) = decode::rows(self.file(), Arc::clone(&footer), &columns, &selection, batch_rows)
         {
             self.search.counters.groups_searched.add(1);

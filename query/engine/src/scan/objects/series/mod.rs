@@ -14,6 +14,7 @@ use datafusion::error::{DataFusionError, Result};
 use datafusion::physical_plan::metrics::Count;
 use directory::Directory;
 use futures::{StreamExt, TryStreamExt, stream};
+use metlog_store::parquet::unpacked_bytes;
 use parquet::arrow::arrow_reader::{ArrowPredicateFn, ArrowReaderMetadata, ArrowReaderOptions, RowFilter};
 use parquet::arrow::arrow_reader::{RowSelection, RowSelectionPolicy, RowSelector};
 use parquet::arrow::async_reader::AsyncFileReader;
@@ -63,9 +64,8 @@ fn conform(rows: &RecordBatch, output: &SchemaRef) -> Result<RecordBatch> {
 /// The mean size of a row's text in the widest column that is not all in a dictionary.
 fn text_bytes(group: &RowGroupMetaData) -> usize {
     let plain = group.columns().iter().filter(|chunk| !directory::has_runs(chunk));
-    let sizes = plain.map(|chunk| chunk.unencoded_byte_array_data_bytes().unwrap_or(chunk.uncompressed_size()));
-    let bytes = sizes.max().unwrap_or_default();
-    usize::try_from(bytes / group.num_rows().max(1)).unwrap_or_default()
+    let bytes = plain.map(unpacked_bytes).max().unwrap_or_default();
+    usize::try_from(bytes / group.num_rows().unsigned_abs().max(1)).unwrap_or_default()
 }
 
 fn with_column(rows: &RecordBatch, field: &FieldRef, column: ArrayRef) -> Result<RecordBatch, ArrowError> {
