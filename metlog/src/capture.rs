@@ -1,9 +1,10 @@
 //! Decodes the datagrams that [`Destination::capture`](crate::Destination) collects for tests.
+use crate::lock::lock;
 use crate::text::hex;
 use metlog_wire::Message;
 use metlog_wire::span::{SpanKind, Status, Value};
 use metlog_wire::v1::{Attributes, Datagram, Frame, SpanView};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// A captured span. Attribute values are formatted as strings.
 #[derive(Debug, Clone, PartialEq)]
@@ -94,14 +95,14 @@ struct Contents {
 impl Captured {
     /// The messages, in the order in which they were sent.
     pub fn messages(&self) -> Vec<Message> {
-        let contents = self.contents();
+        let contents = lock(&self.contents);
         let datagrams = contents.datagrams.iter().filter_map(|bytes| Datagram::decode(bytes).ok());
         datagrams.flat_map(|datagram| datagram.messages()).flatten().map(|message| message.to_message()).collect()
     }
 
     /// The spans, in the order in which they ended.
     pub fn spans(&self) -> Vec<CapturedSpan> {
-        let contents = self.contents();
+        let contents = lock(&self.contents);
         let datagrams = contents.datagrams.iter().filter_map(|bytes| Datagram::decode(bytes).ok());
         let frames = datagrams.flat_map(|datagram| datagram.frames()).flatten();
         frames
@@ -111,33 +112,29 @@ impl Captured {
 
     /// The datagrams of messages, as they would have gone over the network.
     pub fn datagrams(&self) -> Vec<Vec<u8>> {
-        self.contents().datagrams.clone()
+        lock(&self.contents).datagrams.clone()
     }
 
     /// Removes and returns the datagrams in one step, so that a datagram that arrives meanwhile is not missed.
     pub fn take_datagrams(&self) -> Vec<Vec<u8>> {
-        std::mem::take(&mut self.contents().datagrams)
+        std::mem::take(&mut lock(&self.contents).datagrams)
     }
 
     /// The statsd lines, in the order in which they were sent.
     pub fn statsd_lines(&self) -> Vec<String> {
-        self.contents().lines.clone()
+        lock(&self.contents).lines.clone()
     }
 
     /// Discards everything captured so far.
     pub fn clear(&self) {
-        *self.contents() = Contents::default();
+        *lock(&self.contents) = Contents::default();
     }
 
     pub(crate) fn keep_datagram(&self, bytes: &[u8]) {
-        self.contents().datagrams.push(bytes.to_owned());
+        lock(&self.contents).datagrams.push(bytes.to_owned());
     }
 
     pub(crate) fn keep_lines(&self, bytes: &[u8]) {
-        self.contents().lines.extend(String::from_utf8_lossy(bytes).lines().map(str::to_owned));
-    }
-
-    fn contents(&self) -> MutexGuard<'_, Contents> {
-        self.contents.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.contents).lines.extend(String::from_utf8_lossy(bytes).lines().map(str::to_owned));
     }
 }

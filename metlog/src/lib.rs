@@ -107,6 +107,7 @@ mod filter;
 mod global;
 #[cfg(feature = "tracing")]
 mod layer;
+mod lock;
 mod message;
 mod origin;
 mod outcome;

@@ -1,11 +1,12 @@
 //! Collects the fields of a `tracing` event, and of the spans that enclose the event.
 use super::open::Open;
+use crate::lock::lock;
 use crate::message::Value;
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::error::Error;
 use std::fmt::{self, Write};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use tracing_core::Event;
 use tracing_core::field::{Field, Visit};
 use tracing_core::span::{Attributes, Id, Record};
@@ -32,12 +33,6 @@ pub(super) struct Scope {
     parent: Option<Arc<Scope>>,
 }
 
-impl Scope {
-    fn recorded(&self) -> MutexGuard<'_, RecordedFields> {
-        self.recorded.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// The fields of the open spans.
 pub(super) type Scopes = Open<Scope>;
 
@@ -55,7 +50,7 @@ impl Scopes {
         // deadlock.
         let mut new = RecordedFields::default();
         values.record(&mut new);
-        let mut recorded = scope.recorded();
+        let mut recorded = lock(&scope.recorded);
         for (name, value) in new.fields {
             recorded.set(name, value);
         }
@@ -83,7 +78,7 @@ impl Scopes {
         event.record(&mut recorded);
         let innermost = self.parent(event.parent(), event.is_contextual());
         for scope in std::iter::successors(innermost.as_deref(), |scope| scope.parent.as_deref()) {
-            for (name, value) in &scope.recorded().fields {
+            for (name, value) in &lock(&scope.recorded).fields {
                 if !name.starts_with("otel.") && recorded.fields.iter().all(|(known, _)| known != name) {
                     recorded.fields.push((name.clone(), value.clone()));
                 }

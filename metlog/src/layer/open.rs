@@ -1,8 +1,9 @@
 //! The layer's data for each open `tracing` span, by the span's id.
 //!
 //! The layer stores this data itself, so that the subscriber need not support span extensions.
+use crate::lock::lock;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tracing_core::span::Id;
 
 /// The map is split into this many shards, each with its own lock, to reduce contention between threads.
@@ -23,7 +24,7 @@ impl<T> Default for Open<T> {
 impl<T> Open<T> {
     fn shard(&self, id: &Id) -> MutexGuard<'_, HashMap<u64, Arc<T>>> {
         let number = id.into_u64();
-        self.shards[number as usize % SHARDS].lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.shards[number as usize % SHARDS])
     }
 
     pub(super) fn insert(&self, id: &Id, value: T) {

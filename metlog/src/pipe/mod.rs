@@ -305,7 +305,7 @@ impl Pipe {
     /// no partial message, because the encoder commits a message only after writing all of it.
     #[inline]
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        crate::lock::lock(&self.state)
     }
 }
 

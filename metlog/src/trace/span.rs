@@ -4,6 +4,7 @@ use super::baggage::Item;
 use super::context::Context;
 use super::{SPAN_PARTS_MAX, current, ids};
 use crate::emitter::Emitter;
+use crate::lock::lock;
 use crate::origin;
 use crate::outcome::Outcome;
 use metlog_wire::span::{SpanKind, Status, Value};
@@ -11,7 +12,7 @@ use metlog_wire::v1::{Encoded, SpanDraft};
 use std::marker::PhantomData;
 use std::ops::Deref;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::Poll;
 use std::time::Instant;
 
@@ -265,10 +266,6 @@ impl Drop for Span {
     fn drop(&mut self) {
         self.finish();
     }
-}
-
-fn lock(record: &Mutex<Record>) -> MutexGuard<'_, Record> {
-    record.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Record {
