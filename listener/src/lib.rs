@@ -15,7 +15,6 @@
 //! - Data is *set aside* if it cannot be read or delivered, and is then kept on disk for an operator.
 //! - *Constant fields* are configured keys and values that every row of an input gets.
 pub mod aggregate;
-mod atomic_file;
 mod checkpoint;
 mod clock;
 pub mod config;

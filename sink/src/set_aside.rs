@@ -2,7 +2,7 @@
 //! operator sends them again. Each document is a file `<id>.<extension>`, with the reason beside it in
 //! `<id>.reason.txt`.
 use crate::SinkError;
-use std::fs::File;
+use metlog_runtime::atomic_file::{self, Readers};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
@@ -17,13 +17,7 @@ pub(crate) fn set_aside(folder: &Path, id: &str, extension: &str, body: &[u8], r
 /// Writes a file atomically and durably: after a power cut, the name has either the whole content or none of it.
 pub(crate) fn write_synced(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let unfinished = folder.join(format!(".{name}.part"));
-    let mut file = File::create(&unfinished)?;
-    if let Err(error) = file.write_all(bytes).and_then(|()| file.sync_all()) {
-        let _ = std::fs::remove_file(&unfinished);
-        return Err(error);
-    }
-    std::fs::rename(unfinished, folder.join(name))?;
-    File::open(folder)?.sync_all()
+    atomic_file::replace_with(&folder.join(name), &unfinished, Readers::Default, |file| file.write_all(bytes))
 }
 
 /// The documents in a directory and its subdirectories. A directory that does not exist has none.

@@ -23,7 +23,7 @@ pub(crate) mod set_aside;
 pub mod state_file;
 pub mod v01;
 
-pub use crate::atomic_file::replace;
+pub use metlog_runtime::atomic_file::replace;
 
 use crate::config::JournalConfig;
 use begin::Begin;

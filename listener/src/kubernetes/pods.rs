@@ -1,10 +1,10 @@
 //! The known pods, and what their labels, owners and annotations mean for their logs.
 use super::unknown::Unknown;
-use crate::atomic_file;
 use crate::problems::{Level, Problems, Subject};
 use metlog_logs::files::{Container, ContainerName};
 use metlog_logs::parse::{Format, Keys};
 use metlog_logs::record::Fields;
+use metlog_runtime::atomic_file;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

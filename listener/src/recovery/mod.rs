@@ -10,7 +10,6 @@ pub use damage::Damage;
 pub use redeliver::{Redelivered, redeliver, redeliver_all};
 
 use crate::aggregate::{Aggregator, Closer};
-use crate::atomic_file;
 use crate::config::{Config, Options};
 use crate::journal::begin::{Begin, Context};
 use crate::journal::ordered::Ordered;
@@ -24,6 +23,7 @@ use crate::journal::state_file::{self, StateAt};
 use crate::journal::{self, Journal, Spare};
 use crate::ledger::{Receipts, Totals};
 use metlog_formats::Revision;
+use metlog_runtime::atomic_file::{self, Readers};
 use std::collections::VecDeque;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
@@ -363,7 +363,7 @@ fn heal(
     let payload = begin.to_json(revision).to_string();
     let mut builder = journal::record::Builder::of(journal::record::code::BEGIN, payload.as_bytes());
     let state_bytes = state_file::write(&folder, number, &state)?;
-    atomic_file::replace_with(path, |file| {
+    atomic_file::replace_with(path, &path.with_extension("new"), Readers::Default, |file| {
         file.write_all(&reader.framing().head())?;
         file.write_all(builder.finish(reader.framing(), begun_at))?;
         reader.read_range(first.end..u64::MAX, |piece| file.write_all(piece))

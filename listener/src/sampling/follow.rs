@@ -53,7 +53,7 @@ impl Sampling {
             let saved = adaptive.save();
             drop(adaptive);
             let written = match saved {
-                Ok(saved) => crate::atomic_file::replace(&self.state_file, &saved),
+                Ok(saved) => metlog_runtime::atomic_file::replace(&self.state_file, &saved),
                 Err(error) => Err(error.into()),
             };
             if let Err(error) = written {

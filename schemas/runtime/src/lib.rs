@@ -1,10 +1,12 @@
-//! Run-time utilities that metlog's processes share: the memory budget (`budget`), retry delays (`backoff`), errors
-//! with their causes (`error`), the processes' own metrics as text (`exposition`), and the HTTP API's description
-//! (`openapi`).
+//! Run-time utilities that metlog's processes share: the memory budget (`budget`), retry delays (`backoff`), safe
+//! replacement of files (`atomic_file`), errors with their causes (`error`), the processes' own metrics as text
+//! (`exposition`), and the HTTP API's description (`openapi`).
 //!
-//! This crate is internal: its API may change in any release, except where `metlog_schemas` re-exports it.
+//! This crate is internal: its API may change in any release, except where a published crate re-exports it.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+#[cfg(unix)]
+pub mod atomic_file;
 pub mod backoff;
 pub mod budget;
 pub mod error;

@@ -1,7 +1,7 @@
 //! Keeps the state of alerts or incidents in a file, across restarts.
+use metlog_runtime::atomic_file;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::io::Write;
 use std::path::Path;
 
 /// `None` if the file is missing or unreadable. A corrupt one is kept alongside.
@@ -30,12 +30,8 @@ pub fn write(file: &Path, state: &impl Serialize) -> std::io::Result<()> {
 /// The same for a state that is already serialised.
 pub fn write_bytes(file: &Path, text: &[u8]) -> std::io::Result<()> {
     // A server without a listener has no data directory yet.
-    let directory = file.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
-    std::fs::create_dir_all(directory)?;
-    let beside = file.with_extension("new");
-    let mut new = std::fs::File::create(&beside)?;
-    new.write_all(text)?;
-    new.sync_all()?;
-    std::fs::rename(beside, file)?;
-    std::fs::File::open(directory)?.sync_all()
+    if let Some(directory) = file.parent() {
+        std::fs::create_dir_all(directory)?;
+    }
+    atomic_file::replace(file, text)
 }

@@ -7,6 +7,7 @@ use crate::SinkError;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::try_join_all;
+use metlog_runtime::atomic_file::{self, Readers};
 use metlog_store::{Store, UNHURRIED_BYTES_MIN};
 use object_store::path::Path;
 use object_store::{Error, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt};
@@ -204,14 +205,7 @@ fn put_file(path: &std::path::Path, number: u32, bytes: &[u8]) -> io::Result<()>
     };
     make_folder(folder)?;
     let unfinished = folder.join(format!(".{}#{number}", name.to_string_lossy()));
-    let mut file = File::create(&unfinished)?;
-    let written = file.write_all(bytes).and_then(|()| file.sync_all());
-    drop(file);
-    if let Err(error) = written.and_then(|()| std::fs::rename(&unfinished, path)) {
-        let _ = std::fs::remove_file(&unfinished);
-        return Err(error);
-    }
-    File::open(folder)?.sync_all()
+    atomic_file::replace_with(path, &unfinished, Readers::Default, |file| file.write_all(bytes))
 }
 
 /// Creates a folder and its ancestors, syncing each one that gained an entry.

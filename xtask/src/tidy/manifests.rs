@@ -21,7 +21,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("compactor", "model runtime store writer catalog"),
     ("warehouse", "catalog compactor"),
     ("sink", "model runtime formats store writer"),
-    ("logs", "model formats"),
+    ("logs", "model runtime formats"),
     ("shippers", "model formats logs"),
     ("listener", "model runtime formats sink logs shippers filter"),
     ("filter", "model search"),

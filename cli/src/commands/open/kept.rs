@@ -7,6 +7,7 @@ use super::sources::Sources;
 use crate::failure::Failure;
 use crate::output::logs;
 use metlog_logs::files::{Inventory, Lag};
+use metlog_runtime::atomic_file::{self, Readers};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, Permissions, TryLockError};
 use std::io::{self, ErrorKind, Write};
@@ -159,11 +160,10 @@ impl Kept {
 
     fn save(&mut self, coverage: Coverage) -> io::Result<()> {
         self.record.coverage = coverage;
-        let mut file = tempfile::NamedTempFile::new_in(&self.path)?;
-        file.write_all(&serde_json::to_vec(&self.record)?)?;
-        file.as_file().sync_all()?;
-        file.persist(self.path.join(RECORD))?;
-        Ok(())
+        let record = serde_json::to_vec(&self.record)?;
+        // Not every file system can lock a directory, so each process has its own temporary file.
+        let temporary = self.path.join(format!(".{RECORD}.{}", std::process::id()));
+        atomic_file::replace_with(&self.path.join(RECORD), &temporary, Readers::Owner, |file| file.write_all(&record))
     }
 
     fn delete_rows(&self) -> io::Result<()> {

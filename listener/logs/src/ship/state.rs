@@ -2,11 +2,11 @@
 //! file.
 use super::Window;
 use crate::files::{FileV1, Tracked};
+use metlog_runtime::atomic_file::{self, Readers};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::fs::{File, TryLockError};
 use std::io::{self, Error, ErrorKind, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 const VERSION: u32 = 2;
@@ -92,13 +92,8 @@ impl StateFile {
             return Ok(());
         }
         let [.., new] = StateFile::paths(&self.path);
-        // Mode 0600, because the file holds log lines that other users may not be allowed to read.
-        let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-        file.write_all(&bytes)?;
-        file.sync_data()?;
-        std::fs::rename(&new, &self.path)?;
-        let directory = self.path.parent().filter(|directory| !directory.as_os_str().is_empty());
-        File::open(directory.unwrap_or(Path::new(".")))?.sync_all()?;
+        // The state holds log lines that other users may not be allowed to read.
+        atomic_file::replace_with(&self.path, &new, Readers::Owner, |file| file.write_all(&bytes))?;
         self.saved = bytes;
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! The file `owner.json` in a data directory, which holds the directory's random ID and the name that it stores under.
 use metlog_model::object_path::is_listener_name;
+use metlog_runtime::atomic_file::{self, Readers};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, Metadata};
 use std::io::{self, Write};
@@ -117,11 +118,9 @@ impl Record {
     /// Replaces the directory's record, durably.
     pub fn write(&self, data: &Path) -> io::Result<()> {
         let unfinished = data.join(format!(".{FILE}.part"));
-        let mut file = File::create(&unfinished)?;
-        let saved = Saved { record: self.clone(), file: FileIdentity::new(&file.metadata()?) };
-        file.write_all(&serde_json::to_vec_pretty(&saved)?)?;
-        file.sync_all()?;
-        fs::rename(unfinished, data.join(FILE))?;
-        File::open(data)?.sync_all()
+        atomic_file::replace_with(&data.join(FILE), &unfinished, Readers::Default, |file| {
+            let saved = Saved { record: self.clone(), file: FileIdentity::new(&file.metadata()?) };
+            file.write_all(&serde_json::to_vec_pretty(&saved)?)
+        })
     }
 }
