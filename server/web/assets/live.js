@@ -83,7 +83,8 @@ function row(message) {
   severity.textContent = SEVERITIES[message.severity] ?? message.severity;
   const payload = keyLines(withoutColours(message.payload)).flatMap((line, at) => {
     const cut = [...line.slice(0, 2 * PAYLOAD_CHARACTERS_MAX)].slice(0, PAYLOAD_CHARACTERS_MAX).join("");
-    return [at > 0 ? document.createElement("br") : "", ...visible(cut), cut.length < line.length ? " …" : ""];
+    const lineBreak = at > 0 ? [" ", Object.assign(document.createElement("span"), { className: "break" })] : [];
+    return [...lineBreak, ...visible(cut), cut.length < line.length ? " …" : ""];
   });
   const tr = document.createElement("tr");
   tr.append(

@@ -82,11 +82,16 @@ pub(crate) fn key_lines(text: &str) -> Vec<&str> {
     lines.first().copied().into_iter().chain(last).collect()
 }
 
-/// The start of each of the [`key_lines`].
+/// Marks a line break in text that is shown on one line.
+pub(crate) fn line_break() -> Markup {
+    html! { " " span class="break" {} }
+}
+
+/// The start of each of the [`key_lines`], on one line.
 pub(crate) fn headline(text: &str) -> Markup {
     html! { @for (at, line) in key_lines(&without_colours(text)).into_iter().enumerate() {
         @let end = line.char_indices().nth(CELL_CHARACTERS_MAX).map_or(line.len(), |(end, _)| end);
-        @if at > 0 { br; }
+        @if at > 0 { (line_break()) }
         (visible(&line[..end])) @if end < line.len() { "…" }
     } }
 }

@@ -65,6 +65,7 @@ async function messages(browser, server) {
   const bySeverity = await colours(page);
   same(bySeverity.error, red, "the severity has that colour too");
   check((await rows(page))[0].includes("RuntimeError: Database <b>Timeout</b>"), "a traceback's row shows its end");
+  check((await page.locator("#rows tbody tr").first().boundingBox()).height < 36, "a traceback's row has one line");
   check((await rows(page)).includes("GET /notes/69 200"), "colour codes are dropped");
   await browser.judge(page, "incident-messages");
   await clickChart(page, "#over-time", SPIKE + 10, 31);
@@ -72,7 +73,9 @@ async function messages(browser, server) {
   same((await colours(page)).warning, bySeverity.warning, "warnings keep their colour");
 
   await page.goto(`${server.base}/messages?${WHOLE}&filter=type%3Derror`);
-  await page.locator("#rows tr", { hasText: "RuntimeError: Database Timeout after 30s" }).locator("a.row").click();
+  const withException = page.locator("#rows tr", { hasText: "RuntimeError: Database Timeout after 30s" });
+  check((await withException.boundingBox()).height < 36, "a row with an exception has one line");
+  await withException.locator("a.row").click();
   await page.locator("#context tr.this").waitFor();
   const stack = await page.locator("#message .lines-of-text").last().innerText();
   check(stack.endsWith(STACK.split("\n").slice(-3).join("\n")) && !stack.includes("layer20"), `a stack trace shows its end: ${stack}`);

@@ -1,7 +1,7 @@
 //! A message as the web UI reads it from a result, and how its columns are shown.
 use crate::cell::{Cell, time};
 use crate::query::{ResultSet, ViewError};
-use crate::text::{block, cell, has_lines, headline, key_lines, visible, without_colours};
+use crate::text::{block, cell, has_lines, headline, key_lines, line_break, visible, without_colours};
 use arrow::array::{AsArray, RecordBatch};
 use maud::{Markup, html};
 use metlog_engine::trace::SpanId;
@@ -122,7 +122,7 @@ impl Message {
     fn exception(&self) -> Markup {
         let parts = [EXCEPTION_TYPES, EXCEPTION_MESSAGES].map(|keys| self.first_of(&keys).map(|(_, value)| value));
         let words = parts.into_iter().flatten().collect::<Vec<_>>().join(": ");
-        html! { @if !words.is_empty() { span.thrown { (headline(&words)) } } }
+        html! { @if !words.is_empty() { " " span.thrown { (headline(&words)) } } }
     }
 
     /// Its type, unless that is the one of all log lines, and the fields that say most about it.
@@ -204,7 +204,7 @@ fn payload(text: &str, filter: &Filter) -> Markup {
         lines.insert(1, line);
     }
     html! {
-        @for (at, line) in lines.into_iter().enumerate() { @if at > 0 { br; } (found(line, filter)) }
+        @for (at, line) in lines.into_iter().enumerate() { @if at > 0 { (line_break()) } (found(line, filter)) }
         " " span.note { "(" (text.trim().lines().count()) " lines)" }
     }
 }
