@@ -17,6 +17,7 @@ from zoneinfo import ZoneInfo
 import pytest
 import requests
 from metlog_process import all_stored, free_port, until
+from remote_write import series, write
 from saved_reports import NEW, dashboard, post, save, send
 from web_pages import chart, links, rows, text
 
@@ -341,6 +342,41 @@ def test_total_of_a_counter_has_its_incomplete_buckets(start_metlog):
     assert big_numbers(get(metlog, save_chart(metlog, rates, **{"chart.type": "number", "chart.summary": "sum"}))) == [
         "350"
     ]
+
+
+def test_every_type_of_chart_has_the_numbers_of_a_scraped_metric(start_metlog):
+    port = free_port()
+    metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n')
+    start = int(time.time()) // 60 * 60 - HOUR
+    times = range(-600, 615, 15)
+    sent = [series("memory_bytes", [(start + at, 2**34 + at) for at in times], instance="a")]
+    for plan, per_second in [("free", 1), ("pro", 3)]:
+        sent.append(series("orders_total", [(start + at, 10_000 + at * per_second) for at in times], plan=plan))
+    write(port, b"".join(sent))
+    within = {"from": start, "to": start + 600}
+
+    def saved(page, kind, summary="last"):
+        return get(metlog, save_chart(metlog, page, **{"chart.type": kind, "chart.summary": summary}), **within)
+
+    rates = get(metlog, "/series", name="orders_total", by="tag:plan", **within)
+    lines = dict(zip(chart(rates)["names"], chart(rates)["values"], strict=True))
+    assert [lines["free"][-1], lines["pro"][-1]] == pytest.approx([1, 3])
+    for kind in ["line", "columns"]:
+        drawn = chart(saved(rates, kind))
+        assert dict(zip(drawn["names"], drawn["values"], strict=True)) == lines
+        assert (drawn["stack"], drawn["unit"]) == (kind == "columns", "/s")
+    assert rows(saved(rates, "bars")) == ["pro 3 /s", "free 1 /s"]
+    assert sorted(big_numbers(saved(rates, "number"))) == ["1 /s", "3 /s"]
+    assert sorted(big_numbers(saved(rates, "number", "sum"))) == ["1,800", "600"]
+
+    # A point is the increase in five minutes, but a bar is that of the whole range.
+    counts = get(metlog, "/series", name="orders_total", stat="count", by="tag:plan", **within)
+    assert rows(saved(counts, "bars")) == ["pro 1,800", "free 600"]
+
+    gauge = get(metlog, "/series", name="memory_bytes", **within)
+    assert rows(saved(gauge, "bars")) == [f"memory_bytes: mean {2**34 + 600:,} B"]
+    for summary, expected in [("last", 2**34 + 600), ("min", 2**34), ("max", 2**34 + 600)]:
+        assert big_numbers(saved(gauge, "number", summary)) == [f"{expected:,} B"]
 
 
 def test_funnel_of_today_meets_yesterday_at_the_same_hour(start_metlog):

@@ -1,5 +1,5 @@
-//! Draws a scraped metric over time, or as big numbers.
-use super::drawing::{Drawing, Form, Look, period_note};
+//! Draws a scraped metric over time, as bars, or as big numbers.
+use super::drawing::{Drawing, Form, Look, Order, period_note};
 use super::table::{Buckets, CURRENT, ChartTable, Line, PREVIOUS};
 use crate::cell::Cell;
 use crate::part::block;
@@ -104,11 +104,15 @@ pub(super) async fn draw(
     if table.lines.is_empty() {
         return Ok(html! { (warnings) (block::empty("No data in this time range.", "")) });
     }
+    if look.form == Form::Bars {
+        keep_latest(&mut table, request.now);
+    }
     // The labels already follow the report's legend.
     let look = Look { style: Style { legend: String::new(), ..style.clone() }, ..look.clone() };
     let drawing = Drawing::new(request, &table, &look, 0..1)?;
     Ok(html! { (warnings) div.grouped {
         @match (table.buckets.as_ref().filter(|_| !metric.is_number), look.form) {
+            (None, Form::Bars) => (drawing.ranked(&Order { column: 0, is_ascending: false, links: Vec::new() })),
             (None, _) => (numbers(&table, request.now, &style)),
             (Some(buckets), Form::Number(summary)) => (drawing.summaries(buckets, summary, false)),
             (Some(buckets), _) => {
@@ -123,9 +127,25 @@ pub(super) async fn draw(
     } })
 }
 
-/// A big number for each line. Of values over time, that is the last one that is not in the future.
+/// The position of the last bucket that is not in the future; 0 without buckets.
+fn latest_bucket(table: &ChartTable, now: i64) -> usize {
+    table.buckets.as_ref().map_or(0, |it| it.starts.partition_point(|at| *at <= now).saturating_sub(1))
+}
+
+/// Reduces each line to its latest value, and puts the largest first.
+fn keep_latest(table: &mut ChartTable, now: i64) {
+    let last = latest_bucket(table, now);
+    table.buckets = None;
+    for cells in table.lines.iter_mut().flat_map(|line| &mut line.cells) {
+        *cells = cells.remove(&last).map(|values| (0, values)).into_iter().collect();
+    }
+    let size = |line: &Line| line.cells[CURRENT].get(&0).and_then(|values| values[0]).unwrap_or(f64::MIN);
+    table.lines.sort_by(|one, two| size(two).total_cmp(&size(one)));
+}
+
+/// A big number for each line. Of values over time, that is the latest.
 fn numbers(table: &ChartTable, now: i64, style: &Style) -> Markup {
-    let last = table.buckets.as_ref().map_or(0, |it| it.starts.partition_point(|at| *at <= now).saturating_sub(1));
+    let last = latest_bucket(table, now);
     html! { div.big-numbers { @for line in table.lines.iter().take(SERIES_MAX) {
         @let values = [CURRENT, PREVIOUS].map(|period| table.value(line, period, last, 0));
         (style.tile(&line.label, values[CURRENT], html! {

@@ -55,7 +55,7 @@ fn as_chart_type(chart: Description, report: &Report) -> Result<Description, Inv
             chart.with("show", "time")
         }
         (Kind::Grouped(_), ChartKind::Bars) => chart.with("show", "top"),
-        (Kind::Metric(_), ChartKind::Bars) => chart.with("show", "number"),
+        (Kind::Metric(_) | Kind::Scraped(_), ChartKind::Bars) => chart.with("show", "number"),
         (Kind::Grouped(grouped), ChartKind::Number) if grouped.show != Show::Time => {
             chart.with("show", "number")?.with("previous", "true")
         }

@@ -247,11 +247,7 @@ struct ResultParts {
 
 /// How a described chart is drawn; `None` if its table is drawn like the result of any query.
 fn look(chart: &Description, settings: &Chart) -> Option<Look> {
-    let has_groups = match chart.kind {
-        chart::Kind::Grouped(_) | chart::Kind::Metric(_) => true,
-        chart::Kind::Scraped(_) => settings.kind != ChartKind::Bars,
-        _ => false,
-    };
+    let has_groups = matches!(chart.kind, chart::Kind::Grouped(_) | chart::Kind::Metric(_) | chart::Kind::Scraped(_));
     let form = match settings.kind {
         ChartKind::Auto => return Some(Look { style: settings.style.clone(), ..Look::default() }),
         ChartKind::Line => Form::OverTime(Shape::Line),
