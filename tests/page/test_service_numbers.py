@@ -88,7 +88,7 @@ def test_percentiles_occurred_at_their_weighted_rank_and_agree(metlog):
     def times(path, name):
         return [label for label, _ in links(card(metlog, path, name)) if label.endswith(" ms")]
 
-    expected = ["3000 ms", "3900 ms", "3980 ms"]
+    expected = ["3,000 ms", "3,900 ms", "3,980 ms"]
     assert times("/services?service=shop", "routes") == expected
     assert times("/services?service=shop", "slowest-operations") == expected[:2]
     assert times("/services?service=shop", "summary") == expected[1:]
@@ -97,7 +97,7 @@ def test_percentiles_occurred_at_their_weighted_rank_and_agree(metlog):
     assert [value for values in drawn for value in values if value] == [3000, 3900, 3980]
     _, of_shop = links(card(metlog, "/traces/services", "choose-a-service"))[0]
     operations = card(metlog, of_shop, "operations")
-    assert re.findall(r">([\d.]+) s<", operations) == ["3", "3.9", "3.98"]
+    assert re.findall(r">([\d,]+ ms)<", operations) == expected
     assert 3900 in chart(card(metlog, "/traces/services", "95th-percentile-duration"))["values"][0]
 
 

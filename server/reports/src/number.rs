@@ -35,23 +35,18 @@ pub fn short(value: f64) -> String {
     plain(value, 3)
 }
 
-/// Formats a number for a table, a tooltip or a big number, with a unit that may be empty. `chart.js` does the same.
+/// Formats a number for a table, a tooltip or a big number, with a unit that may be empty. `number.js` does the same.
 ///
-/// Counts and amounts have all their digits, and rates, times and percentages about three. A thousand of a unit of
-/// time become the next, `bytes` are counted in KiB and so on, and a `ratio` in per cent.
+/// No digit before the point is dropped, and no unit becomes a larger one. Amounts go down to the hundredths, and
+/// seconds to the millisecond. Rates, percentages and smaller units of time have about three digits.
 pub fn with_unit(value: f64, unit: &str) -> String {
-    let is_large = value.abs() >= 1e3;
     let digits = match unit {
-        "ns" if is_large => return with_unit(value / 1e3, "µs"),
-        "us" | "µs" if is_large => return with_unit(value / 1e3, "ms"),
-        "ms" if is_large => return with_unit(value / 1e3, "s"),
         "ratio" => return with_unit(100.0 * value, "%"),
-        "bytes" | "bytes/s" => {
-            let sign = if value < 0.0 { "-" } else { "" };
-            return format!("{sign}{}{}", bytes(value.abs().round() as u64), unit.trim_start_matches("bytes"));
-        }
+        "bytes" => return with_unit(value, "B"),
+        "bytes/s" => return with_unit(value, "B/s"),
         "%" => percentage(value),
-        "ns" | "us" | "µs" | "ms" | "/s" => rounded(value),
+        "ns" | "us" | "µs" | "ms" | "/s" | "B" | "B/s" => rounded(value),
+        "s" if value.abs() >= 1.0 => with_places(value, 3),
         "€" | "$" | "£" if value.abs() >= 0.1 => format!("{value:.2}").trim_end_matches(".00").to_owned(),
         _ => decimal(value),
     };
@@ -172,22 +167,26 @@ mod tests {
         assert_eq!([short(0.0), short(0.0512), short(12.0), short(999.4)], ["0", "0.0512", "12", "999"]);
         assert_eq!([short(1_234.0), short(-5.67e7), short(1e15)], ["1.23k", "-56.7M", "1000T"]);
         assert_eq!([1.0 / 30.0, 12.345, 12_345.6, -1.234e-12].map(rounded), ["0.0333", "12.3", "12346", "-1.23e-12"]);
-        let measures = [(1_040.0, "ms"), (999.0, "ms"), (2.5e6, "us"), (4e6, "ms"), (1_040.0, "€")];
-        let expected = ["1.04 s", "999 ms", "2.5 s", "4,000 s", "1,040 €"];
-        assert_eq!(measures.map(|(value, unit)| with_unit(value, unit)), expected);
-        assert_eq!([with_unit(0.25, "ratio"), with_unit(-1_536.0, "bytes/s")], ["25 %", "-1.5 KiB/s"]);
         assert_eq!([bytes(0), bytes(1_536), bytes(5 << 30)], ["0 B", "1.5 KiB", "5.0 GiB"]);
         assert_eq!([span(0.05), span(42.0), span(600.0), span(90_000.0)], ["50 ms", "42 s", "10 min", "25 h"]);
     }
 
     #[test]
-    fn amounts_are_exact_and_rates_have_few_digits() {
+    fn amounts_times_and_bytes_are_exact_and_rates_have_few_digits() {
         for (value, unit, expected) in [
             (10_240.25, "", "10,240.25"),
             (-1_234_567.0, "", "-1,234,567"),
             (0.1 + 0.2, "", "0.3"),
             (11_734.5, "€", "11,734.50 €"),
             (1_100.0, "€", "1,100 €"),
+            (3_984.2, "ms", "3,984 ms"),
+            (12.345, "ms", "12.3 ms"),
+            (2.5e6, "us", "2,500,000 us"),
+            (3.984_2, "s", "3.984 s"),
+            (0.012_34, "s", "0.0123 s"),
+            (17_179_869_185.0, "bytes", "17,179,869,185 B"),
+            (-1_536.4, "bytes/s", "-1,536 B/s"),
+            (0.25, "ratio", "25 %"),
             (1_234.56, "/s", "1,235 /s"),
             (46.094, "%", "46.1 %"),
             (0.0845, "%", "0.08 %"),

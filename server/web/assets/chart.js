@@ -1,6 +1,6 @@
 // Charts over time: uPlot in the place of what the server has drawn, from the numbers that the server sent with it.
 import { cutPieces, hatchBars } from "./incomplete.js";
-import { short, withUnit } from "./number.js";
+import { onAxis, withUnit } from "./number.js";
 import { offset, readable, zone } from "./time.js";
 
 /** A drag shorter than this is a click. */
@@ -322,7 +322,6 @@ export function chart(figure, choose) {
     font: "11px system-ui, sans-serif",
   });
   const isBytes = data.unit.startsWith("bytes");
-  const axisUnit = data.unit.length < 3 || isBytes || data.unit === "ratio" ? data.unit : "";
   const options = {
     width: place.clientWidth,
     height: place.clientHeight,
@@ -339,7 +338,7 @@ export function chart(figure, choose) {
     },
     axes: [
       { ...axis(), size: 36, gap: 2, space: 90, values: ticks },
-      { ...axis(), size: isBytes ? 76 : 56, values: (_, ticks) => ticks.map((tick) => withUnit(tick, axisUnit, short)) },
+      { ...axis(), size: isBytes ? 76 : 56, values: (_, ticks) => ticks.map((tick) => onAxis(tick, data.unit)) },
     ],
     padding: [14, null, 0, null],
     series: [{}, ...series],

@@ -1,12 +1,13 @@
 // Numbers as text: abbreviated on axes, and elsewhere as the server's `with_unit` writes them.
 
 const NEXT_UNITS = new Map([["ns", "µs"], ["us", "ms"], ["µs", "ms"], ["ms", "s"]]);
+const SYMBOLS = new Map([["bytes", "B"], ["bytes/s", "B/s"]]);
 const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
 
 /** A number in few characters: 1.2k, 34M, 0.05.
  * @param {number} value
  * @returns {string} */
-export function short(value) {
+function short(value) {
   const size = Math.abs(value);
   for (const [at, suffix] of ["T", "G", "M", "k"].entries()) {
     const unit = 1000 ** (4 - at);
@@ -30,23 +31,33 @@ function digits(value, unit) {
     return margin < 1 ? withPlaces(value, 2) : rounded(value);
   }
   if (["€", "$", "£"].includes(unit) && Math.abs(value) >= 0.1) return withPlaces(value, 2, 2).replace(/\.00$/, "");
-  return NEXT_UNITS.has(unit) || unit === "/s" || Math.abs(value) < 1 ? rounded(value) : withPlaces(value, 2);
+  if (NEXT_UNITS.has(unit) || ["/s", "B", "B/s"].includes(unit) || Math.abs(value) < 1) return rounded(value);
+  return withPlaces(value, unit === "s" ? 3 : 2);
 }
 
-/** A number with its unit. A thousand of a unit of time become the next: 1.04 s, not 1,040 ms.
+/** A number in full, with a unit that may be empty.
  * @param {number} value
  * @param {string} unit
- * @param {(value: number, unit: string) => string} write How the digits are written; `short` for an axis.
  * @returns {string} */
-export function withUnit(value, unit, write = digits) {
+export function withUnit(value, unit) {
+  if (unit === "ratio") return withUnit(100 * value, "%");
+  const symbol = SYMBOLS.get(unit) ?? unit;
+  return `${digits(value, symbol)} ${symbol}`.trimEnd();
+}
+
+/** The label of a tick: 1.5 s for 1,500 ms, and 2 MiB for 2,097,152 bytes. A long unit is left out.
+ * @param {number} value
+ * @param {string} unit
+ * @returns {string} */
+export function onAxis(value, unit) {
   const next = NEXT_UNITS.get(unit);
-  if (next && Math.abs(value) >= 1e3) return withUnit(value / 1e3, next, write);
-  if (unit === "ratio") return withUnit(100 * value, "%", write);
-  if (unit === "bytes" || unit === "bytes/s") {
+  if (next && Math.abs(value) >= 1e3) return onAxis(value / 1e3, next);
+  if (unit === "ratio") return onAxis(100 * value, "%");
+  if (SYMBOLS.has(unit)) {
     const power = Math.min(Math.max(Math.floor(Math.log2(Math.abs(value)) / 10), 0), 4);
-    return `${(value / 1024 ** power).toFixed(power === 0 ? 0 : 1)} ${BYTE_UNITS[power]}${unit.slice("bytes".length)}`;
+    return `${rounded(value / 1024 ** power)} ${BYTE_UNITS[power]}${unit.slice("bytes".length)}`;
   }
   // Thousands of seconds would read as kiloseconds.
-  const text = unit === "s" ? digits(value, unit) : write(value, unit);
-  return unit ? `${text} ${unit}` : text;
+  if (unit === "s") return withUnit(value, unit);
+  return unit.length === 0 || unit.length > 2 ? short(value) : `${short(value)} ${unit}`;
 }

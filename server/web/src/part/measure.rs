@@ -47,7 +47,7 @@ impl Unit {
             Unit::Count if value >= 100.0 => grouped(value.round() as u64),
             Unit::Count => rounded(value),
             Unit::PerSecond => with_unit(value, "/s"),
-            Unit::Milliseconds => format!("{} ms", rounded(value)),
+            Unit::Milliseconds => with_unit(value, "ms"),
             Unit::Percent => with_unit(value, "%"),
         }
     }

@@ -12,6 +12,8 @@ use std::sync::LazyLock;
 /// A latest value is out of date once it is this many buckets old, and older than senders of metrics usually wait.
 const BUCKETS_MAX: i64 = 3;
 const AGE_MIN: Micros = 120_000_000;
+/// A longer big number gets smaller type, to fit a narrow panel.
+const BIG_CHARACTERS_MAX: usize = 11;
 
 static PLACEHOLDER: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\{\{\s*([^{}]*?)\s*\}\}").expect("a constant pattern is valid"));
@@ -97,12 +99,14 @@ impl Style {
         let level = value.and_then(|value| self.level_of(value));
         // That is PromQL's name for a series without labels.
         let name = if name == "{}" { "value" } else { name };
+        let shown = self.format(value);
+        let is_long = shown.chars().count() > BIG_CHARACTERS_MAX;
         html! { div.measure.big {
             span.note {
                 (visible(name))
                 @if let Some((_, class, word)) = level { " " span class={ "badge " (class) } { (word) } }
             }
-            strong class=[level.map(|(_, class, _)| class)] title=[value] { (self.format(value)) }
+            strong class=[level.map(|(_, class, _)| class)] title=[value] data-long[is_long] { (shown) }
             (below)
         } }
     }

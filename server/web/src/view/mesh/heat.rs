@@ -8,7 +8,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_model::sql;
-use metlog_reports::number::short;
+use metlog_reports::number::{rate, with_unit};
 
 /// Maximum groups per map, so that adjacent cells stay readable.
 const GROUPS_MAX: usize = 64;
@@ -130,8 +130,8 @@ fn drawn(
                 Grade::Warn => "n warn",
                 Grade::Bad => "n bad",
             };
-            let tip = format!("{title} from {source} to {target}: {} {unit}", metlog_reports::number::rounded(value));
-            return html! { td class=(class) title=(tip) { a href=(link) { (short(value)) } } };
+            let tip = format!("{title} from {source} to {target}: {}", with_unit(value, unit));
+            return html! { td class=(class) title=(tip) { a href=(link) { (rate(value)) } } };
         }
         Cell::NoData => ("nodata", "no data"),
         Cell::NotProbed => ("unprobed", "not probed"),

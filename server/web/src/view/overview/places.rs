@@ -8,7 +8,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_model::status::SenderRow;
-use metlog_reports::number::{bytes, counted, grouped, rate, span};
+use metlog_reports::number::{bytes, counted, grouped, rate, span, with_unit};
 
 /// Maximum senders listed.
 const SENDERS_MAX: usize = 50;
@@ -54,7 +54,7 @@ pub(super) fn journal(request: &RequestContext, status: &Snapshot) -> Markup {
             div.card-head { h2 { "Journal and intake" } span.note { "up to the last hour" } }
             div.tiles {
                 div { span.note { "current rate" } strong { (rate(rates.last().copied().unwrap_or_default())) " /s" } (spark(&rates, "received per second")) }
-                div { span.note { "journal" } strong { (bytes(journal.bytes)) } (spark(&fill, "journal size")) }
+                div { span.note { "journal" } strong { (with_unit(journal.bytes as f64, "bytes")) } (spark(&fill, "journal size")) }
                 div { span.note { "metric series" } strong { (grouped(status.series)) } }
             }
             p.note { (format!("{:.1} %", share * 100.0)) " of its budget of " (bytes(journal.budget_bytes)) ", in " (counted(journal.segments, "file")) }

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use metlog_model::status::Ledger;
 use metlog_read::filter::term;
 use metlog_read::harmless;
-use metlog_reports::number::{bytes, grouped};
+use metlog_reports::number::{grouped, with_unit};
 
 pub(super) const PATH: &str = "/overview/volume";
 
@@ -75,8 +75,8 @@ async fn largest(request: RequestContext, columns: &'static [&'static str]) -> R
                     }
                     (track(share))
                 }
-                td.n { (bytes(row["bytes"].count())) }
-                td.n { (format!("{:.1} %", 100.0 * share)) }
+                td.n { (grouped(row["bytes"].count())) }
+                td.n { (with_unit(share, "ratio")) }
                 td.n { (grouped(row["n"].count())) }
                 td { pre { (rule(&values.join(" "), &filter)) } }
             } } }

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use metlog_model::merge_status::{MergeStatus, Outlook};
 use metlog_model::time::Hour;
 use metlog_model::warehouse_status::WarehouseStatus;
-use metlog_reports::number::{bytes, grouped, span};
+use metlog_reports::number::{bytes, grouped, span, with_unit};
 
 /// Nothing before the first pass of a compactor. `now` is in µs.
 pub(super) fn card(status: &WarehouseStatus, merging: &MergeStatus, now: i64) -> Markup {
@@ -28,12 +28,12 @@ pub(super) fn card(status: &WarehouseStatus, merging: &MergeStatus, now: i64) ->
                 } }
                 tbody { @for (name, table) in &tables { tr {
                     td { (visible(name)) }
-                    td.n { (bytes(table.bytes)) }
+                    td.n { (with_unit(table.bytes as f64, "bytes")) }
                     td.n { (grouped(table.originals)) }
                     td.n { (grouped(table.merged_objects)) }
                     td.n { (table.oldest.map(|oldest| Hour::of(oldest).date()).unwrap_or_default()) }
                     td.n { (span(status.merge_lag_seconds(table, now) as f64)) }
-                    td.n { (bytes(table.expired_bytes)) }
+                    td.n { (with_unit(table.expired_bytes as f64, "bytes")) }
                 } } }
             } } }
         } }

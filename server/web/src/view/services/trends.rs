@@ -13,7 +13,7 @@ use crate::request::RequestContext;
 use crate::view::page::Page;
 use futures::{FutureExt, try_join};
 use maud::{Markup, html};
-use metlog_reports::number::rounded;
+use metlog_reports::number::with_unit;
 use std::collections::BTreeMap;
 
 /// Points per chart.
@@ -126,7 +126,7 @@ async fn note(
         (Subject::RequestTime, Some(source)) => {
             let mean = mean::request_time(service, source).await?;
             html! { @if let Some(ms) = mean {
-                p.note { "Mean of the time range: " strong title=(ms) { (rounded(ms)) " ms" } ". Percentiles are estimates." }
+                p.note { "Mean of the time range: " strong title=(ms) { (with_unit(ms, "ms")) } ". Percentiles are estimates." }
             } }
         }
         (Subject::ErrorMessages, _) => {

@@ -1,35 +1,13 @@
 //! Formatting of span times.
 pub(super) use crate::part::measure::percent;
 use metlog_engine::trace::TraceId;
+use metlog_reports::number::with_unit;
 
-/// Formats nanoseconds compactly: `850 ns`, `12.3 ms`, `2 min 5 s`.
+/// Formats nanoseconds in a unit that suits their size: `850 ns`, `12.3 ms`, `3.984 s`.
 pub(super) fn nanos(nanos: u64) -> String {
-    let number = |value: f64, unit: &str| {
-        let digits = if value >= 100.0 {
-            0
-        } else if value >= 10.0 {
-            1
-        } else {
-            2
-        };
-        let text = format!("{value:.digits$}");
-        let text = if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { &text };
-        format!("{text} {unit}")
-    };
-    let value = nanos as f64;
-    match nanos {
-        0..1_000 => format!("{nanos} ns"),
-        1_000..1_000_000 => number(value / 1e3, "µs"),
-        1_000_000..1_000_000_000 => number(value / 1e6, "ms"),
-        1_000_000_000..60_000_000_000 => number(value / 1e9, "s"),
-        _ => {
-            let seconds = nanos / 1_000_000_000;
-            match (seconds / 3_600, seconds / 60 % 60, seconds % 60) {
-                (0, minutes, seconds) => format!("{minutes} min {seconds} s"),
-                (hours, minutes, _) => format!("{hours} h {minutes} min"),
-            }
-        }
-    }
+    let units = [(1_000_000_000, "s"), (1_000_000, "ms"), (1_000, "µs")];
+    let (size, unit) = units.into_iter().find(|(size, _)| nanos >= *size).unwrap_or((1, "ns"));
+    with_unit(nanos as f64 / size as f64, unit)
 }
 
 /// A trace id prefix that distinguishes it from others on a page.
@@ -42,16 +20,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_short() {
+    fn durations_are_exact_to_the_millisecond() {
         for (value, text) in [
             (0, "0 ns"),
             (999, "999 ns"),
             (1_500, "1.5 µs"),
             (12_345_678, "12.3 ms"),
-            (999_900_000, "1000 ms"),
+            (999_900_000, "1,000 ms"),
             (2_000_000_000, "2 s"),
-            (125_000_000_000, "2 min 5 s"),
-            (7_320_000_000_000, "2 h 2 min"),
+            (3_984_200_000, "3.984 s"),
+            (7_320_001_000_000, "7,320.001 s"),
         ] {
             assert_eq!(nanos(value), text);
         }

@@ -109,7 +109,7 @@ pub(super) fn draw(request: &RequestContext, edges: &[Edge], outside: &BTreeMap<
             @for edge in edges {
                 @if let (Some(from), Some(to)) = (corner(&edge.from), corner(&edge.to)) {
                     @let (x, y) = route(from, to).pop().map_or(to, middle);
-                    text.count x=(number(x)) y=(number(y - 5.0)) text-anchor="middle" { (metlog_reports::number::short(edge.calls as f64)) }
+                    text.count x=(number(x)) y=(number(y - 5.0)) text-anchor="middle" { (grouped(edge.calls)) }
                 }
             }
             @for name in placed.keys() {

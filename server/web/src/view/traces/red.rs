@@ -11,7 +11,7 @@ use crate::text::visible;
 use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_read::filter::term;
-use metlog_reports::number::{grouped, rate};
+use metlog_reports::number::{grouped, rate, with_unit};
 use read::{Totals, is_scaled};
 
 /// Points per chart.
@@ -95,7 +95,7 @@ async fn table(request: &RequestContext) -> Result<Markup, ViewError> {
                     td.n { (rate(calls as f64 / seconds)) }
                     td.n { @if errors > 0 { span.badge.bad { (format::percent(errors, calls)) } } @else { "0 %" } }
                     @for percentile in [p50, p95, p99] { td.n { @match percentile {
-                        Some(ms) => { (format::nanos((ms * 1e6).round() as u64)) }
+                        Some(ms) => { (with_unit(ms, "ms")) }
                         None => { span.null { "–" } }
                     } } }
                     td.n { (format::percent(sampled, stored)) }
