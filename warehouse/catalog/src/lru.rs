@@ -1,8 +1,8 @@
-//! A map of bounded weight, which forgets what was used longest ago.
+//! A map of bounded weight, which evicts the least recently used entries.
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 
-/// A cache. It always keeps the last entry that it was given, even one that is heavier than its limit.
+/// A cache whose entries each have a weight, such as their size in bytes.
 #[derive(Debug)]
 pub struct Lru<K, V> {
     entries: HashMap<K, Entry<V>>,
@@ -35,7 +35,7 @@ impl<K: Hash + Eq + Clone, V: Clone> Lru<K, V> {
         Some(entry.value.clone())
     }
 
-    /// Adds an entry, or replaces that of its key.
+    /// Adds or replaces an entry. The new entry is kept even if it is heavier than the limit.
     pub fn insert(&mut self, key: K, value: V, weight: u64) {
         self.remove(&key);
         self.make_room(weight);
@@ -43,6 +43,25 @@ impl<K: Hash + Eq + Clone, V: Clone> Lru<K, V> {
         self.weight += weight;
         self.by_use.insert(self.uses, key.clone());
         self.entries.insert(key, Entry { value, weight, last_use: self.uses });
+    }
+
+    /// Like [`Lru::insert`], but an entry that is heavier than the limit only removes the key's earlier entry.
+    pub fn insert_if_fits(&mut self, key: K, value: V, weight: u64) {
+        if weight <= self.weight_max {
+            self.insert(key, value, weight);
+        } else {
+            self.remove(&key);
+        }
+    }
+
+    /// The total weight of the entries.
+    pub fn weight(&self) -> u64 {
+        self.weight
+    }
+
+    /// The number of entries.
+    pub fn count(&self) -> usize {
+        self.entries.len()
     }
 
     /// Forgets the entry of a key.
@@ -76,6 +95,8 @@ mod tests {
         assert_eq!(cache.get(&'a'), Some('a'));
         cache.insert('d', 'd', 1);
         assert_eq!("abcde".chars().filter_map(|key| cache.get(&key)).collect::<String>(), "acd");
+        cache.insert_if_fits('c', 'c', 7);
+        assert_eq!((cache.get(&'c'), cache.count(), cache.weight()), (None, 2, 3));
         cache.insert('e', 'e', 7);
         assert_eq!("abcde".chars().filter_map(|key| cache.get(&key)).collect::<String>(), "e");
     }

@@ -16,33 +16,28 @@ use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{
     BinaryExpr, Expr, ExprSchemable, LogicalPlan, LogicalTableSource, Operator, TableSource, Volatility,
 };
+use metlog_catalog::Lru;
 use metlog_model::table::Table;
 use metlog_model::trace_summary;
 use parking_lot::Mutex;
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// The estimated memory of a node of a plan or an expression, without the value of a literal.
 const NODE_BYTES: usize = 256;
 
-/// The plans that an engine keeps from one query to the next, the most recently used first.
+/// The plans that an engine keeps from one query to the next.
 #[derive(Debug)]
 pub(crate) struct PlanCache {
-    bytes_max: usize,
-    entries: Mutex<VecDeque<Arc<Entry>>>,
-}
-
-#[derive(Debug)]
-struct Entry {
-    template: LogicalPlan,
-    optimized: LogicalPlan,
-    bytes: usize,
+    is_enabled: bool,
+    /// Optimised plans, by their templates.
+    plans: Mutex<Lru<Arc<LogicalPlan>, Arc<LogicalPlan>>>,
 }
 
 impl PlanCache {
     /// An empty cache of about `bytes_max` at most; 0 disables it.
     pub(crate) fn new(bytes_max: usize) -> Arc<PlanCache> {
-        Arc::new(PlanCache { bytes_max, entries: Mutex::default() })
+        Arc::new(PlanCache { is_enabled: bytes_max > 0, plans: Mutex::new(Lru::new(bytes_max as u64)) })
     }
 
     /// Optimises a plan. All callers must have the same rules, and tables that take the same filters.
@@ -50,13 +45,14 @@ impl PlanCache {
     /// # Errors
     /// Those of the optimiser.
     pub(crate) fn optimize(&self, plan: &LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
-        if self.bytes_max == 0 || any_node(plan, is_uncacheable) {
+        if !self.is_enabled || any_node(plan, is_uncacheable) {
             return state.optimize(plan);
         }
         let mut arguments = Arguments::default();
-        let template = plan.clone().rewrite_up_with_subqueries(|node| arguments.take(node))?.data;
-        if let Some(entry) = self.get(&template) {
-            return arguments.bind(entry.optimized.clone());
+        let template = Arc::new(plan.clone().rewrite_up_with_subqueries(|node| arguments.take(node))?.data);
+        let cached = self.plans.lock().get(&template);
+        if let Some(optimized) = cached {
+            return arguments.bind(Arc::unwrap_or_clone(optimized));
         }
         // An error, or a column that is named after a placeholder, must not show one to the user.
         let optimized = match state.optimize(&template) {
@@ -64,29 +60,10 @@ impl PlanCache {
             _ => return state.optimize(plan),
         };
         let bytes = estimate_bytes(&template)? + estimate_bytes(&optimized)?;
-        self.put(Entry { template: without_tables(template)?, optimized: without_tables(optimized.clone())?, bytes });
+        let key = Arc::new(without_tables(Arc::unwrap_or_clone(template))?);
+        let value = Arc::new(without_tables(optimized.clone())?);
+        self.plans.lock().insert_if_fits(key, value, bytes as u64);
         arguments.bind(optimized)
-    }
-
-    fn get(&self, template: &LogicalPlan) -> Option<Arc<Entry>> {
-        let mut entries = self.entries.lock();
-        let place = entries.iter().position(|entry| entry.template == *template)?;
-        let entry = entries.remove(place)?;
-        entries.push_front(Arc::clone(&entry));
-        Some(entry)
-    }
-
-    fn put(&self, entry: Entry) {
-        if entry.bytes > self.bytes_max {
-            return;
-        }
-        let mut entries = self.entries.lock();
-        entries.push_front(Arc::new(entry));
-        let mut bytes = 0;
-        entries.retain(|entry| {
-            bytes += entry.bytes;
-            bytes <= self.bytes_max
-        });
     }
 }
 
@@ -218,6 +195,6 @@ fn micros(constant: &Expr) -> Option<i64> {
 #[cfg(test)]
 impl PlanCache {
     pub(crate) fn count(&self) -> usize {
-        self.entries.lock().len()
+        self.plans.lock().count()
     }
 }

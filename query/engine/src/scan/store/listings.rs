@@ -10,7 +10,9 @@
 //! The queries of a [`crate::Round`] need no rows from after it began. They reuse each other's listings, with or
 //! without a listener, for as long as they share a view.
 use metlog_catalog::tally::BUSY_OBJECTS_MIN;
-use metlog_catalog::{BusyHours, Contents, DailyPart, Day, FoundObjects, Hot, IndexDemands, Loss, Object, TableView};
+use metlog_catalog::{
+    BusyHours, Contents, DailyPart, Day, FoundObjects, Hot, IndexDemands, Loss, Lru, Object, TableView,
+};
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
 use metlog_store::LISTING_REUSE_TIME;
@@ -140,7 +142,7 @@ impl Progress {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Kept {
     made: Instant,
     /// The listeners' progress when the listing was made.
@@ -148,56 +150,43 @@ struct Kept {
     listing: Arc<Listing>,
 }
 
-#[derive(Debug, Default)]
-struct All {
-    listings: HashMap<Of, Kept>,
-    entries: usize,
+/// All cached listings.
+#[derive(Debug)]
+pub(crate) struct Listings(Mutex<Lru<Of, Kept>>);
+
+impl Default for Listings {
+    fn default() -> Listings {
+        Listings(Mutex::new(Lru::new(ENTRIES_MAX as u64)))
+    }
 }
 
-/// All cached listings.
-#[derive(Debug, Default)]
-pub(crate) struct Listings(Mutex<All>);
-
 impl Listings {
-    fn kept(&self) -> parking_lot::MutexGuard<'_, All> {
-        self.0.lock()
-    }
-
     /// A listing that is still fresh for a query that has seen this progress.
     pub(crate) fn fresh(&self, of: &Of, progress: &Progress, now: Instant) -> Option<Arc<Listing>> {
-        let kept = self.kept();
-        let found = kept.listings.get(of)?;
+        let found = self.0.lock().get(of)?;
         let is_fresh = progress.digest.is_some() && found.progress.digest == progress.digest;
         let is_of_view = progress.view_number.is_some() && found.progress.view_number == progress.view_number;
         let is_recent = now.duration_since(found.made) < LISTING_REUSE_TIME;
-        (is_fresh && (is_of_view || is_recent)).then(|| Arc::clone(&found.listing))
+        (is_fresh && (is_of_view || is_recent)).then_some(found.listing)
     }
 
     /// The latest listing, however old, unless it may have rows that are hot for this query.
     pub(crate) fn last(&self, of: &Of, progress: &Progress) -> Option<Arc<Listing>> {
-        let kept = self.kept();
-        let found = kept.listings.get(of).filter(|found| found.progress.hot.includes(&progress.hot))?;
-        Some(Arc::clone(&found.listing))
+        let found = self.0.lock().get(of)?;
+        found.progress.hot.includes(&progress.hot).then_some(found.listing)
     }
 
     /// Caches a listing that was started at `made`, after the hot rows were taken.
     pub(crate) fn keep(&self, of: Of, made: Instant, progress: &Arc<Progress>, listing: Listing) -> Arc<Listing> {
         let listing = Arc::new(listing);
-        let mut kept = self.kept();
-        kept.entries -= kept.listings.remove(&of).map_or(0, |old| old.listing.entries());
-        if kept.entries + listing.entries() > ENTRIES_MAX {
-            *kept = All::default();
-        }
-        if listing.entries() <= ENTRIES_MAX {
-            kept.entries += listing.entries();
-            kept.listings.insert(of, Kept { made, progress: Arc::clone(progress), listing: Arc::clone(&listing) });
-        }
+        let kept = Kept { made, progress: Arc::clone(progress), listing: Arc::clone(&listing) };
+        self.0.lock().insert_if_fits(of, kept, listing.entries() as u64);
         listing
     }
 
     /// Clears the cache because a listed object no longer exists.
     pub(crate) fn clear(&self) {
-        *self.kept() = All::default();
+        *self.0.lock() = Lru::new(ENTRIES_MAX as u64);
     }
 }
 
@@ -258,15 +247,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_bounded() {
+    fn a_full_cache_evicts_the_oldest_listing_and_refuses_an_oversized_one() {
         let listings = Listings::default();
-        let many = |n| Listing { directories: vec![Path::default(); n], ..Listing::default() };
-        for (name, entries) in
-            [("a", ENTRIES_MAX / 2 - 1), ("b", ENTRIES_MAX / 2 - 1), ("c", 1), ("d", ENTRIES_MAX + 1)]
-        {
-            listings.keep(Of::Directories(Path::from(name)), Instant::now(), &own(None), many(entries));
-            let kept: usize = listings.kept().listings.values().map(|kept| kept.listing.entries()).sum();
-            assert!(kept <= ENTRIES_MAX, "{name}: {kept}");
+        let of = |name: &str| Of::Directories(Path::from(name));
+        for (name, entries) in [("a", ENTRIES_MAX / 2 - 1), ("b", ENTRIES_MAX / 2 - 1), ("c", 1), ("d", ENTRIES_MAX)] {
+            let listing = Listing { directories: vec![Path::default(); entries], ..Listing::default() };
+            listings.keep(of(name), Instant::now(), &own(None), listing);
         }
+        let is_kept = ["a", "b", "c", "d"].map(|name| listings.last(&of(name), &own(None)).is_some());
+        assert_eq!(is_kept, [false, true, true, false]);
     }
 }

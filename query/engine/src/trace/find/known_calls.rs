@@ -2,15 +2,15 @@
 //! be cached. But a page that reloads asks again for the same spans, and that is cheap to find out.
 use super::services::Dependency;
 use crate::permissions::Permissions;
+use metlog_catalog::Lru;
 use parking_lot::Mutex;
-use std::collections::VecDeque;
 
-const RESULTS_MAX: usize = 32;
+const RESULTS_MAX: u64 = 32;
 /// A result with more pairs of services is not kept.
 const DEPENDENCIES_MAX: usize = 2_000;
 
 /// Identifies the spans of a time range, wherever exactly that range begins and ends.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct SpanSet {
     pub(super) permissions: Permissions,
     pub(super) count: i64,
@@ -22,20 +22,23 @@ pub(super) struct SpanSet {
 }
 
 /// The latest results of [`super::Traces::dependencies`], for one warehouse.
-#[derive(Debug, Default)]
-pub struct KnownCalls(Mutex<VecDeque<(SpanSet, Vec<Dependency>)>>);
+#[derive(Debug)]
+pub struct KnownCalls(Mutex<Lru<SpanSet, Vec<Dependency>>>);
+
+impl Default for KnownCalls {
+    fn default() -> KnownCalls {
+        KnownCalls(Mutex::new(Lru::new(RESULTS_MAX)))
+    }
+}
 
 impl KnownCalls {
     pub(super) fn get(&self, spans: &SpanSet) -> Option<Vec<Dependency>> {
-        let results = self.0.lock();
-        results.iter().find(|(known, _)| known == spans).map(|(_, calls)| calls.clone())
+        self.0.lock().get(spans)
     }
 
     pub(super) fn put(&self, spans: SpanSet, calls: &[Dependency]) {
         if calls.len() <= DEPENDENCIES_MAX {
-            let mut results = self.0.lock();
-            results.push_front((spans, calls.to_vec()));
-            results.truncate(RESULTS_MAX);
+            self.0.lock().insert(spans, calls.to_vec(), 1);
         }
     }
 }
