@@ -28,6 +28,7 @@ use crate::scan::objects::OnlyStore;
 use crate::scan::peers::Peers;
 use crate::scan::snapshot::{CATALOG, SCHEMA};
 use crate::scan::store::cache::RangeCache;
+use crate::scan::store::shared_listings::ListingServer;
 use crate::scan::store::{Gaps, SharedStore, Stage};
 use crate::trace::find::{SpanScan, SpanSource};
 use crate::walk::Pass;
@@ -191,6 +192,12 @@ impl Engine {
     /// Keeps what it fetches in this cache.
     pub(crate) fn with_cache(mut self, cache: Arc<dyn RangeCache>) -> Engine {
         self.store.ranges = Some(cache);
+        self
+    }
+
+    /// Shares listings with the other engines of this server.
+    pub(crate) fn with_listing_server(mut self, server: Arc<dyn ListingServer>) -> Engine {
+        self.store.listing_server = Some(server);
         self
     }
 

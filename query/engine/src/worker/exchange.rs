@@ -11,9 +11,11 @@ use crate::error::{Error, ErrorKind, too_late};
 use crate::plan::statistics::Scanned;
 use crate::scan::hot::{Request, chunk, missing};
 use crate::scan::store::cache::RangeCache;
-use crate::scan::store::round_listings::RoundListings;
+use crate::scan::store::shared_listings::{ListingServer, ListingSession};
 use arrow::error::ArrowError;
 use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use metlog_model::hot::HotRows;
 use metlog_model::table::Table;
 use std::io;
@@ -191,13 +193,21 @@ impl Exchange {
     }
 
     async fn serve(&mut self) -> ExchangeEnd {
+        let round = self.view.as_ref().map(|view| view.listings.clone());
+        let listings = ListingSession::new(self.pool.recent_listings.clone(), round);
+        // Frames are read while requests for listings are held, since the worker may owe another query a listing.
+        let mut held = FuturesUnordered::new();
         loop {
-            let frame = tokio::select! {
+            tokio::select! {
                 biased;
                 () = self.body.closed(), if self.left != Some(0) => return ExchangeEnd::Left,
-                frame = timeout_at(self.until, self.worker.receive()) => frame,
-            };
-            let frame = match frame {
+                Some(reply) = held.next() => match self.send_held(reply).await {
+                    Ok(()) => continue,
+                    Err(error) => return ExchangeEnd::Broken(error),
+                },
+                _ = timeout_at(self.until, self.worker.readable()) => (),
+            }
+            let frame = match timeout_at(self.until, self.worker.receive()).await {
                 Err(_) => return ExchangeEnd::TooLate,
                 Ok(Err(error)) => return ExchangeEnd::Broken(error),
                 Ok(Ok(frame)) => frame,
@@ -226,6 +236,11 @@ impl Exchange {
                     Some(ExchangeEnd::Failed { error: failed.error(), is_clean })
                 }),
                 FrameKind::CacheGet | FrameKind::CachePut => self.use_cache(frame).await.map(|()| None),
+                FrameKind::AskListing => {
+                    held.push(answer_listing_request(&listings, frame));
+                    Ok(None)
+                }
+                FrameKind::DeliverListing => frame.value().map(|delivery| listings.accept(delivery)).map(|()| None),
                 _ => self.reply(&frame).await.map(|()| None),
             };
             match outcome {
@@ -234,6 +249,10 @@ impl Exchange {
                 Err(error) => return ExchangeEnd::Broken(error),
             }
         }
+    }
+
+    async fn send_held(&mut self, reply: io::Result<Frame>) -> io::Result<()> {
+        self.worker.send(&reply?).await
     }
 
     /// Forwards a chunk once there is room for it.
@@ -267,10 +286,6 @@ impl Exchange {
     async fn use_cache(&mut self, frame: Frame) -> io::Result<()> {
         let key = *frame.payload.first_chunk().ok_or(io::ErrorKind::InvalidData)?;
         let Some(cache) = self.pool.options.cache.clone() else { return Err(io::ErrorKind::InvalidData.into()) };
-        let cache: &dyn RangeCache = match &self.view {
-            Some(view) if RoundListings::owns(&key) => &view.listings,
-            _ => &*cache,
-        };
         if frame.kind == FrameKind::CachePut {
             cache.put(key, Bytes::from(frame.payload).slice(key.len()..)).await;
             return Ok(());
@@ -329,6 +344,11 @@ impl Exchange {
             _ => Err(missing("request")),
         }
     }
+}
+
+async fn answer_listing_request(listings: &ListingSession, frame: Frame) -> io::Result<Frame> {
+    let request = frame.value()?;
+    Frame::json(FrameKind::Reply, frame.id, &listings.ask(request).await)
 }
 
 /// Reports the error to the caller. After the first byte, the result is cut off and the reason is kept for callers that

@@ -1,5 +1,6 @@
 //! Frames on the channel between server and worker: a kind, a request id and a payload.
-use crate::scan::store::cache::{ENTRY_BYTES_MAX, Key};
+use crate::scan::store::cache::ENTRY_BYTES_MAX;
+use crate::scan::store::shared_listings::LISTING_BYTES_MAX;
 use std::io::{self, Read, Write};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -9,8 +10,9 @@ const HEADER_BYTES: usize = 1 + 4 + 4;
 /// Maximum payload that a worker accepts from its server.
 pub(crate) const BYTES_MAX_TO_WORKER: usize = 256 << 20;
 
-/// Maximum payload that the server accepts from a worker.
-pub(crate) const BYTES_MAX_TO_SERVER: usize = size_of::<Key>() + ENTRY_BYTES_MAX;
+/// Maximum payload that the server accepts from a worker. The largest is a listing, which escaping can double.
+pub(crate) const BYTES_MAX_TO_SERVER: usize = 2 * LISTING_BYTES_MAX + 1_024;
+const _: () = assert!(ENTRY_BYTES_MAX <= LISTING_BYTES_MAX, "an entry of the object cache must fit into a frame");
 
 /// The frame type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,10 +52,14 @@ pub(crate) enum FrameKind {
     CachePut = 27,
     /// Worker: a request about other listeners ([`super::peers::Request`]).
     Peers = 28,
+    /// Worker: a [`crate::scan::store::shared_listings::Request`]. The reply may come after those to later requests.
+    AskListing = 29,
+    /// Worker: a [`crate::scan::store::shared_listings::Delivery`]. There is no reply.
+    DeliverListing = 30,
 }
 
 impl FrameKind {
-    const ALL: [FrameKind; 17] = [
+    const ALL: [FrameKind; 19] = [
         FrameKind::Setup,
         FrameKind::Query,
         FrameKind::Reply,
@@ -71,6 +77,8 @@ impl FrameKind {
         FrameKind::CacheGet,
         FrameKind::CachePut,
         FrameKind::Peers,
+        FrameKind::AskListing,
+        FrameKind::DeliverListing,
     ];
 }
 

@@ -14,6 +14,7 @@ use crate::plan::statistics::Scanned;
 use crate::scan::hot::Hot;
 use crate::scan::peers::Peers;
 use crate::scan::store::cache::ObjectCache;
+use crate::scan::store::shared_listings::SharedListings;
 use crate::trace::find::KnownCalls;
 use metlog_runtime::budget::{Budget, Reservation, Use};
 use metlog_runtime::exposition::Exposition;
@@ -125,6 +126,7 @@ pub struct Pool {
     results: ResultBudget,
     pub(crate) counts: Counts,
     pub(crate) known_calls: KnownCalls,
+    pub(crate) recent_listings: SharedListings,
 }
 
 impl Pool {
@@ -155,6 +157,7 @@ impl Pool {
             scheduler,
             counts: Counts::default(),
             known_calls: KnownCalls::default(),
+            recent_listings: SharedListings::default(),
         });
         pool.keep_one_ready();
         tokio::spawn(stop_idle_workers(Arc::downgrade(&pool)));

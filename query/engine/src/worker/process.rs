@@ -14,7 +14,7 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::BufReader;
+use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
@@ -92,6 +92,12 @@ impl Worker {
 
     pub(crate) async fn send(&mut self, frame: &Frame) -> io::Result<()> {
         frame::send(&mut self.channel, frame).await
+    }
+
+    /// Waits until a frame begins or the channel fails. Unlike [`Worker::receive`], this can be cancelled.
+    pub(crate) async fn readable(&mut self) {
+        // The next read fails too, and reports the error.
+        let _ = self.channel.fill_buf().await;
     }
 
     /// The next frame. Cancelling this leaves the worker unusable.

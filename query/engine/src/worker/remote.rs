@@ -7,6 +7,7 @@ use super::frame::{Frame, FrameKind};
 use super::messages::{BytesOf, Cold, Taken, from_ipc, read_hot_reply};
 use crate::scan::hot::{HotReply, HotSnapshot, Request, Source, TableRows, missing};
 use crate::scan::store::cache::{Key, RangeCache};
+use crate::scan::store::shared_listings::{self, Answer, Delivery, ListingServer};
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use async_trait::async_trait;
@@ -64,6 +65,8 @@ impl Channel {
     async fn exchange(&self, request: Frame) -> Result<Vec<u8>, ArrowError> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let (sender, reply) = oneshot::channel();
+        // The server never answers a request that it still holds when the query ends.
+        self.requests.lock().retain(|_, waiting| !waiting.is_closed());
         self.requests.lock().insert(id, sender);
         self.send(Frame { id, ..request }).await?;
         let gone = |_| ArrowError::from(io::Error::from(io::ErrorKind::BrokenPipe));
@@ -81,6 +84,21 @@ impl RangeCache for Channel {
     async fn put(&self, key: Key, bytes: Bytes) {
         // If the server is gone, this process is about to end.
         let _ = self.send(Frame::new(FrameKind::CachePut, 0, [&key[..], &bytes].concat())).await;
+    }
+}
+
+#[async_trait]
+impl ListingServer for Channel {
+    async fn ask(&self, request: shared_listings::Request) -> Answer {
+        let reply = self.request(FrameKind::AskListing, &request).await.unwrap_or_default();
+        serde_json::from_slice(&reply).unwrap_or(Answer::Unavailable)
+    }
+
+    async fn deliver(&self, delivery: Delivery) {
+        if let Ok(frame) = Frame::json(FrameKind::DeliverListing, 0, &delivery) {
+            // If the server is gone, this process is about to end.
+            let _ = self.send(frame).await;
+        }
     }
 }
 

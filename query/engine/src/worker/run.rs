@@ -85,7 +85,9 @@ pub fn run_worker_with(
     let engine =
         engine.map(|engine| engine.with_peers(peers).with_spill(setup.spill)).map(|engine| match setup.directory {
             Some(directory) => engine.with_directory(directory.into()),
-            None if setup.has_cache => engine.with_cache(Arc::clone(&line) as _),
+            None if setup.has_cache => {
+                engine.with_cache(Arc::clone(&line) as _).with_listing_server(Arc::clone(&line) as _)
+            }
             None => engine,
         });
     let little = confine::cap(config.memory_bytes)?;

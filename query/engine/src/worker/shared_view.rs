@@ -4,7 +4,7 @@
 //! have the same snapshot of the peers hide the same objects, so a listing stays complete for all of them.
 use crate::permissions::Permissions;
 use crate::scan::peers::{PeerSnapshot, Peers};
-use crate::scan::store::round_listings::RoundListings;
+use crate::scan::store::shared_listings::SharedListings;
 use arrow::error::ArrowError;
 use metlog_model::time::MINUTE;
 use std::fmt;
@@ -19,7 +19,7 @@ pub(crate) struct SharedView {
     /// Workers keep their listings under this.
     pub(super) number: u64,
     pub(super) began: Instant,
-    pub(super) listings: RoundListings,
+    pub(super) listings: SharedListings,
     snapshot: OnceCell<PeerSnapshot>,
 }
 
@@ -29,7 +29,7 @@ impl SharedView {
         SharedView {
             number: VIEWS.fetch_add(1, Ordering::Relaxed),
             began: Instant::now(),
-            listings: RoundListings::default(),
+            listings: SharedListings::default(),
             snapshot: OnceCell::new(),
         }
     }

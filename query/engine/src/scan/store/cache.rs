@@ -1,12 +1,10 @@
 //! Bytes of stored objects, kept from one query to the next in memory and optionally on disk.
 //!
 //! **Invariant.** Nothing here is ever stale: a key names one range of one version of an object, and queries learn of
-//! versions from listings and manifests, never from this cache. It also passes on the requests for
-//! [shared recent listings](super::shared_listings), which have their own keys and rules.
-use super::shared_listings::{ListingKey, SharedListings};
+//! versions from listings and manifests, never from this cache.
 use async_trait::async_trait;
 use bytes::Bytes;
-use datafusion::execution::cache::lru_queue::LruQueue;
+use metlog_catalog::Lru;
 use metlog_runtime::budget::{Budget, Reservation, Use};
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
@@ -36,23 +34,15 @@ pub(crate) trait RangeCache: Send + Sync {
 
 /// What the workers of a [`crate::Pool`] have fetched from a remote store.
 pub struct ObjectCache {
-    memory: Mutex<Memory>,
-    memory_bytes_max: u64,
+    memory: Mutex<Lru<Key, Arc<(Bytes, Reservation)>>>,
     budget: Budget,
     disk: Option<Arc<Disk>>,
-    recent_listings: Mutex<SharedListings>,
-}
-
-struct Memory {
-    entries: LruQueue<Key, (Bytes, Reservation)>,
-    bytes: u64,
 }
 
 impl ObjectCache {
     /// Keeps the most recently used `bytes_max` in memory, and charges them to `budget`.
     pub fn in_memory(bytes_max: u64, budget: Budget) -> ObjectCache {
-        let memory = Mutex::new(Memory { entries: LruQueue::new(), bytes: 0 });
-        ObjectCache { memory, memory_bytes_max: bytes_max, budget, disk: None, recent_listings: Mutex::default() }
+        ObjectCache { memory: Mutex::new(Lru::new(bytes_max)), budget, disk: None }
     }
 
     /// Also keeps the last `bytes_max` that were fetched in a file of this directory. The file has no name, so no copy
@@ -65,34 +55,22 @@ impl ObjectCache {
         Ok(ObjectCache { disk: Some(Arc::new(disk)), ..self })
     }
 
-    /// What it has charged to the budget.
+    /// The bytes that the cache has charged to the budget.
     pub(crate) fn memory_bytes(&self) -> u64 {
-        self.memory.lock().bytes
+        self.memory.lock().weight()
     }
 
     fn keep_in_memory(&self, key: Key, bytes: Bytes) {
         let size = bytes.len() as u64 + ENTRY_OVERHEAD_BYTES;
-        let mut memory = self.memory.lock();
-        if size > self.memory_bytes_max || memory.entries.contains_key(&key) {
-            return;
-        }
-        while memory.bytes + size > self.memory_bytes_max
-            && let Some((_, (_, evicted))) = memory.entries.pop()
-        {
-            memory.bytes -= evicted.bytes();
-        }
-        memory.bytes += size;
-        memory.entries.put(key, (bytes, self.budget.charge(Use::Queries, size)));
+        let entry = Arc::new((bytes, self.budget.charge(Use::Queries, size)));
+        self.memory.lock().insert_if_fits(key, entry, size);
     }
 }
 
 #[async_trait]
 impl RangeCache for ObjectCache {
     async fn get(&self, key: Key) -> Option<Bytes> {
-        if let Some(key) = ListingKey::parse(&key) {
-            return self.recent_listings.lock().answer(key);
-        }
-        let in_memory = self.memory.lock().entries.get(&key).map(|(bytes, _)| bytes.clone());
+        let in_memory = self.memory.lock().get(&key).map(|entry| entry.0.clone());
         if in_memory.is_some() {
             return in_memory;
         }
@@ -103,9 +81,6 @@ impl RangeCache for ObjectCache {
     }
 
     async fn put(&self, key: Key, bytes: Bytes) {
-        if let Some(key) = ListingKey::parse(&key) {
-            return self.recent_listings.lock().deliver(key, &bytes);
-        }
         self.keep_in_memory(key, bytes.clone());
         if let Some(disk) = self.disk.clone()
             && let Ok(Err(error)) = tokio::task::spawn_blocking(move || disk.put(key, &bytes)).await

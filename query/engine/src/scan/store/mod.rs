@@ -8,8 +8,7 @@ pub(crate) mod listings;
 mod page_cache;
 mod ranges;
 pub(crate) mod recent_listing;
-pub(crate) mod round_listings;
-mod shared_listings;
+pub(crate) mod shared_listings;
 mod shared_listings_client;
 mod sides;
 
@@ -27,6 +26,7 @@ use metlog_store::timeout;
 use object_store::path::Path;
 use object_store::{Error, ObjectMeta, ObjectStore, Result};
 use page_cache::PageCache;
+use shared_listings::ListingServer;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -53,6 +53,7 @@ pub(crate) struct SharedStore {
     pub(crate) listings: Arc<Listings>,
     pub(crate) footers: Arc<FileMetadataCache>,
     pub(crate) ranges: Option<Arc<dyn RangeCache>>,
+    pub(crate) listing_server: Option<Arc<dyn ListingServer>>,
     /// Only a warehouse in a local directory has one.
     page_cache: Option<Arc<PageCache>>,
 }
@@ -61,7 +62,7 @@ impl SharedStore {
     pub(crate) fn new(inner: Arc<dyn ObjectStore>, prefix: Path, footers: Arc<FileMetadataCache>) -> SharedStore {
         let catalog = Arc::new(Catalog::new(prefix.clone(), None));
         let listings = Arc::default();
-        SharedStore { inner, prefix, catalog, listings, footers, ranges: None, page_cache: None }
+        SharedStore { inner, prefix, catalog, listings, footers, ranges: None, listing_server: None, page_cache: None }
     }
 
     /// Declares that the warehouse is this local directory.

@@ -2,7 +2,7 @@
 use super::fake_store::FakeStore;
 use super::merged::{compact, store_segment};
 use super::*;
-use crate::ObjectCache;
+use crate::scan::store::shared_listings::{ListingSession, SharedListings};
 use metlog_store::LISTING_REUSE_TIME;
 use serde_json::json;
 
@@ -124,7 +124,7 @@ async fn a_listing_with_an_object_that_is_gone_is_forgotten() {
 struct Workers {
     store: Arc<FakeStore>,
     hot: Arc<FakeHot>,
-    cache: Arc<ObjectCache>,
+    listings: SharedListings,
     now: Hour,
 }
 
@@ -135,8 +135,12 @@ impl Workers {
         for (segment, hour) in [(1, Hour(now.0 - 30)), (2, Hour(now.0 - 1)), (3, now)] {
             put(&*store.inner, &key(Table::Messages, hour, "a", segment), &messages(hour, &["x"])).await;
         }
-        let cache = Arc::new(ObjectCache::in_memory(1 << 20, Default::default()));
-        Workers { store, hot: FakeHot::new(4, Vec::new()), cache, now }
+        Workers { store, hot: FakeHot::new(4, Vec::new()), listings: SharedListings::default(), now }
+    }
+
+    fn new_worker(&self) -> Engine {
+        let session = Arc::new(ListingSession::new(self.listings.clone(), None));
+        self.store.engine(Config::default(), Some(self.hot.clone())).with_listing_server(session)
     }
 
     /// Has a new worker count the messages of the current hour and this many before it.
@@ -145,8 +149,7 @@ impl Workers {
             [self.now.0 - past_hours, self.now.0 + 1].map(|it| metlog_model::time::rfc3339(Hour(it).start()));
         let sql =
             format!("select count(payload) as n from messages where timestamp >= '{from}' and timestamp < '{to}'");
-        let engine = self.store.engine(Config::default(), Some(self.hot.clone())).with_cache(self.cache.clone());
-        ask(&engine, &sql).await.unwrap()[0]["n"].clone()
+        ask(&self.new_worker(), &sql).await.unwrap()[0]["n"].clone()
     }
 
     fn listed(&self) -> Vec<String> {
@@ -179,7 +182,7 @@ async fn shared_listings_expire_from_when_they_were_made() {
     let workers = Workers::new().await;
     assert_eq!(workers.count(0).await, 1);
     put(&*workers.store.inner, &key(Table::Messages, workers.now, "b", 1), &messages(workers.now, &["y"])).await;
-    let engine = workers.store.engine(Config::default(), Some(workers.hot.clone())).with_cache(workers.cache.clone());
+    let engine = workers.new_worker();
     let [from, to] = [workers.now.0, workers.now.0 + 1].map(|hour| metlog_model::time::rfc3339(Hour(hour).start()));
     let sql = format!("select count(payload) as n from messages where timestamp >= '{from}' and timestamp < '{to}'");
     for expected in [1, 2] {
