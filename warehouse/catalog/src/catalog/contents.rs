@@ -2,7 +2,7 @@
 //!
 //! An object is written once, so its key and size identify what was read from its footer.
 use super::cover::Cover;
-use super::manifest::HourState;
+use super::manifest::{HourState, Merged};
 use crate::layout::{COPIES, MERGED, MergedId};
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
@@ -67,16 +67,23 @@ fn spanning(a: (i64, i64), b: (i64, i64)) -> (i64, i64) {
 impl HourState {
     /// The rows in an object of this size, if they are known.
     pub fn contents(&self, key: &str, size: u64) -> Option<Contents> {
-        let checked = self.checked.get(key).filter(|checked| checked.size == size && checked.tag.is_none())?;
-        let contents = Contents { rows: checked.rows, times: checked.times };
-        // Releases that recorded no times may have overwritten the object since.
-        (contents.is_complete() || self.has_size_as_merged(key, size)).then_some(contents)
+        self.contents_with_entry(key, size, || {
+            let id = MergedId::parse(key.rsplit('/').next()?)?;
+            self.merged.iter().find(|merged| merged.id == id)
+        })
     }
 
-    /// True for a merged object that still has the size with which it was written.
-    fn has_size_as_merged(&self, key: &str, size: u64) -> bool {
-        let id = key.rsplit('/').next().and_then(MergedId::parse);
-        self.merged.iter().any(|merged| Some(merged.id) == id && merged.size == size)
+    /// Like [`HourState::contents`]. `entry` gives the object's entry if the object is a merged one.
+    fn contents_with_entry<'m>(
+        &self,
+        key: &str,
+        size: u64,
+        entry: impl FnOnce() -> Option<&'m Merged>,
+    ) -> Option<Contents> {
+        let checked = self.checked.get(key).filter(|checked| checked.size == size && checked.tag.is_none())?;
+        let contents = Contents { rows: checked.rows, times: checked.times };
+        // Releases that recorded no times may have overwritten the object since, unless it has its size as merged.
+        (contents.is_complete() || entry().is_some_and(|merged| merged.size == size)).then_some(contents)
     }
 
     /// The objects in the table that are known to have no rows. Nothing is lost with such an object.
@@ -107,7 +114,7 @@ impl HourState {
         for original in self.sealed_objects.iter().filter(|object| object.listener != MERGED) {
             let listener = original.listener.clone();
             let key = ObjectPath { table, partition: hour.into(), listener, segment: original.segment }.key();
-            all.push(self.contents(&key, original.size));
+            all.push(self.contents_with_entry(&key, original.size, || None));
             digest = digest.wrapping_add(hash(&key, original.size, &original.e_tag));
         }
         let replacements = self.sealed_versions();
@@ -115,8 +122,8 @@ impl HourState {
             let key = merged.id.path(table, hour).key();
             let size_in_table = replacements.get(&merged.id).map(|(size, _)| *size);
             all.push(match size_in_table {
-                Some(size) => self.contents(&key, size),
-                None => self.contents(&merged.id.copy_key(table, hour), merged.size),
+                Some(size) => self.contents_with_entry(&key, size, || Some(merged)),
+                None => self.contents_with_entry(&merged.id.copy_key(table, hour), merged.size, || Some(merged)),
             });
             // A copy keeps its digest when it moves into the table.
             digest = digest.wrapping_add(hash(&key, size_in_table.unwrap_or(merged.size), ""));
@@ -158,13 +165,15 @@ mod tests {
         for (merged_size, rows) in [(64, Some(4)), (80, None)] {
             let stored = serde_json::json!({
                 "listed_at": 0,
+                "sealed_replacements": [{"id": 7, "size": 64, "e_tag": ""}],
                 "merged": [{
                     "id": 7, "state": "replaced", "size": merged_size, "created_at": 0, "cover": {},
                     "inputs": {"objects": 2, "bytes": 90, "checksum": 1},
                 }],
                 "checked": {&key: {"size": 64, "rows": 4}},
             });
-            let state: HourState = serde_json::from_value(stored).unwrap();
+            let state = HourState { is_sealed: true, ..serde_json::from_value(stored).unwrap() };
+            assert_eq!(state.totals(Table::Messages, Hour(0)).unwrap().rows, rows);
             assert_eq!(state.contents(&key, 64).map(|contents| contents.rows), rows);
         }
     }

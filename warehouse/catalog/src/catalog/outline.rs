@@ -146,7 +146,7 @@ impl HourOutline {
         let files = || in_table().map(|(key, checked)| (key.clone(), checked.size)).collect();
         let rowless = in_table().filter(|(_, checked)| checked.rows == 0).count() as u64;
         let ready = state.merged.iter().filter(|merged| merged.is_ready());
-        let replacing = in_state(State::Replacing).filter(|merged| !merged.is_held);
+        let replacing = in_state(State::Replacing).filter(|merged| !merged.is_held_back());
         HourOutline {
             totals: state.totals(table, hour),
             is_sealed_in_table: state.is_sealed_in_table(),
