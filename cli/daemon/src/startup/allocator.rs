@@ -21,7 +21,7 @@ const HIGH_BYTES: u64 = 384 << 20;
 /// other work.
 const CALM_FRACTION: u64 = 5;
 const CALM_CHECKS: u32 = 10;
-/// If the memory is really in use, the process may grow by this fraction before the next early release.
+/// The memory may really be in use, so an early release waits until the process has grown by this fraction.
 const GROWTH_FRACTION: u64 = 16;
 /// The free memory that the end of the only heap may keep between releases: about a segment's rows.
 const ONE_HEAP_KEPT_BYTES: i32 = 64 << 20;
@@ -59,23 +59,21 @@ fn watch(budget: &Budget) {
     }
 }
 
-/// Returns free memory whenever the process is large and growing, and at the end if it was not busy.
+/// Returns free memory early if the process is large and growing, and at the end if the process was not busy.
 fn watch_one_interval(budget: &Budget) {
     let is_small = is_small(budget);
     let high = if is_small { budget.bytes_max() / 2 } else { HIGH_BYTES.min(budget.bytes_max() / 4 * 3) };
     let cpu_time_before = cpu_time();
     let mut resident = resident_bytes();
-    let mut left = resident;
+    let mut early_release = EarlyRelease::new(resident, high, is_small);
     let mut checks = 0;
     while checks < CHECKS {
         let step = if resident < high / CALM_FRACTION { CALM_CHECKS } else { 1 };
         std::thread::sleep(RELEASE_INTERVAL / CHECKS * step);
         resident = resident_bytes();
         checks += step;
-        // A small budget cannot afford to grow by a fraction at a time.
-        if is_high(resident, if is_small { 0 } else { left }, high) {
+        if early_release.take_if_due(resident) {
             heaps::release();
-            left = resident_bytes();
         }
     }
     if cpu_time().saturating_sub(cpu_time_before) < BUSY_CPU_TIME {
@@ -83,9 +81,36 @@ fn watch_one_interval(budget: &Budget) {
     }
 }
 
-/// Whether to return memory early; `left` is what was resident after the last release.
-fn is_high(resident: u64, left: u64, high: u64) -> bool {
-    resident > high.max(left + left / GROWTH_FRACTION)
+/// When free memory is returned before an interval ends.
+enum EarlyRelease {
+    /// Whenever more than this is resident. A small budget cannot afford to grow, and its heap is quick to trim.
+    AlwaysAbove(u64),
+    /// The first time that more than this is resident. Trimming a large heap holds up intake.
+    OnceAbove(u64),
+    Done,
+}
+
+impl EarlyRelease {
+    /// For an interval at whose start `resident` bytes are resident.
+    fn new(resident: u64, high: u64, is_small: bool) -> EarlyRelease {
+        if is_small {
+            EarlyRelease::AlwaysAbove(high)
+        } else {
+            EarlyRelease::OnceAbove(high.max(resident + resident / GROWTH_FRACTION))
+        }
+    }
+
+    /// True if the caller must return free memory now.
+    fn take_if_due(&mut self, resident: u64) -> bool {
+        match *self {
+            EarlyRelease::AlwaysAbove(mark) => resident > mark,
+            EarlyRelease::OnceAbove(mark) if resident > mark => {
+                *self = EarlyRelease::Done;
+                true
+            }
+            EarlyRelease::OnceAbove(_) | EarlyRelease::Done => false,
+        }
+    }
 }
 
 /// The resident memory without the pages of files, which the kernel can take back. 0 if the kernel does not tell.
@@ -107,11 +132,20 @@ mod tests {
 
     #[test]
     fn only_a_large_process_that_grows_returns_memory_early() {
-        for (resident, left, expected) in
+        for (resident, at_start, expected) in
             [(300, 0, false), (400, 300, true), (1_050, 1_000, false), (1_100, 1_000, true)]
         {
-            assert_eq!(is_high(resident << 20, left << 20, HIGH_BYTES), expected, "{resident} MiB after {left}");
+            let mut release = EarlyRelease::new(at_start << 20, HIGH_BYTES, false);
+            assert_eq!(release.take_if_due(resident << 20), expected, "{resident} MiB after {at_start}");
         }
         assert!(resident_bytes() > 1 << 20);
+    }
+
+    #[test]
+    fn only_a_small_budget_returns_memory_early_several_times_in_an_interval() {
+        for (is_small, expected) in [(false, [false, true, false, false]), (true, [false, true, true, true])] {
+            let mut release = EarlyRelease::new(50, 100, is_small);
+            assert_eq!([90, 200, 400, 800].map(|resident| release.take_if_due(resident)), expected);
+        }
     }
 }
