@@ -144,7 +144,7 @@ impl Fleet {
         profile: Profile,
     ) -> BoxFuture<'a, std::io::Result<Option<String>>> {
         Box::pin(async move {
-            let profile = profile.follow_carbon(Profile::clone).await.borrow().clone();
+            let profile = profile.resolved().await;
             let (listeners, error) =
                 self.survey(|peer| carbon_of(peer).is_some()).await.map_err(std::io::Error::other)?;
             match (profile::predict_overwriting(name, &profile, &listeners), error) {

@@ -12,8 +12,10 @@ use tokio::time::{sleep, timeout};
 /// How often carbon's name is looked up, and how soon after a lookup has failed.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(300);
 const LOOKUP_RETRY_AFTER: Duration = Duration::from_secs(15);
-/// The longest that the first lookup may delay a start or a check.
-const LOOKUP_WAIT: Duration = Duration::from_secs(2);
+/// The longest that the first lookup may delay a start. A slower lookup's result is announced later.
+const START_WAIT: Duration = Duration::from_millis(500);
+/// The longest that a check waits for its only lookup.
+const CHECK_WAIT: Duration = Duration::from_secs(2);
 /// The most other listeners that one problem names.
 const NAMES_MAX: usize = 3;
 
@@ -39,6 +41,14 @@ impl Profile {
         Profile { hostname: hostname.to_owned(), data: data.display().to_string(), started_at, carbon }
     }
 
+    /// Looks carbon's name up once, for a check. If that fails or takes long, the profile stays as it is.
+    pub(crate) async fn resolved(mut self) -> Profile {
+        if let Some(carbon) = &mut self.carbon {
+            let _ = timeout(CHECK_WAIT, carbon.resolve()).await;
+        }
+        self
+    }
+
     /// Keeps carbon's addresses up to date for as long as the receiver exists. The receiver has the profile in the form
     /// that `announced` gives it. If the lookup fails or takes long, carbon's name is compared with other listeners'.
     pub fn follow_carbon<T: Send + Sync + 'static>(
@@ -57,7 +67,7 @@ impl Profile {
         };
         Box::pin(async move {
             tokio::spawn(follow);
-            let _ = timeout(LOOKUP_WAIT, receiver.changed()).await;
+            let _ = timeout(START_WAIT, receiver.changed()).await;
             receiver
         })
     }
@@ -151,7 +161,9 @@ pub(crate) fn predict_overwriting(name: &str, profile: &Profile, listeners: &[Kn
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures::FutureExt;
     use metlog_model::carbon::Naming;
+    use std::pin::pin;
 
     fn profile(hostname: &str) -> Profile {
         let carbon = CarbonTarget::new("10.0.0.9:2003", &Naming::default(), hostname, false);
@@ -162,6 +174,32 @@ mod tests {
     fn listener(name: &str, state: State, started_at: i64, last_contact: i64) -> KnownListener {
         let row = ListenerRow { name: name.to_owned(), state, last_contact, ..ListenerRow::default() };
         KnownListener { row, profile: Some(Profile { started_at, ..profile(name.split('.').next().unwrap()) }) }
+    }
+
+    #[test]
+    fn a_start_does_not_wait_for_a_slow_lookup_that_a_check_waits_for() {
+        let carbon = CarbonTarget::new("localhost:2003", &Naming::default(), "a", false);
+        let unresolved = Profile::new("a", Path::new("/data"), Some(carbon));
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.enable_time().start_paused(true).max_blocking_threads(1).build().unwrap();
+        runtime.block_on(async {
+            // Lookups need the only blocking thread. The paused clock does not move by itself while that is busy.
+            let (allow_lookups, allowed) = std::sync::mpsc::channel();
+            tokio::task::spawn_blocking(move || allowed.recv());
+            let mut start = unresolved.clone().follow_carbon(Profile::clone);
+            let mut check = pin!(unresolved.clone().resolved());
+            assert!(start.as_mut().now_or_never().is_none() && check.as_mut().now_or_never().is_none());
+            tokio::time::advance(Duration::from_millis(600)).await;
+            let mut announced = start.now_or_never().expect("the start is still waiting");
+            assert_eq!(*announced.borrow(), unresolved);
+            assert!(check.as_mut().now_or_never().is_none());
+
+            allow_lookups.send(()).unwrap();
+            let checked = check.await;
+            announced.changed().await.unwrap();
+            assert_ne!(checked, unresolved);
+            assert_eq!(*announced.borrow(), checked);
+        });
     }
 
     #[test]
