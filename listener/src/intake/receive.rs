@@ -81,7 +81,7 @@ impl CatchUp {
     /// Switches arrival timestamps on or off as needed. Returns the reader's number if the next batch must be assigned
     /// to windows by arrival time.
     fn check(&mut self, ingest: &Ingest, bound: &Bound) -> Option<usize> {
-        if self.is_on != ingest.active.is_catching_up() {
+        if self.is_on != ingest.active.is_catching_up(self.reader) {
             self.is_on = !self.is_on;
             bind::report_arrivals(bound, self.is_on);
         }

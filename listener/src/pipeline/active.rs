@@ -275,9 +275,9 @@ impl Active {
         self.window.add_reader()
     }
 
-    /// True after a pause of the process, while timed readers must call [`Active::wait_for_window`].
-    pub fn is_catching_up(&self) -> bool {
-        self.window.slowest_reader(self.clock.now()).is_some()
+    /// True after a pause of the process, while this timed reader must call [`Active::wait_for_window`].
+    pub fn is_catching_up(&self, reader: usize) -> bool {
+        self.window.is_catching_up(reader, self.clock.now())
     }
 
     /// Waits until all windows before the time `arrived_at` have closed. They close once the other timed readers have

@@ -31,6 +31,13 @@ struct Pause {
     reached: Vec<i64>,
 }
 
+impl Pause {
+    /// When the pause ended, unless that is so long ago that windows no longer wait for the readers.
+    fn recent_end(&self, now: Now) -> Option<i64> {
+        self.ended_at.filter(|ended_at| now.steady - ended_at < CATCH_UP_MAX)
+    }
+}
+
 /// Tracks when the open window ends.
 #[derive(Debug)]
 pub(super) struct WindowClock {
@@ -67,9 +74,18 @@ impl WindowClock {
         (reached.steady >= self.due_at()).then_some(reached)
     }
 
-    /// The arrival time that the slowest reader has reached; `None` unless the open window should have ended during a
-    /// recent pause.
-    pub fn slowest_reader(&self, now: Now) -> Option<i64> {
+    /// True while a reader must report the arrival times that it [reaches](WindowClock::reach).
+    pub fn is_catching_up(&self, reader: usize, now: Now) -> bool {
+        if self.slowest_reader(now).is_some() {
+            return true;
+        }
+        let pause = self.pause.lock();
+        pause.recent_end(now).is_some_and(|ended_at| pause.reached[reader] < ended_at)
+    }
+
+    /// The arrival time that the slowest reader has reached, if the open window is due and must wait for the readers:
+    /// either the window should have ended during a recent pause, or a reader still has datagrams from that pause.
+    fn slowest_reader(&self, now: Now) -> Option<i64> {
         let due = self.due_at();
         if now.steady < due {
             return None;
@@ -79,9 +95,9 @@ impl WindowClock {
             pause.ended_at = Some(now.steady);
             pause.reached.fill(due - 1);
         }
-        let ended_at = pause.ended_at?;
-        let is_catching_up = due <= ended_at && now.steady - ended_at < CATCH_UP_MAX;
-        if is_catching_up { pause.reached.iter().copied().min() } else { None }
+        let ended_at = pause.recent_end(now)?;
+        let slowest = pause.reached.iter().copied().min()?;
+        (due <= ended_at || slowest < ended_at).then_some(slowest)
     }
 
     /// Adds a reader that windows wait for after a pause, and returns its number.
@@ -105,6 +121,41 @@ pub(super) fn label(wall: i64, end: i64, length: i64) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn at(milliseconds: i64) -> Now {
+        Now { wall: milliseconds * 1_000, steady: milliseconds * 1_000 }
+    }
+
+    /// Windows last a second. The process has resumed at 1.99 s, and its two readers have closed the first window.
+    fn resumed_just_before_a_window_ends() -> WindowClock {
+        let clock = WindowClock { due: AtomicI64::new(at(1_000).steady), pause: Mutex::default() };
+        let readers = [clock.add_reader(), clock.add_reader()];
+        assert_eq!(clock.next_begins(at(1_990)), None);
+        for reader in readers {
+            clock.reach(reader, at(1_100).steady);
+        }
+        assert_eq!(clock.next_begins(at(1_991)), Some(at(1_100)));
+        clock.due.store(at(2_000).steady, Ordering::Relaxed);
+        clock
+    }
+
+    #[test]
+    fn a_window_that_ends_just_after_a_pause_waits_for_the_datagrams_of_the_pause() {
+        let clock = resumed_just_before_a_window_ends();
+        clock.reach(0, at(1_995).steady);
+        assert_eq!([0, 1].map(|reader| clock.is_catching_up(reader, at(1_996))), [false, true]);
+        assert_eq!(clock.next_begins(at(2_010)), None);
+        clock.reach(1, at(2_020).steady);
+        assert_eq!(clock.next_begins(at(2_020)), Some(at(2_020)));
+        assert_eq!([0, 1].map(|reader| clock.is_catching_up(reader, at(2_020))), [false, false]);
+    }
+
+    #[test]
+    fn a_reader_that_is_stuck_holds_up_a_window_only_for_a_while() {
+        let clock = resumed_just_before_a_window_ends();
+        let closed = (2_000..10_000).find(|milliseconds| clock.next_begins(at(*milliseconds)).is_some());
+        assert_eq!(closed, Some(2_000 + (PAUSE_MIN + CATCH_UP_MAX) / 1_000));
+    }
 
     #[test]
     fn a_clock_that_drifts_never_repeats_a_window() {
