@@ -16,6 +16,7 @@ use crate::journal::segment::Segments;
 use crate::live::{Broadcast, Live};
 use crate::rules::Buffers;
 use metlog_formats::{Decoded, Scratch};
+use metlog_model::time::SECOND;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +27,8 @@ const SLOT_ROWS_MAX: usize = 8 * 1024;
 const SLOT_BYTES_MAX: usize = 2 << 20;
 /// With this much text in its slot, a worker blocks until it can move the rows into the segment.
 const OVERFULL_BYTES: usize = 16 << 20;
+/// A worker forgets its cached series this often, in µs, so that series which have ended do not keep their memory.
+const CACHE_AGE_MAX: i64 = 20 * 60 * SECOND;
 
 /// The size of a segment's rows.
 #[derive(Debug, Clone, Copy)]
@@ -52,6 +55,8 @@ pub(super) struct Slot {
     pub buffers: Buffers,
     /// The serial number of the open window, if the batch may have values in it.
     pub window: Option<u64>,
+    /// When the caches of `decoded` expire, in monotonic µs.
+    caches_expire_at: i64,
 }
 
 impl Slot {
@@ -65,6 +70,15 @@ impl Slot {
             items: None,
             buffers: Buffers::default(),
             window: None,
+            caches_expire_at: 0,
+        }
+    }
+
+    /// Empties the caches of the row builders if the caches are old, and no row needs them. `now` is in monotonic µs.
+    pub fn expire_caches(&mut self, now: i64) {
+        if now >= self.caches_expire_at && self.decoded.rows.is_empty() {
+            self.decoded.rows = Default::default();
+            self.caches_expire_at = now + CACHE_AGE_MAX;
         }
     }
 
@@ -209,6 +223,7 @@ impl Active {
             Ok(batches) => batches,
             Err(error) => return tracing::error!("cannot build a batch from rows: {error}"),
         };
+        slot.expire_caches(self.clock.now().steady);
         for (table, batch) in batches {
             let Some(batch) = batch else { continue };
             self.live.send(table, &batch);

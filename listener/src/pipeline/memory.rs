@@ -131,11 +131,15 @@ impl Memory {
         expanded >= limit
     }
 
-    /// Gives the workers' caches of series the same limit as the cache of labels, and returns the memory of all.
+    /// Gives the workers' caches of series the same limit as the cache of labels, and returns the memory of all. The
+    /// caches of idle workers expire here.
     fn measure_caches(&self) -> u64 {
         let mut bytes = self.label_cache.bytes.load(Ordering::Relaxed);
+        let now = self.active.clock.now().steady;
         for slot in &self.active.slots {
-            let rows = &mut slot.lock().decoded.rows;
+            let mut slot = slot.lock();
+            slot.expire_caches(now);
+            let rows = &mut slot.decoded.rows;
             rows.limit_caches(self.label_cache.bytes_max);
             bytes += rows.cache_bytes() as u64;
         }

@@ -1,12 +1,16 @@
 //! Tests that nothing journaled stays unsynced.
 use super::*;
 use crate::Listener;
-use crate::clock::SystemClock;
+use crate::clock::{Clock, Now, SystemClock};
 use crate::config::{JournalConfig, WindowConfig};
 use futures::future::BoxFuture;
+use metlog_model::table::samples;
+use metlog_model::time::SECOND;
+use metlog_runtime::budget::Use;
 use metlog_sink::{Batch, Receipt, Role, Sink, SinkError};
 use std::fs::File;
 use std::path::Path;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 pub(super) fn config(data: &Path) -> Config {
@@ -51,11 +55,15 @@ fn pipeline(data: &Path) -> Pipeline {
 }
 
 fn pipeline_with(config: Config) -> Pipeline {
+    pipeline_with_clock(config, Arc::new(SystemClock::default()))
+}
+
+fn pipeline_with_clock(config: Config, clock: Arc<dyn Clock>) -> Pipeline {
     // This also creates the folders.
     drop(crate::recovery::lock(&config.data).unwrap());
     let (found, _) =
         crate::recovery::open(&config, &Default::default(), &["store"], "store", crate::clock::wall()).unwrap();
-    Pipeline::new(config, 1, found, Arc::new(SystemClock::default()))
+    Pipeline::new(config, 1, found, clock)
 }
 
 /// Where a batch ends in the journal, and how many facts it added.
@@ -175,6 +183,45 @@ fn messages_are_dropped_and_counted_while_unsealed_rows_take_too_much_memory() {
     assert!(!pipeline.problems().is_empty());
     assert!(!pipeline.memory.measure(rows_of(0)));
     take(&pipeline);
+}
+
+/// A clock whose monotonic time is set by the test.
+#[derive(Debug, Default)]
+struct ManualClock {
+    minutes: AtomicI64,
+}
+
+impl Clock for ManualClock {
+    fn now(&self) -> Now {
+        Now { wall: crate::clock::wall(), steady: self.minutes.load(Ordering::Relaxed) * 60 * SECOND }
+    }
+}
+
+#[test]
+fn cached_series_expire_in_idle_and_in_busy_workers() {
+    let folder = tempfile::tempdir().unwrap();
+    let clock = Arc::new(ManualClock::default());
+    let pipeline = pipeline_with_clock(config(folder.path()), clock.clone());
+    let add_sample = |labels: &[u8]| {
+        pipeline.active.slots[0].lock().decoded.rows.of::<samples::Rows>().push(1, [b"m", b"", b"", labels], None);
+    };
+    let cut = || pipeline.active.cut(&mut pipeline.outbox.segments.lock());
+    let long_labels = vec![b'x'; 1 << 20];
+    let has_long_series_at = |minutes| {
+        clock.minutes.store(minutes, Ordering::Relaxed);
+        pipeline.memory.measure(rows_of(0));
+        pipeline.memory.budget().used_by(Use::Series) >= 1 << 20
+    };
+    assert!(!has_long_series_at(0));
+    add_sample(&long_labels);
+    cut();
+    assert_eq!([19, 20].map(has_long_series_at), [true, false]);
+
+    add_sample(&long_labels);
+    assert!(has_long_series_at(40), "a row still needs the series");
+    cut();
+    add_sample(b"{}");
+    assert!(!has_long_series_at(40));
 }
 
 #[test]
