@@ -148,7 +148,8 @@ impl<P: Copy> Joiner<P> {
             && self.channels[0].record.as_ref().is_none_or(|(held, _)| is_request(&held.text.lines))
     }
 
-    /// Whether earlier lines have shown that the file is neither a table nor a container's log.
+    /// Whether earlier lines have shown that the file is neither a table nor a container's log. `tests/joiner.rs`
+    /// checks that these conditions cover all that [`Joiner::push`] decides.
     #[inline]
     fn is_in_plain_log(&self, parser: &Parser, previous: &Previous) -> bool {
         let [first, second] = &self.channels;

@@ -4,6 +4,7 @@ mod allocations;
 mod columns;
 mod containers;
 mod formats;
+mod joiner;
 pub(crate) mod layouts;
 mod plans;
 mod tables;
