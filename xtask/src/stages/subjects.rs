@@ -39,6 +39,11 @@ pub fn test_paths(stage: &str) -> impl Iterator<Item = &'static str> {
     SUBJECTS.iter().filter(move |(name, ..)| *name == stage).flat_map(|(_, tests, _)| tests.split_whitespace())
 }
 
+/// Whether the stage runs whatever has changed.
+pub fn always_runs(stage: &str) -> bool {
+    SUBJECTS.iter().all(|(name, ..)| *name != stage)
+}
+
 /// Whether a change to these files calls for the stage.
 pub fn is_called_for(stage: &str, files: &[impl AsRef<Path>]) -> bool {
     let Some((_, tests, code)) = SUBJECTS.iter().find(|(name, ..)| *name == stage) else { return true };

@@ -113,7 +113,8 @@ fn called_for(arguments: &Arguments) -> Result<Vec<Job>, String> {
     let mut called_for = Vec::new();
     for job in jobs {
         let name = job.stage.name;
-        match Change::read(name, arguments.option("--since"))? {
+        let change = if subjects::always_runs(name) { None } else { Change::read(name, arguments.option("--since"))? };
+        match change {
             Some(change) if !subjects::is_called_for(name, &change.files) => {
                 eprintln!("stage {name}: left out, as its subject has not changed since {:.8}", change.base);
             }
