@@ -287,6 +287,26 @@ def test_retention_that_ends_now_counts_the_returns_so_far(start_metlog):
     assert [int(count) for count in cohort.split()[1::3]][:4] == [3, 3, 1, 2]
 
 
+def test_retention_with_too_many_periods_for_memory_counts_the_same(start_metlog):
+    metlog = start_metlog()
+    noon = time.time() // DAY * DAY - DAY / 2
+    for user, days_back in [("ann", [40, 39, 38]), ("bob", [40, 38]), ("cy", [40])]:
+        send(metlog, [noon - back * DAY for back in days_back], fields={"user": user})
+    # Returns are read for 30 more days, so the longer range has over 128 periods.
+    for start in ["-60d", "-129d"]:
+        [cohort] = rows(result(metlog, kind="retention", zone="UTC", to="-30d", **{"from": start}))
+        assert [int(count) for count in cohort.split()[1::3]][:4] == [3, 3, 1, 2]
+
+
+def test_the_extremes_of_every_column_of_times_are_times(start_metlog):
+    metlog = start_metlog()
+    send(metlog, [time.time() - 9])
+    for field in ["timestamp", "received_at"]:
+        [row] = table_in_file(metlog, result(metlog, measure="max", field=field, by="type", show="top"))
+        *_, latest = row.values()
+        assert abs(datetime.fromisoformat(latest).timestamp() - time.time()) < 3600
+
+
 def controls(page):
     """What a browser would send of a chart's controls, without the empty ones."""
     page = page.split("<main")[1]

@@ -1,4 +1,5 @@
 //! A column or field that a chart measures or groups by, named as in a search box.
+use arrow::datatypes::DataType;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::error::nearest::{called_elsewhere, nearest};
@@ -11,6 +12,8 @@ pub struct Field {
     /// As it was typed.
     pub name: String,
     place: Place,
+    /// True for a column of times, whose [number](Field::number) is in µs.
+    pub(super) is_time: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -32,7 +35,8 @@ impl Field {
     pub fn new(table: Table, name: &str) -> Field {
         let name = name.trim();
         let columns = filter::names(table);
-        let is_number = table.schema().field_with_name(name).is_ok_and(|column| column.data_type().is_primitive());
+        let kind = table.schema().field_with_name(name).ok().map(|column| column.data_type().clone());
+        let is_number = kind.as_ref().is_some_and(DataType::is_primitive);
         let entry = name.split_once('.').filter(|(map, _)| columns.contains(&format!("{map}.<key>")));
         let place = match (name, entry) {
             (_, Some((map, key))) => Place::Entries(vec![format!("{map}.{}", unquoted(key))]),
@@ -46,7 +50,8 @@ impl Field {
             _ if is_number => Place::Number,
             _ => Place::Text(name.to_owned()),
         };
-        Field { name: name.to_owned(), place }
+        let is_time = matches!((&place, kind), (Place::Number, Some(DataType::Timestamp(..))));
+        Field { name: name.to_owned(), place, is_time }
     }
 
     /// True if a row can have several values.
