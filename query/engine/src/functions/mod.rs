@@ -118,6 +118,6 @@ fn is_allowed(list: &'static [Listed], name: &str) -> bool {
 }
 
 /// [`regex::all_groups`], with the same bound on its output as the function that it replaces.
-pub(crate) fn match_all_groups() -> Arc<ScalarUDF> {
-    growth::guarded(Arc::new(regex::all_groups()), Growth::Text)
+pub(crate) fn match_all_groups(pattern: ::regex::Regex) -> Arc<ScalarUDF> {
+    growth::guarded(Arc::new(regex::all_groups(pattern)), Growth::Text)
 }

@@ -73,12 +73,11 @@ impl ScalarUDFImpl for Like {
     }
 }
 
-/// `regexp_match` for a constant pattern, with a null for each group that took no part in the match.
-pub(super) fn all_groups() -> ScalarUDF {
+/// `regexp_match` for a constant pattern, with a null for each group that took no part in the match. The pattern stays
+/// the second argument, so that plans show the pattern.
+pub(super) fn all_groups(regex: Regex) -> ScalarUDF {
     let list = DataType::new_list(DataType::Utf8, true);
-    simple::function("regexp_match", vec![DataType::Utf8; 2], list, |arguments| {
-        let pattern = arguments[1].as_string::<i32>().iter().next().flatten().unwrap_or_default();
-        let regex = compile("regexp_match", pattern)?;
+    simple::function("regexp_match", vec![DataType::Utf8; 2], list, move |arguments| {
         let mut lists = ListBuilder::new(StringBuilder::new());
         for text in arguments[0].as_string::<i32>() {
             match text.and_then(|text| regex.captures(text)) {

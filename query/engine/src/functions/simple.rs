@@ -1,4 +1,5 @@
-//! Scalar functions with fixed types and no state. Unlike those of DataFusion's `create_udf`, they have documentation.
+//! Scalar functions with fixed types and no changing state.
+//! Unlike those of DataFusion's `create_udf`, they have documentation.
 use super::documents;
 use arrow::array::ArrayRef;
 use arrow::datatypes::{DataType, Field, FieldRef};
@@ -7,18 +8,27 @@ use datafusion::logical_expr::{
     ColumnarValue, Documentation, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     TypeSignature, Volatility,
 };
+use std::fmt::{Debug, Formatter};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// Takes one array for each argument, with a value for each row.
 type Evaluate = fn(&[ArrayRef]) -> Result<ArrayRef>;
 
+/// Like [`Evaluate`], with captured values such as a compiled pattern.
+type EvaluateClosure = dyn Fn(&[ArrayRef]) -> Result<ArrayRef> + Send + Sync;
+
 /// Refuses the wrong arguments while a query is planned.
 type Check = fn(&ReturnFieldArgs) -> Result<()>;
 
-pub(crate) fn function(name: &'static str, takes: Vec<DataType>, returns: DataType, evaluate: Evaluate) -> ScalarUDF {
+pub(crate) fn function(
+    name: &'static str,
+    takes: Vec<DataType>,
+    returns: DataType,
+    evaluate: impl Fn(&[ArrayRef]) -> Result<ArrayRef> + Send + Sync + 'static,
+) -> ScalarUDF {
     let signature = Signature::exact(takes, Volatility::Immutable);
-    ScalarUDF::new_from_impl(Simple { name, signature, returns, check: |_| Ok(()), evaluate })
+    ScalarUDF::new_from_impl(Simple { name, signature, returns, check: |_| Ok(()), evaluate: Box::new(evaluate) })
 }
 
 /// A function that can be called in any of these forms.
@@ -29,7 +39,7 @@ pub(super) fn with_forms(
     evaluate: Evaluate,
 ) -> ScalarUDF {
     let signature = Signature::one_of(forms, Volatility::Immutable);
-    ScalarUDF::new_from_impl(Simple { name, signature, returns, check: |_| Ok(()), evaluate })
+    ScalarUDF::new_from_impl(Simple { name, signature, returns, check: |_| Ok(()), evaluate: Box::new(evaluate) })
 }
 
 /// A function of this many arguments, whose types no signature can describe.
@@ -41,19 +51,24 @@ pub(super) fn with_check(
     evaluate: Evaluate,
 ) -> ScalarUDF {
     let signature = Signature::any(takes, Volatility::Immutable);
-    ScalarUDF::new_from_impl(Simple { name, signature, returns, check, evaluate })
+    ScalarUDF::new_from_impl(Simple { name, signature, returns, check, evaluate: Box::new(evaluate) })
 }
 
-#[derive(Debug)]
 struct Simple {
     name: &'static str,
     signature: Signature,
     returns: DataType,
     check: Check,
-    evaluate: Evaluate,
+    evaluate: Box<EvaluateClosure>,
 }
 
-/// By name, because a function's address need not be unique.
+impl Debug for Simple {
+    fn fmt(&self, formatter: &mut Formatter) -> std::fmt::Result {
+        formatter.debug_struct("Simple").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+/// By name, because closures cannot be compared. So a closure may capture only what follows from its arguments.
 impl PartialEq for Simple {
     fn eq(&self, other: &Simple) -> bool {
         self.name == other.name

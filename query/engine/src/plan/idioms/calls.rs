@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::ast::{
     FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, NullTreatment, ObjectName, TimezoneInfo, Value,
     Visit,
 };
+use std::mem::take;
 use std::ops::ControlFlow;
 
 /// An expression with more parts is not copied, since copies of copies would let a short query grow exponentially.
@@ -33,6 +34,8 @@ pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
             let op = if *negated { BinaryOperator::PGRegexNotMatch } else { BinaryOperator::PGRegexMatch };
             *expr = Expr::BinaryOp { left: text.clone(), op, right: pattern.clone() };
         }
+        // Within brackets, DataFusion cannot find the columns of an outer query.
+        Expr::Array(list) if has_column(&list.elem) => *expr = plain_call("make_array", take(&mut list.elem)),
         Expr::Function(call) => match name(call).as_str() {
             "collect_list" => *expr = collected(call.clone(), None),
             "collect_set" => *expr = collected(call.clone(), Some(DuplicateTreatment::Distinct)),
@@ -54,6 +57,14 @@ pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
         _ => (),
     }
     Ok(())
+}
+
+fn has_column(items: &impl Visit) -> bool {
+    let find = |expr: &Expr| match expr {
+        Expr::Identifier(_) | Expr::CompoundIdentifier(_) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    };
+    walk::sql::walk_expressions(items, find).is_break()
 }
 
 /// The `CASE`, `IS NULL` or cast that a call of one of [`SYNTAX`] stands for.

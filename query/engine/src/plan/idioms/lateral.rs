@@ -11,8 +11,8 @@ use datafusion::functions_nested::expr_fn::{map_keys, map_values};
 use datafusion::logical_expr::planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, lit};
 use datafusion::sql::sqlparser::ast::{
-    Expr as SqlExpr, Join, JoinConstraint, JoinOperator, LateralView, Select, TableAlias, TableAliasColumnDef,
-    TableFactor, TableWithJoins,
+    Expr as SqlExpr, FunctionArg, FunctionArgExpr, Join, JoinConstraint, JoinOperator, LateralView, Select, TableAlias,
+    TableAliasColumnDef, TableFactor, TableWithJoins,
 };
 use std::mem::take;
 use std::ops::ControlFlow;
@@ -32,6 +32,26 @@ pub(super) fn translate(select: &mut Select) {
             table = joined;
         }
         select.from.push(enclose_joins(table));
+    }
+}
+
+/// Drops the needless `LATERAL` before `unnest`, with which the parser takes `unnest` for any other table function.
+pub(super) fn drop_keyword(table: &mut TableFactor) {
+    let TableFactor::Function { name, args, with_ordinality, alias, .. } = table else { return };
+    let list = |argument: &FunctionArg| match argument {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(list)) => Some(list.clone()),
+        _ => None,
+    };
+    if name.to_string().eq_ignore_ascii_case("unnest")
+        && let Some(array_exprs) = args.iter().map(list).collect::<Option<Vec<_>>>()
+    {
+        *table = TableFactor::UNNEST {
+            alias: alias.take(),
+            array_exprs,
+            with_offset: false,
+            with_offset_alias: None,
+            with_ordinality: *with_ordinality,
+        };
     }
 }
 

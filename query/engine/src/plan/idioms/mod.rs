@@ -13,8 +13,8 @@ use crate::error::Error;
 use crate::walk;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Distinct, Expr, GroupByExpr, GroupByWithModifier, Ident, LimitClause, NamedWindowDefinition,
-    NamedWindowExpr, PipeOperator, Query, Select, SelectFlavor, SelectItem, SetExpr, Value, VisitMut, VisitorMut,
-    WindowSpec, WindowType,
+    NamedWindowExpr, PipeOperator, Query, Select, SelectFlavor, SelectItem, SetExpr, TableFactor, Value, VisitMut,
+    VisitorMut, WindowSpec, WindowType,
 };
 use std::mem::take;
 use std::ops::ControlFlow;
@@ -91,6 +91,11 @@ impl VisitorMut for Idioms {
                 stop_on_error(exprs.iter_mut().try_for_each(replace::translate))?;
             }
         }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Error> {
+        lateral::drop_keyword(table);
         ControlFlow::Continue(())
     }
 

@@ -42,7 +42,7 @@ pub(super) struct Origin {
     source: Source,
     /// True for the `min` or `max` of a text whose numbers are ordered as text too.
     is_text_extreme: bool,
-    /// True for a time that `from_unixtime` has made, and that still has no zone.
+    /// True for a time that is computed from a result of `from_unixtime`, and that still has no zone.
     is_unix_time: bool,
 }
 
@@ -224,11 +224,11 @@ impl Lineage<'_> {
             Expr::Case(case) => {
                 let results = case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr);
                 let results = Origin::of_all(&Vec::from_iter(results.map(|result| self.of_expr(result, input))));
-                let conditions = case.when_then_expr.iter().map(|(when, _)| when).chain(&case.expr);
-                let mut conditions = Origin::of_all(&Vec::from_iter(conditions.map(|it| self.of_expr(it, input))));
-                self.follow_times(expr, &mut conditions, input.schema);
+                let conditions = case.expr.iter().chain(case.when_then_expr.iter().map(|(when, _)| when));
+                let conditions = Vec::from_iter(conditions.map(|it| self.of_expr(it, input)));
+                self.note_misspelt_day(expr, &conditions);
                 let Origin { mut measure, is_constant, is_group_key, .. } =
-                    Origin::of_all(&[results.clone(), conditions]);
+                    Origin::of_all(&[results.clone(), Origin::of_all(&conditions)]);
                 measure.adds_up = results.measure.adds_up;
                 return Origin { measure, is_constant, is_group_key, ..results };
             }
@@ -250,6 +250,7 @@ impl Lineage<'_> {
         if operands.iter().any(|operand| operand.text_of.is_some()) && may_order_numbers_as_text(expr, input.schema) {
             self.in_text_order.extend(operands.iter().filter_map(|operand| operand.text_of.clone()));
         }
+        self.note_misspelt_day(expr, &operands);
         let mut origin = Origin::of_all(&operands);
         self.follow_times(expr, &mut origin, input.schema);
         origin.measure.adds_up &= keeps_sums(expr, &operands);
@@ -276,16 +277,20 @@ impl Lineage<'_> {
         origin
     }
 
-    /// Notes what an operation does to days and times, and turns the origin of its operands into that of its result.
+    fn note_misspelt_day(&mut self, operation: &Expr, operands: &[Origin]) {
+        if let Some(day_at) = operands.iter().position(|operand| operand.source.has_day) {
+            self.mistakes.extend(mistakes::beside_partition_day(operation, day_at == 0));
+        }
+    }
+
+    /// Notes what an operation does to times, and turns the origin of its operands into that of its result.
     fn follow_times(&mut self, operation: &Expr, origin: &mut Origin, schema: &DFSchema) {
         self.mistakes.extend(mistakes::in_cast(operation, origin.is_unix_time, schema));
-        if origin.source.has_day {
-            self.mistakes.extend(mistakes::beside_partition_day(operation));
-        }
         if !is_choice(operation) && !is_cast_to_text(operation) && operation.as_literal().is_none() {
             origin.source = origin.source.computed();
         }
         let is_source = matches!(operation, Expr::ScalarFunction(call) if call.name() == "from_unixtime");
+        origin.source.has_only_unix_times |= is_source;
         origin.is_unix_time = (is_source || origin.is_unix_time)
             && matches!(operation.get_type(schema), Ok(DataType::Timestamp(_, None)));
     }

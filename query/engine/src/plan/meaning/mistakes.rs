@@ -128,10 +128,14 @@ pub(super) fn in_cast(expr: &Expr, is_unix_time: bool, schema: &DFSchema) -> Opt
     })
 }
 
-/// The note on an operation that compares `dt` with a text in another form, such as `'202612'`.
-pub(super) fn beside_partition_day(operation: &Expr) -> Option<&'static str> {
+/// The note on an operation that compares `dt` with a text in another form, such as `'202612'`. The first operand is
+/// compared with each of the others; `is_day_first` tells on which of those two sides `dt` is.
+pub(super) fn beside_partition_day(operation: &Expr, is_day_first: bool) -> Option<&'static str> {
     let mut operation = operation.clone();
-    let mut texts = compared(&mut operation).into_iter().filter_map(|value| text(value));
+    let operands = compared(&mut operation);
+    let (first, others) = operands.split_at_checked(1)?;
+    let opposite = if is_day_first { others } else { first };
+    let mut texts = opposite.iter().filter_map(|value| text(value));
     let note = "dt is compared as text: write a day as '2026-12-28'.";
     texts.any(|text| !sorts_among_days(text)).then_some(note)
 }

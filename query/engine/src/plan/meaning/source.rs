@@ -11,6 +11,8 @@ pub(crate) struct Source {
     has_only_days: bool,
     /// True if it is such a copy in some rows.
     pub(super) has_day: bool,
+    /// True if the value is null or a copy of a result of `from_unixtime` in every row.
+    pub(crate) has_only_unix_times: bool,
     /// True for what senders have written, such as a field or a label, and for a computed value. False for `dt`, the ID
     /// of a trace or span, a constant, and a cast to text.
     pub(crate) may_spell_numbers: bool,
@@ -28,6 +30,7 @@ impl Source {
         Source {
             has_only_days: column.name() == "dt",
             has_day: column.name() == "dt",
+            has_only_unix_times: false,
             may_spell_numbers: !NO_NUMBERS.contains(&column.name().as_str()),
             is_number_extreme: false,
             has_severity: column.name() == "severity",
@@ -36,7 +39,7 @@ impl Source {
     }
 
     pub(super) fn from_null() -> Source {
-        Source { has_only_days: true, ..Source::default() }
+        Source { has_only_days: true, has_only_unix_times: true, ..Source::default() }
     }
 
     /// That of a value which is any one of two.
@@ -44,6 +47,7 @@ impl Source {
         Source {
             has_only_days: self.has_only_days && other.has_only_days,
             has_day: self.has_day || other.has_day,
+            has_only_unix_times: self.has_only_unix_times && other.has_only_unix_times,
             may_spell_numbers: self.may_spell_numbers || other.may_spell_numbers,
             is_number_extreme: self.is_number_extreme || other.is_number_extreme,
             has_severity: self.has_severity || other.has_severity,
@@ -53,7 +57,14 @@ impl Source {
 
     /// That of a value which is computed from this one, and is no copy of it.
     pub(super) fn computed(self) -> Source {
-        Source { has_only_days: false, has_day: false, may_spell_numbers: true, is_number_extreme: false, ..self }
+        Source {
+            has_only_days: false,
+            has_day: false,
+            has_only_unix_times: false,
+            may_spell_numbers: true,
+            is_number_extreme: false,
+            ..self
+        }
     }
 
     /// That of a count, a sum or the like of this value.

@@ -153,6 +153,7 @@ async fn a_lost_zone_or_fraction_and_a_misspelt_day_are_noted() {
     let largest = |text: &str| format!("select 1 from (select max({text}) as top from messages) where top > 5");
     let month = |day: &str| format!("select 1 from (select {day} as dt from messages) where dt > '202612'");
     let branch = |day: &str| format!("select case day when '{day}' then 1 end from (select dt as day from messages)");
+    let beside = |first: &str| format!("select case {first} when 'b' then 1 when dt then 2 end from messages");
     let choice = |time: &str| format!("select coalesce({time}, now()) from messages");
     let growth = |first: &str| {
         format!("with recursive r (f) as (select {first} union select f * 1.05 from r where f < 110) select f from r")
@@ -166,10 +167,11 @@ async fn a_lost_zone_or_fraction_and_a_misspelt_day_are_noted() {
         (beside_local("date"), beside_local("timestamp"), "becomes a time in UTC"),
         (choice("timestamp at time zone 'Asia/Tokyo'"), choice("timestamp"), "only one zone"),
         (growth("100"), growth("100::double"), "drops the fractions"),
-        (in_tokyo("max(from_unixtime(pid))"), in_tokyo("max(to_timestamp(pid))"), "write to_timestamp"),
+        (in_tokyo("date_trunc('hour', from_unixtime(pid))"), in_tokyo("max(from_unixtime(pid))"), "write to_timestamp"),
         (without_zone("timestamp at time zone 'Asia/Tokyo'"), without_zone("timestamp"), "to_local_time"),
         (first_day("2026-12-28 10:00"), first_day("20261228"), "dt is compared as text"),
         (branch("28.12.2026"), branch("20261228"), "dt is compared as text"),
+        (beside("'a'"), beside("payload"), "dt is compared as text"),
         (largest("type::text"), largest("fields['ms']"), "cast it first"),
         (largest("'9'") + ".5", largest("type"), "cast it first"),
         (month("dt"), month("replace(dt, '-', '')"), "dt is compared as text"),

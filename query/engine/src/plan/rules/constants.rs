@@ -23,14 +23,24 @@ pub(super) fn apply(expr: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result
         }
     }
     let respelled = |value: &Expr| text(value).and_then(respelled_day);
-    let has_days = values.iter().any(|value| respelled(value).is_some())
-        && values.iter().any(|value| scope.source_of(value).is_day());
+    let has_days = values.iter().any(|value| respelled(value).is_some()) && constants_meet_only_days(&values, scope);
     for value in values.into_iter().filter(|_| has_days) {
         if let Some(day) = respelled(value) {
             *value = lit(day);
         }
     }
     Ok(has_days)
+}
+
+/// True if the constants among these operands are compared with `dt`, and with no other column. The first operand is
+/// compared with each of the others, so the constant of `payload in ('20261228', dt)` is no day.
+fn constants_meet_only_days(operands: &[&mut Expr], scope: &Scope) -> bool {
+    let Some((first, others)) = operands.split_first() else { return false };
+    if first.as_literal().is_none() {
+        return scope.source_of(first).is_day();
+    }
+    let mut columns = others.iter().filter(|other| other.as_literal().is_none()).peekable();
+    columns.peek().is_some() && columns.all(|column| scope.source_of(column).is_day())
 }
 
 /// True for `20261228` and `2026-12-28`, which would count the days since 1970.

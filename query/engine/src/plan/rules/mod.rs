@@ -83,7 +83,7 @@ pub(crate) fn before_coercion(expr: Expr, schema: &DFSchema, scope: &Scope) -> R
                 constants::apply(other, schema, scope)?
                     | comparisons::apply(other, schema, scope)?
                     | extremes::compare_with_texts(other, schema, scope)
-                    | times::apply(other, schema)
+                    | times::apply(other, schema, scope)
             }
         };
         Ok(Transformed::new_transformed(node, has_changed))

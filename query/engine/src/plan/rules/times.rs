@@ -1,6 +1,7 @@
 //! Dates and times keep their hours, their zone and the fraction of a second, and may be written without seconds.
 use super::intervals::{INTERVAL, in_days};
 use crate::functions::simple;
+use crate::plan::meaning::Scope;
 use crate::plan::operands::{compared, is_local, text};
 use arrow::array::{AsArray, Int64Array};
 use arrow::compute::kernels::cast_utils::IntervalUnit;
@@ -37,12 +38,13 @@ pub(super) fn keep_hours(date: &mut Expr, length: &Expr, schema: &DFSchema) {
 }
 
 /// Applies to the outermost operation of an expression as it was written, and returns whether that has changed.
-pub(super) fn apply(expr: &mut Expr, schema: &DFSchema) -> bool {
+pub(super) fn apply(expr: &mut Expr, schema: &DFSchema, scope: &Scope) -> bool {
     if let Some(part) = part_of_length(expr, schema) {
         *expr = part;
         return true;
     }
     match expr {
+        Expr::Cast(conversion) => keep_unix_time(conversion, schema, scope),
         Expr::InSubquery(InSubquery { expr: value, subquery, .. })
         | Expr::SetComparison(SetComparison { expr: value, subquery, .. }) => {
             let listed = subquery.subquery.schema().fields().first().map(|field| field.data_type());
@@ -69,6 +71,19 @@ pub(super) fn apply(expr: &mut Expr, schema: &DFSchema) -> bool {
         }
         other => share_zone(compared(other), schema),
     }
+}
+
+/// Marks a result of `from_unixtime` as UTC before it is cast to a local time. That result has no zone, so
+/// `AT TIME ZONE` would take it for a local time already.
+fn keep_unix_time(conversion: &mut Cast, schema: &DFSchema, scope: &Scope) -> bool {
+    let value = &mut *conversion.expr;
+    let is_unix_time = is_local(conversion.field.data_type())
+        && matches!(value.get_type(schema), Ok(DataType::Timestamp(_, None)))
+        && scope.source_of(value).has_only_unix_times;
+    if is_unix_time {
+        *value = cast(take(value), DataType::Timestamp(TimeUnit::Nanosecond, Some("+00:00".into())));
+    }
+    is_unix_time
 }
 
 /// Beside a local time, a date or a time without a zone is local too, also in a list. Rows such as `(a, b)` are

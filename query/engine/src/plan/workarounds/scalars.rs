@@ -3,11 +3,11 @@ use super::refused;
 use crate::functions::{match_all_groups, simple};
 use crate::plan::operands::text;
 use arrow::array::{AsArray, Float64Array, Int64Array};
-use arrow::datatypes::{DataType, Float64Type, TimeUnit};
+use arrow::datatypes::{DataType, Float64Type};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::functions::string::replace;
-use datafusion::logical_expr::{Cast, Expr, ExprSchemable, Operator, binary_expr, cast, lit};
+use datafusion::logical_expr::{Expr, ExprSchemable, Operator, binary_expr, cast, lit};
 use regex::Regex;
 use std::sync::Arc;
 
@@ -16,9 +16,6 @@ const PRECISE_SECONDS_MAX: f64 = 1e6;
 
 /// The replacement for a call as it was written, if it needs one. It has the same type.
 pub(super) fn replacement(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
-    if let Expr::Cast(conversion) = expr {
-        return Ok(unix_time_in_zone(conversion));
-    }
     let Expr::ScalarFunction(call) = expr else { return Ok(None) };
     let replacement = match (call.name(), &call.args[..]) {
         // A quotient of natural logarithms makes `floor(log(1000))` 2.
@@ -48,18 +45,6 @@ pub(super) fn replacement(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>
     Ok(replacement.and_then(|value| Some(cast(value, expr.get_type(schema).ok()?))))
 }
 
-/// The result of `from_unixtime` has no zone, so `AT TIME ZONE` would take it for a local time.
-fn unix_time_in_zone(conversion: &Cast) -> Option<Expr> {
-    let kind = conversion.field.data_type();
-    let value = conversion.expr.as_ref();
-    let has_zone = matches!(kind, DataType::Timestamp(TimeUnit::Nanosecond, Some(_)));
-    let is_unix_time = matches!(value, Expr::ScalarFunction(call) if call.name() == "from_unixtime");
-    (has_zone && is_unix_time).then(|| {
-        let in_utc = cast(value.clone(), DataType::Timestamp(TimeUnit::Nanosecond, Some("+00:00".into())));
-        cast(in_utc, kind.clone())
-    })
-}
-
 /// DataFusion's `log2` and `log10` are avoided, since they fail when asked for the order of an unbounded input.
 fn logarithm(base: &Expr, value: &Expr) -> Option<Expr> {
     let takes = vec![DataType::Float64];
@@ -81,7 +66,7 @@ fn logarithm(base: &Expr, value: &Expr) -> Option<Expr> {
 fn with_optional_groups(value: &Expr, pattern: &str) -> Option<Expr> {
     let regex = Regex::new(pattern).ok()?;
     let has_optional = regex.static_captures_len() != Some(regex.captures_len());
-    has_optional.then(|| match_all_groups().call(vec![cast(value.clone(), DataType::Utf8), lit(pattern)]))
+    has_optional.then(|| match_all_groups(regex).call(vec![cast(value.clone(), DataType::Utf8), lit(pattern)]))
 }
 
 /// DataFusion keeps a double's error, so that 1798500001.123 seconds would end in .122999.
