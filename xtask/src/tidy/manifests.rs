@@ -32,6 +32,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("promql", "model runtime engine"),
     ("query", "read engine graphite traces"),
     ("fleet", "model runtime store read"),
+    ("cluster", "model runtime read engine fleet"),
     ("http", "model runtime store listener read fleet"),
     ("incidents", "model filter"),
     ("reports", "model runtime store read engine promql incidents"),
