@@ -379,6 +379,12 @@ def test_every_type_of_chart_has_the_numbers_of_a_scraped_metric(start_metlog):
         assert big_numbers(saved(gauge, "number", summary)) == [f"{expected:,} B"]
 
 
+def test_titles_name_severities_and_shares_in_words(metlog):
+    page = get(metlog, "/messages/chart", measure2="count", only2="severity<=error", divide="2/1", by="service")
+    assert "Share of messages with severity error or worse by service" in text(page)
+    assert "Messages: severity=warning" in text(get(metlog, "/messages/chart", filter="severity=warning"))
+
+
 def test_funnel_of_today_meets_yesterday_at_the_same_hour(start_metlog):
     metlog = start_metlog()
     zone, midnight = zone_at_noon()

@@ -7,6 +7,8 @@ import { offset, readable, zone } from "./time.js";
 const DRAG_MIN_PX = 6;
 /** The length that the server gives to buckets of a month. */
 const MONTH_SECONDS = 2_629_746;
+/** The distances between the ticks of an axis of whole numbers, on which 2.5 would mean nothing. */
+const WHOLE_STEPS = [...Array(20).keys()].flatMap((power) => [1, 2, 5].map((step) => step * 10 ** power));
 
 /** What all charts of the page mark, the latest first.
  * @type {{at: number, service: string, label: string}[]} */
@@ -84,7 +86,7 @@ function drawDeploys({ ctx, bbox, valToPos }) {
   ctx.save();
   Object.assign(ctx, { font: `${11 * uPlot.pxRatio}px system-ui, sans-serif`, fillStyle: colour("--ink"), textAlign: "left", textBaseline: "bottom" });
   for (const { x, name } of shown) {
-    drawDashed(ctx, "--ink", [x, bbox.top], [x, bbox.top + bbox.height]);
+    drawDashed(ctx, "--soft", [x, bbox.top], [x, bbox.top + bbox.height]);
     const { width } = ctx.measureText(name);
     const left = Math.max(Math.min(x - width / 2, ctx.canvas.width - width), 0);
     if (left < free) continue;
@@ -321,6 +323,7 @@ export function chart(figure, choose) {
     ticks: { stroke: () => colour("--line"), width: 1, size: 4 },
     font: "11px system-ui, sans-serif",
   });
+  const isCounted = data.unit === "" && data.values.flat().every((value) => Number.isInteger(value ?? 0));
   const isBytes = data.unit.startsWith("bytes");
   const options = {
     width: place.clientWidth,
@@ -338,7 +341,7 @@ export function chart(figure, choose) {
     },
     axes: [
       { ...axis(), size: 36, gap: 2, space: 90, values: ticks },
-      { ...axis(), size: isBytes ? 76 : 56, values: (_, ticks) => ticks.map((tick) => onAxis(tick, data.unit)) },
+      { ...axis(), size: isBytes ? 76 : 56, ...(isCounted && { incrs: WHOLE_STEPS }), values: (_, ticks) => ticks.map((tick) => onAxis(tick, data.unit)) },
     ],
     padding: [14, null, 0, null],
     series: [{}, ...series],

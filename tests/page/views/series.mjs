@@ -42,7 +42,7 @@ export default async function series(browser, server) {
   // Counters are rates, and a gap is a gap unless it is asked otherwise.
   await page.goto(`${server.base}/series?from=-5m&name=api.v1.hits&every=10`);
   await page.locator("#chart .u-over").first().waitFor();
-  check((await page.locator("#chart h3").textContent()).startsWith("rate of counters"), "counters are rates");
+  check((await page.locator("#chart h3").textContent()).endsWith(": rate"), "counters are rates");
   const isGap = await page.evaluate(() => document.querySelector("#chart figure").metlogPlot.data[1].includes(null));
   check(isGap, "gaps are gaps");
   await page.getByLabel("Missing values").selectOption("zero");

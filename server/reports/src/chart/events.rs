@@ -6,6 +6,7 @@ use metlog_engine::trace::find::span_weight;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;
+use metlog_model::wire::Severity;
 use metlog_read::filter::{Filter, term};
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
@@ -151,10 +152,21 @@ impl Buckets {
 /// A search for a title, as someone would say it: `paid and status>=500` for `tokens=paid and fields.status>=500`.
 pub fn in_words(filter: &Filter) -> String {
     let shorten = |word: &Captures<'_>| {
+        if let Some(severity) = severity_in_words(&word[0]) {
+            return severity;
+        }
         let prefixes = ["tokens=", "fields.", "attributes.", "tags."];
         prefixes.iter().find_map(|prefix| word[0].strip_prefix(prefix)).unwrap_or(&word[0]).to_owned()
     };
     WORD.replace_all(&filter.to_string(), shorten).into_owned()
+}
+
+/// A filter keeps a severity's number: `severity<=3` is `severity error or worse`.
+fn severity_in_words(term: &str) -> Option<String> {
+    let comparison = term.strip_prefix("severity")?;
+    let (operator, number) = comparison.split_at(comparison.find(|c: char| c.is_ascii_digit())?);
+    let name = Severity::find(number)?.name();
+    Some(if operator == "<=" { format!("severity {name} or worse") } else { format!("severity{operator}{name}") })
 }
 
 /// The search for the rows that match all of these. Empty ones match every row.

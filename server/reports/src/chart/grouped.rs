@@ -202,7 +202,7 @@ impl Grouped {
         let first = &self.measures[0];
         let is_plain = self.measures.len() == 1 && first.only.is_all();
         let mut title = match (&self.quotient, &first.measure) {
-            (Some(quotient), _) => quotient.name(),
+            (Some(quotient), _) => quotient.title(rows),
             (None, Measure::Count) if is_plain => rows.to_owned(),
             (None, Measure::Rate) if is_plain => format!("{rows} per second"),
             _ => Vec::from_iter(self.measures.iter().flat_map(Measured::names)).join(", "),

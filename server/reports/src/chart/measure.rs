@@ -220,6 +220,14 @@ impl Quotient {
         format!("{} {word} {}", self.dividend.names().concat(), self.divisor.names().concat())
     }
 
+    /// Its name as the title of a chart of `rows`, such as `Messages`.
+    pub(super) fn title(&self, rows: &str) -> String {
+        if self.is_share() && self.divisor.only.is_all() && matches!(self.divisor.measure, Measure::Count) {
+            return format!("Share of {} with {}", rows.to_lowercase(), in_words(&self.dividend.only));
+        }
+        self.name()
+    }
+
     pub(super) fn unit(&self) -> &'static str {
         match self.divisor.measure.unit() {
             _ if self.is_share() => "%",

@@ -20,9 +20,9 @@ const REDS: [&str; 2] = ["v3", "v2"];
 static FAILURES: LazyLock<[Regex; 2]> = LazyLock::new(|| {
     let words = "err|errors?|fail|failed|failures?|exceptions?|fatal|panics?|5xx";
     let named =
-        format!("(^|[^a-z])({words})([^a-z]|$)|severity ?(<=?|=|:) ?[0-3]|(status|code) ?(>=|=|:) ?5[0-9][0-9]");
+        format!("(^|[^a-z])({words})([^a-z]|$)|severity ?(<=?|=|:)? ?([0-3]|crit|alert|emerg)|(status|code) ?(>=|=|:) ?5[0-9][0-9]");
     let denied =
-        format!(r#"(^| )(not?|without) |(!=|!~|non-|severity>)"?({words})|({words})(="?false|-free)|(^| )-[a-z]"#);
+        format!(r#"(^| )(not?|without) |(!=|!~|non-|severity>=?)"?({words})|({words})(="?false|-free)|(^| )-[a-z]"#);
     [named, denied].map(|pattern| Regex::new(&pattern).expect("a constant pattern is valid"))
 });
 
@@ -45,7 +45,7 @@ pub(crate) fn of_chart(caption: &str, names: &[&str], is_fixed: bool) -> Vec<&'s
         [name] if of_severity(name).is_none() && status_class(name).is_none() && is_about_failures(caption) => {
             vec![REDS[0]]
         }
-        _ => of_statuses(names).unwrap_or_else(|| set_apart(of_series(names, is_fixed))),
+        _ => of_statuses(names).unwrap_or_else(|| set_apart(with_free_hues(names, of_series(names, is_fixed)))),
     }
 }
 
@@ -56,9 +56,27 @@ fn value_of_label(name: &str) -> Option<&str> {
     (is_name && !value.contains('=')).then_some(value)
 }
 
+fn hue(colour: &str) -> Option<usize> {
+    HUES.iter().position(|alike| alike.contains(&colour))
+}
+
+/// Of two series with one hue, gives the later in the alphabet a hue that none has. So up to four series all differ in
+/// hue, and have the same colours in any order.
+fn with_free_hues(names: &[&str], mut colours: Vec<&'static str>) -> Vec<&'static str> {
+    let mut order = Vec::from_iter(0..names.len());
+    order.sort_by_key(|at| names[*at]);
+    for (rank, &at) in order.iter().enumerate() {
+        let own = hue(colours[at]);
+        let is_taken = own.is_some() && order[..rank].iter().any(|earlier| hue(colours[*earlier]) == own);
+        if is_taken && let Some(free) = HUES.iter().find(|alike| !alike.iter().any(|it| colours.contains(it))) {
+            colours[at] = free[0];
+        }
+    }
+    colours
+}
+
 /// Gives a series that looks like the one before it another colour: an unused one, or that of a later series.
 fn set_apart(mut colours: Vec<&'static str>) -> Vec<&'static str> {
-    let hue = |colour: &str| HUES.iter().position(|alike| alike.contains(&colour));
     for at in 1..colours.len() {
         let before = hue(colours[at - 1]);
         if before.is_none() || hue(colours[at]) != before {
@@ -165,7 +183,7 @@ mod tests {
     #[test]
     fn failures_are_red() {
         assert_eq!(of_series(&["paid", "shop.payments_failed", "terror"], true), ["s0", "v3", "s2"]);
-        for caption in ["Error rate", "Messages: severity<=3", "status>=500", "http_errors_total"] {
+        for caption in ["Error rate", "Messages: severity<=3", "severity critical or worse", "status>=500", "http_errors_total"] {
             assert_eq!(of_chart(caption, &["count"], true), ["v3"], "{caption}");
         }
         for caption in ["Traffic", "status!=error", "not failed", "severity<=6"] {
@@ -187,12 +205,24 @@ mod tests {
 
     #[test]
     fn neighbours_differ_in_hue() {
-        let hue = |colour: &&str| HUES.iter().position(|alike| alike.contains(colour));
         for first in 0..200 {
             let names = Vec::from_iter((first..first + 2 + first % 6).map(|number| format!("host-{number}")));
             let colours = of_chart("", &Vec::from_iter(names.iter().map(String::as_str)), false);
-            assert!(colours.windows(2).all(|pair| hue(&pair[0]) != hue(&pair[1])), "{colours:?}");
+            assert!(colours.windows(2).all(|pair| hue(pair[0]) != hue(pair[1])), "{colours:?}");
             assert_eq!(std::collections::BTreeSet::from_iter(&colours).len(), names.len());
+        }
+    }
+
+    #[test]
+    fn four_series_have_four_hues_in_any_order() {
+        for first in 0..200 {
+            let names = Vec::from_iter((first..first + 4).map(|number| format!("host-{number}")));
+            let mut names = Vec::from_iter(names.iter().map(String::as_str));
+            let mut colours = of_chart("", &names, false);
+            assert_eq!(std::collections::BTreeSet::from_iter(colours.iter().copied().map(hue)).len(), 4);
+            names.swap(0, 2);
+            colours.swap(0, 2);
+            assert_eq!(of_chart("", &names, false), colours);
         }
     }
 

@@ -57,8 +57,8 @@ pub(crate) fn open(request: &RequestContext, title: &str) -> Markup {
     };
     let top = html! {
         (deploys_address(request))
-        (view::navigation::tabs(request))
         h1 { (visible_plain(title)) }
+        (view::navigation::tabs(request))
         @if let Some(unknown) = request.get("zone").filter(|name| *name != zone_name(request)) {
             p.banner.bad role="alert" { "The time zone " code { (visible(unknown)) } " is unknown. Showing UTC." }
         }

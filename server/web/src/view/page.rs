@@ -20,6 +20,8 @@ const CARD_END: &str = "</section>";
 pub struct Page {
     request: RequestContext,
     title: String,
+    /// The heading, if it differs from the title.
+    section: Option<&'static str>,
     status: StatusCode,
     scripts: Vec<&'static str>,
     refresh_seconds: Option<u32>,
@@ -39,7 +41,8 @@ impl RequestContext {
     pub fn page(&self, title: impl Into<String>) -> Page {
         let request = self.clone();
         let title = title.into();
-        Page { request, title, status: StatusCode::OK, scripts: Vec::new(), refresh_seconds: None, parts: Vec::new() }
+        let status = StatusCode::OK;
+        Page { request, title, section: None, status, scripts: Vec::new(), refresh_seconds: None, parts: Vec::new() }
     }
 }
 
@@ -47,6 +50,12 @@ impl Page {
     /// Sets a response status other than 200.
     pub fn status(&mut self, status: StatusCode) {
         self.status = status;
+    }
+
+    /// Heads the page with the name of its section, so that the section's tabs stay in one place beside the heading.
+    pub(crate) fn in_section(mut self, name: &'static str) -> Page {
+        self.section = Some(name);
+        self
     }
 
     /// Adds a module that this page needs besides the frame's, by asset name.
@@ -144,7 +153,7 @@ impl IntoResponse for Page {
         let whole = |text: String| stream::once(ready(text)).boxed();
         let frame = async move {
             navigation::look_for_mesh(&self.request).await;
-            let opened = layout::open(&self.request, &self.title).into_string();
+            let opened = layout::open(&self.request, self.section.unwrap_or(&self.title)).into_string();
             format!("<!doctype html><html lang=\"en\">{head}{opened}")
         };
         chunks.push_back(frame.map(whole).boxed());

@@ -96,7 +96,7 @@ impl Search {
         });
         html! {
             div.fault #filter-error role="alert" {
-                p { strong { "Invalid filter. " } (visible(&error.message)) "." }
+                p { strong { "Invalid filter: " } (visible(&error.message)) "." }
                 p.mono { (visible(before)) mark.wrong { @if word.is_empty() { "…" } @else { (visible(word)) } } (visible(&rest[word.len()..])) }
                 @if let Some(meant) = meant { p { "Did you mean " a href=(self.here(request, &meant)) { code { (visible(&meant)) } } "?" } }
             }

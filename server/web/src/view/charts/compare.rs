@@ -1,6 +1,6 @@
 //! Compare: what sets some messages or spans apart from the rest.
 use super::differences::{self, Difference, Differences};
-use super::tabs;
+use super::{section, tabs};
 use crate::part::bars::track;
 use crate::part::block;
 use crate::part::chart_kinds::controls;
@@ -17,7 +17,7 @@ use metlog_reports::chart::{Source, all_of};
 use metlog_reports::number::{counted, grouped};
 
 pub(super) async fn show(request: RequestContext, source: Source) -> Page {
-    let mut page = request.page("Compare");
+    let mut page = request.page("Compare").in_section(section(source));
     page.now(html! { (tabs(&request, source)) (block::restricted(&request)) (form(&request, source)) });
     page.later("What stands out", async move { table(&request, source).await });
     page
@@ -36,7 +36,7 @@ fn form(request: &RequestContext, source: Source) -> Markup {
         form.find-traces method="get" action=(request.path) {
             (controls::frame(request))
             label.wide { "Among these " (source.table().name()) " (empty for all)" (input("base", "service=shop")) }
-            label.wide { "compare these with the rest" (input("filter", example(source))) }
+            label.wide { "Compare these with the rest" (input("filter", example(source))) }
             (typed::marker(source.table()))
             div.actions { button.primary type="submit" { "Compare" } }
         }

@@ -24,6 +24,15 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
+/// The name of the source's view.
+fn section(source: Source) -> &'static str {
+    match source {
+        Source::Logs => "Logs",
+        Source::Spans => "Traces",
+        Source::Counters => "Metrics",
+    }
+}
+
 /// The way to the other pages of the source's view.
 fn tabs(request: &RequestContext, source: Source) -> Markup {
     match source {
@@ -44,11 +53,7 @@ async fn show(mut request: RequestContext, source: Source) -> Page {
         "retention" => request.begin_at("-14d"),
         _ => {}
     }
-    let mut page = request.page(match source {
-        Source::Logs => "Logs",
-        Source::Spans => "Traces",
-        Source::Counters => "Metrics",
-    });
+    let mut page = request.page(section(source));
     let key = if matches!(keys.kind(), "metric" | "scraped") { "find" } else { "filter" };
     page.now(html! {
         (tabs(&request, source))

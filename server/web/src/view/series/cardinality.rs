@@ -15,13 +15,13 @@ use metlog_reports::number::{counted, grouped, span};
 use read::{Counted, ROWS_MAX};
 
 pub(super) async fn show(request: RequestContext) -> Page {
-    let mut page = request.page("Cardinality");
+    let mut page = request.page("Cardinality").in_section("Metrics");
     let length = span((request.range.end - request.range.start) as f64 / 1e6);
     page.now(html! {
         (super::tabs(&request))
         p.note { "A series is a name with its kind and tags. Each costs memory in the listener and rows in the store. Compared with the previous " (length) "." }
     });
-    page.begin("grid");
+    page.begin("grid pairs");
     let asking = request.clone();
     page.later("Names with the most series", async move { names(&asking).await });
     let asking = request.clone();

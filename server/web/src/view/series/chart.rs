@@ -64,10 +64,7 @@ fn describe(request: &RequestContext, choice: &Choice, names: &[Name]) -> Vec<Ke
 
 async fn one(request: &RequestContext, choice: &Choice, keys: &Keys) -> Result<Markup, ViewError> {
     let chart = Description::from_keys(keys)?;
-    let (heading, is_per_interval) = match &chart.kind {
-        Kind::Metric(it) => (format!("{} of {}s", it.columns().join(", "), it.kind), it.is_per_interval()),
-        _ => (chart.title(), false),
-    };
+    let is_per_interval = matches!(&chart.kind, Kind::Metric(metric) if metric.is_per_interval());
     // A total depends on the length of its bucket, so a report must have the one that is on screen.
     let shown = match is_per_interval {
         true => Description::from_keys(&keys.clone().with("every", &length(choice.every)))?,
@@ -76,7 +73,7 @@ async fn one(request: &RequestContext, choice: &Choice, keys: &Keys) -> Result<M
     let drawn = chart_kinds::draw(request, &shown, &Look::default()).await?;
     Ok(html! { section.drawn-series {
         div.card-head {
-            h3 { (visible(&heading)) }
+            h3 { (visible(&chart.title())) }
             span.files {
                 (described::save_links(request, &chart, &shown.keys))
                 (described::query_links(request, &shown))

@@ -108,7 +108,7 @@ pub(super) fn cards(page: &mut Page, data: &Data) {
             let request = &service.request;
             let cut = block::cut_ends(request, request.range.start, &chart.times, bucket_seconds(request));
             let cut = cut.map(|is_cut| is_cut && subject == Subject::ErrorMessages);
-            Ok(html! { (chart.show_buckets(current, &Links { bucket, all, series }, &[], cut)) (note) (offers) })
+            Ok(html! { (chart.show_buckets(current, &Links { bucket, all, series }, &[], cut)) (note) span.files.beside { (offers) } })
         });
     }
     page.end();

@@ -16,7 +16,7 @@ use metlog_model::table::Table;
 const SECONDS: u32 = 2;
 
 pub(super) async fn show(request: RequestContext) -> Page {
-    let mut page = request.page("Live spans");
+    let mut page = request.page("Live spans").in_section("Traces");
     page.refresh(SECONDS);
     page.now(tabs(&request));
     page.now(html! {

@@ -35,7 +35,7 @@ pub(super) struct Edge {
 }
 
 pub(super) async fn show(request: RequestContext) -> Page {
-    let mut page = request.page("Service map");
+    let mut page = request.page("Service map").in_section("Traces");
     page.now(tabs(&request));
     let asking = request.clone();
     page.later("Calls between services", async move { of_range(&asking).await });

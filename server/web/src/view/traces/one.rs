@@ -27,7 +27,7 @@ const WAYS: [(&str, &str); 5] = [
 ];
 
 pub(super) async fn show(Path(text): Path<String>, request: RequestContext) -> Page {
-    let mut page = request.page(format!("Trace {text}"));
+    let mut page = request.page(format!("Trace {text}")).in_section("Traces");
     page.script("traces.js");
     page.now(tabs(&request));
     let Some(id) = TraceId::parse(&text) else {

@@ -20,11 +20,14 @@ const BUCKETS: i64 = 60;
 pub(super) async fn show(request: RequestContext) -> Page {
     let service = request.get("service").map(str::to_owned);
     let title = service.as_ref().map_or_else(|| "Operations".to_owned(), |name| format!("Operations of {name}"));
-    let mut page = request.page(title);
+    let mut page = request.page(title).in_section("Traces");
     page.now(tabs(&request));
     let asking = request.clone();
     match service {
-        Some(_) => page.later("Operations", async move { table(&asking).await }),
+        Some(name) => {
+            let beside = html! { strong { (visible(&name)) } };
+            page.card("Operations", beside, async move { table(&asking).await });
+        }
         None => page.later("Choose a service", async move { services(&asking).await }),
     }
     page.begin("grid three");
