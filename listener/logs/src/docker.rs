@@ -99,11 +99,12 @@ impl Containers {
         for log in logs {
             let Some((directory, _)) = container_of(log) else { continue };
             self.0.extend(before.remove_entry(directory));
-            let is_known = self.0.get(directory).map(|container| container.stamp.is_some());
-            if is_known != Some(true) {
+            let known = self.0.get(directory);
+            let is_new = known.is_none();
+            if known.is_none_or(|container| container.stamp.is_none()) {
                 self.fields(log);
             }
-            if is_known.is_none() {
+            if is_new {
                 problems.extend(self.0.get(directory).and_then(|container| container.problem.clone()));
             }
         }
@@ -117,6 +118,7 @@ impl Containers {
 }
 
 impl Container {
+    /// Reads the configuration file at `path` again, if it has changed.
     fn refresh(&mut self, path: &Path, id: &str) -> io::Result<()> {
         let metadata = fs::metadata(path)?;
         let stamp = Some((metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec()));

@@ -64,13 +64,8 @@ struct Incomplete {
 impl Reassembly {
     /// Returns the whole datagram if this fragment completes it. `now` is in µs, on any steady clock.
     pub fn add(&mut self, Fragment { id, index, count, content }: Fragment<'_>, now: i64) -> Option<Vec<u8>> {
-        let at = self.0.iter().position(|it| (it.id, it.count) == (id, count)).unwrap_or_else(|| {
-            while self.0.iter().map(|it| it.count).sum::<usize>() + count > HELD_FRAGMENTS_MAX {
-                self.0.pop_front();
-            }
-            self.0.push_back(Incomplete { id, count, started_at: now, contents: BTreeMap::new() });
-            self.0.len() - 1
-        });
+        let known = self.0.iter().position(|datagram| (datagram.id, datagram.count) == (id, count));
+        let at = known.unwrap_or_else(|| self.begin(id, count, now));
         self.0[at].contents.insert(index, content.to_vec());
         if self.0[at].contents.len() != count {
             return None;
@@ -79,9 +74,18 @@ impl Reassembly {
         Some(Vec::from_iter(whole.contents.into_values()).concat())
     }
 
+    /// Makes room for a new datagram of `count` fragments, and returns its index.
+    fn begin(&mut self, id: u64, count: usize, now: i64) -> usize {
+        while self.0.iter().map(|datagram| datagram.count).sum::<usize>() + count > HELD_FRAGMENTS_MAX {
+            self.0.pop_front();
+        }
+        self.0.push_back(Incomplete { id, count, started_at: now, contents: BTreeMap::new() });
+        self.0.len() - 1
+    }
+
     /// Drops the incomplete datagrams that have waited too long.
     pub fn expire(&mut self, now: i64) {
-        self.0.retain(|it| now - it.started_at < HELD_MICROSECONDS);
+        self.0.retain(|datagram| now - datagram.started_at < HELD_MICROSECONDS);
     }
 }
 

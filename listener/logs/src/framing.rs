@@ -61,7 +61,7 @@ impl Framing {
     pub fn detect(start: &str, takes_arrays: bool) -> Framing {
         if takes_arrays && first_item(start).is_some_and(may_be_object) && !has_text_after_array(start) {
             Framing::Array
-        } else if takes_arrays && let Some(opening) = OPENINGS.into_iter().find(|it| has_records(start, it)) {
+        } else if takes_arrays && let Some(opening) = OPENINGS.into_iter().find(|known| has_records(start, known)) {
             Framing::Records(opening, ListKey::from_start(start))
         } else if !start.contains('\n') && start.trim_end_matches('\r').contains('\r') {
             Framing::CarriageReturns
@@ -72,7 +72,8 @@ impl Framing {
 
     /// Whether `start` is enough to detect the framing, so that later lines cannot change the result.
     pub fn is_decided(start: &str) -> bool {
-        let may_have_records = OPENINGS.iter().any(|it| it.starts_with(&opening(start, it))) && start.contains('{');
+        let may_have_records =
+            OPENINGS.iter().any(|expected| expected.starts_with(&opening(start, expected))) && start.contains('{');
         start.contains('\n')
             && !may_have_records
             && !matches!(first_item(start).map(str::trim_ascii_end), Some("" | "{"))
@@ -85,6 +86,7 @@ fn opening(start: &str, expected: &str) -> String {
     characters.take(expected.len() + 1).map(|c| c.to_ascii_lowercase()).collect()
 }
 
+/// Whether a text starts with the `expected` entry of [`OPENINGS`], followed by an object or the end of the array.
 fn has_records(start: &str, expected: &str) -> bool {
     // An ordinary JSON log line may start with the same key, but has other keys too.
     let has_other_keys = || {
@@ -170,6 +172,7 @@ impl Splitter {
         self.framing.is_array() && self.state == State::Start
     }
 
+    /// Takes the next unit of input, and says what to do with it.
     pub fn step(&mut self, unit: u16) -> Step {
         let character = char::from_u32(u32::from(unit)).unwrap_or(char::REPLACEMENT_CHARACTER);
         let (state, step) = match (self.framing, self.state, character) {
@@ -202,6 +205,7 @@ impl Splitter {
         (state, step)
     }
 
+    /// The next state and step within a JSON array.
     fn in_array(&mut self, character: char) -> (State, Step) {
         match (self.state, character) {
             (State::Start, '\n') => (State::Start, Step::Discard),

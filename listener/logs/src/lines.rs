@@ -331,12 +331,13 @@ pub fn is_binary(start: &[u8]) -> bool {
 /// Fails if the decompressed data starts like a tar archive, whose headers would be read as garbage lines.
 pub(crate) fn refuse_archive(start: &[u8]) -> io::Result<()> {
     let has_magic = |rest: &[u8]| rest.starts_with(b"ustar\0") || rest.starts_with(b"ustar  \0");
-    match start.get(TAR_MAGIC_AT..).is_some_and(has_magic) || start.get(..TAR_HEADER_BYTES).is_some_and(is_tar_header) {
-        true => {
-            Err(io::Error::new(ErrorKind::Unsupported, "tar is not supported: unpack the archive, and name its files"))
-        }
-        false => Ok(()),
+    let is_tar =
+        start.get(TAR_MAGIC_AT..).is_some_and(has_magic) || start.get(..TAR_HEADER_BYTES).is_some_and(is_tar_header);
+    if is_tar {
+        let message = "tar is not supported: unpack the archive, and name its files";
+        return Err(io::Error::new(ErrorKind::Unsupported, message));
     }
+    Ok(())
 }
 
 /// Whether the bytes have a valid tar checksum. The oldest tar format has no magic, so only this distinguishes it from
@@ -351,10 +352,11 @@ fn is_tar_header(header: &[u8]) -> bool {
 
 /// Decompresses a source whose first bytes are `start`.
 pub(crate) fn decompress(start: &[u8], source: Source) -> io::Result<Source> {
-    Ok(match start.starts_with(GZIP) {
-        true => Box::new(MultiGzDecoder::new(source)),
-        false => Box::new(zstd::stream::read::Decoder::new(source)?),
-    })
+    if start.starts_with(GZIP) {
+        Ok(Box::new(MultiGzDecoder::new(source)))
+    } else {
+        Ok(Box::new(zstd::stream::read::Decoder::new(source)?))
+    }
 }
 
 #[cfg(test)]

@@ -87,7 +87,7 @@ impl Record {
         let texts =
             [&self.r#type, &self.logger, &self.payload].into_iter().chain(&self.env_version).chain(&self.tokens);
         // The 23 bytes are for the length, the flags, the timestamp and two counts.
-        23 + origin + texts.map(|it| text_bytes(it.len())).sum::<usize>() + self.fields.bytes()
+        23 + origin + texts.map(|text| text_bytes(text.len())).sum::<usize>() + self.fields.bytes()
     }
 }
 
@@ -185,6 +185,7 @@ impl Fields {
         self.shared = (!shared.is_empty()).then(|| Arc::clone(shared));
     }
 
+    /// Replaces the shared fields with own copies, so that more fields can follow them.
     fn copy_shared(&mut self) {
         if let Some(shared) = self.shared.take() {
             for (key, value) in shared.own() {

@@ -23,7 +23,7 @@ pub struct Stream {
     /// Whether the source is a log. A request gets no plan: it holds a few arbitrary lines of a log, which must be read
     /// in the same way as the lines of the next request.
     is_log: bool,
-    /// The source if it is a regular file, until its calendar takes it.
+    /// The source if it is a regular file. The file is read a second time if its lines need a calendar.
     file: Option<Arc<File>>,
     /// When the source was last written, if it is a regular file.
     written_at: Option<i64>,

@@ -2,6 +2,12 @@
 //!
 //! The other copy may have run on a cloned machine, whose files have the same names but different content. So a
 //! position is adopted only if a local file has the content that the position describes.
+//!
+//! ```text
+//! this follower   the later copy   the local file                result
+//! at byte 100     at byte 500      has the copy's 500 bytes      reading resumes at byte 500
+//! at byte 100     at byte 500      has other content             reading resumes at byte 100, and the log is reported
+//! ```
 use super::Follower;
 use super::entry::{Entry, Role, Tracked};
 use super::identify::Identification;
@@ -27,11 +33,12 @@ impl Follower {
     pub fn catch_up(&mut self, later: Tracked) -> io::Result<Vec<PathBuf>> {
         let own_matches = self.matches(self.tracked.clone())?;
         let later_matches = self.matches(later.clone())?;
-        let own_offsets: HashMap<_, _> = own_matches.iter().flatten().map(|it| (it.file, it.offset)).collect();
+        let own_offsets: HashMap<_, _> = own_matches.iter().flatten().map(|found| (found.file, found.offset)).collect();
         let mut adopted = HashMap::new();
         let mut unmatched = Vec::new();
         for (entry, found) in later.files.into_iter().zip(later_matches) {
             let is_read = entry.role == Role::Read;
+            // A position in a file that is being read must match in full, and be further than this follower's own.
             match found.filter(|found| !is_read || found.offset == entry.position.offset) {
                 Some(found) if own_offsets.get(&found.file).is_none_or(|own| is_read && *own < found.offset) => {
                     adopted.insert(found.file, Entry { serial: 0, ..entry });
@@ -40,7 +47,8 @@ impl Follower {
                 _ => (),
             }
         }
-        // The earlier files of these logs were read to their end, so nothing is lost if some of those files are gone.
+        // If a log's current file was adopted, the copy has read the log's earlier files to their end. So this
+        // follower's entries for such files can be dropped if the files are gone.
         let continued = adopted.values().filter(|entry| entry.is_current).map(|entry| entry.log.name.clone());
         let continued: HashSet<_> = continued.collect();
         let mut own_matches = own_matches.into_iter();
@@ -62,6 +70,7 @@ impl Follower {
         for (entry, serial) in tracked.files.iter_mut().zip(1..) {
             entry.serial = serial;
         }
+        // List the files as a scan would if `tracked` were this follower's state.
         let own = std::mem::replace(&mut self.tracked, tracked);
         let candidates = self.look();
         let is_known = self.known_logs();
@@ -70,7 +79,8 @@ impl Follower {
             Identification::run(&self.watched.logs, &is_known, &candidates?, tracked, &mut self.cache, false);
         for entry in identified.tracked.files.iter().filter(|entry| entry.serial > 0) {
             let offset = entry.position.offset;
-            matches[entry.serial as usize - 1] = entry.found.as_ref().map(|it| Match { file: it.id.number(), offset });
+            matches[entry.serial as usize - 1] =
+                entry.found.as_ref().map(|found| Match { file: found.id.number(), offset });
         }
         Ok(matches)
     }

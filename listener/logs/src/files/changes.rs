@@ -38,29 +38,32 @@ impl Changes {
     pub fn take(&mut self, follower: &mut Follower) -> Vec<Change> {
         let Tracked { logs, files } = &mut follower.tracked;
         let mut changes = Vec::new();
-        let mut set = |key: u64, value: serde_json::Result<String>| {
-            // Encoding only fails for a path that is not UTF-8, and neither patterns nor a configuration yield such
-            // paths.
-            if let Some(value) = value.ok().filter(|value| self.stored.get(&key) != Some(value)) {
-                self.stored.insert(key, value.clone());
-                changes.push((key, value));
-            }
-        };
         let touched = follower.touched.replace(BTreeSet::new());
+        // After a scan, any entry may have changed or gone.
         let is_scanned = touched.is_none();
         for at in touched.unwrap_or_else(|| (0..files.len()).collect()) {
             if files[at].serial == 0 {
                 self.last_serial += 1;
                 files[at].serial = self.last_serial;
             }
-            set(files[at].serial, serde_json::to_string(&files[at]));
+            self.set(files[at].serial, serde_json::to_string(&files[at]), &mut changes);
         }
         if is_scanned {
-            set(LOGS, serde_json::to_string(logs));
+            self.set(LOGS, serde_json::to_string(logs), &mut changes);
             let present: HashSet<u64> = files.iter().map(|entry| entry.serial).chain([LOGS]).collect();
-            changes
-                .extend(self.stored.extract_if(|key, _| !present.contains(key)).map(|(key, _)| (key, String::new())));
+            for (removed, _) in self.stored.extract_if(|key, _| !present.contains(key)) {
+                changes.push((removed, String::new()));
+            }
         }
         changes
+    }
+
+    /// Adds a change, unless the key already has this value.
+    fn set(&mut self, key: u64, value: serde_json::Result<String>, changes: &mut Vec<Change>) {
+        // Encoding only fails for a path that is not UTF-8, and neither patterns nor a configuration yield such paths.
+        if let Some(value) = value.ok().filter(|value| self.stored.get(&key) != Some(value)) {
+            self.stored.insert(key, value.clone());
+            changes.push((key, value));
+        }
     }
 }

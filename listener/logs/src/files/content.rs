@@ -68,6 +68,7 @@ pub struct Sample {
 }
 
 impl Sample {
+    /// Reads the sample at `offset`. A compressed file is decompressed up to there.
     pub fn take(file: &Arc<File>, offset: u64) -> io::Result<Sample> {
         seek(file, offset, Arc::default()).map(|(sample, _)| sample)
     }
@@ -112,6 +113,7 @@ impl Sample {
         mark.bytes > 0 && mark.starts(&self.head)
     }
 
+    /// Moves the sample past the next `bytes` of the file.
     fn advance(&mut self, bytes: &[u8]) {
         if self.head.len() as u64 == self.offset {
             self.head.extend(bytes.iter().take(MARK_BYTES - self.head.len()));
@@ -167,9 +169,12 @@ impl Reader {
         refuse_archive(&sample.head)?;
         let source = Box::new(source.take(end.saturating_sub(position.offset)));
         let encoding = encoding.detect(&sample.head);
-        let framing = match sample.head.len() < MARK_BYTES || encoding.shows_framing(&sample.head) {
-            true => encoding.framing(&sample.head, takes_arrays),
-            false => encoding.framing(&peek_framing(seek(file, 0, Arc::default())?.1, encoding)?.0, takes_arrays),
+        let framing = if sample.head.len() < MARK_BYTES || encoding.shows_framing(&sample.head) {
+            encoding.framing(&sample.head, takes_arrays)
+        } else {
+            let (_, from_start) = seek(file, 0, Arc::default())?;
+            let (start, _) = peek_framing(from_start, encoding)?;
+            encoding.framing(&start, takes_arrays)
         };
         let lines = Lines::new(source, encoding, framing);
         // The rest of the head must come from the same read as the lines: the file may be truncated in between.
@@ -242,6 +247,7 @@ impl Reader {
         Ok(Some(line))
     }
 
+    /// Whether the reader is at the start of a line. In UTF-16, a NUL may follow the terminator.
     fn has_ended_line(&self) -> bool {
         match self.sample.tail[..] {
             [] | [.., b'\n'] | [.., b'\n', 0] => true,

@@ -48,8 +48,8 @@ pub(super) struct Entry {
     pub plan: Plan,
     #[serde(default)]
     pub progress: Progress,
-    /// The plan of the log's previous file, which may be gone before this file has a line. It is kept up to date until
-    /// then.
+    /// The plan inherited from the log's previous file, which may be gone before this file has a line. The copy is kept
+    /// up to date until this file's first line is passed on.
     #[serde(default, skip_serializing_if = "Plan::is_empty")]
     pub heritage: Plan,
     /// The indexes of the entries whose files were written before and after this one.
@@ -60,11 +60,11 @@ pub(super) struct Entry {
     /// Whether this process has given the file a turn.
     #[serde(skip)]
     pub has_had_turn: bool,
-    /// The calendar of a backlog that takes several turns, and the offset up to which it reaches.
+    /// The calendar of a backlog that takes several turns to read, and the offset up to which the calendar reaches.
     #[serde(skip)]
     pub calendar: Option<(Calendar, u64)>,
-    /// The result of the last comparison of a line's time with the file's last change: by how many seconds the line was
-    /// ahead, if that is a zone's offset.
+    /// By how many seconds the lines' times are ahead because they are read in the wrong zone. `Some(None)` if the zone
+    /// was right at the last check, and `None` before the first check.
     #[serde(skip)]
     pub zone_error: Option<Option<i32>>,
     /// The file's modification time in seconds when its end was last reached.
@@ -77,8 +77,8 @@ pub(super) struct Entry {
     pub is_current: bool,
     /// Whether part of the file had been read before the last scan, so that a truncation since then would be noticed.
     pub is_anchored: bool,
-    /// The file's stamp when only punctuation followed `position`. The position stays before the closing bracket of a
-    /// JSON array, because the writer may overwrite that bracket.
+    /// The file's stamp at a time when nothing but punctuation followed `position`. The position stays before the
+    /// closing bracket of a JSON array, because the writer may overwrite that bracket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blank_rest: Option<Stamp>,
     /// Whether the file last grew by a multiple of the usual buffer size.
@@ -189,10 +189,10 @@ impl Entry {
     }
 
     pub fn has_unread(&self) -> bool {
-        match self.is_compressed {
-            true => !self.is_complete,
-            false => self.stamp.size > self.position.offset && self.blank_rest != Some(self.stamp),
+        if self.is_compressed {
+            return !self.is_complete;
         }
+        self.stamp.size > self.position.offset && self.blank_rest != Some(self.stamp)
     }
 }
 

@@ -8,6 +8,9 @@
 //!
 //! An inode counts only if the content matches too, because files are truncated and inode numbers reused. Content alone
 //! counts only among a log's rotations, and only once the original is gone, because different logs can be identical.
+//!
+//! A *live* file is one that a log is currently written to. A *named* file is one that a configured path or pattern
+//! leads to.
 use super::content::{Position, Sample, is_start_of};
 use super::entry::{Entry, Role, Tracked};
 use super::listing::{Candidate, FileId, Log, Stamp, are_related};
@@ -66,7 +69,7 @@ pub struct Identification<'s> {
     /// How much of a file that the user named is compared before it counts as a copy.
     compared_bytes: u64,
     tracked: Tracked,
-    /// The files that have no entry yet.
+    /// The files that have no entry yet, by their device and inode numbers.
     unclaimed: HashMap<(u64, u64), Candidate>,
     /// The files that no inode has matched, by path: the file at that path, and its rotations.
     by_path: HashMap<PathBuf, Vec<(u64, u64)>>,
@@ -99,7 +102,8 @@ impl<'s> Identification<'s> {
         // too.
         tracked.files.sort_by_key(|entry| std::cmp::Reverse(entry.position.offset));
         let unclaimed = candidates.iter().map(|candidate| (candidate.id.number(), candidate.clone())).collect();
-        let copies = tracked.files.iter().filter(|it| it.role == Role::Copy).map(|it| it.id.number()).collect();
+        let copies = tracked.files.iter().filter(|entry| entry.role == Role::Copy);
+        let copies = copies.map(|entry| entry.id.number()).collect();
         let mut this = Identification {
             logs,
             is_known,
@@ -145,6 +149,7 @@ impl<'s> Identification<'s> {
         }
     }
 
+    /// Adds the entry `at` to the family of its log, if its file is read.
     fn join_family(&mut self, at: usize) {
         let entry = &self.tracked.files[at];
         if let Some(log) = self.scope.log_of(entry).filter(|_| entry.role == Role::Read) {
@@ -189,6 +194,7 @@ impl<'s> Identification<'s> {
         }
     }
 
+    /// Finds the file that has the entry's inode, and still has the content that was read.
     fn match_inode(&mut self, entry: &Entry) -> Option<Match> {
         let candidate = self.unclaimed.get(&entry.id.number()).filter(|found| found.id.is(entry.id))?.clone();
         let is_verified = entry.verified == Some(candidate.stamp);
@@ -212,31 +218,41 @@ impl<'s> Identification<'s> {
         }
     }
 
+    /// Finds a file with another inode that has the entry's content: a copy, or a compressed rotation.
     fn match_content(&mut self, entry: &Entry) -> Option<Match> {
         let mut candidates = self.possible_copies(entry);
         // Try known copies last: an earlier backup has less of the file than the copy that a rotation made.
         candidates.sort_by_key(|candidate| (candidate.is_live(), self.copies.contains(&candidate.id.number())));
         candidates.into_iter().find_map(|candidate| {
-            // Checking the start first is cheaper than decompressing the whole file.
-            let start = self.sample(&candidate, 0).ok()?;
-            if entry.position.offset == 0 {
-                let end = entry.file.as_ref().and_then(|_| self.sample(&candidate, u64::MAX).ok())?;
-                return (end.offset > 0 && holds(entry, &end.position())).then_some((candidate, Some(start)));
-            }
-            let offset = if entry.role == Role::Read { entry.position.offset } else { u64::MAX };
-            if !start.starts_like(&entry.position) {
-                return None;
-            }
-            let sample = self.sample(&candidate, offset).ok()?;
-            sample.matches(&entry.position).then_some((candidate, Some(sample)))
+            let sample = self.sample_if_same(entry, &candidate)?;
+            Some((candidate, Some(sample)))
         })
+    }
+
+    /// The sample for the entry's position in `candidate`, if that file has the entry's content.
+    fn sample_if_same(&mut self, entry: &Entry, candidate: &Candidate) -> Option<Sample> {
+        // Checking the start first is cheaper than decompressing the whole file.
+        let start = self.sample(candidate, 0).ok()?;
+        if entry.position.offset == 0 {
+            // Nothing has been read, so only the entry's open file can show what the content was.
+            let end = entry.file.as_ref().and_then(|_| self.sample(candidate, u64::MAX).ok())?;
+            return (end.offset > 0 && holds(entry, &end.position())).then_some(start);
+        }
+        if !start.starts_like(&entry.position) {
+            return None;
+        }
+        let offset = if entry.role == Role::Read { entry.position.offset } else { u64::MAX };
+        self.sample(candidate, offset).ok().filter(|sample| sample.matches(&entry.position))
     }
 
     /// Finds a copy that ends before the entry's position, and so has nothing new. This happens if lines are written
     /// and read between the copy and the truncation.
     fn match_shorter_copy(&mut self, entry: &Entry) -> Option<Match> {
-        let is_truncated = |found: &Candidate| entry.is_current && found.id.is(entry.id);
-        self.unclaimed.get(&entry.id.number()).filter(|found| is_truncated(found))?;
+        // The entry's inode is still there, but has not matched, so its file was truncated.
+        let same_inode = self.unclaimed.get(&entry.id.number())?;
+        if !entry.is_current || !same_inode.id.is(entry.id) {
+            return None;
+        }
         self.possible_copies(entry).into_iter().filter(|candidate| !candidate.is_live()).find_map(|candidate| {
             let end = self.sample(&candidate, entry.position.offset).ok()?;
             (end.offset < entry.position.offset && end.starts_like(&entry.position)).then_some((candidate, Some(end)))
@@ -252,11 +268,10 @@ impl<'s> Identification<'s> {
         let (Some(role), Some(log)) = (role, candidate.named.or(candidate.rotation_of)) else { return };
         let is_compressed = self.sample(&candidate, 0).is_ok_and(|start| start.is_compressed);
         // Old archives may be huge and rarely change again, so their inode is enough to recognise them.
-        let end = match role == Role::Read || (role == Role::Ignored && is_compressed) {
-            true => None,
-            false => self.sample(&candidate, u64::MAX).ok(),
-        };
+        let needs_end = role == Role::Copy || (role == Role::Ignored && !is_compressed);
+        let end = if needs_end { self.sample(&candidate, u64::MAX).ok() } else { None };
         let position = end.map(|end| end.position()).unwrap_or_default();
+        // The new file inherits the latest plan of its log.
         let family = self.families[log].iter().filter(|_| role == Role::Read);
         let planned = family.map(|at| &self.tracked.files[*at]).filter(|entry| entry.latest_plan().is_some());
         let last = planned.max_by_key(|entry| entry.place_in_log());
@@ -272,16 +287,12 @@ impl<'s> Identification<'s> {
     fn role_of_rotation(&mut self, candidate: &Candidate, log: usize) -> Option<Role> {
         let family: Vec<Entry> = self.families[log].iter().map(|at| self.tracked.files[*at].clone()).collect();
         self.compared.insert(log);
-        let is_live = |entry: &Entry| entry.found.as_ref().is_some_and(|found| found.named == Some(log));
+        let is_live = |entry: &Entry| is_live_file_of(entry, log);
         let is_named = candidate.named.is_some();
-        // A compressed file is still being written while its original exists.
-        let is_unfinished =
-            candidate.uncompressed_path().filter(|original| original.exists()).is_some_and(|original| {
-                let is_read = self.scope.log_at(&original).is_some() || family.iter().any(|it| it.path() == original);
-                !is_named || (is_read && !self.differs(candidate, File::open(original).map(Arc::new)))
-            });
+        let is_unfinished = self.is_being_compressed(candidate, &family);
         if !is_named && !self.is_known[log] {
-            // Version 1 of the state file tracked only the file being read, so later rotations are still unread.
+            // A rotation that exists at a log's first scan is not read. The exception is an upgrade from version 1 of
+            // the state file, which tracked only the file being read, so that later rotations are still unread.
             let modified = |entry: &Entry| entry.found.as_ref().map_or(entry.stamp, |found| found.stamp).modified;
             let precedes = |entry: &Entry| !is_live(entry) && modified(entry) <= candidate.stamp.modified;
             if !family.iter().any(|entry| !entry.imported.is_empty() && precedes(entry)) {
@@ -292,21 +303,17 @@ impl<'s> Identification<'s> {
             return None;
         }
         let end = self.sample(candidate, u64::MAX);
-        if let Ok(end) = &end {
-            let is_original = |entry: &&Entry| {
-                (is_live(entry) || entry.found.is_none())
-                    && entry.found.as_ref().map_or(entry.id, |found| found.id).created <= candidate.id.created
-                    && holds(entry, &end.position())
-                    && !(is_named && entry.open().is_some_and(|original| self.differs(candidate, original)))
-            };
-            if let Some(original) = family.iter().find(is_original) {
-                // Until the original has been read, it could be truncated unnoticed, leaving only this copy.
-                return (original.position.offset >= end.offset).then_some(Role::Copy);
-            }
+        if let Ok(end) = &end
+            && let Some(original) = family.iter().find(|entry| self.is_copy_of(candidate, end, entry, log))
+        {
+            // Until the original has been read, it could be truncated unnoticed, leaving only this copy.
+            return (original.position.offset >= end.offset).then_some(Role::Copy);
         }
         // The new file may be a rotation of a file that was empty when it was last seen.
         let has_lost_empty = family.iter().any(|entry| entry.found.is_none() && entry.position.offset == 0);
-        let unrotated = family.iter().find(|it| it.is_current && it.is_anchored && is_live(it) && !has_lost_empty);
+        // If the live file is known not to have been rotated, the new file only happens to be named like a rotation.
+        let unrotated =
+            family.iter().find(|entry| entry.is_current && entry.is_anchored && is_live(entry) && !has_lost_empty);
         match (end, unrotated) {
             _ if is_named => Some(Role::Read),
             (Err(error), _) if error.kind() == ErrorKind::Unsupported => {
@@ -318,6 +325,26 @@ impl<'s> Identification<'s> {
             (Ok(end), Some(live)) if !end.starts_like(&live.position) => Some(Role::Ignored),
             _ => Some(Role::Read),
         }
+    }
+
+    /// Whether `candidate` is a compressed file that is still being written, because its original still exists. If
+    /// the user has named the compressed file, this counts only if the original is read and has the same content.
+    fn is_being_compressed(&self, candidate: &Candidate, family: &[Entry]) -> bool {
+        let Some(original) = candidate.uncompressed_path().filter(|original| original.exists()) else { return false };
+        if candidate.named.is_none() {
+            return true;
+        }
+        let is_read = self.scope.log_at(&original).is_some() || family.iter().any(|entry| entry.path() == original);
+        is_read && !self.differs(candidate, File::open(original).map(Arc::new))
+    }
+
+    /// Whether `candidate`, whose last bytes are `end`, is a copy of the file of `entry`, which belongs to `log`.
+    fn is_copy_of(&self, candidate: &Candidate, end: &Sample, entry: &Entry, log: usize) -> bool {
+        let is_named = candidate.named.is_some();
+        (is_live_file_of(entry, log) || entry.found.is_none())
+            && entry.found.as_ref().map_or(entry.id, |found| found.id).created <= candidate.id.created
+            && holds(entry, &end.position())
+            && !(is_named && entry.open().is_some_and(|original| self.differs(candidate, original)))
     }
 
     /// Whether `copy` is certainly not a copy of `original`. Returns false while either file is being moved, which
@@ -349,6 +376,7 @@ impl<'s> Identification<'s> {
                 }
                 self.update(&mut entry, &found);
             } else if holds(&entry, &entry.position) && !listed.contains(&entry.id.number()) {
+                // The file was deleted or moved away, but is still open, and so can be read to its end.
                 let stamp =
                     entry.file.as_ref().and_then(|file| file.metadata().ok()).map(|now| Stamp::from_metadata(&now));
                 set_stamp(&mut entry, stamp);
@@ -373,6 +401,8 @@ impl<'s> Identification<'s> {
         Identified { tracked: self.tracked, notices: self.notices, truncated }
     }
 
+    /// Updates an entry from the file that it has matched. A file that was not read starts to be read once it is named,
+    /// unless it is a copy and not live.
     fn update(&self, entry: &mut Entry, found: &Candidate) {
         if let Some(log) = found.named {
             if entry.role == Role::Ignored || (entry.role == Role::Copy && found.is_live()) {
@@ -393,6 +423,7 @@ impl<'s> Identification<'s> {
         entry.is_anchored = entry.position.offset > 0;
     }
 
+    /// Takes a sample of a file, from the cache if the file is compressed.
     fn sample(&mut self, candidate: &Candidate, offset: u64) -> io::Result<Sample> {
         let key = (candidate.id, candidate.stamp, offset);
         if let Some(sample) = self.cache.get(&key) {
@@ -406,6 +437,12 @@ impl<'s> Identification<'s> {
     }
 }
 
+/// Whether the entry has matched the file that the path of `log` leads to.
+fn is_live_file_of(entry: &Entry, log: usize) -> bool {
+    entry.found.as_ref().is_some_and(|found| found.named == Some(log))
+}
+
+/// Stores a changed stamp, and restarts the entry's timers.
 fn set_stamp(entry: &mut Entry, stamp: Option<Stamp>) {
     if let Some(stamp) = stamp.filter(|stamp| *stamp != entry.stamp) {
         if stamp.size > entry.stamp.size {
@@ -417,11 +454,11 @@ fn set_stamp(entry: &mut Entry, stamp: Option<Stamp>) {
     }
 }
 
-/// Live files come first, then the others in the order in which they were written.
+/// Sorts files without duplicates: live files first, and then the others in the order in which they were written.
 fn oldest_first<'c>(candidates: impl Iterator<Item = &'c Candidate>) -> Vec<Candidate> {
     let mut candidates: Vec<&Candidate> = candidates.collect();
-    candidates.sort_by_key(|it| (!it.is_live(), it.stamp.modified, it.id.created, &it.path));
-    candidates.dedup_by_key(|it| it.id);
+    candidates.sort_by_key(|file| (!file.is_live(), file.stamp.modified, file.id.created, &file.path));
+    candidates.dedup_by_key(|file| file.id);
     candidates.into_iter().cloned().collect()
 }
 

@@ -96,42 +96,13 @@ impl Watched {
         let mut resolver = Resolver::default();
         for (at, input) in inputs.iter().enumerate().skip(settings_only) {
             for path in &input.paths {
-                let pattern = as_pattern(path).map(resolve_pattern);
-                let mut errors = Vec::new();
-                let paths = match as_pattern(path) {
-                    Some(text) => matches(text, |error| errors.push(error)),
-                    None => vec![path.clone()],
-                };
-                // If there are matches, errors are no failures: a wildcard also reaches directories like `lost+found`.
-                for error in errors {
-                    if paths.is_empty() { problems.add(&error) } else { problems.note(error.to_string()) }
-                }
-                for path in paths {
-                    let log = resolver.resolve(&path);
-                    let is_excluded = excluded.iter().any(|excluded| log.target.starts_with(excluded))
-                        || (pattern.is_some() && (input.excludes(&path) || input.excludes(&log.name)));
-                    if !is_excluded {
-                        if pattern.is_none()
-                            && let Some(error) = problem_of(&path)
-                        {
-                            problems.add(&error);
-                        }
-                        watched.add(log, Reason { input: at, pattern: pattern.clone() });
-                    }
-                }
-                let is_wanted = |log: &PathBuf| !input.excludes(log);
-                for log in as_pattern(path).into_iter().flat_map(docker::expected_logs).filter(is_wanted) {
-                    match docker::why_unread(&log) {
-                        Some(Unread::Denied(problem)) => problems.fail(problem),
-                        Some(Unread::OtherDriver(problem)) => problems.note(problem),
-                        None => (),
-                    }
-                }
-                watched.patterns.extend(pattern.map(|pattern| (at, pattern)));
+                watched.add_matches(path, at, input, excluded, &mut resolver, problems);
+                report_unread_containers(path, input, problems);
             }
         }
         let scope = Scope::new(&watched.logs);
-        let gone: Vec<&Log> = entries.iter().filter(|entry| scope.log_of(entry).is_none()).map(|it| &it.log).collect();
+        let gone: Vec<&Log> =
+            entries.iter().filter(|entry| scope.log_of(entry).is_none()).map(|entry| &entry.log).collect();
         let compile = |(at, pattern): &(usize, PathBuf)| Some((*at, Pattern::new(pattern.to_str()?).ok()?));
         let patterns: Vec<_> = watched.patterns.iter().filter_map(compile).collect();
         for log in gone {
@@ -141,6 +112,43 @@ impl Watched {
             }
         }
         watched
+    }
+
+    /// Adds the logs that `path` names or matches. The path belongs to `input`, which has the index `at`.
+    fn add_matches(
+        &mut self,
+        path: &Path,
+        at: usize,
+        input: &Input,
+        excluded: &[PathBuf],
+        resolver: &mut Resolver,
+        problems: &mut Problems,
+    ) {
+        let pattern = as_pattern(path).map(resolve_pattern);
+        let mut errors = Vec::new();
+        let paths = match as_pattern(path) {
+            Some(text) => matches(text, |error| errors.push(error)),
+            None => vec![path.to_owned()],
+        };
+        // If there are matches, errors are no failures: a wildcard also reaches directories like `lost+found`.
+        for error in errors {
+            if paths.is_empty() { problems.add(&error) } else { problems.note(error.to_string()) }
+        }
+        for path in paths {
+            let log = resolver.resolve(&path);
+            let is_excluded = excluded.iter().any(|excluded| log.target.starts_with(excluded))
+                || (pattern.is_some() && (input.excludes(&path) || input.excludes(&log.name)));
+            if is_excluded {
+                continue;
+            }
+            if pattern.is_none()
+                && let Some(error) = problem_of(&path)
+            {
+                problems.add(&error);
+            }
+            self.add(log, Reason { input: at, pattern: pattern.clone() });
+        }
+        self.patterns.extend(pattern.map(|pattern| (at, pattern)));
     }
 
     pub fn index_of(&self, log: &Log) -> Option<usize> {
@@ -156,6 +164,18 @@ impl Watched {
             self.indexes.insert(log.name.clone(), self.logs.len());
             self.logs.push(log);
             self.reasons.push(reason);
+        }
+    }
+}
+
+/// If `path` is a pattern for Docker's logs, reports the containers whose logs cannot be read.
+fn report_unread_containers(path: &Path, input: &Input, problems: &mut Problems) {
+    let Some(pattern) = as_pattern(path) else { return };
+    for log in docker::expected_logs(pattern).filter(|log| !input.excludes(log)) {
+        match docker::why_unread(&log) {
+            Some(Unread::Denied(problem)) => problems.fail(problem),
+            Some(Unread::OtherDriver(problem)) => problems.note(problem),
+            None => (),
         }
     }
 }
@@ -195,12 +215,14 @@ fn split_pattern(pattern: &str) -> (&Path, &str) {
     slash.map_or((Path::new("."), pattern), |at| (Path::new(&pattern[..=at]), &pattern[at + 1..]))
 }
 
+/// The pattern with an absolute directory without links, so that it matches the names of logs.
 fn resolve_pattern(pattern: &str) -> PathBuf {
     let (directory, rest) = split_pattern(pattern);
     let directory = directory.canonicalize().unwrap_or_else(|_| directory.to_owned());
     Path::new(&Pattern::escape(&directory.to_string_lossy())).join(rest)
 }
 
+/// The paths that a pattern matches. Calls `problem` for each error, and if nothing matches.
 fn matches(pattern: &str, mut problem: impl FnMut(io::Error)) -> Vec<PathBuf> {
     let mut report = |path: &dyn std::fmt::Display, why: &dyn std::fmt::Display| {
         problem(io::Error::other(format!("{path}: {why}")));

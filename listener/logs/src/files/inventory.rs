@@ -1,8 +1,8 @@
 //! Records the contents of a set of files when they were read. Comparing two inventories shows whether reading only the
 //! new data gives the same rows as reading everything again.
 //!
-//! That holds only if whole messages were appended, or unrelated files were added. Even a rotation changes the rows,
-//! because each row carries the path of its file.
+//! The rows are the same only if whole messages were appended, or unrelated files were added. Even a rotation changes
+//! the rows, because each row carries the path of its file.
 use super::Lag;
 use super::inputs::Input;
 use super::listing::{self, Candidate, FileId, Log, Stamp};
@@ -132,6 +132,7 @@ impl Inventory {
         unpacked.find(|name| now.files.contains_key(name) && !self.files.contains_key(name))
     }
 
+    /// Computes the checksums of a file, and compares them with those that this inventory has under `name`.
     fn examine(
         &self,
         name: &str,

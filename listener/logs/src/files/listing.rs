@@ -5,7 +5,7 @@ use metlog_model::rotation::{originals, uncompressed, uncompressed_name};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ffi::{OsStr, OsString};
-use std::fs::{File, Metadata};
+use std::fs::{DirEntry, File, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirEntryExt, MetadataExt};
@@ -77,10 +77,12 @@ impl FileId {
         FileId { device: metadata.dev(), inode: metadata.ino(), created: created.map(|since| since.as_nanos() as u64) }
     }
 
+    /// The device and inode numbers.
     pub fn number(self) -> (u64, u64) {
         (self.device, self.inode)
     }
 
+    /// Whether both IDs are of the same file. The creation times are compared only if both are known.
     pub fn is(self, other: FileId) -> bool {
         self.number() == other.number() && self.created.zip(other.created).is_none_or(|(a, b)| a == b)
     }
@@ -186,12 +188,15 @@ pub fn list(
     Ok(found.files.into_values().collect())
 }
 
+/// The files found so far, by their device and inode numbers.
 struct Candidates<'e> {
     files: BTreeMap<(u64, u64), Candidate>,
     excluded: &'e [PathBuf],
 }
 
 impl Candidates<'_> {
+    /// Adds a file, or finds it if another path has led to it. Returns `None` unless it is a regular file that is not
+    /// excluded.
     fn add(&mut self, path: &Path) -> Option<&mut Candidate> {
         let is_excluded = self.excluded.iter().any(|excluded| excluded.as_os_str() == path);
         let metadata = path.metadata().ok().filter(|metadata| metadata.is_file() && !is_excluded)?;
@@ -207,7 +212,8 @@ impl Candidates<'_> {
 /// The names and inodes in a directory. A missing or forbidden directory counts as empty, because a log may be readable
 /// even if its directory cannot be listed.
 fn read_directory(directory: &Path) -> io::Result<BTreeMap<OsString, u64>> {
-    let entries = directory.read_dir().and_then(|all| all.map(|it| it.map(|it| (it.file_name(), it.ino()))).collect());
+    let name_and_inode = |entry: DirEntry| (entry.file_name(), entry.ino());
+    let entries = directory.read_dir().and_then(|all| all.map(|entry| entry.map(name_and_inode)).collect());
     entries.or_else(|error| match error.kind() {
         ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::PermissionDenied => Ok(BTreeMap::new()),
         kind => Err(io::Error::new(kind, format!("{}: {error}", directory.display()))),
@@ -228,6 +234,7 @@ pub fn family_of(path: &Path) -> PathBuf {
     directory_of(path).join(OsStr::from_bytes(&letters(path)))
 }
 
+/// A file's name without digits, punctuation and any compression suffix.
 fn letters(path: &Path) -> Vec<u8> {
     uncompressed_name(path).into_iter().filter(|c| !c.is_ascii_digit() && !c.is_ascii_punctuation()).collect()
 }

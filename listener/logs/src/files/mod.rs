@@ -192,8 +192,8 @@ impl Follower {
         self.keys = keys.into_iter().collect();
     }
 
-    /// Sets how many of the first inputs are not searched. They only supply the settings for those files of the other
-    /// inputs that they match.
+    /// Sets how many of the first inputs are not searched for files. Such an input only supplies its settings to the
+    /// files that it matches and that a later input finds.
     pub fn set_settings_only(&mut self, count: usize) {
         self.settings_only = count;
     }
@@ -265,8 +265,8 @@ impl Follower {
         let mut logs = BTreeMap::new();
         for entry in self.tracked.files.iter().filter(|entry| entry.tally.more.undated > 0) {
             let Some(input) = entry.input else { continue };
-            logs.entry(entry.log.name.as_path()).or_insert((0, self.parsers[input].advice())).0 +=
-                entry.tally.more.undated;
+            let (lines, _) = logs.entry(entry.log.name.as_path()).or_insert((0, self.parsers[input].advice()));
+            *lines += entry.tally.more.undated;
         }
         logs.into_iter().map(|(path, (lines, advice))| (path, lines, advice)).collect()
     }
@@ -301,9 +301,10 @@ impl Follower {
         }
         let new = self.docker.keep(self.watched.logs.iter().map(|log| log.name.as_path()));
         // Without `follow`, any problem means that lines are missing, so a missing name is only a notice.
-        match self.options.follow {
-            true => self.problems.all.extend(self.docker.problems().cloned()),
-            false => self.notices.extend(new),
+        if self.options.follow {
+            self.problems.all.extend(self.docker.problems().cloned());
+        } else {
+            self.notices.extend(new);
         }
         self.note_zone_errors();
         self.scan_time = started.elapsed();
@@ -356,7 +357,7 @@ impl Follower {
         self.tracked = identified.tracked;
         self.has_more = false;
         self.notices.extend(identified.notices.iter().map(|(path, notice)| format!("{}: {notice}", path.display())));
-        let present: HashSet<_> = after.iter().map(|it| (it.id, it.stamp)).collect();
+        let present: HashSet<_> = after.iter().map(|file| (file.id, file.stamp)).collect();
         self.cache.retain(|(id, stamp, _), _| present.contains(&(*id, *stamp)));
         self.mark_skipped(&is_known);
         self.remember_and_forget(&unsettled, now);
@@ -364,6 +365,7 @@ impl Follower {
         Ok(true)
     }
 
+    /// Lists the files that may belong to the watched logs.
     fn list(&self) -> io::Result<Vec<Candidate>> {
         let scope = Scope::new(&self.watched.logs);
         // Also search the old targets' directories, because a link may have pointed elsewhere before.
@@ -378,9 +380,11 @@ impl Follower {
         let entries = self.tracked.files.iter().filter(|entry| entry.imported.is_empty());
         let known = entries.flat_map(|entry| entry.log.paths()).chain(&self.tracked.logs);
         let known: HashSet<_> = known.map(|path| path.as_os_str()).collect();
-        let all = self.watched.logs.iter().zip(&self.watched.reasons);
-        all.map(|(log, reason)| log.paths().into_iter().chain(&reason.pattern).any(|it| known.contains(it.as_os_str())))
-            .collect()
+        let mut is_known = Vec::new();
+        for (log, reason) in self.watched.logs.iter().zip(&self.watched.reasons) {
+            is_known.push(log.paths().into_iter().chain(&reason.pattern).any(|path| known.contains(path.as_os_str())));
+        }
+        is_known
     }
 
     /// Records the logs and patterns as scanned, and drops the entries of patterns' files that are gone for good.
@@ -394,7 +398,7 @@ impl Follower {
             if entry.is_unsettled && entry.missing_since.is_none() {
                 return true;
             }
-            if !entry.is_missing() || self.watched.reason_of(&entry.log).is_none_or(|it| it.pattern.is_none()) {
+            if !entry.is_missing() || self.watched.reason_of(&entry.log).is_none_or(|reason| reason.pattern.is_none()) {
                 entry.missing_since = None;
                 return true;
             }

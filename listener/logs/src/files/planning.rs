@@ -38,7 +38,8 @@ impl Extent {
         planner.resume(next, position, parser, previous, now);
     }
 
-    /// The calendar of the lines from `offset` on. The other arguments are the state of a reader at that offset.
+    /// The calendar of the lines from `offset` on, which reads those lines only if a date is needed. The other
+    /// arguments are the state of a reader at that offset.
     pub fn calendar<P: Copy + Send + 'static>(
         &self,
         offset: u64,
@@ -79,21 +80,22 @@ fn find_days<P: Copy>(
     parser.days.take().unwrap_or_default().finish(&parser.times, now)
 }
 
-/// The plan with which the file of the entry `at` starts: that of the last earlier file of its log that has one.
+/// The plan with which the file of the entry `at` starts: the latest plan of an earlier file of the same log.
 pub(super) fn inherited(files: &[Entry], at: usize) -> Plan {
     let earlier = std::iter::successors(files[at].predecessor, |at| files[*at].predecessor);
     let mut plans = [&files[at].heritage].into_iter().chain(earlier.filter_map(|at| files[at].latest_plan()));
     plans.find(|plan| !plan.is_empty()).cloned().unwrap_or_default()
 }
 
-/// Hands the changed plan of the entry `at` on to the later files that hold an outdated copy. Returns their indexes.
+/// Copies the changed plan of the entry `at` to the later files that have inherited an older version of that plan.
+/// Returns the indexes of those files' entries.
 pub(super) fn hand_on(files: &mut [Entry], at: usize) -> Vec<usize> {
     let mut heirs = Vec::new();
     let mut next = files[at].heir;
     while let Some(heir) = next.filter(|heir| !files[*heir].heritage.is_empty()) {
         files[heir].heritage = files[at].plan.clone();
         heirs.push(heir);
-        // A file with a plan of its own hands that on in its turn.
+        // The files after one that has a plan of its own inherit that plan instead.
         next = files[heir].heir.filter(|_| files[heir].plan.is_empty());
     }
     heirs

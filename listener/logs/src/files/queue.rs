@@ -55,9 +55,11 @@ impl Follower {
         self.keep_open(active);
     }
 
-    /// Orders the entries that are `read`, each given with the index of its watched log: by their series, and within a
-    /// series as they were written. Links each entry to its neighbours, and returns the rank of each entry.
+    /// Orders the entries that are `read`, each given with the index of its watched log. The files of one series, which
+    /// share a plan, come together and in the order of writing. Links each entry to its neighbours in the series, and
+    /// returns the rank of each entry.
     fn put_in_order(&mut self, mut read: Vec<(usize, usize)>) -> Vec<usize> {
+        // For each log, the index of the first log in its series.
         let mut first_logs = HashMap::new();
         let mut series = Vec::new();
         for (log, identity) in self.identities.iter().enumerate() {
@@ -67,7 +69,8 @@ impl Follower {
         read.sort_by_key(|(at, log)| {
             let entry = &files[*at];
             let is_live = entry.is_current && self.identities[*log].log == entry.log.name;
-            // Copies of rotations may all have one time. A higher number then means an older file.
+            // Rotations that were copied here may all have the same modification time. A later name, such as
+            // `app.log.2` after `app.log.1`, then means an older file.
             (series[*log], is_live, entry.stamp.modified, Reverse(*log))
         });
         let mut ranks = vec![0; files.len()];
@@ -100,7 +103,7 @@ impl Follower {
                 entry.file = None;
             }
         }
-        for entry in files.iter_mut().filter(|it| it.stays_open && it.is_current && it.file.is_none()) {
+        for entry in files.iter_mut().filter(|entry| entry.stays_open && entry.is_current && entry.file.is_none()) {
             entry.file = entry.found.as_ref().and_then(|found| found.open().ok());
         }
     }

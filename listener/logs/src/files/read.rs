@@ -1,4 +1,7 @@
 //! Reads the files that a scan has queued, one line or one run of lines at a time, and advances their positions.
+//!
+//! A file is read during its *turn*, which ends at the size that the scan found, or after [`TURN_BYTES`]. The stored
+//! position stays before any line that the planner still holds, so that such a line is read again after a restart.
 use super::Follower;
 use super::content::{Changed, Position, Reader, Unterminated};
 use super::entry::Entry;
@@ -6,8 +9,8 @@ use super::planning::{self, Extent};
 use super::pods::{self, Treatment};
 use super::start;
 use super::text::require_text;
-use crate::lines::LINE_BYTES_MAX;
-use crate::parse::{Joiner, Parsed, Plan, Planner, Progress, Settled};
+use crate::lines::{Encoding, LINE_BYTES_MAX};
+use crate::parse::{Joiner, Parsed, Parser, Plan, Planner, Progress, Settled};
 use metlog_model::time::SECOND;
 use std::io;
 use std::sync::Arc;
@@ -106,6 +109,7 @@ impl Follower {
         joiner.add_path(&entry.log.name);
         joiner.source.add_docker(&mut self.docker, &entry.log.name);
         joiner.set_header(entry.header.as_deref());
+
         let mut keys = self.keys.get(input).cloned().unwrap_or_default();
         if let Some(describe) = &self.describe {
             let container = pods::find(&entry.log, &joiner.source.fields, describe).unwrap_or_default();
@@ -121,6 +125,7 @@ impl Follower {
         }
         self.parsers[input].set_keys(keys);
         self.parsers[input].times.written_at = entry.stamp.modified.0.checked_mul(SECOND);
+
         let encoding = self.options.inputs[input].encoding;
         let reads_json = self.parsers[input].reads_json();
         let opened = file.and_then(|file| Ok((Reader::open(&file, &entry.position, end, encoding, reads_json)?, file)));
@@ -145,7 +150,8 @@ impl Follower {
         self.reading = Some(Reading { entry: at, input, reader, planner, is_final, turn_end, last_start });
     }
 
-    /// A planner for the lines from the position of the entry `at` on.
+    /// Creates the planner for the lines after the position of the entry `at`, with the entry's stored or inherited
+    /// plan.
     fn planner(
         &mut self,
         at: usize,
@@ -165,7 +171,8 @@ impl Follower {
             planner.activate(parser, position.offset, plan, progress);
         }
         let new = || (extent.calendar(position.offset, &planner, *position, parser, previous, now), extent.end);
-        // Without the calendar of the last turn, each turn of a backlog would read the whole rest of the file.
+        // The calendar of a backlog is kept between turns, because each turn would otherwise read the whole rest of the
+        // file.
         let is_backlog = |end: u64| self.options.follow && end != u64::MAX && end > position.offset + TURN_BYTES;
         let (calendar, end) = calendar.clone().filter(|(_, end)| is_backlog(*end)).unwrap_or_else(new);
         let kept = is_backlog(end).then(|| (calendar.clone(), end));
@@ -215,6 +222,7 @@ impl Follower {
         // Lines written after the scan wait for the next scan, so that a busy file cannot starve the others.
         let is_due = files[at].is_compressed || start.offset < files[at].stamp.size;
         let mut waits_because = None;
+        // A last line without a newline is taken only if no more of it can be expected.
         let takes = |line: Unterminated| {
             let entry = &files[at];
             let is_quiet = entry.is_quiet && line.end == entry.stamp.size;
@@ -241,26 +249,10 @@ impl Follower {
                 Ok(true)
             }
             Ok(None) => {
-                // A rotation may have split a line's parts. Both files' positions are stored with the message.
-                for stream in planner.joiner.unfinished() {
-                    let Some(next) = successor(files, at).filter(|it| files[*it].previous.is_untouched(stream)) else {
-                        continue;
-                    };
-                    let position = files[next].position;
-                    let encoding = self.options.inputs[*input].encoding;
-                    let end = position.offset + CONTINUATION_BYTES;
-                    let open = |file| Reader::open(&file, &position, end, encoding, false);
-                    // Errors are ignored here, because the next file reports them in its own turn.
-                    let Some(Ok(mut rest)) = files[next].open().map(|file| file.and_then(open)) else { continue };
-                    let line = || Some((rest.read(|_| false).ok()??, rest.position.offset));
-                    let mut output = parser.output(&mut files[at].previous, now, each);
-                    let end = planner.joiner.finish(stream, line, &mut output);
-                    if let Some(end) = end {
-                        files[next].previous.skip(stream, end);
-                        if let Some(touched) = &mut self.touched {
-                            touched.insert(next);
-                        }
-                    }
+                let encoding = self.options.inputs[*input].encoding;
+                let continued_in = finish_partial_lines(&mut planner.joiner, files, at, encoding, parser, now, each);
+                if let Some(touched) = &mut self.touched {
+                    touched.extend(continued_in);
                 }
                 let entry = &mut files[at];
                 let may_go_on = self.options.follow && !entry.is_compressed && entry.found.is_some();
@@ -284,6 +276,7 @@ impl Follower {
             }
             Err(error) => Err(error),
         };
+
         let entry = &mut files[at];
         std::mem::swap(&mut parser.seen, &mut entry.seen);
         entry.tally.add_between(tally, parser.tally());
@@ -355,6 +348,7 @@ impl Follower {
         }
     }
 
+    /// Handles an error in reading the entry `at`. A file that has only changed meanwhile is left to the next scan.
     fn fail(&mut self, at: usize, error: &io::Error) {
         let entry: &mut Entry = &mut self.tracked.files[at];
         entry.verified = None;
@@ -367,6 +361,37 @@ impl Follower {
         entry.failed = is_permanent.then(|| (entry.stamp, problem.clone()));
         self.problems.fail(problem);
     }
+}
+
+/// Completes the partial lines at the end of the entry `at` from the next file, because a rotation may have separated
+/// the parts of a container's line. Returns the index of the next file's entry if any of its lines were used. That
+/// entry must then be stored together with the message.
+fn finish_partial_lines(
+    joiner: &mut Joiner<Position>,
+    files: &mut [Entry],
+    at: usize,
+    encoding: Encoding,
+    parser: &mut Parser,
+    now: i64,
+    each: &mut dyn FnMut(Parsed<'_>),
+) -> Option<usize> {
+    let mut continued_in = None;
+    for stream in joiner.unfinished() {
+        let Some(next) = successor(files, at).filter(|next| files[*next].previous.is_untouched(stream)) else {
+            continue;
+        };
+        let position = files[next].position;
+        let open = |file| Reader::open(&file, &position, position.offset + CONTINUATION_BYTES, encoding, false);
+        // Errors are ignored here, because the next file reports them in its own turn.
+        let Some(Ok(mut rest)) = files[next].open().map(|file| file.and_then(open)) else { continue };
+        let next_line = || Some((rest.read(|_| false).ok()??, rest.position.offset));
+        let end = joiner.finish(stream, next_line, &mut parser.output(&mut files[at].previous, now, each));
+        if let Some(end) = end {
+            files[next].previous.skip(stream, end);
+            continued_in = Some(next);
+        }
+    }
+    continued_in
 }
 
 /// The file of the same log that was written next after the entry `at`.

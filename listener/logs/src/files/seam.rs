@@ -30,8 +30,9 @@ struct Part {
     modified: i64,
 }
 
-/// Whether the file can be cut there. It cannot if a line or a stack trace continues across the cut, if a later line
-/// takes its time from an earlier one, or if the later lines change the plan or the dates of the earlier ones.
+/// Whether reading the file in two parts, divided at `cut`, gives the same messages. That is not so if a line or a
+/// stack trace continues across the cut, if a later line takes its time from an earlier one, or if the later lines
+/// change the plan or the dates of the earlier ones.
 pub(super) fn is_clean(file: &File, path: &Path, cut: Cut, input: &Input, keys: &Keys) -> io::Result<bool> {
     let mut before = read_at(file, 0, cut.offset.min(SAMPLE_BYTES as u64) as usize)?;
     if is_compressed(&before)? {
@@ -68,14 +69,7 @@ fn messages(
     let mut offset = 0;
     let mut found = Vec::new();
     for Part { bytes, modified } in parts {
-        let mut describe = |parsed: Parsed<'_>| match parsed {
-            Parsed::Text(record) | Parsed::Json(record, _) => {
-                let stated_time = Some(record.timestamp).filter(|time| *time != now);
-                let Record { severity, logger, payload, fields, .. } = record;
-                found.push(format!("{stated_time:?} {severity} {logger} {payload} {}", fields.len()));
-            }
-            Parsed::Statistic(text) => found.push(text.to_owned()),
-        };
+        let mut describe = |parsed: Parsed<'_>| found.push(description(parsed, now));
         parser.times.written_at = modified.checked_mul(SECOND);
         let mut output = parser.output(&mut previous, now, &mut describe);
         let mut lines = Lines::new(Box::new(Cursor::new(bytes)), encoding, framing);
@@ -86,4 +80,16 @@ fn messages(
         now += HOUR;
     }
     Ok(found)
+}
+
+/// The parts of a message that a cut could change. The time is left out if it is only `now`, the time of reading.
+fn description(parsed: Parsed<'_>, now: i64) -> String {
+    match parsed {
+        Parsed::Text(record) | Parsed::Json(record, _) => {
+            let stated_time = Some(record.timestamp).filter(|time| *time != now);
+            let Record { severity, logger, payload, fields, .. } = record;
+            format!("{stated_time:?} {severity} {logger} {payload} {}", fields.len())
+        }
+        Parsed::Statistic(text) => text.to_owned(),
+    }
 }

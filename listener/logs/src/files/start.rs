@@ -48,7 +48,9 @@ impl Follower {
             return;
         }
         let scope = Scope::new(&self.watched.logs);
-        for entry in self.tracked.files.iter_mut().filter(|it| it.role == Role::Read && it.position.offset == 0) {
+        for entry in
+            self.tracked.files.iter_mut().filter(|entry| entry.role == Role::Read && entry.position.offset == 0)
+        {
             let Some(log) = scope.log_of(entry).filter(|log| !is_known[*log]) else { continue };
             let Some(&Some(cutoff)) = self.cutoffs.get(self.watched.reasons[log].input) else { continue };
             // If the file was last written before the cutoff, all its lines are old, even those without a time.

@@ -26,10 +26,10 @@ pub fn require_text(file: &Arc<File>) -> io::Result<()> {
     let bytes = read_at(file, end_of_hole(file)?, EXAMINED_BYTES)?;
     let has_lines = bytes.contains(&b'\n') || !bytes.contains(&0);
     let is_control = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace() && !b"\0\x1b".contains(byte);
-    match has_lines && !bytes.is_empty() && !bytes.iter().any(is_control) {
-        true => Ok(()),
-        false => Err(io::Error::new(ErrorKind::InvalidData, "it is not text")),
+    if !has_lines || bytes.is_empty() || bytes.iter().any(is_control) {
+        return Err(io::Error::new(ErrorKind::InvalidData, "it is not text"));
     }
+    Ok(())
 }
 
 /// The offset of the first byte that is not NUL.

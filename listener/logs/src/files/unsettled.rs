@@ -86,6 +86,7 @@ impl Unsettled {
         new.tracked.files.extend(waiting.map(|entry| Entry { is_unsettled: true, ..entry.clone() }));
     }
 
+    /// The key for a path: that of its family if the family has rotations, and otherwise the path itself.
     fn name(&self, path: &Path) -> Key {
         let family = family_of(path);
         Key::Name(if self.families.contains(&family) { family } else { path.to_owned() })

@@ -47,7 +47,8 @@ impl Writers {
 
 fn open_for_writing() -> HashSet<PathBuf> {
     let list = |directory: PathBuf| directory.read_dir().into_iter().flatten().flatten();
-    let is_writable = |link: &DirEntry| link.metadata().is_ok_and(|it| it.permissions().mode() & WRITABLE != 0);
+    let is_writable =
+        |link: &DirEntry| link.metadata().is_ok_and(|metadata| metadata.permissions().mode() & WRITABLE != 0);
     let descriptors = list("/proc".into()).flat_map(|process| list(process.path().join("fd")));
     descriptors.filter(is_writable).filter_map(|link| link.path().read_link().ok()).collect()
 }

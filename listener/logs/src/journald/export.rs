@@ -21,6 +21,7 @@ enum State {
     Value(u64),
 }
 
+/// The state of the decoder between two calls of [`Export::feed`].
 #[derive(Debug, Default)]
 pub struct Export {
     state: State,
@@ -55,12 +56,15 @@ impl Export {
         }
     }
 
+    /// Appends bytes to the current field, up to the length limit.
     fn keep(&mut self, bytes: &[u8]) {
         let room = LINE_BYTES_MAX.saturating_sub(self.field.len());
         self.is_truncated |= bytes.len() > room;
         self.field.extend_from_slice(&bytes[..bytes.len().min(room)]);
     }
 
+    /// Handles the end of a line: an empty line ends the entry, a name alone starts a binary field, and anything else
+    /// is a whole field.
     fn end_line(&mut self, each: &mut impl FnMut(&Fields, bool)) -> State {
         if self.field.is_empty() {
             each(&self.entry, std::mem::take(&mut self.is_truncated));

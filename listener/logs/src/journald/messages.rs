@@ -64,10 +64,12 @@ impl Messages {
         Messages { selection, relay: Relay::for_payloads(Format::Auto) }
     }
 
+    /// Whether the selection includes the entry's unit.
     pub fn has_unit_of(&self, entry: &Fields) -> bool {
         let units = entry.iter().filter(|(name, _)| UNIT_FIELDS.contains(name));
         let names = units.flat_map(|(_, unit)| [unit, unit.strip_suffix(".service").unwrap_or(unit)]);
-        let is_among = |patterns: &[Pattern]| patterns.iter().any(|it| names.clone().any(|name| it.matches(name)));
+        let is_among =
+            |patterns: &[Pattern]| patterns.iter().any(|pattern| names.clone().any(|name| pattern.matches(name)));
         (self.selection.units.is_empty() || is_among(&self.selection.units)) && !is_among(&self.selection.exclude_units)
     }
 

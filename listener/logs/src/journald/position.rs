@@ -1,5 +1,5 @@
-//! How far one journal file has been read, and which of its entries were already read elsewhere: in the file that it
-//! was copied from, or by an earlier release that kept one cursor for all files.
+//! How far one journal file has been read, and which of its entries have already been read elsewhere. Entries may have
+//! been read in the file that they were copied from, or by an earlier release that kept one cursor for all files.
 //!
 //! For example, journald copies a boot's entries from `/run` to the disk, and gives them new numbers:
 //!
@@ -15,8 +15,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 /// The parts of a cursor of `journalctl`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Cursor {
+    /// The ID of the sequence in which the entry has its `number`.
     pub sequence: u128,
     pub number: u64,
+    /// The ID of the boot, in which the entry was written at `uptime`.
     pub boot: u128,
     pub uptime: u64,
     pub time: u64,
@@ -24,6 +26,7 @@ pub struct Cursor {
 }
 
 impl Cursor {
+    /// Parses `s=…;i=…;b=…;m=…;t=…;x=…`, in which all numbers are hexadecimal.
     pub fn parse(text: &str) -> Option<Cursor> {
         let part = |key: &str| u128::from_str_radix(text.split(';').find_map(|part| part.strip_prefix(key))?, 16).ok();
         let small = |key: &str| u64::try_from(part(key)?).ok();
@@ -50,10 +53,10 @@ impl Cursor {
 
     /// Whether this cursor comes after the file's last entry.
     fn follows(&self, file: &Header) -> bool {
-        match file.sequence == self.sequence {
-            true => file.last_number < self.number,
-            false => file.last_time < self.time && (file.last_boot != self.boot || file.last_uptime < self.uptime),
+        if file.sequence == self.sequence {
+            return file.last_number < self.number;
         }
+        file.last_time < self.time && (file.last_boot != self.boot || file.last_uptime < self.uptime)
     }
 }
 
@@ -119,18 +122,22 @@ pub struct Position {
 impl Position {
     /// The initial position in a file that an earlier release has read up to `cursor`.
     pub fn after(cursor: &str, file: &Header) -> Position {
-        match Cursor::parse(cursor).is_some_and(|cursor| cursor.follows(file)) {
-            true => Position { next: file.last_number + 1, count: file.entries, ..Position::default() },
-            false => Position { covered_by: Some(cursor.to_owned()), ..Position::default() },
+        if Cursor::parse(cursor).is_some_and(|cursor| cursor.follows(file)) {
+            return Position::at_end(file);
         }
+        Position { covered_by: Some(cursor.to_owned()), ..Position::default() }
     }
 
     /// The initial position in a file whose entries before `cutoff` are not wanted.
     pub fn from_time(cutoff: u64, file: &Header) -> Position {
-        match file.last_time < cutoff {
-            true => Position { next: file.last_number + 1, count: file.entries, ..Position::default() },
-            false => Position { cutoff: Some(cutoff), ..Position::default() },
+        if file.last_time < cutoff {
+            return Position::at_end(file);
         }
+        Position { cutoff: Some(cutoff), ..Position::default() }
+    }
+
+    fn at_end(file: &Header) -> Position {
+        Position { next: file.last_number + 1, count: file.entries, ..Position::default() }
     }
 
     /// A key that orders the positions in one file by how far they have come.
@@ -143,6 +150,7 @@ impl Position {
     pub fn advance(&mut self, text: &str, elsewhere: &Elsewhere) -> Option<u64> {
         let entry = Cursor::parse(text)?;
         if entry.number < self.next {
+            // The entry has been read before, and is wanted again only if it was held.
             return self.held.take(&entry.number);
         }
         self.next = entry.number + 1;
@@ -150,15 +158,19 @@ impl Position {
         let identity = identity(text);
         identity.clone_into(&mut self.last_entry);
         let run = self.runs.entry(entry.boot).or_default();
+        // Begin a run at a boot's first entry, and where the copy of another file's run begins.
         if run.first.is_empty() || (run.first != identity && elsewhere.contains_key(identity)) {
             *run = Run { first: identity.to_owned(), last: (entry.uptime, 0) };
         }
-        run.last = (entry.uptime, if run.last.0 == entry.uptime { run.last.1 + 1 } else { 1 });
+        let (last_uptime, same_uptime) = run.last;
+        run.last = (entry.uptime, if last_uptime == entry.uptime { same_uptime + 1 } else { 1 });
         let is_copy = run.is_within(elsewhere);
         self.cutoff.take_if(|cutoff| entry.time >= *cutoff);
         (!self.is_covered(&entry, identity) && !is_copy && self.cutoff.is_none()).then_some(entry.number)
     }
 
+    /// Whether an earlier release has read the entry whose identity is `own`. Forgets that release's cursor once the
+    /// entries have passed it.
     fn is_covered(&mut self, entry: &Cursor, own: &str) -> bool {
         let Some(cursor) = &self.covered_by else { return false };
         let is_last = identity(cursor) == own;

@@ -1,4 +1,13 @@
 //! Decides which journal files to read and from where, consumes their entries, and detects lost entries.
+//!
+//! The caller runs `journalctl`, and drives a [`Journal`] in rounds:
+//!
+//! ```text
+//! scan                          lists the files, and queues those with new entries
+//! next_file, feed, close_file   for each queued file
+//! conclude                      passes on quiet messages, and notices deleted files
+//! take_changes                  the positions, to be stored with the messages
+//! ```
 use super::directory::{self, Header, JournalFile, VOLATILE};
 use super::export::Export;
 use super::messages::{Messages, Selection, fill};
@@ -21,11 +30,13 @@ const RETRY_MAX: Duration = Duration::from_secs(600);
 /// How long a position is kept after its file is gone, in case the volume is mounted again.
 const FORGET_AFTER: Duration = Duration::from_secs(3_600);
 
+/// What is known about one journal file, whether or not it still exists.
 #[derive(Debug, Default)]
 struct Tracked {
     position: Position,
     /// The position as it was last stored, in JSON.
     stored: String,
+    /// The file, if the last scan found it.
     found: Option<JournalFile>,
     gone_since: Option<Instant>,
     /// Whether the file was open when it was deleted, and had no unread entries.
@@ -33,6 +44,7 @@ struct Tracked {
     failure: Option<Failure>,
 }
 
+/// Why a file could not be read, and how long after `at` it is tried again.
 #[derive(Debug)]
 struct Failure {
     cause: String,
@@ -63,8 +75,8 @@ struct Reading {
     header: Header,
     export: Export,
     elsewhere: Elsewhere,
-    /// A position that a copy of this reader has reached. If set, only that position's last entry is read, to verify
-    /// that the file has the entry.
+    /// A position that a copy of this reader has reached. If set, only the last entry before that position is read, to
+    /// verify that this file has the same entry.
     claimed: Option<Position>,
 }
 
@@ -75,6 +87,7 @@ pub struct Journal {
     directory: Option<PathBuf>,
     messages: Messages,
     writers: Writers,
+    /// The files, by the keys under which their positions are stored.
     files: BTreeMap<u64, Tracked>,
     /// The single cursor of an earlier release, kept until each file has its own position.
     old_cursor: Option<String>,
@@ -87,6 +100,7 @@ pub struct Journal {
     unreadable: Vec<(PathBuf, io::Error)>,
     /// A description of the latest loss of each kind.
     losses: BTreeMap<&'static str, String>,
+    /// The keys whose stored positions are to be removed.
     forgotten: Vec<u64>,
     /// For each file's key, the positions that copies of this reader have reached. The furthest position comes last.
     later: HashMap<u64, Vec<Position>>,
@@ -105,14 +119,14 @@ impl Journal {
         old_cursor: Option<&str>,
     ) -> Journal {
         let mut losses = BTreeMap::new();
-        let restore = |(key, value): (u64, &str)| {
+        let mut files = BTreeMap::new();
+        for (key, value) in stored {
             let position = serde_json::from_str(value).unwrap_or_else(|error| {
                 losses.insert("position", format!("a position cannot be read, so its file is read again: {error}"));
                 Position::default()
             });
-            (key, Tracked { position, stored: value.to_owned(), ..Tracked::default() })
-        };
-        let files: BTreeMap<_, _> = stored.map(restore).collect();
+            files.insert(key, Tracked { position, stored: value.to_owned(), ..Tracked::default() });
+        }
         Journal {
             directory,
             messages: Messages::new(selection),
@@ -154,7 +168,7 @@ impl Journal {
     fn next_claimed(&mut self, key: u64, header: &Header) -> Option<Position> {
         let own = self.files.get(&key)?.position.progress();
         let later = self.later.get_mut(&key)?;
-        later.retain(|it| it.progress() > own && (1..=header.last_number + 1).contains(&it.next));
+        later.retain(|position| position.progress() > own && (1..=header.last_number + 1).contains(&position.next));
         later.pop()
     }
 
@@ -177,7 +191,8 @@ impl Journal {
             if file.metadata().is_ok_and(|metadata| metadata.nlink() > 0) {
                 moved.extend(JournalFile::from_file(path, file).ok().flatten());
             } else {
-                tracked.was_read = Header::read(&file).ok().flatten().is_some_and(|it| !tracked.has_unread(&it));
+                tracked.was_read =
+                    Header::read(&file).ok().flatten().is_some_and(|header| !tracked.has_unread(&header));
             }
         }
         // Sort so that the longest of several copies of a file comes last, and wins.
@@ -198,9 +213,14 @@ impl Journal {
             tracked.was_read = false;
             tracked.found = Some(found);
         }
+        self.queue_unread(now);
+    }
+
+    /// Queues the files that have unread entries, except those that failed too recently.
+    fn queue_unread(&mut self, now: Instant) {
         let mut queue = Vec::new();
         for (key, tracked) in &self.files {
-            let is_due = tracked.failure.as_ref().is_none_or(|it| now.duration_since(it.at) >= it.wait);
+            let is_due = tracked.failure.as_ref().is_none_or(|failure| now.duration_since(failure.at) >= failure.wait);
             if let Some(JournalFile { path, header, .. }) = &tracked.found
                 && is_due
                 && tracked.has_unread(header)
@@ -227,9 +247,11 @@ impl Journal {
             let elsewhere = self.elsewhere(key);
             // A new file inherits its predecessor's unfinished runs, because journald may have rotated while copying.
             let positions = self.files.values().map(|tracked| &tracked.position);
-            let before = positions.filter(|it| it.sequence == header.sequence && it.next == header.first_number);
-            let copies = before.flat_map(|it| &it.runs).filter(|(_, run)| run.is_behind(&elsewhere));
+            let before = positions
+                .filter(|position| position.sequence == header.sequence && position.next == header.first_number);
+            let copies = before.flat_map(|position| &position.runs).filter(|(_, run)| run.is_behind(&elsewhere));
             let copies = copies.map(|(boot, run)| (*boot, run.clone())).collect();
+
             let claimed = self.next_claimed(key, &header);
             let position = &mut self.files.get_mut(&key)?.position;
             if position.count == 0 {
@@ -259,6 +281,7 @@ impl Journal {
         let Journal { messages, writers, files, scanned_at, reading, losses, .. } = self;
         let Some(Reading { key, header, export, elsewhere, claimed }) = reading else { return false };
         let Some(tracked) = files.get_mut(key) else { return false };
+        // Only compare the first entry with the claimed position, and adopt that position if the entry is the same.
         if let Some(claimed) = claimed {
             let mut first = None;
             export.feed(bytes, |entry, _| {
@@ -290,6 +313,7 @@ impl Journal {
         let Some(tracked) = self.files.get_mut(&key) else { return };
         if let Some(claimed) = claimed {
             match outcome {
+                // The file was only opened to verify a position, so its entries are still to be read.
                 Ok(()) => {
                     tracked.failure = None;
                     if tracked.has_unread(&header) {
@@ -304,14 +328,17 @@ impl Journal {
             return;
         }
         let last_failure = tracked.failure.take();
+        // The last entry has been read, and yet the file's header counts more entries.
         if tracked.has_unread(&header) && outcome.is_ok() && tracked.position.next > header.last_number {
             self.losses.insert("damaged", format!("{}: damaged entries were skipped", tracked.position.path));
             tracked.position.count = header.entries;
             tracked.position.held.clear();
         }
         if tracked.has_unread(&header) {
-            let cause = outcome.err().map_or_else(|| "the rest of the file is damaged".to_owned(), |it| it.to_string());
-            let wait = last_failure.filter(|_| header.is_archived).map_or(RETRY, |it| RETRY_MAX.min(2 * it.wait));
+            let cause =
+                outcome.err().map_or_else(|| "the rest of the file is damaged".to_owned(), |error| error.to_string());
+            let wait =
+                last_failure.filter(|_| header.is_archived).map_or(RETRY, |failure| RETRY_MAX.min(2 * failure.wait));
             tracked.failure = Some(Failure { cause, at: self.scanned_at, wait });
         } else {
             tracked.position.covered_by = None;
@@ -333,6 +360,8 @@ impl Journal {
             let loss = format!("{} is gone with its last entries: systemd may have deleted unread ones", position.path);
             self.losses.insert("deleted", loss);
         }
+
+        // Forget a file that has been gone for long, unless the whole journal is missing.
         let has_files = self.files.values().any(|tracked| tracked.found.is_some());
         self.files.retain(|key, tracked| {
             if let Some(JournalFile { header, .. }) = &tracked.found {
@@ -405,6 +434,7 @@ impl Journal {
         self.losses.values().cloned().chain(damaged).chain(self.failed_files(true)).collect()
     }
 
+    /// The failures of the archived files, or of the active files.
     fn failed_files(&self, is_archived: bool) -> impl Iterator<Item = String> {
         self.files.values().filter_map(move |tracked| {
             tracked.found.as_ref().filter(|found| found.header.is_archived == is_archived)?;

@@ -47,11 +47,13 @@ fn pieces_of_any_size_give_the_same_messages() {
     for size in 1..200 {
         let mut entries = Entries::new(Selection::default(), None);
         let records = Vec::from_iter(sample().concat().chunks(size).flat_map(|piece| feed(&mut entries, piece)));
-        let rows = Vec::from_iter(records.iter().map(|it| (it.timestamp, &*it.logger, it.severity, &*it.payload)));
+        let rows = Vec::from_iter(
+            records.iter().map(|record| (record.timestamp, &*record.logger, record.severity, &*record.payload)),
+        );
         assert_eq!(rows, [(1, "sh", 3, "a=\n\né"), (2, "shop", 4, "b"), (3, "journal", 3, "ERROR: c")]);
         assert_eq!((records[0].hostname.as_deref(), records[0].pid), (Some("web-1"), Some(7)));
         assert_eq!(
-            Vec::from_iter(records[..2].iter().flat_map(|it| it.fields.iter())),
+            Vec::from_iter(records[..2].iter().flat_map(|record| record.fields.iter())),
             [("_COMM", "sh"), ("logger", "db")]
         );
     }
@@ -122,8 +124,8 @@ fn damaged_output_gives_no_more_messages_than_it_had() {
     }
 }
 
-/// A journal file that has only its header, and what `journalctl` would write about its entries.
-struct Played {
+/// A fake journal: a file that has only a header, and the output that `journalctl` would give for its entries.
+struct FakeJournal {
     directory: tempfile::TempDir,
     entries: Vec<String>,
     stored: BTreeMap<u64, String>,
@@ -131,10 +133,16 @@ struct Played {
     now: Instant,
 }
 
-impl Played {
-    fn new() -> Played {
+impl FakeJournal {
+    fn new() -> FakeJournal {
         let directory = tempfile::tempdir().unwrap();
-        Played { directory, entries: Vec::new(), stored: BTreeMap::new(), payloads: Vec::new(), now: Instant::now() }
+        FakeJournal {
+            directory,
+            entries: Vec::new(),
+            stored: BTreeMap::new(),
+            payloads: Vec::new(),
+            now: Instant::now(),
+        }
     }
 
     fn append(&mut self, pid: usize, line: &str) {
@@ -175,31 +183,37 @@ impl Played {
 fn kill_at_any_entry_of_interleaved_stack_traces_loses_and_repeats_nothing() {
     let lines = [(1, "a"), (2, "b"), (1, "\tat 1"), (2, ""), (2, "c"), (2, "{}"), (1, "\tat 2"), (1, "d")];
     for (written, read) in (1..=lines.len()).flat_map(|written| (0..=written).map(move |read| (written, read))) {
-        let mut played = Played::new();
-        lines[..written].iter().for_each(|(pid, line)| played.append(*pid, line));
-        played.read(&mut played.start(), 0, read);
-        played.read(&mut played.start(), 0, 2);
-        lines[written..].iter().for_each(|(pid, line)| played.append(*pid, line));
+        let mut fake = FakeJournal::new();
+        for (pid, line) in &lines[..written] {
+            fake.append(*pid, line);
+        }
+        fake.read(&mut fake.start(), 0, read);
+        fake.read(&mut fake.start(), 0, 2);
+        for (pid, line) in &lines[written..] {
+            fake.append(*pid, line);
+        }
         for _ in 0..2 {
-            let mut journal = played.start();
-            played.read(&mut journal, 0, usize::MAX);
-            played.read(&mut journal, 1, usize::MAX);
+            let mut journal = fake.start();
+            fake.read(&mut journal, 0, usize::MAX);
+            fake.read(&mut journal, 1, usize::MAX);
             assert_eq!([journal.failures(), journal.warnings()].concat(), [""; 0]);
         }
-        played.payloads.sort();
-        assert_eq!(played.payloads, ["a\n\tat 1\n\tat 2", "b", "c", "d", "{}"], "{written} written, {read} read");
+        fake.payloads.sort();
+        assert_eq!(fake.payloads, ["a\n\tat 1\n\tat 2", "b", "c", "d", "{}"], "{written} written, {read} read");
     }
 }
 
 #[test]
 fn last_lines_of_many_processes_take_bounded_room() {
-    let mut played = Played::new();
-    (0..300).for_each(|pid| played.append(pid, &"x".repeat(50_000)));
-    let mut journal = played.start();
-    played.read(&mut journal, 0, usize::MAX);
-    assert!((90..300).contains(&played.payloads.len()), "{}", played.payloads.len());
-    played.read(&mut journal, 1, usize::MAX);
-    assert_eq!(played.payloads.len(), 300);
+    let mut fake = FakeJournal::new();
+    for pid in 0..300 {
+        fake.append(pid, &"x".repeat(50_000));
+    }
+    let mut journal = fake.start();
+    fake.read(&mut journal, 0, usize::MAX);
+    assert!((90..300).contains(&fake.payloads.len()), "{}", fake.payloads.len());
+    fake.read(&mut journal, 1, usize::MAX);
+    assert_eq!(fake.payloads.len(), 300);
 }
 
 #[test]

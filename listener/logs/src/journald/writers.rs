@@ -43,7 +43,8 @@ struct Writer {
     /// A line whose last part is still to come.
     partial: Option<Held>,
     /// The index of the writer's last entry, and when that entry was read.
-    last: (u64, Instant),
+    last_index: u64,
+    last_read_at: Instant,
 }
 
 /// The writers that may have held lines.
@@ -76,10 +77,9 @@ impl Writers {
         let values = names.iter().flat_map(|name| [entry.get(name).unwrap_or_default(), "\n"]);
         let key: String = values.chain(is_stderr.then_some("stderr")).collect();
         self.count += 1;
-        let last = (self.count, now);
-        let new = || Writer { kind, joiner: Joiner::new(Path::new("")), lines: VecDeque::new(), partial: None, last };
-        let writer = self.writers.entry(key).or_insert_with(new);
-        writer.last = last;
+        let writer = self.writers.entry(key).or_insert_with(|| Writer::new(kind, now));
+        writer.last_index = self.count;
+        writer.last_read_at = now;
         let bytes = record.bytes(0) + ENTRY_BYTES;
         self.new_bytes += bytes;
         let line = match writer.partial.take() {
@@ -106,7 +106,7 @@ impl Writers {
 
     /// Passes on the messages that no line has continued for a while.
     pub fn pass_quiet(&mut self, now: Instant, each: Each<'_>) {
-        self.pass(|writer| now.duration_since(writer.last.1) >= QUIET, each);
+        self.pass(|writer| now.duration_since(writer.last_read_at) >= QUIET, each);
     }
 
     pub fn pass_all(&mut self, each: Each<'_>) {
@@ -121,22 +121,22 @@ impl Writers {
     /// Flushes the least recently active writers until the held lines fit into [`HELD_BYTES_MAX`].
     fn make_room(&mut self, each: Each<'_>) {
         self.new_bytes = 0;
-        let size = |writer: &Writer| (writer.last.0, writer.held().map(|line| line.bytes).sum::<usize>() + ENTRY_BYTES);
-        let mut sizes = Vec::from_iter(self.writers.values().map(size));
+        let mut sizes = Vec::from_iter(self.writers.values().map(|writer| (writer.last_index, writer.bytes())));
         sizes.sort_unstable();
         let mut total = 0;
-        let overflowing = sizes.iter().rfind(|(_, bytes)| {
+        for (last_index, bytes) in sizes.into_iter().rev() {
             total += bytes;
-            total > HELD_BYTES_MAX
-        });
-        if let Some((last, _)) = overflowing {
-            self.pass(|writer| writer.last.0 <= *last, each);
+            if total > HELD_BYTES_MAX {
+                return self.pass(|writer| writer.last_index <= last_index, each);
+            }
         }
     }
 
+    /// Passes on all lines of the writers that are complete, least recently active first, and forgets those writers.
     fn pass(&mut self, is_complete: impl Fn(&Writer) -> bool, each: Each<'_>) {
-        let mut complete = Vec::from_iter(self.writers.extract_if(|_, it| is_complete(it)).map(|(_, writer)| writer));
-        complete.sort_unstable_by_key(|writer| writer.last.0);
+        let mut complete =
+            Vec::from_iter(self.writers.extract_if(|_, writer| is_complete(writer)).map(|(_, writer)| writer));
+        complete.sort_unstable_by_key(|writer| writer.last_index);
         for mut writer in complete {
             if let Some(line) = writer.partial.take() {
                 writer.push(line, &mut self.parser, each);
@@ -147,10 +147,21 @@ impl Writers {
 }
 
 impl Writer {
+    fn new(kind: Kind, now: Instant) -> Writer {
+        let joiner = Joiner::new(Path::new(""));
+        Writer { kind, joiner, lines: VecDeque::new(), partial: None, last_index: 0, last_read_at: now }
+    }
+
+    /// The estimated memory of the writer and its held lines.
+    fn bytes(&self) -> usize {
+        self.held().map(|line| line.bytes).sum::<usize>() + ENTRY_BYTES
+    }
+
     fn held(&self) -> impl Iterator<Item = &Held> {
         self.lines.iter().chain(&self.partial)
     }
 
+    /// Gives a complete line to the joiner.
     fn push(&mut self, mut line: Held, parser: &mut Parser, each: Each<'_>) {
         // Podman keeps the newline at the end of a message.
         let payload = &mut line.record.payload;
@@ -177,6 +188,7 @@ impl Writer {
             }
         };
         act(joiner, &mut parser.output(&mut Previous::default(), 0, &mut pass));
+        // Drop the lines that the joiner neither holds nor has yielded, such as blank ones.
         let held_from = joiner.held_from();
         while lines.pop_front_if(|line| held_from.is_none_or(|index| line.index < index)).is_some() {}
     }

@@ -7,16 +7,16 @@
 //! {"ts":"2025-03-04T05:06:07Z","level":"warn","msg":"slow","message":"hi","user":"ann"}
 //!     => time 2025-03-04T05:06:07Z, severity warning, payload "slow", fields {message, user}
 //! ```
+mod template;
+
 use super::counts::Counts;
 use super::severity::Scale;
 use super::time::Stamp;
 use super::{severity, short};
-use crate::lines::LINE_BYTES_MAX;
 use crate::record::{Fields, Record};
 use metlog_formats::syslog::zones;
 use metlog_model::time::HOUR;
 use metlog_model::wire::Severity;
-use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
 /// A column of a message that a field can supply.
@@ -144,7 +144,7 @@ impl Line {
 fn name_beside(key: &str, fields: &Fields) -> Option<Severity> {
     fields.iter().find_map(|(other, value)| {
         let ending = other.strip_prefix(key)?.trim_start_matches(['_', '-']);
-        let is_name = ["name", "text", "label", "str", "string"].iter().any(|it| it.eq_ignore_ascii_case(ending));
+        let is_name = ["name", "text", "label", "str", "string"].iter().any(|word| word.eq_ignore_ascii_case(ending));
         if is_name { severity::from_word(value) } else { None }
     })
 }
@@ -166,6 +166,7 @@ pub fn is_pino(fields: &Fields) -> bool {
     }
 }
 
+/// Whether a line has the keys of Go's slog.
 fn is_like_slog(fields: &Fields) -> bool {
     matches!(leading_keys(fields), ["time", "level", _]) && fields.get("msg").is_some()
 }
@@ -259,15 +260,19 @@ pub fn is_unambiguous((_, rank): &(Column, u8)) -> bool {
 
 /// Whether the fields are a syslog message, as parsed by rsyslog or a shipper.
 fn is_syslog(fields: &Fields) -> bool {
+    // Fluent Bit's syslog parser writes `pri` and `ident`.
+    fields.iter().any(is_syslog_field) || (fields.get("pri").is_some() && fields.get("ident").is_some())
+}
+
+/// Whether only a syslog message would have this field.
+fn is_syslog_field((key, value): (&str, &str)) -> bool {
     const FACILITIES: [&str; 12] =
         ["kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv", "ftp"];
-    let is_telling = |(key, value): (&str, &str)| match key {
+    match key {
         "timereported" | "timegenerated" | "fromhost" | "syslogtag" | "facility_label" => true,
         "facility" => FACILITIES.contains(&value.trim()) || value.strip_prefix("local").is_some_and(|n| n.len() == 1),
         _ => false,
-    };
-    // Fluent Bit's syslog parser writes `pri` and `ident`.
-    fields.iter().any(is_telling) || (fields.get("pri").is_some() && fields.get("ident").is_some())
+    }
 }
 
 /// Whether other loggers use this key for a time, severity or message, while Metlog JSON does not use it.
@@ -300,6 +305,7 @@ pub fn extract(
 ) -> ColumnValues {
     let Line { takes_logger, passed_at, .. } = line;
     let mut found = ColumnValues::default();
+    // For each column: the rank and index of the best readable field so far, and whether any key promised a value.
     let mut ranks = [u8::MAX; COLUMNS];
     let mut taken = [usize::MAX; COLUMNS];
     let mut is_expected = [false; COLUMNS];
@@ -312,35 +318,49 @@ pub fn extract(
         if rank >= ranks[column as usize] && !is_later_text() {
             continue;
         }
-        let name = || Some(short(value)).filter(|name| !matches!(*name, "" | "null"));
-        let read = match column {
+        let is_read = match column {
             Column::Time if rank == AMBIGUOUS && passed_at.is_some() => continue,
             Column::Time => match (time_among(value, &record.fields, &mut read_time, scratch), passed_at) {
                 (Some(time), Some(passed_at)) if !PLAUSIBLE.contains(&(time.micros - passed_at)) => continue,
-                (time, _) => time.map(|time| {
+                (Some(time), _) => {
                     found.time = Some(Stamp { micros: time.micros + fraction_beside(key, &record.fields), ..time });
-                }),
+                    true
+                }
+                (None, _) => false,
             },
             Column::Severity => {
                 let (severity, number) = line.severity(key, value, &record.fields);
                 if severity.is_some() || found.severity.is_none() {
+                    found.severity = severity.map(Severity::number);
                     found.number = number;
                 }
-                severity.map(|severity| found.severity = Some(severity.number()))
+                severity.is_some()
             }
             // Traefik's access log has an empty `msg`.
             Column::Message if key == "msg" && value.is_empty() => continue,
             Column::Message => {
                 value.clone_into(&mut record.payload);
-                Some(())
+                true
             }
-            Column::Logger => name().filter(|_| takes_logger).map(|name| name.clone_into(&mut record.logger)),
-            Column::Hostname => name().map(|name| name.clone_into(record.hostname.get_or_insert_default())),
-            Column::Pid => value.parse().ok().map(|pid| record.pid = Some(pid)),
-            Column::TraceId | Column::SpanId => is_id(value).then_some(()),
+            Column::Logger if !takes_logger => false,
+            Column::Logger | Column::Hostname if matches!(value, "" | "null") => false,
+            Column::Logger => {
+                short(value).clone_into(&mut record.logger);
+                true
+            }
+            Column::Hostname => {
+                short(value).clone_into(record.hostname.get_or_insert_default());
+                true
+            }
+            Column::Pid => {
+                let pid = value.parse().ok();
+                record.pid = pid.or(record.pid);
+                pid.is_some()
+            }
+            Column::TraceId | Column::SpanId => is_id(value),
         };
         is_expected[column as usize] |= rank < AMBIGUOUS;
-        if read.is_some() {
+        if is_read {
             ranks[column as usize] = rank;
             taken[column as usize] = at;
         }
@@ -348,13 +368,16 @@ pub fn extract(
     counts.without_time += u64::from(is_expected[Column::Time as usize] && found.time.is_none());
     counts.without_severity += u64::from(is_expected[Column::Severity as usize] && found.severity.is_none());
     found.severity = found.severity.or_else(|| implied_severity(&record.fields, line.is_row).map(Severity::number));
-    found.has_message = ranks[Column::Message as usize] < AMBIGUOUS || {
-        let is_rendered = render_template(record);
-        if is_rendered {
-            taken[Column::Message as usize] = usize::MAX;
-        }
-        is_rendered || ranks[Column::Message as usize] <= AMBIGUOUS + 1
-    };
+
+    // A template gives a better payload than an ambiguous key, which then stays a field.
+    let message_rank = ranks[Column::Message as usize];
+    let is_rendered = message_rank >= AMBIGUOUS && template::render(record);
+    if is_rendered {
+        taken[Column::Message as usize] = usize::MAX;
+    }
+    found.has_message = is_rendered || message_rank <= AMBIGUOUS + 1;
+
+    // IDs have no column in a record. They stay fields, under one key and in lower case.
     for (key, column) in [("trace_id", Column::TraceId), ("span_id", Column::SpanId)] {
         if taken[column as usize] != usize::MAX {
             record.fields.at(taken[column as usize]).1.clone_into(scratch);
@@ -405,21 +428,23 @@ fn implied_severity(fields: &Fields, is_row: bool) -> Option<Severity> {
     if has("caller") && has("ts") && has("err") && !has("v") {
         return Some(Severity::ERROR);
     }
-    // Only a severity's name counts. Any other value, including a number or `fine`, is an outcome like `failed` or
-    // `ok`.
-    let named = |value: &str| {
-        let is_word = value.starts_with(char::is_alphabetic) && !value.eq_ignore_ascii_case("fine");
-        if is_word { Severity::find(value) } else { None }
-    };
     if !is_row {
         // Datadog has the severity in `status`.
-        return named(fields.get("status")?);
+        return severity_by_name(fields.get("status")?);
     }
-    let may_have_one = |name: &str| {
-        let letters = name.bytes().filter(|byte| !b" _".contains(byte)).map(|byte| byte.to_ascii_lowercase());
-        SEVERITY_OR_OTHER.iter().any(|known| known.bytes().eq(letters.clone()))
-    };
-    fields.iter().find_map(|(name, value)| named(value).filter(|_| may_have_one(name)))
+    fields.iter().find_map(|(name, value)| severity_by_name(value).filter(|_| may_hold_severity(name)))
+}
+
+/// Reads only the name of a severity. Any other value, including a number or `fine`, is an outcome like `ok`.
+fn severity_by_name(value: &str) -> Option<Severity> {
+    let is_word = value.starts_with(char::is_alphabetic) && !value.eq_ignore_ascii_case("fine");
+    if is_word { Severity::find(value) } else { None }
+}
+
+/// Whether a table's column has one of the names in [`SEVERITY_OR_OTHER`], ignoring case, spaces and `_`.
+fn may_hold_severity(name: &str) -> bool {
+    let letters = name.bytes().filter(|byte| !b" _".contains(byte)).map(|byte| byte.to_ascii_lowercase());
+    SEVERITY_OR_OTHER.iter().any(|known| known.bytes().eq(letters.clone()))
 }
 
 /// The microseconds to add to the time under `key`: log4j2 writes seconds and nanoseconds under separate keys.
@@ -447,48 +472,4 @@ fn is_id(text: &str) -> bool {
     // Branch-free, because digits and letters alternate at random and half of the branches would be mispredicted.
     let is_hex = |byte: u8| (byte.wrapping_sub(b'0') < 10) | ((byte | 0x20).wrapping_sub(b'a') < 6);
     matches!(text.len(), 16 | 32) && text.bytes().fold(true, |all, byte| all & is_hex(byte))
-}
-
-/// Renders Serilog's message template into the payload; `{Name}` stands for a property. Returns false if the record has
-/// no template.
-fn render_template(record: &mut Record) -> bool {
-    /// Limits the placeholders that are filled, because each one needs a search of the fields.
-    const HOLES_MAX: usize = 100;
-    let Record { fields, payload, .. } = record;
-    let compact = fields.get("@mt").map(|template| (template, ""));
-    let Some((mut rest, prefix)) = compact.or_else(|| Some((fields.get("MessageTemplate")?, "Properties."))) else {
-        return false;
-    };
-    payload.clear();
-    for _ in 0..HOLES_MAX {
-        let Some(at) = rest.find(['{', '}']).filter(|_| payload.len() < LINE_BYTES_MAX) else { break };
-        let (brace, after) = rest[at..].split_at(1);
-        payload.push_str(&rest[..at]);
-        let value = after.split_once('}').filter(|_| brace == "{").and_then(|(hole, after)| {
-            let name = hole.trim_start_matches(['@', '$']).split([':', ',']).next()?;
-            Some((property(fields, prefix, name)?, after))
-        });
-        // A doubled brace stands for itself.
-        let (text, after) =
-            after.strip_prefix(brace).map(|after| (brace.into(), after)).or(value).unwrap_or((brace.into(), after));
-        payload.push_str(&text);
-        rest = after;
-    }
-    payload.push_str(rest);
-    true
-}
-
-/// The value of a template's property. An object or a list is reassembled from its flattened fields.
-fn property<'f>(fields: &'f Fields, prefix: &str, name: &str) -> Option<Cow<'f, str>> {
-    let parts = fields.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.strip_prefix(name)?, value)));
-    if let Some((_, value)) = parts.clone().find(|(path, _)| path.is_empty()) {
-        return Some(value.into());
-    }
-    let parts = parts.filter(|(path, _)| path.starts_with(['.', '[']));
-    let (open, close) = if parts.clone().next()?.0.starts_with('[') { ('[', ']') } else { ('{', '}') };
-    let describe = |(path, value): (&str, &str)| match path.ends_with(']') && !path.contains('.') {
-        true => value.to_owned(),
-        false => format!("{}: {value}", path.trim_start_matches('.')),
-    };
-    Some(format!("{open}{}{close}", Vec::from_iter(parts.map(describe)).join(", ")).into())
 }

@@ -50,20 +50,7 @@ impl Prefix {
         }
         let rest = after_reset(&line[bar + 1..]);
         let rest = if rest.is_empty() { rest } else { after_reset(rest.strip_prefix(' ')?) };
-        // A custom container name may have capitals and no replica number, so it looks like the first column of any
-        // log.
-        let is_lower_case = name.starts_with(|c: char| c.is_ascii_lowercase());
-        let has_number = without_number(name).is_some();
-        let is_likely = match evidence {
-            _ if is_lower_case && (has_number || evidence == Evidence::Shown) => true,
-            _ if severity::read(name).is_some() => false,
-            Evidence::Shown => true,
-            _ if rest.starts_with("{\"") => true,
-            _ if rest.contains(" | ") => false,
-            Evidence::Likely => has_number || has_clock(rest) || (is_lower_case && padded.ends_with("  ")),
-            Evidence::None => has_clock(rest) && (has_number || padded.ends_with("  ")),
-        };
-        if !is_likely {
+        if !is_container_name(name, &padded, rest, evidence) {
             return None;
         }
         let container = name.to_owned();
@@ -73,6 +60,24 @@ impl Prefix {
         let kept = if time.is_some() { after_word.len() } else { rest.len() };
         line.drain(..line.len() - kept);
         Some(Prefix { container, time })
+    }
+}
+
+/// Whether the `name` before a line's `|` is that of a container. `padded` is the name with its padding, and `rest` is
+/// the text after the `|`. A custom name may have capitals and no replica number, and then looks like the first column
+/// of any log.
+fn is_container_name(name: &str, padded: &str, rest: &str, evidence: Evidence) -> bool {
+    let is_lower_case = name.starts_with(|c: char| c.is_ascii_lowercase());
+    let has_number = without_number(name).is_some();
+    match evidence {
+        _ if is_lower_case && (has_number || evidence == Evidence::Shown) => true,
+        _ if severity::read(name).is_some() => false,
+        Evidence::Shown => true,
+        _ if rest.starts_with("{\"") => true,
+        // The log separates all its columns with `|`.
+        _ if rest.contains(" | ") => false,
+        Evidence::Likely => has_number || has_clock(rest) || (is_lower_case && padded.ends_with("  ")),
+        Evidence::None => has_clock(rest) && (has_number || padded.ends_with("  ")),
     }
 }
 
@@ -86,6 +91,7 @@ pub fn are_aligned(line: &str, other: &str) -> bool {
     bar_in(line).is_some_and(|bar| bar_in(other) == Some(bar))
 }
 
+/// The offset of the first `|` near the start of a line.
 fn bar_in(line: &str) -> Option<usize> {
     memchr::memchr(b'|', &line.as_bytes()[..line.len().min(PREFIX_BYTES_MAX)])
 }
@@ -99,6 +105,7 @@ fn after_reset(text: &str) -> &str {
     text.strip_prefix(RESET).unwrap_or(text)
 }
 
+/// Strips the replica number from a name such as `web-1`. Returns `None` if the name has no number.
 fn without_number(name: &str) -> Option<&str> {
     name.rsplit_once(['-', '_']).filter(|(_, number)| number.parse::<u16>().is_ok()).map(|(service, _)| service)
 }

@@ -172,6 +172,7 @@ impl Tally {
         }
     }
 
+    /// Every counter. The patterns name all fields, so that the compiler notices a counter that is missing here.
     fn numbers(&mut self) -> [&mut u64; 26] {
         let Counts {
             json,

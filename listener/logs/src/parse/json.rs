@@ -26,24 +26,31 @@ fn read_simple(text: &str, fields: &mut Fields) -> Option<()> {
     if !line.starts_with(b"{") || has_escape_or_control(line) {
         return None;
     }
-    fields.slice(text, |spans| {
-        let mut at = 0;
-        while spans.len() < FIELDS_MAX {
-            let key = simple_string(line, after_space(line, at + 1))?;
-            line.get(key.end + 1).filter(|byte| **byte == b':')?;
-            let start = after_space(line, key.end + 2);
-            let is_string = line.get(start) == Some(&b'"');
-            let value = if is_string { simple_string(line, start)? } else { simple_word(line, start)? };
-            at = value.end + usize::from(is_string);
-            spans.push(Span { key, value });
-            match line.get(at..)? {
-                [b',', ..] => (),
-                [b'}'] => return Some(()),
-                _ => return None,
-            }
+    fields.slice(text, |spans| find_simple_members(line, spans))
+}
+
+/// Adds the position of each key and value of a flat object. Returns `None` at anything that needs the general path.
+#[inline(always)]
+fn find_simple_members(line: &[u8], spans: &mut Vec<Span>) -> Option<()> {
+    // The offset of the `{` or `,` before the next member.
+    let mut at = 0;
+    while spans.len() < FIELDS_MAX {
+        let key = simple_string(line, after_space(line, at + 1))?;
+        if line.get(key.end + 1) != Some(&b':') {
+            return None;
         }
-        None
-    })
+        let start = after_space(line, key.end + 2);
+        let is_string = line.get(start) == Some(&b'"');
+        let value = if is_string { simple_string(line, start)? } else { simple_word(line, start)? };
+        at = value.end + usize::from(is_string);
+        spans.push(Span { key, value });
+        match line.get(at..)? {
+            [b',', ..] => (),
+            [b'}'] => return Some(()),
+            _ => return None,
+        }
+    }
+    None
 }
 
 /// Whether the line has a backslash or a control character. Branch-free per byte, so that the compiler vectorises it.
@@ -102,12 +109,15 @@ fn flatten_to_depth(text: &str, depth: usize, path: &mut String, fields: &mut Fi
     fields.clear();
     let jiter = Jiter::with_tape(text.as_bytes(), TAPE.take()).with_allow_inf_nan();
     let mut reading = Reading { text, jiter, path, fields };
-    let first = reading.jiter.next_object().ok()?.map(|key| reading.path.push_str(key));
-    let result = reading.members(first.is_some(), 0, depth).and_then(|()| reading.jiter.finish().ok());
+    let first_key = reading.jiter.next_object().ok()?;
+    let has_members = first_key.is_some();
+    reading.path.push_str(first_key.unwrap_or_default());
+    let result = reading.members(has_members, 0, depth).and_then(|()| reading.jiter.finish().ok());
     TAPE.set(reading.jiter.into_tape());
     result
 }
 
+/// An object that is being flattened.
 struct Reading<'t, 'b> {
     text: &'t str,
     jiter: Jiter<'t>,
@@ -124,7 +134,11 @@ impl Reading<'_, '_> {
             let peek = self.jiter.peek().ok()?;
             self.value(peek, depth)?;
             self.path.truncate(key_at);
-            has_more = self.jiter.next_key().ok()?.map(|key| append(self.path, key)).is_some();
+            let next_key = self.jiter.next_key().ok()?;
+            has_more = next_key.is_some();
+            if let Some(key) = next_key {
+                append(self.path, key);
+            }
         }
         Some(())
     }

@@ -28,6 +28,7 @@ pub fn read(line: &str, allows_flags: bool, value: &mut String, fields: &mut Fie
     has_pair.then_some(())
 }
 
+/// Reads an unquoted value into `value`, and returns the text after it.
 fn word<'t>(text: &'t str, value: &mut String) -> &'t str {
     let (word, rest) = text.split_at(text.find([' ', '\t']).unwrap_or(text.len()));
     word.clone_into(value);

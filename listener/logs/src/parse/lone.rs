@@ -1,4 +1,5 @@
-//! Parses a line without the lines before it, where those cannot matter. A search uses that to skip the other lines.
+//! Parses a line without reading the lines before it, if the result cannot depend on them. A search uses this to skip
+//! the lines that do not match.
 //!
 //! A *lone* line is an object of JSON, or a request in an access log. Among other lone lines, each is one message. That
 //! message may still depend on earlier lines:
@@ -18,7 +19,8 @@ use crate::record::Record;
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// Finds the keys that make a payload of other parts of a line: Serilog's templates, and journald's arrays of bytes.
+/// Finds the keys whose payload is assembled from other parts of the line: Serilog's templates, and journald's arrays
+/// of bytes.
 static COMPOSING_KEYS: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r#"@mt|MessageTemplate|MESSAGE"\s*:\s*\["#).expect("a constant pattern is valid"));
 
@@ -28,26 +30,28 @@ pub(super) fn is_object(line: &str) -> bool {
     line.starts_with("{\"") && line.ends_with('}') && !line.starts_with(container::DOCKER_START)
 }
 
-/// Whether the line is lone.
+/// Whether the line is a JSON object other than an OTLP batch, or a request in an access log.
 #[inline]
 pub fn is_lone(line: &str) -> bool {
     (is_object(line) && !is_otlp(line.as_bytes())) || is_usual_request(line)
 }
 
-/// False if the payload of each of these lone lines is a part of that line, exactly as it is written.
+/// Whether the payload of any of these lone lines may differ from the text in the line, because of an escape, a colour
+/// code or a template. If not, a line that lacks a searched text cannot match.
 pub fn may_change_text(lines: &str) -> bool {
     let has_either = |one: u8, other: u8| memchr::memchr2(one, other, lines.as_bytes()).is_some();
     has_either(b'\\', 0x1b) || (has_either(b'{', b'}') && COMPOSING_KEYS.is_match(lines))
 }
 
-/// The message of a lone line depends on earlier lines.
+/// The error for a lone line whose message depends on earlier lines.
 #[derive(Debug)]
 pub struct Dependent;
 
-/// Parses the lone lines of one file.
+/// Parses the lone lines of one file. Each line is parsed in two extreme contexts; if both give the same message, so
+/// would the real context.
 pub struct LoneParser {
     parser: Parser,
-    /// The file as it is without earlier lines, and as it is after lines that change as much as possible.
+    /// The context without any earlier line, and the context after lines that change as much as possible.
     extremes: [(Source, Previous); 2],
 }
 
@@ -56,7 +60,8 @@ impl LoneParser {
         let with_plan = |plan: Plan| Source { plan, calendar: None, ..source.clone() };
         let order = Some(Choice { value: Order::Month, is_guess: false });
         let eager = Plan { has_inner_lines: true, order, ..Plan::default() };
-        // After a late line, a time in the hour that repeats is taken for the second one.
+        // After a line with a late time, a time in the hour that repeats when clocks are set back is read as the later
+        // of its two meanings.
         let late = Previous { timestamp: Some(i64::MAX), ..Previous::default() };
         LoneParser { parser, extremes: [(with_plan(Plan::default()), Previous::default()), (with_plan(eager), late)] }
     }
@@ -71,7 +76,8 @@ impl LoneParser {
 }
 
 impl Parser {
-    /// Fails unless the line states its time fully, and leaves no doubt about its level.
+    /// Parses a line in the context `before`. Fails unless the line states its time fully, and leaves no doubt about
+    /// its level.
     fn parse_lone(&mut self, text: &Text, before: &(Source, Previous), now: i64) -> Result<Option<Record>, Dependent> {
         let (ref source, mut previous) = *before;
         let record = match self.parse(text, source, &mut previous, now, None).map_err(|_| Dependent)? {

@@ -81,7 +81,8 @@ pub struct Previous {
     /// Whether any line has had the prefix of `docker compose logs`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_prefixes: bool,
-    /// The clue of the last message if it had one, and how many messages in a row have had that clue, up to a limit.
+    /// The last message's clue for the planner, if it had one, and how many messages in a row have had that clue. See
+    /// `read/clues.rs`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     clue: Option<(u32, u8)>,
 }
@@ -136,14 +137,14 @@ pub(crate) struct Output<'o> {
     previous: &'o mut Previous,
     now: i64,
     each: &'o mut dyn FnMut(Parsed<'_>),
-    /// Set if a message whose clue calls for a survey is to stall.
+    /// The progress of the file's planning. If set, a message stalls when the progress says that it needs a survey.
     progress: Option<&'o Progress>,
-    /// Once this is set, no more messages are passed on.
+    /// The message that has stalled. Once this is set, no more messages are passed on.
     stall: Option<Box<Stall>>,
 }
 
 impl Output<'_> {
-    /// This output for a line that was read at `now`, such that messages may stall.
+    /// Reborrows this output for a line that was read at `now`, and allows messages to stall.
     fn watched<'w>(&'w mut self, progress: &'w Progress, now: i64) -> Output<'w> {
         let Output { parser, previous, each, .. } = self;
         Output { parser, previous, now, each: &mut **each, progress: Some(progress), stall: None }
@@ -155,7 +156,7 @@ impl Output<'_> {
     }
 }
 
-/// A message that has *stalled*: it was not passed on, because a survey may help to read it.
+/// A message that has *stalled*: it was not passed on, because a survey of the following lines may help to read it.
 struct Stall {
     clue: u32,
     /// The offsets at which the message's first line and last line end.
@@ -186,12 +187,12 @@ pub(crate) struct Source {
     pub calendar: Option<Calendar>,
     /// The key of the JSON list whose items are the log's lines.
     pub list: Option<ListKey>,
-    /// Whether each line arrives alone. It is then never a header, a guide to other lines, or a batch of messages.
+    /// Whether each line arrives alone, as from a shipper. Such a line is never read as a table's header or as a batch.
     pub is_single: bool,
 }
 
 impl Source {
-    /// Adds what Docker knows about the log at this path, unless the kubelet has named it.
+    /// Adds the fields of the Docker container whose log is at `path`, unless the log already has Kubernetes' fields.
     pub fn add_docker(&mut self, containers: &mut docker::Containers, path: &Path) {
         if let Some(fields) = containers.fields(path).filter(|_| self.fields.is_empty()) {
             self.service = fields.get(docker::SERVICE).map(str::to_owned);
@@ -276,7 +277,12 @@ impl Context<'_> {
     fn moment(self) -> Moment {
         // A runtime's time is better than one without a zone.
         let better = self.is_in_container.then_some(self.now);
-        Moment { previous: self.before, better, order: self.plan.order.map(|it| it.value), ..Moment::new(self.now) }
+        Moment {
+            previous: self.before,
+            better,
+            order: self.plan.order.map(|order| order.value),
+            ..Moment::new(self.now)
+        }
     }
 }
 

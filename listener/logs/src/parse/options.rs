@@ -79,7 +79,7 @@ impl FromStr for Format {
 
 impl fmt::Display for Format {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Format::ALL.iter().filter(|(_, format)| format == self).try_for_each(|(name, _)| f.write_str(name))
+        Format::ALL.iter().find(|(_, format)| format == self).map_or(Ok(()), |(name, _)| f.write_str(name))
     }
 }
 

@@ -10,6 +10,8 @@ use metlog_model::wire::limits::NAME_BYTES_MAX;
 /// The limit on the total size of a line's records. Each record repeats its resource, so a short line could otherwise
 /// expand without bound.
 const RECORDS_BYTES_MAX: usize = 64 << 20;
+/// The room that a record must leave for the fields that are added later, such as its file's path.
+const SOURCE_FIELDS_BYTES: usize = 64 << 10;
 
 /// Decodes the records of a request. A record without a time gets `now`. Returns `None` unless every record is valid.
 pub fn records(text: &str, now: i64) -> Option<Vec<Record>> {
@@ -29,7 +31,11 @@ pub fn records(text: &str, now: i64) -> Option<Vec<Record>> {
             fields: message.fields.into(),
             ..Record::default()
         };
-        bytes += Some(record.bytes(NAME_BYTES_MAX)).filter(|bytes| *bytes < RECORD_BYTES_MAX - (64 << 10))?;
+        let record_bytes = record.bytes(NAME_BYTES_MAX);
+        if record_bytes >= RECORD_BYTES_MAX - SOURCE_FIELDS_BYTES {
+            return None;
+        }
+        bytes += record_bytes;
         records.push(record);
         (bytes <= RECORDS_BYTES_MAX).then_some(())
     })?;

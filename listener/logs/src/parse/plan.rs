@@ -1,63 +1,64 @@
-//! A log's *plan*: the facts that samples of its lines have shown, but that no single line shows. `survey` makes the
-//! plan, the parser follows it, and it is stored with the position in each of the log's files.
+//! A log's *plan*: how to read the lines that do not explain themselves. `survey` makes the plan from samples of the
+//! log's lines, the parser follows it, and it is stored with the position in each of the log's files.
 //!
 //! For example, `03/04/25` alone is ambiguous. If a sample has `24/04/25 23:59` followed by `25/04/25 00:01`, the
 //! plan records that dates begin with the day.
 //!
 //! A plan only fills gaps. A line in a known layout, or with the usual keys, is read without the plan, so a file may
 //! mix both kinds of line.
+mod progress;
+
+pub use progress::Progress;
+
 use super::head::Places;
 use super::severity::Scale;
 use super::time::{Order, Unordered};
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// The most clues that lead to surveys until a file has grown by [`GROWTH_FACTOR`].
-const CLUES_MAX: usize = 32;
-/// Once a file has grown by this factor, and to at least [`RETRY_BYTES_MIN`], its clues are surveyed again.
-const GROWTH_FACTOR: u64 = 4;
-const RETRY_BYTES_MIN: u64 = 64 << 10;
-/// The most samples that wait for more lines. Each of them is surveyed again whenever the file grows.
-const OPEN_SAMPLES_MAX: usize = 8;
-
-/// The decisions for one log. The default plan has none.
+/// The decisions for one log. The default plan has none, and only decisions that have been made are stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Plan {
+    /// The positions of the time and the level in text lines, as in `web1 cart TIME W slow`.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) places: Places,
-    /// The keys of the time, for structured lines that lack the usual keys. The first key that a line has is used.
+    /// The keys that hold the time, such as `log_timestamp`, for structured lines that lack the usual keys. The first
+    /// of these keys that gives a line a time is used.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) time_keys: Vec<Choice<String>>,
-    /// The keys of the time, for text lines with a `key=TIME` that `places` cannot describe, as in CEF.
+    /// The keys that hold the time in text lines whose `key=TIME` pairs come in any order, such as `rt` in CEF.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) pair_keys: Vec<Choice<String>>,
-    /// The keys of the level, for structured lines that lack the usual keys.
+    /// The keys that hold the level, such as `sev`, for structured lines that lack the usual keys.
     #[serde(skip_serializing_if = "is_default", alias = "severity_key", deserialize_with = "one_or_many")]
     pub(super) severity_keys: Vec<String>,
-    /// The likely key of the text. It is only suggested to the user, because as the payload its value would escape the
-    /// privacy rules that name the key.
+    /// The key that probably holds the text, such as `summary`. The parser does not use this key, which is only
+    /// suggested to the user: as the payload, the value would escape the privacy rules that name the key.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) message_key: Option<String>,
-    /// Whether the text of a structured line is itself a whole log line from another program.
+    /// Whether the text of a structured line is another program's whole line, as in `{"msg":"TIME WARN slow"}`.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) has_inner_lines: bool,
-    /// Whether text lines are a header followed by another program's line in JSON.
+    /// Whether text lines are a header followed by another program's JSON, as in `web1 cart {"level":"warn"}`.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) has_json_after_header: bool,
-    /// Whether messages have a time of day without a date. In other logs, such a text is more likely a duration.
+    /// Whether messages have a time of day without a date. If not, a text such as `00:00:05` is taken for a duration.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) has_clocks: bool,
+    /// Whether a date such as `03/04/25` begins with the month, the day or the year.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) order: Option<Choice<Order>>,
-    /// The last date that was surveyed, while `order` is a guess. The step to the next date may correct the guess.
+    /// The last date of the latest sample, kept while `order` is a guess. If the next sample has the following day, the
+    /// number that has changed shows which one is the day.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) last_date: Option<Unordered>,
+    /// The scale of levels that are numbers. For example, 30 is a warning in Python, but information in pino.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) scale: Option<Choice<Scale>>,
-    /// The first time in the current file, if that begins with a banner of undated lines.
+    /// The first time in the current file, if lines without a time precede it. Those lines are given this time.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) first_time: Option<i64>,
-    /// The checksum of the parser's settings for which the plan was made.
+    /// The checksum of the parser's settings when the plan was made. A plan is dropped if the settings have changed.
     #[serde(skip_serializing_if = "is_default", alias = "settled_with")]
     pub(super) settings: Option<u32>,
     /// The plan and its assumptions, described for the user.
@@ -72,51 +73,6 @@ pub struct Choice<T> {
     pub is_guess: bool,
 }
 
-/// How far the planning of one file has come. By default, only the sample of the file's first lines has begun.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Progress {
-    /// The offsets at which the *open* samples start: those that still lack lines. The oldest comes first.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub(super) open: Vec<u64>,
-    /// How many of the open samples the plan includes, as far as they go.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub(super) included: usize,
-    /// The plan without the open samples, if it includes any.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub(super) base: Option<Box<Plan>>,
-    /// The end of the last line that a survey has seen.
-    #[serde(default)]
-    pub(super) surveyed_until: u64,
-    /// The clues that have led to a survey, and do not lead to another before the offset `retry_at`.
-    #[serde(default, skip_serializing_if = "is_default")]
-    tried: Vec<u32>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    retry_at: u64,
-}
-
-impl Default for Progress {
-    fn default() -> Progress {
-        Progress { open: vec![0], included: 0, base: None, surveyed_until: 0, tried: Vec::new(), retry_at: 0 }
-    }
-}
-
-impl Progress {
-    /// Whether the message that ends at `offset` with this clue calls for a survey.
-    pub(super) fn is_due(&self, clue: u32, offset: u64) -> bool {
-        let is_new = self.tried.len() < CLUES_MAX && !self.tried.contains(&clue);
-        (is_new || offset >= self.retry_at) && self.open.len() < OPEN_SAMPLES_MAX
-    }
-
-    /// Notes that the message that ends at `offset` with this clue has had its survey.
-    pub(super) fn add_tried(&mut self, clue: u32, offset: u64) {
-        if offset >= self.retry_at {
-            self.tried.clear();
-            self.retry_at = offset.saturating_mul(GROWTH_FACTOR).max(RETRY_BYTES_MIN);
-        }
-        self.tried.push(clue);
-    }
-}
-
 impl Plan {
     pub fn is_empty(&self) -> bool {
         is_default(self)
@@ -127,7 +83,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Reads a list of keys, or the single key that plans used to store.
+/// Reads a stored list of keys. Older plans have a single key instead.
 fn one_or_many<'d, D: Deserializer<'d>>(stored: D) -> Result<Vec<String>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]

@@ -1,10 +1,13 @@
-//! Fills a parser's record from text that is not Metlog JSON. Tries the user's pattern, then the current table, then
-//! the allowed formats, and finally keeps the text as it is.
+//! Fills a parser's record from text that is not Metlog JSON. Tries the user's `pattern`, then the current table, then
+//! the allowed `formats`, and finally keeps the text as it is (`plain`).
 mod clues;
+mod formats;
 mod inner;
 mod keyed;
 mod message;
 mod observed;
+mod pattern;
+mod plain;
 mod repeated;
 mod times;
 pub mod unpacked;
@@ -13,13 +16,11 @@ pub use inner::Inner;
 pub use observed::{Keyed, Observed};
 pub use repeated::{LastKeys, LastTime};
 
-use super::access::{self, combined, patterns};
+use super::container;
 use super::head::{Head, Shown, without_colours};
-use super::options::{Format, Multiline};
-use super::table::Table;
+use super::options::Format;
 use super::time::{Moment, Stamp};
-use super::{Context, Parser, Previous, Source, Stated, Text, has_names, short, split_first};
-use super::{columns, container, json, logfmt, severity, syslog, trace};
+use super::{Context, Parser, Previous, Source, Stated, Text, short};
 use clues::Found;
 use inner::Outer;
 use metlog_model::wire::Severity;
@@ -43,26 +44,13 @@ impl Parser {
         if self.is_verbatim() && self.counts.texts <= EXAMINED_LINES && self.suggestion.is_none() {
             self.suggestion = self.suggest(&text.lines, context);
         }
-        self.needs_colours_removed = !self.is_verbatim();
-        // With Compose prefixes, the previous message may be from another container.
-        previous.severity.take_if(|_| text.prefix.is_some());
-        let record = &mut self.record;
-        short(&self.r#type).clone_into(&mut record.r#type);
-        short(self.logger.as_deref().or(container).unwrap_or(&source.name)).clone_into(&mut record.logger);
-        // An empty host name stands for `None` while the line is read, so that its buffer is reused.
-        if let Some(hostname) = &mut record.hostname {
-            hostname.clear();
+        if text.prefix.is_some() {
+            // With Compose prefixes, the previous message may be from another container.
+            previous.severity = None;
         }
-        self.number = None;
-        self.clock = None;
-        self.is_keyed = false;
-        self.is_severity_inferred = false;
-        if let Some(observed) = &mut self.observed {
-            observed.push(Observed::default());
-        }
-        record.pid = None;
-        record.env_version = None;
-        record.tokens.clear();
+        self.begin_record(container.unwrap_or(&source.name));
+
+        // `stated` is the time and severity of a line in some format, and `None` for plain text.
         let format = if is_in_container { Format::Auto } else { self.format };
         let table = source.table.as_ref().filter(|_| self.reads_tables());
         let invalid_times = self.counts.without_time;
@@ -80,7 +68,9 @@ impl Parser {
             text.head
         };
         let (time, severity) = stated.unwrap_or_else(|| self.read_plain(text, head, previous, context));
-        // A line of pairs may have its time inside a value, as auditd's lines do.
+
+        // A line that has no time yet may have one at a planned place, in a `key=TIME` pair, or as a time of day.
+        // Even a line of logfmt may have its time at a place: auditd writes the time inside a value.
         let placed = head.filter(|head| head.is_placed() && stated.is_some());
         let time = time.or_else(|| self.time_in_head(placed?, &text.lines, context));
         let may_have_pairs = time.is_none()
@@ -94,6 +84,8 @@ impl Parser {
             self.counts.without_time = invalid_times;
             time = Some(stamp);
         }
+
+        // Whether the time and severity are the line's own. Plain text without a head only inherits them.
         let is_own = stated.is_some() || head.is_some() || paired.is_some() || plan.has_json_after_header;
         self.record.hostname.take_if(|name| name.is_empty());
         self.count_guesses(time, context);
@@ -111,6 +103,7 @@ impl Parser {
                 pairs: observed.pairs.take(),
             };
         }
+
         let timestamp = time.map(|time| time.micros);
         if stated.is_some() {
             *previous = Previous { timestamp, severity, in_stack_trace: false, ..*previous };
@@ -129,11 +122,36 @@ impl Parser {
                 self.record.payload = payload;
             }
         }
+
         let has_level = severity.is_some() && !self.is_severity_inferred;
         let is_counted = self.counts.without_severity > unknown_severities;
         self.more.with_level += u64::from(has_level);
         self.more.without_level += u64::from(severity.is_none() && !is_counted && !text.lines.is_empty());
         Found { head, time, lacks_time: time.is_none() && !is_dated, lacks_level: !has_level }
+    }
+
+    /// Resets the record, and what the parser knows about the last message. `source_name` is the default logger.
+    #[inline]
+    fn begin_record(&mut self, source_name: &str) {
+        let record = &mut self.record;
+        short(&self.r#type).clone_into(&mut record.r#type);
+        short(self.logger.as_deref().unwrap_or(source_name)).clone_into(&mut record.logger);
+        // An empty host name stands for `None` while the line is read, so that its buffer is reused.
+        if let Some(hostname) = &mut record.hostname {
+            hostname.clear();
+        }
+        record.pid = None;
+        record.env_version = None;
+        record.tokens.clear();
+
+        self.needs_colours_removed = !self.is_verbatim();
+        self.number = None;
+        self.clock = None;
+        self.is_keyed = false;
+        self.is_severity_inferred = false;
+        if let Some(observed) = &mut self.observed {
+            observed.push(Observed::default());
+        }
     }
 
     /// Counts the line if its order of date or its scale of levels had to be guessed.
@@ -192,268 +210,5 @@ impl Parser {
         let found = self.read_as(Format::Auto, line, context, &mut Shown::Nothing);
         self.reset_to(tally);
         found.map(|(format, _)| format)
-    }
-
-    /// Reads lines that the user's pattern matches. The groups are added to the fields of a JSON object or a row, and
-    /// take precedence over them.
-    fn read_pattern(
-        &mut self,
-        format: Format,
-        lines: &str,
-        table: Option<&Table>,
-        container: Option<&str>,
-        context: Context<'_>,
-    ) -> Option<Stated> {
-        let pattern = self.pattern.take()?;
-        let stated = self.read_groups(&pattern, format, lines, table, container, context);
-        self.pattern = Some(pattern);
-        stated
-    }
-
-    fn read_groups(
-        &mut self,
-        pattern: &regex::Regex,
-        format: Format,
-        lines: &str,
-        table: Option<&Table>,
-        container: Option<&str>,
-        context: Context<'_>,
-    ) -> Option<Stated> {
-        // The further lines of a row are inside its cells, so they are not split off as a continuation.
-        let (first, rest) = if table.is_some() { (lines, "") } else { split_first(lines) };
-        // A pattern may be written for the first line, or for all of them.
-        let whole = || pattern.captures(lines).filter(|all| all.get(0).is_some_and(|all| all.end() == lines.len()));
-        let whole = if rest.is_empty() { None } else { whole() };
-        let (groups, line, rest) = match whole {
-            Some(groups) => (groups, lines, ""),
-            None => (pattern.captures(first)?, first, rest),
-        };
-        let counts = self.counts;
-        let from_row = table.and_then(|table| self.read_row(table, lines, context));
-        // The groups are captured from the raw line, which still has its colour codes.
-        self.needs_colours_removed = true;
-        let takes_json = format.allows(Format::Json) && has_names(pattern);
-        let structured = from_row.or_else(|| if takes_json { self.read_json(lines, context) } else { None });
-        if structured.is_some() {
-            self.assign_to(container);
-        } else {
-            self.record.fields.clear();
-            self.format_name = "--line-regex";
-        }
-        let record = &mut self.record;
-        let (mut time, mut severity) = structured.unwrap_or_default();
-        let payload = groups.name("payload").map(|found| found.as_str());
-        if let Some(payload) = payload.or(structured.is_none().then_some(line)) {
-            if from_row.is_some() {
-                json::write_object(&record.fields, &mut self.scratch);
-            }
-            let is_whole_row = from_row.is_some() && record.payload == self.scratch;
-            if structured.is_some() && !is_whole_row && record.payload != lines && record.payload != payload {
-                record.fields.push("message", &record.payload);
-            }
-            payload.clone_into(&mut record.payload);
-            record.payload.push_str(rest);
-        }
-        for name in pattern.capture_names().flatten() {
-            let Some(value) = groups.name(name).map(|found| found.as_str()) else { continue };
-            match name {
-                "payload" => (),
-                "time" => {
-                    let moment = Moment { better: None, ..context.moment() };
-                    let by_layout = || {
-                        let order = Head::from_layouts(lines, &self.times)?.usual_order();
-                        self.times.stamp(value, Moment { order, ..moment })
-                    };
-                    time = self.times.stamp(value, moment).or_else(by_layout).or(time);
-                    self.counts.without_time = counts.without_time + u64::from(time.is_none());
-                    self.clock = if time.is_none() { self.times.clock(value) } else { None };
-                }
-                "severity" => {
-                    let scaled = || self.keys.severity_scale?.read(value.trim().parse().ok()?);
-                    severity = scaled().or_else(|| severity::read(value)).map(Severity::number).or(severity);
-                    self.counts.without_severity = counts.without_severity + u64::from(severity.is_none());
-                }
-                "type" => short(value).clone_into(&mut record.r#type),
-                "logger" => short(value).clone_into(&mut record.logger),
-                "hostname" => record.hostname = Some(short(value).to_owned()).filter(|name| !name.is_empty()),
-                "pid" => record.pid = value.trim().parse().ok(),
-                field if record.fields.get(field) == Some(value) => (),
-                field => record.fields.push_preferred(field, value),
-            }
-        }
-        if payload.is_some() && severity.is_none() && format != Format::Lines {
-            severity = self.unpack(Outer::Dated, context).1;
-        }
-        Some((time, severity))
-    }
-
-    fn read_row(&mut self, table: &Table, lines: &str, context: Context<'_>) -> Option<Stated> {
-        if table.read(lines, &mut self.record.fields).is_none() {
-            self.more.misfits += 1;
-            return None;
-        }
-        self.format_name = table.format();
-        self.record.fields.remove_colours();
-        self.needs_colours_removed = false;
-        let found = self.extract(Some(table), "", context);
-        let record = &mut self.record;
-        let request = if table.is_w3c { access::complete_w3c(&mut record.fields, &mut self.scratch) } else { None };
-        match request {
-            _ if found.has_message => (),
-            Some(request) => request.clone_into(&mut record.payload),
-            // Use JSON as the payload: unlike the line, it is the same for any separator, and privacy rules for fields
-            // apply to it.
-            None => json::write_object(&record.fields, &mut record.payload),
-        }
-        Some((found.time, found.severity))
-    }
-
-    fn read_json(&mut self, lines: &str, context: Context<'_>) -> Option<Stated> {
-        if !lines.trim_ascii_start().starts_with('{') {
-            return None;
-        }
-        // The object may span all the lines, or only the first.
-        let mut as_json = |text: &str| json::flatten(text, &mut self.scratch, &mut self.record.fields);
-        let rest = as_json(lines).map(|()| "").or_else(|| {
-            let (first, rest) = split_first(lines);
-            as_json(first).map(|()| rest)
-        })?;
-        let found = self.extract(None, rest, context);
-        if !found.has_message {
-            lines.clone_into(&mut self.record.payload);
-        }
-        self.format_name = "json";
-        self.needs_colours_removed = false;
-        Some((found.time, found.severity))
-    }
-
-    /// Tries each format that `format` allows. Returns the format that matched, with the line's time and severity.
-    fn read_as(
-        &mut self,
-        format: Format,
-        lines: &str,
-        context: Context<'_>,
-        shown: &mut Shown,
-    ) -> Option<(Format, Stated)> {
-        if format.allows(Format::Json)
-            && let Some(stated) = self.read_json(lines, context)
-        {
-            return Some((Format::Json, stated));
-        }
-        let Parser { record, scratch, times, counts, keys, groups, format_name, last_time, .. } = self;
-        let read_time = |text: &str| times.stamp(text, context.moment());
-        let (first, rest) = split_first(lines);
-        record.fields.clear();
-        if format.allows(Format::Combined)
-            && !context.has_layout
-            && let Some(time) = combined::read(first, scratch, record)
-        {
-            let time = last_time.read(time, times, context.moment());
-            counts.without_time += u64::from(time.is_none());
-            record.payload.push_str(rest);
-            *format_name = "combined";
-            return Some((Format::Combined, (time, None)));
-        }
-        record.fields.clear();
-        if format.allows(Format::Syslog)
-            && let Some(((time, priority), layout)) =
-                syslog::read(first, format == Format::Syslog, context, times, record)
-        {
-            *shown = layout;
-            // HAProxy usually logs through syslog.
-            patterns::read(&record.payload, groups, &mut record.fields);
-            record.payload.push_str(rest);
-            *format_name = "syslog";
-            let needs_time = time.is_none() && !context.is_dated;
-            let (inner_time, inner) = self.unpack(if needs_time { Outer::Undated } else { Outer::Dated }, context);
-            let time = time.or(inner_time.filter(|_| needs_time));
-            // Programs that forward output to syslog give every line one of these priorities, so the inner level wins.
-            let is_default = |it: &u8| [Severity::NOTICE, Severity::INFORMATIONAL].map(Severity::number).contains(it);
-            return Some((Format::Syslog, (time, priority.filter(|it| !is_default(it)).or(inner).or(priority))));
-        }
-        if format.allows(Format::Combined)
-            && let Some(matched) = patterns::read(&without_colours(lines), groups, &mut record.fields)
-        {
-            let read_stated = |time: &str| times.stamp(time, Moment { is_utc: matched.is_utc, ..context.moment() });
-            let stated = matched.time.and_then(read_stated);
-            let time = stated.filter(|time| !time.is_local).or_else(|| read_time(matched.epoch?)).or(stated);
-            counts.without_time += u64::from(matched.time.is_some() && time.is_none());
-            lines.clone_into(&mut record.payload);
-            *format_name = matched.name;
-            return Some((Format::Combined, (time, None)));
-        }
-        if !format.allows(Format::Logfmt) {
-            return None;
-        }
-        // structlog writes a true value as a bare key.
-        let allows_flags = format == Format::Logfmt || first.starts_with("event=") || first.contains(" event=");
-        logfmt::read(first, allows_flags, scratch, &mut record.fields)?;
-        let has_named_key = keys.named().any(|(key, _)| record.fields.get(key).is_some());
-        if format != Format::Logfmt && !has_named_key && !columns::has_any(&record.fields) {
-            return None;
-        }
-        // Never use the line as the payload, even without a message key: privacy rules for fields would not cover it.
-        record.payload.clear();
-        *format_name = "logfmt";
-        record.fields.remove_colours();
-        self.needs_colours_removed = false;
-        let found = self.extract(None, &without_colours(rest), context);
-        Some((Format::Logfmt, (found.time, found.severity)))
-    }
-
-    /// Keeps the lines whole as the payload. The time and severity come from the head, or from the previous message.
-    fn read_plain(&mut self, text: &Text, head: Option<Head>, previous: &mut Previous, context: Context<'_>) -> Stated {
-        self.format_name = "text";
-        self.record.fields.clear();
-        self.record.payload.clone_from(&text.lines);
-        let first = text.first_line();
-        let has_pattern = self.pattern.is_some();
-        self.counts.unmatched += u64::from(has_pattern);
-        if self.format == Format::Lines && !has_pattern {
-            return (None, None);
-        }
-        let has_more_lines = text.lines.contains('\n');
-        // A layout may span two lines.
-        let is_open = has_more_lines && head.is_some_and(|head| head.severity.is_none());
-        let head = if is_open { Head::with_places(&text.lines, &self.times, &context.plan.places) } else { head };
-        let head = head.filter(|_| self.format != Format::Lines);
-        let after_time = head.and_then(|head| head.after_leading_time(&text.lines));
-        let json = if context.plan.has_json_after_header { json::start_in(first) } else { None };
-        let json = json.filter(|at| Some(*at) != after_time).map(|at| self.unpack(Outer::Header(at), context));
-        let (inner_time, inner_severity) = json.unwrap_or_default();
-        let is_message = head.is_some() || json.is_some();
-        self.is_severity_inferred = !is_message;
-        let severity = head.and_then(|head| previous.shown.severity(&head));
-        previous.in_stack_trace = !is_message && (previous.in_stack_trace || trace::is_part(first));
-        let is_expected = context.is_in_container || matches!(self.format, Format::Auto | Format::Lines);
-        self.counts.unparsed += u64::from(!is_expected && !previous.in_stack_trace && !first.is_empty());
-        let time = head.and_then(|head| self.time_in_head(head, &text.lines, context));
-        let time = time.or(inner_time.filter(|_| !context.is_in_container));
-        let inherited = previous.timestamp.map(Stamp::new);
-        let inherited = inherited.filter(|_| !is_message && !context.is_in_container);
-        if is_message {
-            previous.timestamp = time.map(|time| time.micros);
-            // Go's `log` and many scripts write no level, even for a panic.
-            let implied = || trace::has_stack_trace(split_first(&text.lines).1).then_some(Severity::ERROR);
-            // `kubectl logs --timestamps` puts its time before a program's whole line.
-            let is_structured =
-                |at: &usize| ["{", "level=", "time=", "ts="].iter().any(|it| text.lines[*at..].starts_with(it));
-            let rest = after_time.filter(|at| json.is_none() && (severity.is_none() || is_structured(at)));
-            let inner = rest.and_then(|at| self.unpack(Outer::Text(at), context).1);
-            let stated = inner.or(severity.map(Severity::number)).or(inner_severity);
-            let stated = stated.or_else(|| severity::from_cisco_tag(first).map(Severity::number));
-            previous.severity = stated.or_else(|| implied().map(Severity::number));
-            self.is_severity_inferred = stated.is_none();
-        } else if self.format != Format::Lines && trace::is_failure(first, split_first(&text.lines).1) {
-            previous.severity = Some(previous.severity.unwrap_or(u8::MAX).min(Severity::ERROR.number()));
-            previous.in_stack_trace = true;
-        } else if !has_pattern && !previous.in_stack_trace {
-            previous.severity = None;
-            return (inherited.filter(|_| first.is_empty()), None);
-        }
-        let stated = (time.or(inherited), previous.severity.filter(|_| is_message || previous.in_stack_trace));
-        // If lines are joined, the stack trace has ended with this record.
-        previous.in_stack_trace &= matches!(self.multiline, Multiline::Off);
-        stated
     }
 }

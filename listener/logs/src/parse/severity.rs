@@ -43,9 +43,11 @@ pub fn read(text: &str) -> Option<Severity> {
 
 fn from_name(text: &str) -> Option<Severity> {
     // Go's slog writes a level between two names as `INFO+2`.
-    let name = text.split_once(['+', '-']).filter(|(_, more)| more.parse::<u8>().is_ok()).map_or(text, |it| it.0);
+    let with_offset = text.split_once(['+', '-']).filter(|(_, offset)| offset.parse::<u8>().is_ok());
+    let name = with_offset.map_or(text, |(name, _)| name);
     Severity::find(name).or_else(|| {
-        NAMES.iter().find(|(_, names)| names.iter().any(|known| known.eq_ignore_ascii_case(name))).map(|row| row.0)
+        let row = NAMES.iter().find(|(_, names)| names.iter().any(|known| known.eq_ignore_ascii_case(name)));
+        row.map(|(severity, _)| *severity)
     })
 }
 
@@ -189,6 +191,7 @@ impl Scale {
         })
     }
 
+    /// The severity that a number has on this scale, or `None` if the number is outside the scale.
     pub(super) fn read(self, number: i32) -> Option<Severity> {
         const RISING: [Severity; 5] =
             [Severity::DEBUG, Severity::INFORMATIONAL, Severity::WARNING, Severity::ERROR, Severity::CRITICAL];

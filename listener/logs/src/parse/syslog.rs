@@ -1,4 +1,9 @@
 //! Reads the lines of a syslog daemon's file, and distinguishes them from lines where ordinary words follow a time.
+//!
+//! ```text
+//! Mar  4 05:06:07 web1 sshd[7]: accepted      syslog: a host, a program and its process ID
+//! 2025-03-04 05:06:07 cache miss: user 7      the same shape, but only words
+//! ```
 use super::head::Shown;
 use super::time::{self, Stamp, TimeReader};
 use super::{Context, Stated, severity, short};
@@ -37,7 +42,7 @@ pub fn read(
     let has_year = |word: &str| word.bytes().take_while(u8::is_ascii_digit).count() == 4;
     let lacks_year = !found.timestamp.split(' ').any(has_year);
     let time = time.map(|time| Stamp { is_local: time.is_local, lacks_year, ..Stamp::new(time.micros) });
-    Some(((time.filter(|it| time::storable(it.micros).is_some()), severity), shown))
+    Some(((time.filter(|time| time::storable(time.micros).is_some()), severity), shown))
 }
 
 /// Decides whether a line without a priority is syslog, and returns the file's layout if so. The shape alone is not
@@ -65,5 +70,6 @@ fn shown_by(line: &str, found: &Line<'_>, context: Context<'_>) -> Option<Shown>
         Shown::Nothing if has_pid || (is_traditional && has_daemons_time) => host(),
         _ => return None,
     };
+    // In `TIME ERROR cart: failed`, the supposed host is a level.
     (severity::read(found.hostname).is_none() && severity::read(found.application).is_none()).then_some(shown)
 }

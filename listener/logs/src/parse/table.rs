@@ -43,28 +43,35 @@ impl Table {
     /// Parses a line as a header. Returns `None` if the line cannot be one.
     pub fn from_header(line: &str) -> Option<Table> {
         if let Some(names) = after_directive(line).map(str::trim) {
-            let separator = ['\t', ','].into_iter().find(|it| names.contains(*it)).unwrap_or(' ');
+            let separator = ['\t', ','].into_iter().find(|separator| names.contains(*separator)).unwrap_or(' ');
             let names = names.split(separator).map(str::trim).filter(|name| !name.is_empty());
             return Table::new(line, separator, names.map(str::to_owned).take(FIELDS_MAX).collect(), true);
         }
         if has_clock(line) {
             return None;
         }
-        let with = |separator: char| {
-            let cells = Cells::new(line.trim_start_matches('#'), separator).take(FIELDS_MAX);
-            let names = cells.map(|cell| (cell.is_empty() || is_name(&cell)).then(|| cell.into_owned()));
-            Table::new(line, separator, names.collect::<Option<_>>()?, false)
-        };
-        SEPARATORS.into_iter().filter(|it| line.contains(*it)).filter_map(with).max_by_key(Table::width)
+        let separators = SEPARATORS.into_iter().filter(|separator| line.contains(*separator));
+        separators.filter_map(|separator| Table::from_separated(line, separator)).max_by_key(Table::width)
     }
 
+    /// Parses a header with this separator. Returns `None` unless every cell is empty or looks like a name.
+    fn from_separated(line: &str, separator: char) -> Option<Table> {
+        let cells = Cells::new(line.trim_start_matches('#'), separator).take(FIELDS_MAX);
+        let names = cells.map(|cell| (cell.is_empty() || is_name(&cell)).then(|| cell.into_owned()));
+        Table::new(line, separator, names.collect::<Option<_>>()?, false)
+    }
+
+    /// Returns `None` if fewer than two columns have a name.
     fn new(header: &str, separator: char, mut names: Vec<String>, is_w3c: bool) -> Option<Table> {
         if names.last_chunk::<2>().is_some_and(|last| *last == EVENT_VIEWER) {
             names.push("Message".to_owned());
         }
-        let known =
-            |(at, name): (usize, &String)| column_of_name(name).map(|(column, rank)| KnownColumn { at, column, rank });
-        let known = names.iter().enumerate().filter_map(known).collect();
+        let mut known = Vec::new();
+        for (at, name) in names.iter().enumerate() {
+            if let Some((column, rank)) = column_of_name(name) {
+                known.push(KnownColumn { at, column, rank });
+            }
+        }
         let table = Table { header: header.to_owned(), is_w3c, separator, names, known };
         (table.width() >= 2).then_some(table)
     }
@@ -86,7 +93,8 @@ impl Table {
     /// Whether a line below this table's header, parsed as `next`, starts a new table. A row of words such as
     /// `slow,time` can look like a header, so this needs more evidence than [`Table::is_certain`].
     pub fn gives_way_to(&self, next: &Table, keys: &Keys) -> bool {
-        let is_kept = |name: &String| name.is_empty() || next.names.iter().any(|it| it.eq_ignore_ascii_case(name));
+        let is_kept =
+            |name: &String| name.is_empty() || next.names.iter().any(|other| other.eq_ignore_ascii_case(name));
         // A row would have a time in the time column, and not the name of a time.
         let names_time = (0..self.names.len()).any(|at| self.has_time_at(at, keys) && next.has_time_at(at, keys));
         let was_title = !self.is_certain(keys) && (next.width() > self.width() || next.main_columns() >= 2);
@@ -102,9 +110,10 @@ impl Table {
 
     /// How many of the time, the severity and the text the table has columns for.
     fn main_columns(&self) -> usize {
-        [Column::Time, Column::Severity, Column::Message].into_iter().filter(|it| self.has(*it)).count()
+        [Column::Time, Column::Severity, Column::Message].into_iter().filter(|column| self.has(*column)).count()
     }
 
+    /// Whether the column with the index `at` holds the time.
     fn has_time_at(&self, at: usize, keys: &Keys) -> bool {
         let column = |name: &String| keys.column_of(name).or_else(|| Some(self.column_of(name)?.0));
         self.names.get(at).and_then(column) == Some(Column::Time)
@@ -138,7 +147,7 @@ impl Table {
         }
         let line = if is_open { Cow::Owned(format!("\"{line}")) } else { Cow::Borrowed(line) };
         let mut cells = Cells::new(&line, self.separator);
-        cells.by_ref().for_each(drop);
+        while cells.next().is_some() {}
         cells.is_open
     }
 
@@ -238,6 +247,7 @@ impl<'t> Cells<'t> {
         Cells { rest: Some(text), separator, is_open: false }
     }
 
+    /// Reads the next cell if all of it is in quotes.
     fn quoted(&mut self, text: &'t str) -> Option<Cow<'t, str>> {
         let separator = self.separator;
         let is_padding = |c: char| c != separator && matches!(c, ' ' | '\t');

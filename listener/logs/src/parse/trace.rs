@@ -122,44 +122,50 @@ impl Trace {
     /// line.
     pub fn after(self, first: Opening<'_>, next: Opening<'_>, guess: Guess) -> Option<Trace> {
         let line = next.line.trim_ascii_end();
-        let to = |state| Some(Trace { state, follows_blank: false, is_continued: true, ..self });
+        let join_in = |state| Some(Trace { state, follows_blank: false, is_continued: true, ..self });
+        // Some lines are joined, or not, whatever their text is.
         match self.state {
-            State::RustPanic => return to(State::Frames),
-            State::NodeSource => return to(State::Thrown),
+            State::RustPanic => return join_in(State::Frames),
+            State::NodeSource => return join_in(State::Thrown),
             _ if line.is_empty() => return Some(Trace { follows_blank: true, ..self }),
-            _ if is_indented(line) => return to(self.after_indented(first, next)?),
+            _ if is_indented(line) => return join_in(self.after_indented(first, next)?),
             // Elasticsearch writes each frame of a stack trace on its own line within the JSON.
-            _ if first.line.starts_with("{\"") && line.starts_with('"') => return to(self.state),
+            _ if first.line.starts_with("{\"") && line.starts_with('"') => return join_in(self.state),
             _ => (),
         }
+
+        // A line with a head of its own usually starts a new record.
         if let Some(head) = next.head {
             let continues = first.head.is_some_and(|own| head.continues(line, own, first.line, self.is_continued));
             return if continues {
-                to(self.state)
+                join_in(self.state)
             } else if self.takes_bare(first, next) {
                 self.guessed(first)
             } else {
                 None
             };
         }
+
+        // Then come the known parts of stack traces.
         let name = first_word(line);
         let is_raised = is_dotted_name(name) && (name.len() == line.len() || line[name.len()..].starts_with(": "));
         let is_in_trace = self.state != State::None;
         match self.state {
             _ if is_structured(line, self.state) || crash(line).is_some() => return None,
-            State::Python if is_raised => return to(State::Raised),
-            State::Go if is_call(line) || GO.iter().any(|start| line.starts_with(start)) => return to(State::Go),
-            _ if matches!(line, "}" | "]") || (is_in_trace && untagged(line).is_empty()) => return to(self.state),
+            State::Python if is_raised => return join_in(State::Raised),
+            State::Go if is_call(line) || GO.iter().any(|start| line.starts_with(start)) => return join_in(State::Go),
+            _ if matches!(line, "}" | "]") || (is_in_trace && untagged(line).is_empty()) => return join_in(self.state),
             _ => (),
         }
         if let Some(state) = start(line) {
-            return to(state);
+            return join_in(state);
         }
         if is_script_error(line) {
             // An error that follows no warning or exception is a message of its own.
             let belongs = first.is_at_least(Severity::WARNING) || self.state == State::Thrown;
-            return if belongs { to(State::Thrown) } else { None };
+            return if belongs { join_in(State::Thrown) } else { None };
         }
+
         // If messages start with a head, a line without one can be joined: more of an exception's text, or a Go
         // function.
         let is_function = !line.contains(char::is_whitespace)
@@ -168,8 +174,10 @@ impl Trace {
         let is_joined = first.continuation() == Continuation::Certain && guess != Guess::Never;
         if first.head.is_some() && (is_in_trace || is_function || is_joined) {
             let is_dated = line.trim_start_matches('[').starts_with(|c: char| c.is_ascii_digit()) && has_clock(line);
-            return if is_dated { None } else { to(self.state) };
+            return if is_dated { None } else { join_in(self.state) };
         }
+
+        // Any other line can only be joined on a guess.
         let is_text = match guess {
             _ if matches!(self.state, State::Thrown | State::Named) => true,
             _ if !first.has_time() || first.continuation() == Continuation::Never => false,
@@ -272,6 +280,7 @@ pub fn is_uncaught(lines: &str) -> bool {
             .any(|frame| ["in <module>", "in _run_module_as_main"].iter().any(|end| frame.trim_end().ends_with(end)))
 }
 
+/// The state after a record's first line, if that line has no head.
 fn first_state(line: &str) -> State {
     crash(line).or_else(|| start(line)).or_else(|| is_script_error(line).then_some(State::Named)).unwrap_or_default()
 }
@@ -317,7 +326,7 @@ fn is_structured(line: &str, state: State) -> bool {
         [b'{', b'a'..=b'z', ..] => false,
         // An exception may quote the body of a response.
         [b'{', .., b'}'] => {
-            state != State::Thrown || ["\"msg\"", "\"level\"", "\"@t"].iter().any(|it| line.contains(it))
+            state != State::Thrown || ["\"msg\"", "\"level\"", "\"@t"].iter().any(|key| line.contains(key))
         }
         [b'<', b'0'..=b'9', ..] => true,
         _ => {
@@ -374,6 +383,7 @@ fn is_indented(line: &str) -> bool {
     line.starts_with([' ', '\t'])
 }
 
+/// The text before the first colon or space.
 fn first_word(line: &str) -> &str {
     &line[..memchr::memchr2(b':', b' ', line.as_bytes()).unwrap_or(line.len())]
 }

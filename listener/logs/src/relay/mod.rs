@@ -35,6 +35,7 @@ pub struct Relay {
     /// The parser of lines. Like `documents`, it is created when it is first needed.
     lines: Option<Single>,
     documents: Option<Single>,
+    /// The message that is returned, and the shipper's object in which that message's line was wrapped.
     record: Record,
     wrapper: Record,
     /// A cache of the `_index` field that was last added to a document.
@@ -51,11 +52,16 @@ impl Default for Relay {
 impl Relay {
     fn new(format: Format, logger: Option<String>) -> Relay {
         let options = Options { format, r#type: "line".to_owned(), logger, ..Options::default() };
-        let lines = Default::default();
-        let documents = Default::default();
-        let record = Default::default();
-        let wrapper = Default::default();
-        Relay { options, keys: Keys::default(), lines, documents, record, wrapper, index: Arc::default(), truncated: 0 }
+        Relay {
+            options,
+            keys: Keys::default(),
+            lines: None,
+            documents: None,
+            record: Record::default(),
+            wrapper: Record::default(),
+            index: Arc::default(),
+            truncated: 0,
+        }
     }
 
     /// Creates a relay for [`Relay::inside`]. Setting a logger makes the parser keep a line's logger keys as fields.
@@ -111,6 +117,7 @@ impl Relay {
         let text = Some(text.trim_ascii()).filter(|text| text.starts_with('{'))?;
         let json = || Single::new(Options { format: Format::Json, ..self.options.clone() }, self.keys.clone());
         let mut read = self.documents.get_or_insert_with(json).read(text, now, false, &mut self.record);
+        // The parser has kept the text whole and found no fields, so the text is an empty object or no JSON at all.
         if read.is_whole && self.record.fields.is_empty() {
             serde_json::from_str::<IgnoredAny>(text).ok()?;
         }
@@ -196,8 +203,8 @@ impl Relay {
         let is_text = |at: usize| text[at + key.len()..].trim_ascii_start().starts_with('"');
         // Fluent Bit's wrapper has only the key `log`. If `log` is still a field, another key was the message.
         let has_log = || fields.get("log").is_none() && memchr::memmem::find_iter(text.as_bytes(), key).any(is_text);
-        let is_open = text.starts_with('{') && !(read.has_severity || read.is_whole || read.is_metlog);
-        is_open && (fields.iter().any(|(key, _)| SHIPPERS_KEYS.contains(&key)) || has_log())
+        let may_be_wrapper = text.starts_with('{') && !(read.has_severity || read.is_whole || read.is_metlog);
+        may_be_wrapper && (fields.iter().any(|(key, _)| SHIPPERS_KEYS.contains(&key)) || has_log())
     }
 
     /// Parses the line inside a wrapper, and adds the wrapper's fields and columns to the result.

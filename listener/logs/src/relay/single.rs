@@ -18,6 +18,7 @@ pub struct Read {
     pub is_local: bool,
 }
 
+/// A parser and a joiner that keep no state between lines.
 #[derive(Debug)]
 pub struct Single {
     parser: Parser,

@@ -1,4 +1,4 @@
-//! Tests that a line gives the message of a file however it is wrapped, and what its shipper adds.
+//! Tests that a shipped line gives the same message as in a file, however it is wrapped, and what its labels add.
 use super::*;
 use crate::lines::Encoding;
 use crate::parse::Parser;

@@ -130,6 +130,7 @@ impl Shipper {
         self.window.sequence
     }
 
+    /// Reads lines into the window until the window is full, or all lines of the last scan have been read.
     fn gather(&mut self, now: i64) {
         let window = &mut self.window;
         let mut bytes = 0;
@@ -146,7 +147,8 @@ impl Shipper {
             }
         }
         window.batches.extend(self.packer.close());
-        // Add an empty numbered batch, whose delivery at least shows that the server is up for the unnumbered ones.
+        // Add an empty numbered batch. Its confirmation shows at least that the server was up when the counters and
+        // timers were sent.
         if window.batches.is_empty() && !window.unnumbered.is_empty() {
             window.batches.push(Batch::new());
         }

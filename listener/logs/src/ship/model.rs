@@ -52,15 +52,22 @@ impl Model {
         fs::create_dir(harness.path("links")).unwrap();
         std::os::unix::fs::symlink("../app.log", harness.path("links/web.log")).unwrap();
         harness.ship();
-        let unfinished = Default::default();
-        let rotations = Default::default();
-        let written = Default::default();
-        let mut model =
-            Model { random, harness, style, has_header, writer, unfinished, rotations, rotated: 0, written };
+        let mut model = Model {
+            random,
+            harness,
+            style,
+            has_header,
+            writer,
+            unfinished: String::new(),
+            rotations: Vec::new(),
+            rotated: 0,
+            written: Vec::new(),
+        };
         model.write_header();
         model
     }
 
+    /// Performs one random action.
     fn step(&mut self) {
         match self.random.random_range(0..100) {
             0..30 => self.write(),
@@ -123,6 +130,7 @@ impl Model {
         self.harness.paths = names.into_iter().map(|name| self.harness.path(name)).collect();
     }
 
+    /// The name of the rotation with this number, where 1 is the newest.
     fn name(&self, number: usize) -> String {
         match self.style {
             Style::NumberedInside => format!("app.{number}.log"),
@@ -134,7 +142,8 @@ impl Model {
     fn rotate(&mut self) {
         self.write();
         self.rotated += 1;
-        for at in (0..self.rotations.len()).filter(|_| self.style != Style::Dated).collect::<Vec<_>>() {
+        let renumbered = if self.style == Style::Dated { 0 } else { self.rotations.len() };
+        for at in 0..renumbered {
             let extension = if self.rotations[at].ends_with(".gz") { ".gz" } else { "" };
             let name = self.name(self.rotations.len() - at + 1) + extension;
             self.harness.rename(&self.rotations[at], &name);
@@ -169,6 +178,7 @@ impl Model {
         self.write_header();
     }
 
+    /// Compresses the oldest plain rotation in two steps, so that the shipper may see an incomplete file.
     fn compress(&mut self) {
         let Some(at) = self.rotations.iter().position(|name| !name.ends_with(".gz")) else { return };
         let plain = self.harness.path(&self.rotations[at]);

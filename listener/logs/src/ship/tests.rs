@@ -24,10 +24,16 @@ impl Harness {
         let directory = tempfile::tempdir().unwrap();
         let paths = vec![directory.path().join("app.log")];
         let now = Now { wall: 1, monotonic: Instant::now() };
-        let format = Default::default();
-        let received = Default::default();
-        let notices = Default::default();
-        Harness { directory, paths, follow, format, shipper: None, received, notices, now }
+        Harness {
+            directory,
+            paths,
+            follow,
+            format: Format::default(),
+            shipper: None,
+            received: BTreeMap::new(),
+            notices: Vec::new(),
+            now,
+        }
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -73,7 +79,7 @@ impl Harness {
         window.is_some()
     }
 
-    /// Ships everything; unless it follows, the shipper then exits. Returns all lines so far.
+    /// Ships everything, and returns all lines that the server has. Unless `follow` is set, the shipper then exits.
     pub fn ship(&mut self) -> Vec<String> {
         // A record that may be continued waits for a second.
         for _ in 0..if self.format == Format::Lines { 1 } else { 8 } {
@@ -196,7 +202,8 @@ fn resumes_utf16_at_the_right_byte() {
     assert_eq!(harness.ship(), ["one", "Ċ two"]);
 }
 
-/// The release wrote the fixture: it had shipped 10 lines, and was killed with 90 more unconfirmed.
+/// A release with version 1 of the state file wrote the fixture. That release had shipped 10 lines, and was killed with
+/// 90 more unconfirmed.
 #[test]
 fn resumes_from_a_state_file_of_version_1() {
     let line = |n: u32| format!("line {n} of a log that a release shipped");

@@ -68,11 +68,13 @@ struct Action<'b> {
 }
 
 impl<'b> Action<'b> {
+    /// Parses an action line. `index` is the default index. Returns `None` if the line is no valid action.
     fn read(line: &'b str, index: &str) -> Option<Action<'b>> {
         let mut jiter = Jiter::new(line.as_bytes());
         let name = jiter.next_object().ok()??;
         let name = ACTIONS.into_iter().find(|known| *known == name)?;
         let mut action = Action { line, name, index: index.to_owned(), ..Action::default() };
+        // The parser lends each key only until its next call, so the key is classified at once.
         let kind_of = |key: &str| (key == "_index", key == "_id");
         let mut next = jiter.next_object().ok()?.map(kind_of);
         while let Some((is_index, is_id)) = next {
@@ -127,10 +129,12 @@ struct Results {
     items: String,
     has_success: bool,
     has_error: bool,
+    /// Whether a brief response has reached its size limit.
     is_cut: bool,
 }
 
 impl Results {
+    /// Adds the result of one action to the response.
     fn push(&mut self, action: &Action<'_>, index: &Index, error: Option<ItemError>) {
         let is_first_success = error.is_none() && !self.has_success;
         self.has_success |= error.is_none();
@@ -202,6 +206,7 @@ pub fn read_document(body: &[u8], index: &str, id: &str, batch: &mut Batch<'_>) 
     })
 }
 
+/// Adds a document to the batch, or counts it as rejected and returns the reason.
 fn add(document: &str, index: &Index, batch: &mut Batch<'_>) -> Result<Option<ItemError>, Error> {
     let error = match &index.logger {
         None => BAD_INDEX,

@@ -32,18 +32,22 @@ pub fn logger_of(index: &str) -> String {
 
 /// Finds a date in this layout. Returns the text before the date, and the text after the date and any rollover number.
 fn around_date<'i>(index: &'i str, layout: &str) -> Option<(&'i str, &'i str)> {
-    let is_day = layout.contains('D');
-    index.match_indices(|c: char| c.is_ascii_digit()).find_map(|(at, _)| {
-        let (before, rest) = index.split_at(at);
-        let (date, after) = rest.split_at_checked(layout.len())?;
-        let starts = before.is_empty() || before.ends_with(SEPARATORS);
-        let is_attached = is_day && before.ends_with(char::is_alphabetic);
-        let ends = after.is_empty() || after.starts_with(SEPARATORS);
-        let generation = after.strip_prefix('-').filter(|rest| is_number(rest));
-        let is_last = after.is_empty() || generation.is_some_and(|it| is_day || it.len() == GENERATION_DIGITS);
-        let is_found = (starts || is_attached) && ends && (is_day || is_last) && is_date(date, layout);
-        is_found.then(|| (before.trim_end_matches(SEPARATORS), if is_last { "" } else { after }))
-    })
+    index.match_indices(|c: char| c.is_ascii_digit()).find_map(|(at, _)| around_date_at(index, at, layout))
+}
+
+/// Like [`around_date`], for a date that starts at the offset `at`.
+fn around_date_at<'i>(index: &'i str, at: usize, layout: &str) -> Option<(&'i str, &'i str)> {
+    let has_day = layout.contains('D');
+    let (before, rest) = index.split_at(at);
+    let (date, after) = rest.split_at_checked(layout.len())?;
+    // Only a date with a day may be attached to a word, as in `shop2025.03.04`.
+    let starts_word = before.is_empty() || before.ends_with(SEPARATORS);
+    let is_attached = has_day && before.ends_with(char::is_alphabetic);
+    let ends_word = after.is_empty() || after.starts_with(SEPARATORS);
+    let generation = after.strip_prefix('-').filter(|rest| is_number(rest));
+    let is_last = after.is_empty() || generation.is_some_and(|digits| has_day || digits.len() == GENERATION_DIGITS);
+    let is_found = (starts_word || is_attached) && ends_word && (has_day || is_last) && is_date(date, layout);
+    is_found.then(|| (before.trim_end_matches(SEPARATORS), if is_last { "" } else { after }))
 }
 
 /// True if a text of the layout's length is a date of this century.

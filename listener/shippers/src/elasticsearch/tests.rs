@@ -34,8 +34,11 @@ const SAMPLE: &str = r#"{"create":{}}
 fn each_item_has_its_result() {
     for body in [SAMPLE.to_owned(), format!("\u{feff}{}\r\n", SAMPLE.replace('\n', "\r\n"))] {
         let DecodedRequest { messages, rejected, response } = bulk(body).unwrap();
-        let rows =
-            Vec::from_iter(messages.iter().map(|it| (it.timestamp, &*it.logger, it.severity.number(), &*it.payload)));
+        let rows = Vec::from_iter(
+            messages
+                .iter()
+                .map(|message| (message.timestamp, &*message.logger, message.severity.number(), &*message.payload)),
+        );
         assert_eq!(rows, [(NOW - 1_000_000, "shop", 4, "one"), (NOW + 3, "a\"é", 6, "two")]);
         assert_eq!(rejected, [("bulk_unsupported_action", 2), ("not_json", 2)]);
         let expected =

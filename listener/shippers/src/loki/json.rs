@@ -23,9 +23,10 @@ pub fn read(body: &[u8], batch: &mut Batch<'_>) -> Result<(), Error> {
     let mut has_streams = false;
     let mut next = jiter.next_object()?.map(|key| key == "streams");
     while let Some(is_streams) = next {
-        match is_streams {
-            true => elements(&mut jiter, |jiter| stream(jiter, &mut push))?,
-            false => jiter.next_skip()?,
+        if is_streams {
+            elements(&mut jiter, |jiter| stream(jiter, &mut push))?;
+        } else {
+            jiter.next_skip()?;
         }
         has_streams |= is_streams;
         next = jiter.next_key()?.map(|key| key == "streams");
@@ -95,6 +96,7 @@ fn entry(jiter: &mut Jiter<'_>, push: &mut Push<'_, '_>, line: &mut String) -> R
     push.entry(time, line)
 }
 
+/// Adds the members of an object to `labels`. Null counts as an empty object.
 fn labels(jiter: &mut Jiter<'_>, labels: &mut Labels) -> Result<(), Error> {
     if jiter.peek()? == Peek::Null {
         return Ok(jiter.known_null()?);

@@ -19,14 +19,16 @@ const BAD_LABELS: &str = "loki_bad_labels";
 
 /// Describes the rejected entries for the sender. Returns `None` if no entry was rejected.
 pub fn describe(rejected: &[Rejection]) -> Option<String> {
-    let describe = |rejection: &Rejection| match rejection.reason {
-        BAD_TIMESTAMP => {
-            format!("{} whose timestamp is not a time from 1973 to 2286, in nanoseconds since 1970", rejection.count)
-        }
-        _ => format!("{} whose labels are not {{name=\"value\", …}}, or more than {LABELS_MAX}", rejection.count),
-    };
-    let reasons = Vec::from_iter(rejected.iter().map(describe)).join("; ");
+    let reasons = Vec::from_iter(rejected.iter().map(describe_rejection)).join("; ");
     (!rejected.is_empty()).then(|| format!("some entries were rejected, and any others accepted: {reasons}"))
+}
+
+fn describe_rejection(&Rejection { reason, count, .. }: &Rejection) -> String {
+    if reason == BAD_TIMESTAMP {
+        format!("{count} whose timestamp is not a time from 1973 to 2286, in nanoseconds since 1970")
+    } else {
+        format!("{count} whose labels are not {{name=\"value\", …}}, or more than {LABELS_MAX}")
+    }
 }
 
 /// The labels of a stream, or the structured metadata of an entry.

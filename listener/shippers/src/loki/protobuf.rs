@@ -109,6 +109,7 @@ fn fields<'m>(mut rest: &'m [u8], mut each: impl FnMut(u32, Value<'m>) -> Result
     Ok(())
 }
 
+/// Reads the next field, and advances `rest` past it. Returns `None` if the field is malformed.
 fn field<'m>(rest: &mut &'m [u8]) -> Option<(u32, Value<'m>)> {
     let (number, kind) = decode_key(rest).ok()?;
     let value = match kind {

@@ -1,5 +1,6 @@
 //! Parses a stream's labels, which a protobuf request has as one string: `{job="cart", user="a \"b\""}`.
 use super::Labels;
+use std::ops::Range;
 
 /// Adds the labels in `text`. Returns `None` if the text is malformed.
 pub fn read(text: &str, labels: &mut Labels) -> Option<()> {
@@ -8,14 +9,18 @@ pub fn read(text: &str, labels: &mut Labels) -> Option<()> {
         text => text.strip_prefix('{')?.strip_suffix('}')?.trim_ascii(),
     };
     while !rest.is_empty() {
-        let (name, after) = match rest.starts_with('"') {
-            true => unquote(rest, '=')?,
-            false => rest.split_once('=').map(|(name, after)| (name.trim_ascii_end().to_owned(), after))?,
+        let (name, after_name) = if rest.starts_with('"') {
+            unquote(rest, '=')?
+        } else {
+            let (name, after_name) = rest.split_once('=')?;
+            (name.trim_ascii_end().to_owned(), after_name)
         };
-        let value;
-        (value, rest) = unquote(after.trim_ascii_start(), ',').filter(|_| !name.is_empty())?;
+        if name.is_empty() {
+            return None;
+        }
+        let (value, after_value) = unquote(after_name.trim_ascii_start(), ',')?;
         labels.push(&name, &value);
-        rest = rest.trim_ascii_start();
+        rest = after_value.trim_ascii_start();
     }
     Some(())
 }
@@ -45,22 +50,30 @@ fn unquote(text: &str, separator: char) -> Option<(String, &str)> {
 
 /// Decodes the escape that follows a backslash into `value`. Returns the number of bytes of `text` that were consumed.
 fn unescape(text: &str, value: &mut Vec<u8>) -> usize {
-    let number = |from: usize, to: usize, radix: u32| {
-        text.get(from..to)?.chars().try_fold(0, |number: u32, digit| Some(number * radix + digit.to_digit(radix)?))
-    };
-    let byte = |from, to, radix| Some((vec![u8::try_from(number(from, to, radix)?).ok()?], to));
-    let character = |to| Some((char::from_u32(number(1, to, 16)?)?.to_string().into_bytes(), to));
-    let found = match text.bytes().next() {
-        Some(b'x') => byte(1, 3, 16),
-        Some(b'0'..=b'3') => byte(0, 3, 8),
-        Some(b'u') => character(5),
-        Some(b'U') => character(9),
-        letter => {
-            let at = b"abtnvfr\"\\".iter().position(|known| Some(*known) == letter);
-            at.map(|at| (vec![b"\x07\x08\t\n\x0b\x0c\r\"\\"[at]], 1))
-        }
-    };
-    let (bytes, length) = found.unwrap_or_else(|| (vec![b'\\'], 0));
+    let (bytes, length) = decode_escape(text).unwrap_or_else(|| (vec![b'\\'], 0));
     value.extend(bytes);
     length
+}
+
+/// The bytes that the escape at the start of `text` stands for, and the escape's length. `None` for an unknown escape.
+fn decode_escape(text: &str) -> Option<(Vec<u8>, usize)> {
+    let number = |digits: Range<usize>, radix: u32| {
+        text.get(digits)?.chars().try_fold(0, |number: u32, digit| Some(number * radix + digit.to_digit(radix)?))
+    };
+    let utf8 = |code: u32| Some(char::from_u32(code)?.to_string().into_bytes());
+    Some(match text.bytes().next()? {
+        b'x' => (vec![u8::try_from(number(1..3, 16)?).ok()?], 3),
+        b'0'..=b'3' => (vec![u8::try_from(number(0..3, 8)?).ok()?], 3),
+        b'u' => (utf8(number(1..5, 16)?)?, 5),
+        b'U' => (utf8(number(1..9, 16)?)?, 9),
+        b'a' => (vec![0x07], 1),
+        b'b' => (vec![0x08], 1),
+        b't' => (vec![b'\t'], 1),
+        b'n' => (vec![b'\n'], 1),
+        b'v' => (vec![0x0b], 1),
+        b'f' => (vec![0x0c], 1),
+        b'r' => (vec![b'\r'], 1),
+        byte @ (b'"' | b'\\') => (vec![byte], 1),
+        _ => return None,
+    })
 }

@@ -50,11 +50,11 @@ fn encoded(labels: &str, entries: Vec<Entry>) -> Vec<u8> {
     Request { streams: vec![Stream { labels: labels.to_owned(), entries, hash: 7 }] }.encode_to_vec()
 }
 
-fn of_json(body: impl AsRef<[u8]>) -> Result<DecodedRequest<()>, Error> {
+fn decode_json(body: impl AsRef<[u8]>) -> Result<DecodedRequest<()>, Error> {
     decode(|batch| read_json(body.as_ref(), batch))
 }
 
-fn of_protobuf(body: &[u8]) -> Result<DecodedRequest<()>, Error> {
+fn decode_protobuf(body: &[u8]) -> Result<DecodedRequest<()>, Error> {
     decode(|batch| read_protobuf(body, batch))
 }
 
@@ -62,7 +62,7 @@ fn of_protobuf(body: &[u8]) -> Result<DecodedRequest<()>, Error> {
 fn reads_json_as_senders_write_it() {
     let body = b"\xef\xbb\xbf{\"streams\": [{\"values\": [[1741064767000005999, \"a\xff\\ud83d\", {\"n\": 1.50, \"o\": {}}]],
         \"stream\": {\"job\": \"cart\", \"gone\": null, \"empty\": \"\"}}, {\"stream\": {}, \"values\": null}], \"x\": 1}";
-    let [message] = &of_json(body).unwrap().messages[..] else { panic!() };
+    let [message] = &decode_json(body).unwrap().messages[..] else { panic!() };
     assert_eq!((message.timestamp, &*message.logger, &*message.payload), (NOW + 5, "cart", "a\u{fffd}\u{fffd}"));
     assert_eq!(fields(message), [("n", "1.50"), ("o", "{}")]);
 }
@@ -77,7 +77,7 @@ fn refuses_json_of_another_shape() {
         (r#"{"streams": [{"values": [["1", "a", {}, 1]]}]}"#, "an entry must be"),
         (r#"{"streams": []} {"streams": []}"#, "trailing characters"),
     ] {
-        let error = of_json(body).unwrap_err().to_string();
+        let error = decode_json(body).unwrap_err().to_string();
         assert!(error.contains(cause), "{body}: {error}");
     }
 }
@@ -87,7 +87,7 @@ fn invalid_entries_are_rejected_and_the_others_accepted() {
     let many: BTreeMap<_, _> = (0..=LABELS_MAX).map(|n| (n.to_string(), "v")).collect();
     let values =
         json!([["1741064767000000000", "good"], ["-1", "a"], ["soon", "b"], ["1741064767000000000", "c", many]]);
-    let outcome = of_json(json!({"streams": [{"stream": {}, "values": values}]}).to_string()).unwrap();
+    let outcome = decode_json(json!({"streams": [{"stream": {}, "values": values}]}).to_string()).unwrap();
     assert_eq!((outcome.messages.len(), outcome.rejected), (1, vec![(BAD_TIMESTAMP, 2), (BAD_LABELS, 1)]));
 
     let too_many = format!("{{{}}}", "a=\"b\",".repeat(LABELS_MAX + 1));
@@ -96,7 +96,7 @@ fn invalid_entries_are_rejected_and_the_others_accepted() {
         encoded(&too_many, vec![entry(NOW * 1_000, "b")]),
         encoded("", vec![entry(-1, "c"), Entry { time: None, ..entry(0, "good") }]),
     ];
-    let outcome = of_protobuf(&streams.concat()).unwrap();
+    let outcome = decode_protobuf(&streams.concat()).unwrap();
     assert_eq!(outcome.rejected, [(BAD_LABELS, 2), (BAD_TIMESTAMP, 1)]);
     assert_eq!((outcome.messages[0].timestamp, &*outcome.messages[0].payload), (NOW + 3, "good"));
 }
@@ -108,8 +108,8 @@ fn time_in_another_unit_is_converted_or_rejected() {
         assert_eq!(rejected == [(BAD_TIMESTAMP, 1)], messages.is_empty());
         messages.first().map(|message| message.timestamp)
     };
-    let in_json = |time: Value| time_of(of_json(json!({"streams": [{"values": [[time, "a"]]}]}).to_string()));
-    let in_protobuf = |entry: Entry| time_of(of_protobuf(&encoded("", vec![entry])));
+    let in_json = |time: Value| time_of(decode_json(json!({"streams": [{"values": [[time, "a"]]}]}).to_string()));
+    let in_protobuf = |entry: Entry| time_of(decode_protobuf(&encoded("", vec![entry])));
     for (number, expected) in [
         (1_741_064_767, Some(NOW)),
         (1_741_064_767_123, Some(NOW + 123_000)),
@@ -132,14 +132,14 @@ fn time_in_another_unit_is_converted_or_rejected() {
 #[test]
 fn reads_the_escapes_of_labels() {
     let labels = r#" { a = "\"b\", c=\\d\n", "e.f"="\xc3\xa9\u00e9\U0001F600\101", g="C:\logs "x" y", } "#;
-    let outcome = of_protobuf(&encoded(labels, vec![entry(NOW * 1_000, "a")])).unwrap();
+    let outcome = decode_protobuf(&encoded(labels, vec![entry(NOW * 1_000, "a")])).unwrap();
     assert_eq!(fields(&outcome.messages[0]), [("a", "\"b\", c=\\d\n"), ("e.f", "éé😀A"), ("g", r#"C:\logs "x" y"#)]);
 }
 
 #[test]
 fn labels_cannot_multiply_a_request_beyond_its_limit() {
     let body = encoded(&format!("{{path=\"{}\"}}", "x".repeat(1 << 20)), vec![entry(NOW * 1_000, ""); 65]);
-    assert_eq!(of_protobuf(&body), Err(Error::TooLarge));
+    assert_eq!(decode_protobuf(&body), Err(Error::TooLarge));
     assert_eq!(read_protobuf(&body, &mut Batch::new(NOW, &mut |bytes| bytes < 3 << 20)), Err(Error::Busy));
 }
 
@@ -168,14 +168,14 @@ proptest! {
         entries in prop::collection::vec((10_i64.pow(17)..i64::MAX, "(?s:.{0,20})", labels()), 0..4),
     ) {
         let values = Vec::from_iter(entries.iter().map(|(time, line, metadata)| json!([time.to_string(), line, metadata])));
-        let json = of_json(json!({"streams": [{"stream": labels, "values": values}]}).to_string()).unwrap();
+        let json = decode_json(json!({"streams": [{"stream": labels, "values": values}]}).to_string()).unwrap();
         let times = Vec::from_iter(json.messages.iter().map(|message| message.timestamp));
         prop_assert_eq!(times, Vec::from_iter(entries.iter().map(|(time, ..)| time / 1_000)));
 
         // Go's strings have all the escapes that this JSON has.
         let selector = Vec::from_iter(labels.iter().map(|(name, value)| format!("{name}={}", json!(value)))).join(", ");
         let entries = entries.into_iter().map(|(time, line, metadata)| Entry { metadata, ..entry(time, &line) });
-        prop_assert_eq!(of_protobuf(&encoded(&format!("{{{selector}}}"), entries.collect())).unwrap(), json);
+        prop_assert_eq!(decode_protobuf(&encoded(&format!("{{{selector}}}"), entries.collect())).unwrap(), json);
     }
 }
 
@@ -185,7 +185,7 @@ proptest! {
     #[test]
     fn damaged_json_is_refused_or_all_its_entries_are_counted(body in damaged(sample_json())) {
         let other = serde_json::from_str::<Value>(&String::from_utf8_lossy(&body));
-        if let (Ok(outcome), Ok(other)) = (of_json(&body), other) {
+        if let (Ok(outcome), Ok(other)) = (decode_json(&body), other) {
             let streams = other["streams"].as_array().into_iter().flatten();
             let entries: usize = streams.map(|stream| stream["values"].as_array().map_or(0, Vec::len)).sum();
             let rejected: u64 = outcome.rejected.iter().map(|(_, count)| count).sum();
@@ -195,7 +195,7 @@ proptest! {
 
     #[test]
     fn damaged_protobuf_is_refused_or_all_its_entries_are_counted(body in damaged(sample_protobuf())) {
-        if let (Ok(outcome), Ok(other)) = (of_protobuf(&body), Request::decode(&body[..])) {
+        if let (Ok(outcome), Ok(other)) = (decode_protobuf(&body), Request::decode(&body[..])) {
             let entries: usize = other.streams.iter().map(|stream| stream.entries.len()).sum();
             let rejected: u64 = outcome.rejected.iter().map(|(_, count)| count).sum();
             prop_assert_eq!(outcome.messages.len() + rejected as usize, entries);

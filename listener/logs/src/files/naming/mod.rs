@@ -108,6 +108,7 @@ impl Naming {
         self.found.get_key_value(path).map(|(path, _)| path).or_else(|| self.links.get(path))
     }
 
+    /// The log that the file at `path` is a rotation of, or else `path` itself.
     fn log_of(&self, path: &Path) -> PathBuf {
         for original in originals(path) {
             if let Some(configured) = self.configured_path(&original) {
@@ -120,6 +121,7 @@ impl Naming {
         path.to_owned()
     }
 
+    /// The index of the first input that names or matches a path.
     fn first_input(&self, path: &Path) -> Option<usize> {
         self.found.get(path).copied().or_else(|| (0..self.inputs.len()).find(|at| self.matches(*at, path)))
     }
@@ -132,8 +134,8 @@ impl Naming {
 }
 
 impl Identity {
-    /// A path that is the same for all files that hand a plan on to each other. Those are the files of one log, and
-    /// files that differ only in the date in their names.
+    /// The key of the file's *series*: the files that hand a plan on to each other. A series consists of the files of
+    /// one log, or of files that differ only in the date in their names.
     pub(super) fn series(&self) -> PathBuf {
         let undated = originals(&self.log).into_iter().rfind(|original| adds_date(&self.log, original));
         undated.unwrap_or_else(|| self.log.clone())
@@ -159,7 +161,8 @@ fn is_surely_rotation(path: &Path, original: &Path) -> bool {
     let Some(suffix) = plain.as_os_str().as_bytes().strip_prefix(original_name) else { return false };
     let digits = suffix.iter().filter(|byte| byte.is_ascii_digit()).count();
     let is_counter = suffix.starts_with(b".") && digits <= COUNTER_DIGITS_MAX;
-    let has_extension = original.extension().is_some_and(|it| it.as_bytes().iter().all(u8::is_ascii_alphabetic));
+    let has_extension =
+        original.extension().is_some_and(|extension| extension.as_bytes().iter().all(u8::is_ascii_alphabetic));
     let ends_with_letter = original_name.last().is_some_and(u8::is_ascii_alphabetic);
     suffix.is_empty() || has_extension || (ends_with_letter && (is_counter || adds_date(path, original)))
 }

@@ -17,7 +17,8 @@ const DAY_SECONDS: i64 = 86_400;
 const OFFSETS: RangeInclusive<i64> = -12 * 3_600..=14 * 3_600;
 /// How many seconds after its time a line may reach the file. Some logs omit the seconds.
 const DELAYS: RangeInclusive<i64> = -5..=65;
-/// While a file changes at least this often, in seconds, its last message but one is about as recent as its last.
+/// A file that changes at least this often, in seconds, is *busy*. Its last message may still be held, but the message
+/// before that is about as recent, and is compared instead.
 const BUSY_SECONDS: i64 = 10;
 
 impl Follower {
@@ -31,11 +32,12 @@ impl Follower {
         let Some((time, input)) = entry.seen.last_time.filter(|_| is_last).zip(entry.input) else { return };
         let east = i64::from(self.parsers[input].zone().east_at(time.micros));
         let ahead = time.micros.div_euclid(SECOND) - changed_at;
+        // Round the difference to a possible offset. What remains must be a plausible delay in writing the line.
         let mut error = (ahead + ZONE_STEP / 2).div_euclid(ZONE_STEP) * ZONE_STEP;
         if !DELAYS.contains(&(error - ahead)) {
             return;
         }
-        // A time of day that is ahead of the file's last change has been given the day before.
+        // A time of day that is ahead of the file's last change was dated a day too early, so undo that.
         if time.lacks_date && east + error <= *OFFSETS.start() {
             error += DAY_SECONDS;
         }

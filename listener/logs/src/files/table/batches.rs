@@ -39,7 +39,7 @@ enum Progress {
     Unparsed,
 }
 
-/// The rows of a scan. Its workers end when it is dropped.
+/// The rows of a scan. The worker threads end when this is dropped.
 pub struct Batches {
     files: Arc<Files>,
     selection: Arc<Selection>,
@@ -57,11 +57,13 @@ pub struct Batches {
     pending: VecDeque<(Arc<Block>, Progress)>,
     /// How many blocks may be pending. The limit starts low, because a query may want only the first rows.
     window: usize,
+    /// How many blocks in a row were not guessed right.
     misses: usize,
     /// The parser state after the last block that was returned.
     state: Option<State>,
     /// The counts so far for the file of the last block that was returned.
     counted: Counted,
+    /// The `received_at` of the next message.
     received_at: i64,
     rows: MessageRows,
 }
@@ -193,6 +195,7 @@ impl Iterator for Batches {
     }
 }
 
+/// The loop of a worker thread.
 fn work(jobs: Receiver<Job>, files: &Files, selection: &Selection) {
     let mut rows = MessageRows::default();
     for Job { block, earlier, reply } in jobs {

@@ -83,6 +83,7 @@ impl Cutter {
         }
         match self.reader.read(|_| is_compressed || takes_last_line(files, self.entry))? {
             Some(line) => Ok(Content::Line(line, self.reader.position.offset)),
+            // The file has become shorter since the table was created.
             None if !is_compressed && self.fetched_bytes() < self.size => Err(io::Error::other(Changed)),
             None => Ok(Content::End),
         }
@@ -131,21 +132,31 @@ fn takes_last_line(files: &Files, entry: usize) -> bool {
 pub fn estimated_times(files: &Files, entry: usize) -> Option<RangeInclusive<i64>> {
     let (mut cutter, mut state) = Cutter::open(files, entry)?;
     let mut now = files.started_at;
-    let mut times_of_next = |cutter: &mut Cutter, bytes: usize| {
-        let mut parser = files.parser(entry);
-        for piece in cutter.cut(files, bytes, &mut now).pieces {
-            piece.parse(&mut state, &mut parser, &mut |_| ());
-        }
-        Piece { content: Content::End, now }.parse(&mut state, &mut parser, &mut |_| ());
-        parser.seen.times
-    };
     // Lines without a time are given the time of reading, which is still in the future.
-    let Some(first) = times_of_next(&mut cutter, RUN_BYTES) else { return Some(files.started_at..=i64::MAX) };
+    let Some(first) = times_of_block(&mut cutter, files, RUN_BYTES, &mut state, &mut now) else {
+        return Some(files.started_at..=i64::MAX);
+    };
     let has_end = cutter.reader.has_plain_lines() && cutter.skip_to_end(files).is_some();
     if has_end && cutter.reader.position.offset >= cutter.size && cutter.reader.start == 0 {
         return Some(first);
     }
-    let last = if has_end { times_of_next(&mut cutter, usize::MAX) } else { None };
+    let last = if has_end { times_of_block(&mut cutter, files, usize::MAX, &mut state, &mut now) } else { None };
     let last = last.unwrap_or(*first.start()..=cutter.written_at.unwrap_or(i64::MAX));
     Some(*first.start().min(last.start())..=*first.end().max(last.end()))
+}
+
+/// Parses the cutter's next block, of about `bytes`, and returns the range of the times that its lines state.
+fn times_of_block(
+    cutter: &mut Cutter,
+    files: &Files,
+    bytes: usize,
+    state: &mut State,
+    now: &mut i64,
+) -> Option<RangeInclusive<i64>> {
+    let mut parser = files.parser(cutter.entry);
+    for piece in cutter.cut(files, bytes, now).pieces {
+        piece.parse(state, &mut parser, &mut |_| ());
+    }
+    Piece { content: Content::End, now: *now }.parse(state, &mut parser, &mut |_| ());
+    parser.seen.times
 }

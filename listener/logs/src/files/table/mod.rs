@@ -114,8 +114,8 @@ impl FileTable {
         keys: Option<&BTreeSet<String>>,
         texts: &Regex,
     ) -> Box<dyn Iterator<Item = Result<RecordBatch, ArrowError>>> {
-        // A privacy rule can put a text into a payload that its line lacks, such as the mask. So can an empty
-        // object or list of JSON, which loses its spaces.
+        // Two kinds of payload can contain a text that their line lacks: one that a privacy rule has masked, and an
+        // empty JSON object or list, which loses its spaces.
         if self.redaction.is_some() || texts.is_match("{}") || texts.is_match("[]") {
             return self.scan(columns, keys);
         }

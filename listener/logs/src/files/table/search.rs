@@ -1,11 +1,16 @@
-//! Runs a scan for the messages whose payload has some text, and parses only the lines that can have that text.
+//! Runs a scan for the messages whose payload contains some text, and parses only the lines that may contain that text.
 //!
-//! Each file's *head* is parsed as usual, which gives its plan and shows what kind of file it is. After that, every
-//! line must be [`lone`] or empty, so that a line that is skipped is known to be one whole message without the text.
-//! The other lines are parsed on their own.
+//! Each file's *head*, its first lines, is parsed as usual, which gives the file's plan. Every later line must be empty
+//! or [`lone`]: a JSON object or a request, which is one whole message. For example, in a search for `refused`:
 //!
-//! Where that is not enough to be sure of a row, the search gives up. It starts again as an ordinary scan, and leaves
-//! out as many rows as it has already returned.
+//! ```text
+//! {"time":"2025-03-04T05:06:07Z","msg":"paid"}       skipped, and only counted
+//! {"time":"2025-03-04T05:06:08Z","msg":"refused"}    parsed on its own
+//!     at shop.Cart.pay(Cart.java)                    not lone, so the search gives up
+//! ```
+//!
+//! The search gives up whenever it cannot be sure of a row. An ordinary scan then starts from the beginning, and leaves
+//! out as many rows as the search has already returned.
 //!
 //! **Invariant.** The rows are those of the ordinary scan, in every column.
 #[cfg(test)]
@@ -25,8 +30,8 @@ use regex::Regex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// A head is this fraction of a block: more than a sample for a plan. The rest is read in parts of the same size, which
-/// stay in the processor's cache while they are searched.
+/// The size of a file's head is that of a block divided by this, which is more than a sample for a plan. The rest of
+/// the file is read in *parts* of the same size, which stay in the processor's cache while they are searched.
 const PART_FRACTION: usize = 4;
 /// How many parts make a batch of rows. A batch has a cost even if it is empty.
 const PARTS_PER_BATCH: usize = 16;
@@ -44,17 +49,19 @@ pub struct Search {
     block_bytes: usize,
     /// `None` once the search has ended or given up.
     skipper: Option<Skipper>,
-    /// The rows of the skipper's last step. They wait for the next step, whose first line may continue their last one.
+    /// The rows of the skipper's last step. These wait for the next step, whose first line may continue the last
+    /// message.
     waiting: Vec<Rows>,
+    /// The rows that are certain, and can be returned.
     ready: VecDeque<Rows>,
     /// The ordinary scan, once the search has given up.
     fallback: Option<Batches>,
-    /// How many of the rows that were returned the ordinary scan has yet to pass.
+    /// How many rows the search has returned that the ordinary scan has yet to leave out.
     rows_ahead: usize,
 }
 
 impl Search {
-    /// `texts` is the selection's search.
+    /// Creates a search. `texts` must be the same pattern as [`Selection::search`].
     pub fn new(files: Arc<Files>, selection: Arc<Selection>, texts: Regex, block_bytes: usize) -> Search {
         let skipper = Skipper {
             files: Arc::clone(&files),
@@ -80,6 +87,7 @@ impl Search {
         }
     }
 
+    /// Lets the skipper read some more. Starts the ordinary scan if the skipper gives up.
     fn step(&mut self, mut skipper: Skipper) {
         let is_at_end = skipper.open.is_none() && skipper.unopened.as_slice().is_empty();
         let Some(found) = skipper.step(&self.selection) else {
@@ -105,13 +113,16 @@ impl Iterator for Search {
             self.step(skipper);
         }
         if let Some(rows) = self.ready.pop_front() {
-            return Some(rows.inspect(|rows| self.rows_ahead += rows.num_rows()));
+            self.rows_ahead += rows.as_ref().map_or(0, RecordBatch::num_rows);
+            return Some(rows);
         }
-        Some(self.fallback.as_mut()?.next()?.map(|rows| {
-            let repeated = self.rows_ahead.min(rows.num_rows());
-            self.rows_ahead -= repeated;
-            rows.slice(repeated, rows.num_rows() - repeated)
-        }))
+        let rows = match self.fallback.as_mut()?.next()? {
+            Ok(rows) => rows,
+            Err(error) => return Some(Err(error)),
+        };
+        let repeated = self.rows_ahead.min(rows.num_rows());
+        self.rows_ahead -= repeated;
+        Some(Ok(rows.slice(repeated, rows.num_rows() - repeated)))
     }
 }
 
@@ -151,9 +162,10 @@ impl Skipper {
             parts += 1;
         }
         self.continue_with(cutter, parser, is_at_end);
-        Some(vec![self.place(collector.messages, collector.finish())])
+        Some(vec![self.with_received_at(collector.messages, collector.finish())])
     }
 
+    /// Parses the head of a file, and gives up unless the head shows that the file's lines can be lone.
     fn read_head(&mut self, mut cutter: Cutter, start: State, selection: &Selection) -> Option<Vec<Rows>> {
         let entry = cutter.entry;
         let parser = self.files.parser(entry);
@@ -165,6 +177,7 @@ impl Skipper {
         }
         let mut parsed = head.parse(start, &self.files, selection, &mut rows);
         let ends_between_messages = takes_lone_lines(&parsed.end);
+        // Parse an empty last block, which makes the joiner pass on the message that it still holds.
         let end = vec![Arc::new(Piece { content: Content::End, now: self.now })];
         let end = Block { entry, lead_in: Vec::new(), pieces: end, lines: 0 };
         let held = end.parse(parsed.end, &self.files, selection, &mut rows);
@@ -179,11 +192,11 @@ impl Skipper {
         let has_true_plan = planner.first_open_sample().is_none() && !self.files.has_predecessor(entry);
         let found = if ends_between_messages && has_true_plan {
             // These rows need not be lone lines, so a file may begin with a banner.
-            vec![self.place(parsed.messages, parsed.rows), self.place(held.messages, held.rows)]
+            vec![self.with_received_at(parsed.messages, parsed.rows), self.with_received_at(held.messages, held.rows)]
         } else {
             let mut collector = Collector::new(selection, &mut rows);
             self.search_block(&head, &mut parser, &mut collector)?;
-            vec![self.place(collector.messages, collector.finish())]
+            vec![self.with_received_at(collector.messages, collector.finish())]
         };
         self.continue_with(cutter, parser, head.is_last());
         Some(found)
@@ -200,12 +213,13 @@ impl Skipper {
     }
 
     /// Gives the rows of the next `messages` their `received_at`.
-    fn place(&mut self, messages: i64, rows: Rows) -> Rows {
+    fn with_received_at(&mut self, messages: i64, rows: Rows) -> Rows {
         let start = self.received_at;
         self.received_at += messages;
         received_from(start, rows?)
     }
 
+    /// Searches a block's lines. Also gives up if so many lines match that the ordinary scan would be faster.
     fn search_block(&mut self, block: &Block, parser: &mut LoneParser, collector: &mut Collector<'_>) -> Option<()> {
         for piece in &block.pieces {
             match &piece.content {

@@ -1,4 +1,4 @@
-//! A scan gives the rows and counts of a follower that reads line by line, wherever blocks and runs are cut.
+//! Tests that a scan gives the rows and counts of a follower that reads line by line, wherever blocks and runs are cut.
 use super::*;
 use crate::lines::tests::gzip;
 use crate::parse::{self, Format, Parsed};
@@ -11,6 +11,7 @@ use std::fs;
 use std::path::Path;
 
 const NOW: i64 = 1_750_000_000_000_000;
+/// The index of the column `fields`.
 const FIELDS: usize = 9;
 
 /// For each kind of file, its start and the events that it is made of. `@` stands for a second.
@@ -69,7 +70,8 @@ fn scanned(table: &FileTable, columns: &[usize], keys: Option<&BTreeSet<String>>
     concat_batches(batches[0].schema_ref(), &batches).unwrap()
 }
 
-/// With runs of this size. If it `restarts`, it goes back to its stored position after every few steps.
+/// The rows and summaries of a follower that reads runs of `run_bytes`. If `restarts` is set, the follower goes back to
+/// its stored position after every few steps.
 fn followed(path: &Path, run_bytes: usize, restarts: bool) -> (RecordBatch, Vec<Summary>) {
     let started_at = table(path, 1).files.started_at;
     let mut follower = Follower::new(Options { inputs: vec![input(path)], ..Options::default() }, Tracked::default());

@@ -14,11 +14,13 @@ use rand::{RngExt, SeedableRng};
 use std::fs;
 use std::io::Write;
 
+/// A directory of logs, and a follower whose positions are stored as a listener's journal stores them.
 struct Journal {
     directory: tempfile::TempDir,
     positions: BTreeMap<u64, String>,
     payloads: Vec<String>,
     records: Vec<Record>,
+    /// The follower. Setting this to `None` kills it, and the next run resumes from `positions`.
     running: Option<(Follower, Changes)>,
     now: Instant,
     start: Start,
@@ -26,12 +28,15 @@ struct Journal {
 
 impl Journal {
     fn new() -> Journal {
-        let positions = Default::default();
-        let payloads = Default::default();
-        let records = Default::default();
-        let running = Default::default();
-        let directory = tempfile::tempdir().unwrap();
-        Journal { directory, positions, payloads, records, running, now: Instant::now(), start: Start::Beginning }
+        Journal {
+            directory: tempfile::tempdir().unwrap(),
+            positions: BTreeMap::new(),
+            payloads: Vec::new(),
+            records: Vec::new(),
+            running: None,
+            now: Instant::now(),
+            start: Start::Beginning,
+        }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -61,7 +66,8 @@ impl Journal {
         self.read(steps)
     }
 
-    /// Reads after a scan in whose last attempt the files change, and takes the payloads so far, sorted.
+    /// Applies a `change` to the files in the middle of a scan's last attempt, and then reads everything. Takes the
+    /// payloads so far, sorted.
     fn disturb(&mut self, change: impl FnOnce(&Journal)) -> Vec<String> {
         let before = self.run(0, 0).look().unwrap();
         change(self);
@@ -73,6 +79,7 @@ impl Journal {
         std::mem::take(&mut self.payloads)
     }
 
+    /// Takes at most this many steps without a scan, and stores the positions after each step.
     fn read(&mut self, steps: usize) -> &mut Follower {
         let (follower, changes) = self.running.as_mut().unwrap();
         for _ in 0..steps {
@@ -135,13 +142,17 @@ fn patterns_find_later_files_with_their_rotations() {
 fn keeps_few_files_open_and_forgets_deleted_ones() {
     let mut journal = Journal::new();
     let names = Vec::from_iter((10..50).map(|n| format!("app-{n}.log")));
-    names.iter().for_each(|name| journal.append(name, format!("{name}\n")));
+    for name in &names {
+        journal.append(name, format!("{name}\n"));
+    }
     assert!(journal.run(0, 1).lags().iter().all(|lag| lag.lag_bytes == 11));
     assert_eq!(journal.drain(), names);
     let follower = journal.run(0, 1);
     assert_eq!(follower.tracked.files.iter().filter(|entry| entry.file.is_some()).count(), 3);
     assert_eq!(Vec::from_iter(follower.lags().iter().map(|lag| lag.lag_bytes)), [0; 40]);
-    names[1..].iter().for_each(|name| fs::remove_file(journal.path(name)).unwrap());
+    for name in &names[1..] {
+        fs::remove_file(journal.path(name)).unwrap();
+    }
     for seconds in [0, 10, 10, FORGET_AFTER.as_secs()] {
         assert!(journal.run(seconds, 1).take_notices().is_empty());
     }
@@ -203,6 +214,7 @@ fn copy_that_a_scan_missed_is_neither_lost_nor_repeated() {
     assert!(journal.read(0).take_notices().is_empty());
 }
 
+/// The lines as containerd writes them.
 fn cri(lines: &[&str]) -> String {
     lines.iter().map(|line| format!("2025-03-04T05:06:07Z {line}\n")).collect()
 }
@@ -211,13 +223,11 @@ fn cri(lines: &[&str]) -> String {
 fn any_split_of_a_file_with_any_restarts_gives_the_same_rows() {
     let samples = parse::tests::layouts::messages().into_iter().map(|message| message.text + "\n");
     let text = String::from_iter(samples);
-    let in_container = cri(&Vec::from_iter(text.lines().flat_map(|line| {
+    let mut in_container = String::new();
+    for line in text.lines() {
         let (left, right) = line.split_at(line.floor_char_boundary(line.len() / 2));
-        [format!("stdout P {left}"), format!("stdout F {right}")]
-    }))
-    .iter()
-    .map(String::as_str)
-    .collect::<Vec<_>>());
+        in_container += &cri(&[&format!("stdout P {left}"), &format!("stdout F {right}")]);
+    }
     for (seed, text) in (0..6).zip([&text, &in_container].into_iter().cycle()) {
         let mut random = StdRng::seed_from_u64(seed);
         let mut journal = Journal::new();
@@ -243,7 +253,7 @@ fn any_split_of_a_file_with_any_restarts_gives_the_same_rows() {
             whole.push(record.clone());
         };
         while stream.step(&mut parser, parse::tests::NOW, &mut each).unwrap() {}
-        assert!(whole.len() > 50 && whole.iter().all(|it| it.fields.get("log.file.path") == path.to_str()));
+        assert!(whole.len() > 50 && whole.iter().all(|record| record.fields.get("log.file.path") == path.to_str()));
         assert_eq!(journal.records, whole, "seed {seed}");
     }
 }
@@ -326,7 +336,9 @@ fn carriage_returns_and_arrays_give_the_same_rows_however_they_are_written() {
     let pretty = format!("[\r\n{}\r\n]\r\n", objects.join(",\r\n").replace("\"msg", "\r\n  \"msg"));
     for text in [objects.join("\r") + "\r", format!("[{}]", objects.join(",")), pretty] {
         let utf16 = Vec::from_iter(format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes));
-        for (bytes, size) in [text.as_bytes(), &utf16].into_iter().flat_map(|it| [(it, 1), (it, 7), (it, 999)]) {
+        for (bytes, size) in
+            [text.as_bytes(), &utf16].into_iter().flat_map(|bytes| [1, 7, 999].map(|size| (bytes, size)))
+        {
             let mut journal = Journal::new();
             for piece in bytes.chunks(size) {
                 journal.append("app.log", piece);

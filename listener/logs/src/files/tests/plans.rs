@@ -18,10 +18,12 @@ fn a_file_that_begins_empty_gets_a_plan_and_keeps_it_across_a_restart() {
     assert_eq!((last.timestamp, last.severity), (1_741_064_767_000_000, 3));
 }
 
+/// One line for each letter, with that letter as its level.
 fn lettered(letters: &str) -> String {
     String::from_iter(letters.chars().map(|letter| format!("2025-03-04 05:06:07 {letter} step\n")))
 }
 
+/// Reads everything, and takes the severities so far.
 fn severities(journal: &mut Journal) -> Vec<u8> {
     journal.drain();
     Vec::from_iter(journal.records.drain(..).map(|record| record.severity))

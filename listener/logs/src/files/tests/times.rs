@@ -9,7 +9,8 @@ use std::time::UNIX_EPOCH;
 /// 2025-03-04T05:06:07Z, in seconds.
 const TIME: i64 = 1_741_064_767;
 
-/// Appends a line that is written at this time in seconds, in a format of strftime and at an offset in minutes.
+/// Appends a line that is written at the time `seconds`. `format` is in strftime syntax, and the line's zone is
+/// `east_minutes` east of UTC.
 fn write(journal: &Journal, format: &str, seconds: i64, east_minutes: i32) {
     let zone = FixedOffset::east_opt(60 * east_minutes).unwrap();
     let time = DateTime::from_timestamp(seconds, 0).unwrap().with_timezone(&zone);

@@ -13,11 +13,11 @@ use std::time::SystemTime;
 
 /// 2025-03-04T05:06:07Z, in seconds.
 const FIRST_TIME: i64 = 1_741_064_767;
-/// The lines that show a new format. A follower that is given fewer at first cannot know how to read them.
+/// How many lines it takes to show a new format. A follower that gets fewer at first cannot know how to read them.
 const EVIDENCE_LINES: usize = 8;
 
-/// A line in which `@` stands for the time, `#` for the event's number and `!` for the level; and the words for info,
-/// warning and error.
+/// Each format as a line, and its words for info, warning and error. In the line, `@` stands for the time, `#` for the
+/// event's number and `!` for the level.
 const FORMATS: [(&str, [&str; 3]); 9] = [
     (r##"{"time":"@","msg":"event #"}"##, [""; 3]),
     (r##"{"time":"@","sev":"!","msg":"event #"}"##, ["info", "warn", "error"]),

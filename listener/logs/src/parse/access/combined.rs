@@ -113,7 +113,7 @@ fn origin(text: &str, add: &mut impl FnMut(&str, &str)) -> Option<()> {
     // Apache may log the client's host name instead of its address.
     let is_name = vhost.contains(':') && list.bytes().all(is_allowed);
     if vhost.ends_with(':')
-        || !(is_name || addresses.clone().all(|it| is_address(it) || it.parse::<SocketAddr>().is_ok()))
+        || !(is_name || addresses.clone().all(|word| is_address(word) || word.parse::<SocketAddr>().is_ok()))
     {
         return None;
     }

@@ -59,18 +59,21 @@ pub fn is_key_of_duration(key: &str) -> bool {
 /// Adds `status` and `duration_ms` to the fields of a structured line, if the line is from a known access log and does
 /// not have them yet.
 pub fn complete(fields: &mut Fields) {
-    let find = |(key, value): (&str, &str)| {
-        let fits = |log: &&Keyed| log.duration == key && log.mark.is_none_or(|mark| fields.get(mark).is_some());
-        let log = KEYED.iter().find(fits)?;
-        Some((fields.get(log.status)?.parse::<u16>().ok()?, milliseconds(value, log.unit)))
-    };
-    let Some((status, duration)) = fields.iter().find_map(find) else { return };
+    let found = fields.iter().find_map(|(key, value)| status_and_duration(key, value, fields));
+    let Some((status, duration)) = found else { return };
     if fields.get(STATUS).is_none() {
         fields.push_displayed(STATUS, status);
     }
     if fields.get(DURATION).is_none() {
         add_duration(duration, fields);
     }
+}
+
+/// The status and the duration in ms of a request, if `key` holds the duration in one of the [`KEYED`] logs.
+#[inline]
+fn status_and_duration(key: &str, value: &str, fields: &Fields) -> Option<(u16, Option<f64>)> {
+    let log = KEYED.iter().find(|log| log.duration == key && log.mark.is_none_or(|mark| fields.get(mark).is_some()))?;
+    Some((fields.get(log.status)?.parse().ok()?, milliseconds(value, log.unit)))
 }
 
 /// Adds `method`, `path` and `status` to the fields of a W3C log, and returns the request in `scratch`.
@@ -83,7 +86,9 @@ pub fn complete_w3c<'s>(fields: &mut Fields, scratch: &'s mut String) -> Option<
     }
     scratch.clear();
     scratch.extend([fields.get("cs-method")?, " ", fields.get("cs-uri-stem")?]);
-    scratch.extend(fields.get("cs-uri-query").into_iter().flat_map(|query| ["?", query]));
+    if let Some(query) = fields.get("cs-uri-query") {
+        scratch.extend(["?", query]);
+    }
     Some(scratch)
 }
 
@@ -108,9 +113,10 @@ fn add_duration(milliseconds: Option<f64>, fields: &mut Fields) {
         // Round to nanoseconds, to remove floating-point noise.
         let rounded = (milliseconds * 1e6).round() / 1e6;
         // Most durations are whole milliseconds, and an integer is much quicker to format than a float.
-        match f64::from(rounded as u32) == rounded {
-            true => fields.push_displayed(DURATION, rounded as u32),
-            false => fields.push_displayed(DURATION, rounded),
+        if f64::from(rounded as u32) == rounded {
+            fields.push_displayed(DURATION, rounded as u32);
+        } else {
+            fields.push_displayed(DURATION, rounded);
         }
     }
 }

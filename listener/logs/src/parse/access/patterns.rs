@@ -133,8 +133,9 @@ pub fn read<'t>(text: &'t str, groups: &mut Groups, fields: &mut Fields) -> Opti
     let pattern = &PATTERNS[at];
     let groups = groups.0[at].get_or_insert_with(|| regex.capture_locations());
     regex.captures_read(groups, text)?;
-    let group = |at: usize| groups.get(at).map(|(start, end)| &text[start..end]).filter(|it| !matches!(*it, "" | "-"));
-    let value = |name: &str| group(regex.capture_names().position(|it| it == Some(name))?);
+    let group =
+        |at: usize| groups.get(at).map(|(start, end)| &text[start..end]).filter(|value| !matches!(*value, "" | "-"));
+    let value = |name: &str| group(regex.capture_names().position(|known| known == Some(name))?);
     for (at, name) in regex.capture_names().enumerate().filter_map(|(at, name)| Some((at, name?))) {
         match (name, group(at)) {
             ("time" | "utc" | "epoch" | "duration", _) | (_, None) => (),
@@ -147,6 +148,7 @@ pub fn read<'t>(text: &'t str, groups: &mut Groups, fields: &mut Fields) -> Opti
     Some(Matched { name: pattern.name, time: value("time").or(utc), is_utc: utc.is_some(), epoch: value("epoch") })
 }
 
+/// Adds the method, path and protocol of a request such as `GET /cart HTTP/1.1`.
 fn add_request(request: &str, fields: &mut Fields) {
     for (key, mut value) in parts_of(request).into_iter().flatten() {
         // A proxy may log the whole URL.

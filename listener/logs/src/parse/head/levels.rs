@@ -37,6 +37,7 @@ pub fn level_after_brackets(mut text: &str) -> Option<(Severity, &str)> {
     }
 }
 
+/// Splits a text after its leading ASCII letters.
 pub fn split_letters(text: &str) -> (&str, &str) {
     text.split_at(text.bytes().take_while(u8::is_ascii_alphabetic).count())
 }
@@ -49,6 +50,7 @@ pub fn in_capitals(text: &str) -> Option<(Severity, &str)> {
     if name.len() >= 3 && is_whole && !is_code { Some((severity::read(name)?, rest)) } else { None }
 }
 
+/// Reads one of the [`COMMON`] names, or `INFORMATION`, in any case.
 pub fn common_in_any_case(name: &str) -> Option<Severity> {
     let mut all = COMMON.iter().chain(&["INFORMATION"]);
     if all.any(|common| common.eq_ignore_ascii_case(name)) { severity::read(name) } else { None }
@@ -57,17 +59,20 @@ pub fn common_in_any_case(name: &str) -> Option<Severity> {
 /// Reads a level without brackets: `WARN`, `warn:`, `W!`, `level=warn`, or a name in any case that is followed by a
 /// tab, `|`, `]` or ` - `.
 pub fn bare_level(text: &str) -> Option<(Severity, &str)> {
-    in_capitals(text).or_else(|| {
-        let value = text.strip_prefix("level=");
-        let (name, rest) = split_letters(value.unwrap_or(text));
-        let has_dash = rest.starts_with(' ') && rest.trim_start_matches(' ').starts_with("- ");
-        let is_marked = value.is_some()
-            || rest.trim_start_matches(' ').starts_with(['\t', '|'])
-            || ((rest.starts_with(']') || has_dash) && common_in_any_case(name).is_some())
-            || (rest.starts_with(':') && LOWER_CASE.contains(&name));
-        let is_marked_letter = matches!(name, "D" | "I" | "W" | "E") && rest.starts_with("! ");
-        if (name.len() >= 3 && is_marked) || is_marked_letter { Some((severity::read(name)?, rest)) } else { None }
-    })
+    in_capitals(text).or_else(|| marked_by_punctuation(text))
+}
+
+/// Reads the forms of [`bare_level`] that need not be in capitals.
+fn marked_by_punctuation(text: &str) -> Option<(Severity, &str)> {
+    let value = text.strip_prefix("level=");
+    let (name, rest) = split_letters(value.unwrap_or(text));
+    let has_dash = rest.starts_with(' ') && rest.trim_start_matches(' ').starts_with("- ");
+    let is_marked = value.is_some()
+        || rest.trim_start_matches(' ').starts_with(['\t', '|'])
+        || ((rest.starts_with(']') || has_dash) && common_in_any_case(name).is_some())
+        || (rest.starts_with(':') && LOWER_CASE.contains(&name));
+    let is_marked_letter = matches!(name, "D" | "I" | "W" | "E") && rest.starts_with("! ");
+    if (name.len() >= 3 && is_marked) || is_marked_letter { Some((severity::read(name)?, rest)) } else { None }
 }
 
 /// Reads a level in brackets: `[warn ]`, `<warn>`, `[core:warn]`, `[main/WARN]` or `[WARN main]`.
@@ -97,6 +102,7 @@ pub fn csv_level(text: &str) -> Option<Severity> {
     let columns = Vec::from_iter(text.strip_prefix(',')?.split(','));
     let is_state = |state: &str| state.len() == 5 && state.bytes().all(|byte| byte.is_ascii_alphanumeric());
     let is_label = |label: &str| label.starts_with(|c: char| c.is_ascii_uppercase());
-    let found = columns.windows(3).find(|it| is_label(it[0]) && is_state(it[1]) && it[2].starts_with('"'))?;
+    let found =
+        columns.windows(3).find(|cells| is_label(cells[0]) && is_state(cells[1]) && cells[2].starts_with('"'))?;
     severity::from_field(found[0])
 }

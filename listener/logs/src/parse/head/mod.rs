@@ -7,6 +7,7 @@
 //!
 //! A line is first matched against the known layouts in `layout`, and then against the positions in its file's plan.
 mod levels;
+mod offsets;
 mod pairs;
 pub mod places;
 
@@ -19,6 +20,7 @@ use levels::{COMMON, USUAL, bare_level, common_in_any_case, csv_level, in_bracke
 use levels::{level_after_brackets, level_after_namesake, postgres_label, split_letters};
 pub use metlog_model::colours::without_colours;
 use metlog_model::wire::{Severity, short};
+use offsets::with_offset_in_hours;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
@@ -56,9 +58,10 @@ pub struct Head {
     pub time: Option<Span>,
     /// A candidate for the severity. [`Shown::severity`] decides whether it is only a word of the message.
     pub severity: Option<Severity>,
-    /// How many columns without brackets come before the severity.
+    /// How many columns without brackets come before the severity: 1 in `TIME shop.Cart WARN`.
     names: u8,
-    /// How many of the columns counted in `names` look like words of a sentence.
+    /// How many of those columns look like words of a sentence: 1 in `TIME got ERROR`. The more there are, the more
+    /// doubtful the severity is.
     words: u8,
     /// Whether the time is in the format of Go's `log`, which writes nothing between the time and the message.
     is_like_go: bool,
@@ -88,13 +91,7 @@ impl Shown {
     /// `TIME shop ERROR failed`, `shop` may be a logger, but `got` in `TIME got ERROR from peer` is not: only the other
     /// lines can tell.
     pub fn severity(&mut self, head: &Head) -> Option<Severity> {
-        let is_believed = |severity: &Severity| {
-            head.words == 0
-                || *self == Shown::Names(head.names)
-                || (*self == Shown::Nothing && head.words == 1 && !head.is_like_go)
-                || (severity.number() >= Severity::INFORMATIONAL.number() && !head.is_word)
-        };
-        let severity = head.severity.filter(is_believed);
+        let severity = head.severity.filter(|severity| self.is_credible(*severity, head));
         match (severity, *self) {
             _ if !head.has_time() => (),
             (Some(_), _) => *self = Shown::Names(head.names),
@@ -104,6 +101,15 @@ impl Shown {
             (None, _) => *self = Shown::Prose,
         }
         severity
+    }
+
+    /// Whether `severity` is the level of the line with this `head`, and not a word of its message. `info` and
+    /// `debug` need less evidence, because a mistake about them raises no false alarm.
+    fn is_credible(self, severity: Severity, head: &Head) -> bool {
+        head.words == 0
+            || self == Shown::Names(head.names)
+            || (self == Shown::Nothing && head.words == 1 && !head.is_like_go)
+            || (severity.number() >= Severity::INFORMATIONAL.number() && !head.is_word)
     }
 }
 
@@ -115,18 +121,22 @@ impl Head {
         }
         let text = examined(lines);
         let first_time = time_at(&text, times);
-        LAYOUTS.iter().find_map(|layout| {
-            let mut head = Head::new(layout);
-            let mut rest = &*text;
-            for part in layout.parts {
-                let at = text.len() - rest.len();
-                rest = match part {
-                    Part::Time => head.take_time(rest, at, if at == 0 { first_time } else { time_at(rest, times) }?),
-                    part => head.take(*part, rest, at)?,
-                };
-            }
-            Some(head)
-        })
+        LAYOUTS.iter().find_map(|layout| Head::from_layout(layout, &text, first_time, times))
+    }
+
+    /// Matches one layout. `first_time` is the time at the start of `text`, which is found once for all layouts.
+    #[inline]
+    fn from_layout(layout: &'static Layout, text: &str, first_time: Option<Span>, times: &TimeReader) -> Option<Head> {
+        let mut head = Head::new(layout);
+        let mut rest = text;
+        for part in layout.parts {
+            let at = text.len() - rest.len();
+            rest = match part {
+                Part::Time => head.take_time(rest, at, if at == 0 { first_time } else { time_at(rest, times) }?),
+                part => head.take(*part, rest, at)?,
+            };
+        }
+        Some(head)
     }
 
     /// Like [`Head::from_layouts`], but looks in the plan's `places` for a time or level that the layouts do not find.
@@ -140,9 +150,10 @@ impl Head {
         // A leading number or bracket may be padded. Any other indented line continues the previous message.
         let is_padded = text.starts_with(|c: char| c.is_ascii_digit()) || lines.starts_with(" [");
         let is_continuation = lines.starts_with([' ', '\t']) && !is_padded;
-        let is_open = !places.times.is_empty() && !is_continuation && !known.is_some_and(|head| head.has_time());
-        let found = is_open.then(|| places::times(&text, times).find(|(place, _)| places.times.contains(place)));
-        let mut head = match found.flatten() {
+        let needs_time = !places.times.is_empty() && !is_continuation && !known.is_some_and(|head| head.has_time());
+        let planned_time =
+            if needs_time { places::times(&text, times).find(|(place, _)| places.times.contains(place)) } else { None };
+        let mut head = match planned_time {
             Some((_, time)) => Head::from_place(&text, with_offset_in_hours(&text, time), known),
             None if known.is_none() && !is_continuation => {
                 let (_, severity) = places.find_level(&text, None)?;
@@ -150,6 +161,7 @@ impl Head {
             }
             None => known?,
         };
+        // A level at a planned place beats a missing or doubtful one.
         if head.has_time()
             && let Some((place, severity)) = places.find_level(&text, head.time)
             && (head.severity.is_none() || head.words > 0 || head.is_placed() || place.is_letter)
@@ -162,15 +174,16 @@ impl Head {
     /// Builds the head for a time found at a planned position, and looks for a severity before and after that time.
     fn from_place(text: &str, time: Span, known: Option<Head>) -> Head {
         let mut head = Head { time: Some(time), ..Head::new(&PLACED) };
-        let is_marked =
-            |it: &places::Level<'_>| COMMON.contains(&it.name) || (it.is_enclosed && USUAL.contains(&it.name));
-        let before_time = || places::levels(&text[..time.end], time).find(is_marked).map(|it| it.severity);
-        let severity = known.and_then(|known| known.severity).or_else(before_time);
-        head.severity = severity.or_else(|| {
+        let is_marked = |level: &places::Level<'_>| {
+            COMMON.contains(&level.name) || (level.is_enclosed && USUAL.contains(&level.name))
+        };
+        let before_time = || places::levels(&text[..time.end], time).find(is_marked).map(|level| level.severity);
+        head.severity = known.and_then(|known| known.severity).or_else(before_time);
+        if head.severity.is_none() {
             let rest = &text[time.end..];
-            let as_word = head.level_as_word(after_gap(rest));
-            Some(as_word.or_else(|| head.level_after_columns(rest, 1))?.0)
-        });
+            let after_time = head.level_as_word(after_gap(rest)).or_else(|| head.level_after_columns(rest, 1));
+            head.severity = after_time.map(|(severity, _)| severity);
+        }
         head
     }
 
@@ -184,6 +197,7 @@ impl Head {
         matches!(self.layout.parts, [Part::TimeLike(SPARK_TIME), ..]).then_some(Order::Year)
     }
 
+    /// How many columns precede the time. `lines` must be the text in which this head was found.
     pub fn columns_before_time(&self, lines: &str) -> Option<usize> {
         Some(places::count_columns(examined(lines).get(..self.time?.start)?.trim_end_matches('[')))
     }
@@ -244,12 +258,12 @@ impl Head {
 
     /// Matches `part` at the start of `text`, and returns the remaining text. `text` begins at offset `at` of the line.
     fn take<'t>(&mut self, part: Part, text: &'t str, at: usize) -> Option<&'t str> {
-        let some = |rest: &'t str| Some(rest).filter(|rest| rest.len() < text.len());
+        let if_advanced = |rest: &'t str| Some(rest).filter(|rest| rest.len() < text.len());
         let (severity, rest) = match part {
             Part::Text(expected) => return text.strip_prefix(expected),
-            Part::Space => return some(skip(text, |byte| matches!(byte, b' ' | b'\t'))),
-            Part::Number => return some(skip(text, |byte| byte.is_ascii_digit())),
-            Part::Word => return some(skip(text, |byte| !byte.is_ascii_whitespace())),
+            Part::Space => return if_advanced(skip(text, |byte| matches!(byte, b' ' | b'\t'))),
+            Part::Number => return if_advanced(skip(text, |byte| byte.is_ascii_digit())),
+            Part::Word => return if_advanced(skip(text, |byte| !byte.is_ascii_whitespace())),
             Part::Gap => return Some(after_gap(text)),
             Part::NameBefore(end) => {
                 let is_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-.".contains(byte);
@@ -268,7 +282,8 @@ impl Head {
                 return is_like(text, shape).then(|| self.take_time(text, at, time));
             }
             Part::End => {
-                return Some(text.trim_start_matches([' ', ']'])).filter(|it| it.is_empty() || it.starts_with('\n'));
+                return Some(text.trim_start_matches([' ', ']']))
+                    .filter(|rest| rest.is_empty() || rest.starts_with('\n'));
             }
             Part::Capitals => in_capitals(text)?,
             Part::OneOf(names) => names.iter().find_map(|(name, level)| Some((*level, text.strip_prefix(name)?)))?,
@@ -293,7 +308,8 @@ impl Head {
             text = skip(text, is_separator);
             if let Some((severity, rest)) = in_brackets(text).or_else(|| bare_level(text)) {
                 let column = &text[..text.len() - rest.len()];
-                return level_after_namesake(column, rest).or_else(|| self.believe(column).then_some((severity, rest)));
+                return level_after_namesake(column, rest)
+                    .or_else(|| self.accept_level(column).then_some((severity, rest)));
             }
             if let Some(rest) = after_brackets(text) {
                 text = rest;
@@ -301,9 +317,10 @@ impl Head {
             }
             let rest = skip(text, |byte| !matches!(byte, b' ' | b'\t' | b'\n' | b'|' | b':' | b'[' | b'"'));
             let word = &text[..text.len() - rest.len()];
-            let is_delimited = ["- ", "|", "\t"].iter().any(|it| rest.trim_start_matches(' ').starts_with(it))
-                || rest.starts_with('[')
-                || (rest.starts_with(':') && !rest.starts_with(": "));
+            let is_delimited =
+                ["- ", "|", "\t"].iter().any(|delimiter| rest.trim_start_matches(' ').starts_with(delimiter))
+                    || rest.starts_with('[')
+                    || (rest.starts_with(':') && !rest.starts_with(": "));
             let is_qualified = word.trim_end_matches('.').contains(['.', '_', '/', '@', '=', '-', '#'])
                 || word.as_bytes().windows(2).any(|pair| pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase());
             self.words += u8::from(!is_delimited && (!is_qualified || self.is_like_go));
@@ -338,8 +355,9 @@ impl Head {
         Some((severity, rest))
     }
 
-    /// Whether a column that names a severity can be the line's level at this position. Adjusts `words` to the doubt.
-    fn believe(&mut self, column: &str) -> bool {
+    /// Whether a column that names a severity can be the line's level at this position. Also lowers or raises `words`,
+    /// if the column's form makes the level more or less credible.
+    fn accept_level(&mut self, column: &str) -> bool {
         let name = column.trim_start_matches("level=").trim_matches(|c: char| !c.is_ascii_alphabetic());
         let is_common = COMMON.contains(&name);
         let is_bracketed = column.starts_with(['[', '<']);
@@ -373,8 +391,9 @@ pub fn is_usual_request(line: &str) -> bool {
     fn after_word(bytes: &[u8]) -> Option<&[u8]> {
         short::find(bytes, |word| short::is_byte(word, b' ')).map(|space| &bytes[space + 1..])
     }
-    let address = Some(line.as_bytes()).filter(|it| matches!(it, [b'0'..=b'9' | b':', ..]) && it.get(4) != Some(&b'-'));
-    let time = address.and_then(|it| after_word(after_word(it)?.strip_prefix(b"- ")?));
+    let may_be_address = |bytes: &&[u8]| matches!(bytes, [b'0'..=b'9' | b':', ..]) && bytes.get(4) != Some(&b'-');
+    let address = Some(line.as_bytes()).filter(may_be_address);
+    let time = address.and_then(|address| after_word(after_word(address)?.strip_prefix(b"- ")?));
     time.is_some_and(|time| matches!(time, [b'[', _, _, b'/', ..]) && time.get(27..30) == Some(b"] \""))
 }
 
@@ -390,7 +409,7 @@ pub fn examined(lines: &str) -> Cow<'_, str> {
 /// True if the start of a line has a time of day anywhere.
 pub fn has_clock(line: &str) -> bool {
     let mut colons = memchr::memchr_iter(b':', &line.as_bytes()[..line.len().min(HEAD_BYTES / 2)]);
-    colons.any(|at| line.get(at.saturating_sub(1)..).is_some_and(|it| is_like(it, "9:99:99")))
+    colons.any(|at| line.get(at.saturating_sub(1)..).is_some_and(|rest| is_like(rest, "9:99:99")))
 }
 
 /// Skips the leading bytes for which `matches` is true. `matches` must treat all non-ASCII bytes alike.
@@ -414,27 +433,7 @@ fn time_at(text: &str, times: &TimeReader) -> Option<Span> {
     Some(if times.format.is_some() { time } else { with_offset_in_hours(text, time) })
 }
 
-fn with_offset_in_hours(text: &str, time: Span) -> Span {
-    let offset = text[time.start..time.end].rsplit_once(' ').filter(|(_, zone)| zone.starts_with(['+', '-']));
-    let clock_end = offset.map_or(time.end, |(clock, _)| time.start + clock.len());
-    if has_offset_in_hours(&text[clock_end..]) { Span { end: clock_end + 4, ..time } } else { time }
-}
-
-/// Whether a leading ` -03` is the offset of the preceding time. It could be any number, or the start of `-03:30`, so
-/// it must end a column, or be followed by a severity or by something like PostgreSQL's prefix.
-fn has_offset_in_hours(text: &str) -> bool {
-    (is_like(text, " +99") || is_like(text, " -99")) && {
-        let rest = &text[4..];
-        let ends_column = [" [", "]", ",\"", ",,", "\t", " |", " - "].iter().any(|next| rest.starts_with(next));
-        let mut trial = Head::new(&LAYOUTS[0]);
-        let is_offset = text[2..4].parse().is_ok_and(|hours: u8| hours <= OFFSET_HOURS_MAX) && rest.starts_with(' ');
-        ends_column
-            || (is_offset && trial.level_after_columns(rest, 1).or_else(|| trial.level_as_word(&rest[1..])).is_some())
-            || rest.strip_prefix(' ').and_then(in_capitals).is_some()
-            || (!is_like(rest, "9") && !is_like(rest, ":99 ") && postgres_label(rest).is_some())
-    }
-}
-
+/// Skips a [`Part::Gap`]: punctuation, and groups in brackets that contain no time.
 fn after_gap(mut text: &str) -> &str {
     loop {
         text = skip(text, is_separator);

@@ -33,7 +33,7 @@ pub struct Places {
     pub undated_levels: Vec<LevelPlace>,
 }
 
-/// [`Places`] in any stored form. Plans used to have a single `level`, and to say whether it `is_undated`.
+/// [`Places`] as it is stored. Older plans have a single `level`, and `is_undated` says which list it belongs to.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct StoredPlaces {
@@ -68,6 +68,7 @@ impl Places {
 /// The position of a time, described by the text that precedes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimePlace {
+    /// How many columns precede the time; 0 if the time has a key.
     pub columns: usize,
     /// The checksum of `key` if the time is written as `key=TIME`. Such a pair may follow any number of columns.
     key: Option<u32>,
@@ -75,6 +76,18 @@ pub struct TimePlace {
     ends: [char; 2],
     /// Whether the time is an integer, such as seconds since 1970.
     pub is_number: bool,
+}
+
+impl TimePlace {
+    /// The place of a time that follows `prefix` in its line.
+    fn from_prefix(prefix: &str, is_number: bool) -> TimePlace {
+        let prefix = prefix.trim_matches(' ');
+        let class = |c: Option<char>| c.map_or(' ', |c| if c.is_alphanumeric() { 'a' } else { c });
+        let ends = [class(prefix.chars().next()), class(prefix.chars().next_back())];
+        let key = key_at_end(prefix).map(|key| crc32c::crc32c(key.as_bytes()));
+        let columns = if key.is_some() { 0 } else { count_columns(prefix) };
+        TimePlace { columns, key, ends, is_number }
+    }
 }
 
 /// The position of a level, relative to the line's time.
@@ -103,22 +116,22 @@ pub struct Level<'t> {
 pub fn times<'t>(text: &'t str, reader: &'t TimeReader) -> impl Iterator<Item = (TimePlace, Span)> + 't {
     let bytes = text.as_bytes();
     let end = memchr::memchr(b'\n', bytes).unwrap_or(bytes.len()).min(PREFIX_BYTES_MAX);
-    let mut taken = 0;
+    let mut previous_end = 0;
     (0..end).filter_map(move |start| {
-        let is_in_word = start > 0 && (bytes[start - 1].is_ascii_alphanumeric() || b"./_".contains(&bytes[start - 1]));
-        if start < taken || is_in_word || !(bytes[start].is_ascii_alphanumeric() || b"+-".contains(&bytes[start])) {
+        if start < previous_end || !may_start_time(bytes, start) {
             return None;
         }
         let written = reader.find_at(text, start).filter(|span| span.has_date);
         let span = written.or_else(|| whole_number(text, start))?;
-        taken = span.end;
-        let prefix = text[..start].trim_matches(' ');
-        let class = |c: Option<char>| c.map_or(' ', |c| if c.is_alphanumeric() { 'a' } else { c });
-        let ends = [class(prefix.chars().next()), class(prefix.chars().next_back())];
-        let key = key_at_end(prefix).map(|key| crc32c::crc32c(key.as_bytes()));
-        let columns = if key.is_some() { 0 } else { count_columns(prefix) };
-        Some((TimePlace { columns, key, ends, is_number: written.is_none() }, span))
+        previous_end = span.end;
+        Some((TimePlace::from_prefix(&text[..start], written.is_none()), span))
     })
+}
+
+/// Whether a word or a signed number begins at the offset `start`.
+fn may_start_time(bytes: &[u8], start: usize) -> bool {
+    let is_in_word = start > 0 && (bytes[start - 1].is_ascii_alphanumeric() || b"./_".contains(&bytes[start - 1]));
+    !is_in_word && (bytes[start].is_ascii_alphanumeric() || b"+-".contains(&bytes[start]))
 }
 
 /// The key and the time of each `key=TIME` in the first line of a text. Unlike [`times`], searches the whole line.
@@ -173,12 +186,14 @@ fn levels_among(text: &str, time: Span, is_wanted: fn(&Column<'_>) -> bool) -> i
 }
 
 impl LevelPlace {
+    /// The level that a line with this `time` has at this place.
     fn read(self, text: &str, time: Span) -> Option<Severity> {
         let found = columns(side(text, time, self.is_before_time)).nth(usize::from(self.column))?;
-        level(found, self.is_before_time, self.column).filter(|it| it.place == self).map(|it| it.severity)
+        level(found, self.is_before_time, self.column).filter(|level| level.place == self).map(|level| level.severity)
     }
 }
 
+/// The text before the time, or the text after it.
 fn side(text: &str, time: Span, is_before_time: bool) -> &str {
     if is_before_time { &text[..time.start] } else { &text[time.end..] }
 }
@@ -202,6 +217,7 @@ pub fn count_columns(text: &str) -> usize {
     columns(text).count()
 }
 
+/// A word, or a group in brackets. The flags are those of [`Level`].
 struct Column<'t> {
     text: &'t str,
     is_enclosed: bool,

@@ -169,7 +169,8 @@ impl<P: Copy> Joiner<P> {
     pub fn push(&mut self, mut line: Line, start: P, end: u64, output: &mut Output<'_>) {
         let parser = &mut *output.parser;
         let envelope = container::unwrap(&mut line, parser.format, &mut parser.scratch, &mut parser.record.fields);
-        let (at, is_partial) = envelope.as_ref().map_or((0, false), |it: &Envelope| (it.stream, it.is_partial));
+        // `at` is the index of the line's channel. After a restart, the line may have been passed on already.
+        let (at, is_partial) = envelope.as_ref().map_or((0, false), |envelope| (envelope.stream, envelope.is_partial));
         if end <= output.previous.passed[at] {
             return;
         }
@@ -181,12 +182,15 @@ impl<P: Copy> Joiner<P> {
         if !is_tabular {
             self.release_titles(output);
         }
+
+        // The other channel must not hold its lines for ever while only this channel is written to.
         let other = &mut self.channels[1 - at];
         let is_holding = other.record.is_some() || other.partial.is_some();
         other.overtaken = if is_holding { other.overtaken + line.text.len() + 1 } else { 0 };
         if other.overtaken > OVERTAKEN_BYTES_MAX {
             other.flush(Settled::ALL, &self.source, output);
         }
+
         let channel = &mut self.channels[at];
         if envelope.as_ref().is_some_and(|next| !channel.takes_part(next)) {
             channel.flush(Settled::ALL, &self.source, output);
@@ -198,6 +202,8 @@ impl<P: Copy> Joiner<P> {
         if !is_partial && channel.partial.is_none() {
             return if is_tabular { self.push_tabular(held, output) } else { channel.push(held, &self.source, output) };
         }
+
+        // The line is one part of a longer line.
         let part = bytes_of(&held.text.lines, invalid);
         let gap_max = held.text.envelope.as_ref().and_then(|envelope| envelope.gap_max);
         let (first, _) = channel.partial.get_or_insert((held, Vec::new()));
@@ -217,19 +223,18 @@ impl<P: Copy> Joiner<P> {
         let previous = &mut *output.previous;
         let held = self.channels[0].record.as_ref();
         let is_dated = previous.dated.is_some() || held.is_some_and(|(held, _)| held.text.head.is_some());
-        let evidence = match previous.has_prefixes {
-            true => Evidence::Shown,
-            false if is_dated || self.source.table.is_some() || table::has_table_extension(&self.source.name) => {
-                return None;
-            }
-            false if previous.is_at_start() && held.is_none() => Evidence::Likely,
-            false if held.is_some_and(|(held, _)| compose::are_aligned(held.text.first_line(), line)) => {
-                Evidence::Likely
-            }
-            false => Evidence::None,
+        let is_table = || self.source.table.is_some() || table::has_table_extension(&self.source.name);
+        let evidence = match held {
+            _ if previous.has_prefixes => Evidence::Shown,
+            _ if is_dated || is_table() => return None,
+            None if previous.is_at_start() => Evidence::Likely,
+            Some((held, _)) if compose::are_aligned(held.text.first_line(), line) => Evidence::Likely,
+            _ => Evidence::None,
         };
         previous.has_prefixes |= compose::is_announcement(line);
-        Prefix::strip(line, evidence).inspect(|_| previous.has_prefixes = true)
+        let prefix = Prefix::strip(line, evidence)?;
+        previous.has_prefixes = true;
+        Some(prefix)
     }
 
     /// The start positions of all held lines, any of which [`Joiner::held_from`] may later return.
@@ -284,6 +289,7 @@ impl<P: Copy> Joiner<P> {
         if self.titles.last().is_some_and(|line| line.end <= settled.records) {
             self.release_titles(output);
         }
+        // Flush the channel with the older record first.
         let first_end = |at: usize| self.channels[at].record.as_ref().map(|(held, _)| held.first_end);
         let first = usize::from(first_end(1) < first_end(0));
         for at in [first, 1 - first] {
@@ -333,17 +339,7 @@ impl<P> Channel<P> {
                 self.record = Some((line, next));
                 return;
             }
-            if matches!(multiline, Multiline::Auto) && trace::starts_traceback(text) && held.opening().is_harmless() {
-                held.traceback.get_or_insert_with(|| Box::new((held.text.lines.len(), line.text.envelope.clone())));
-            }
-            if !next.awaits_frames() {
-                held.doubtful.clear();
-            } else if matches!(multiline, Multiline::Auto) && text.starts_with(char::is_alphanumeric) {
-                held.doubtful.push((held.text.lines.len(), line.text.envelope.clone()));
-            }
-            held.text.lines.extend(["\n", text]);
-            held.text.is_lossy |= line.text.is_lossy;
-            held.end = line.end;
+            held.append(&line, next, matches!(multiline, Multiline::Auto));
             *trace = next;
             return output.parser.reuse(line.text.lines);
         }
@@ -352,6 +348,7 @@ impl<P> Channel<P> {
         {
             return output.parser.reuse(line.text.lines);
         }
+        // A line that nothing can continue has no `Trace`, and is passed on at once.
         let trace = match multiline {
             Multiline::Off => None,
             Multiline::Auto if text.is_empty() => None,
@@ -375,6 +372,7 @@ impl<P> Channel<P> {
         first.is_none_or(|first| first.goes_on_in(next))
     }
 
+    /// Appends a part to the held partial line, up to the length limit.
     fn extend_partial(&mut self, part: &[u8], is_truncated: bool) {
         let Some((first, bytes)) = &mut self.partial else { return };
         bytes.extend_from_slice(part);
@@ -382,6 +380,7 @@ impl<P> Channel<P> {
         bytes.truncate(LINE_BYTES_MAX);
     }
 
+    /// Decodes the held partial line, and pushes it as a complete line.
     fn end_partial(&mut self, source: &Source, output: &mut Output<'_>) {
         let Some((mut held, bytes)) = self.partial.take() else { return };
         let (text, invalid) = Encoding::Utf8.decode(bytes);
@@ -403,10 +402,10 @@ impl<P> Channel<P> {
     fn pass_record(&mut self, source: &Source, output: &mut Output<'_>) {
         let Some((held, _)) = &mut self.record else { return };
         let uncaught = held.traceback.take().filter(|cut| trace::is_uncaught(&held.text.lines[cut.0..]));
-        let mut passed = 0;
+        let mut removed_bytes = 0;
         for (at, envelope) in uncaught.map_or(std::mem::take(&mut held.doubtful), |cut| vec![*cut]) {
-            let lines = held.text.lines.split_off(at - passed)[1..].to_owned();
-            passed = at + 1;
+            let lines = held.text.lines.split_off(at - removed_bytes)[1..].to_owned();
+            removed_bytes = at + 1;
             held.trim_blank_lines();
             held.pass(source, output);
             let prefix = held.text.prefix.take();
@@ -425,6 +424,25 @@ impl<P> Held<P> {
         Held { text, start, first_end: end, end, traceback: None, doubtful: Vec::new() }
     }
 
+    /// Joins the next `line`, after which the record has the state `trace`. With `finds_cuts`, also notes whether the
+    /// record may later have to be split before this line.
+    #[inline]
+    fn append(&mut self, line: &Held<P>, trace: Trace, finds_cuts: bool) {
+        let text = line.text.lines.as_str();
+        let end = self.text.lines.len();
+        if finds_cuts && trace::starts_traceback(text) && self.opening().is_harmless() {
+            self.traceback.get_or_insert_with(|| Box::new((end, line.text.envelope.clone())));
+        }
+        if !trace.awaits_frames() {
+            self.doubtful.clear();
+        } else if finds_cuts && text.starts_with(char::is_alphanumeric) {
+            self.doubtful.push((end, line.text.envelope.clone()));
+        }
+        self.text.lines.extend(["\n", text]);
+        self.text.is_lossy |= line.text.is_lossy;
+        self.end = line.end;
+    }
+
     fn opening(&self) -> Opening<'_> {
         Opening { line: self.text.first_line(), head: self.text.head.as_ref() }
     }
@@ -436,6 +454,7 @@ impl<P> Held<P> {
         lines.truncate(blank);
     }
 
+    /// Passes the lines on, and keeps their buffer for reuse.
     #[inline(always)]
     fn finish(self, source: &Source, output: &mut Output<'_>) {
         self.pass(source, output);

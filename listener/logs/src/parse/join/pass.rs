@@ -1,15 +1,20 @@
-//! The last step of the joiner: parses a complete record, and passes its message on, drops it or lets it stall.
+//! The last step of the joiner: parses a complete record, and passes its message on.
+//!
+//! There are two exceptions. A message is dropped if the user has asked to skip old lines. And a message *stalls* if a
+//! survey of the following lines may help to read it: the planner then takes the lines back, and pushes them again.
 use super::Held;
 use crate::framing::is_otlp;
 use crate::parse::{Output, Parsed, Previous, Source, Stall, otlp};
 
 impl<P> Held<P> {
+    /// Parses the held lines, and gives the message to the output. Does nothing once an earlier message has stalled.
     pub(super) fn pass(&self, source: &Source, output: &mut Output<'_>) {
         if output.stall.is_some() {
             return;
         }
         let stream = self.text.envelope.as_ref().map_or(0, |envelope| envelope.stream);
-        let previous = *output.previous;
+        // Keep the state and the counts, to restore them if the message stalls or is dropped.
+        let before = *output.previous;
         output.previous.passed[stream] = self.end;
         let tally = output.parser.tally();
         if is_otlp(self.text.lines.as_bytes()) && output.parser.reads_json() && !source.is_single {
@@ -18,14 +23,16 @@ impl<P> Held<P> {
             }
             output.parser.more.invalid_otlp += 1;
         }
-        let Output { parser, previous: state, now, each, progress, stall } = output;
-        // The lines of a record that is split into several messages cannot be read again once one is passed on.
-        let progress = progress.filter(|_| previous.passed[stream] < self.end);
-        match parser.parse(&self.text, source, state, *now, progress.map(|progress| (progress, self.end))) {
-            Ok(parsed) if self.is_skipped(parsed, &previous, *now) => parser.reset_to(tally),
+        let Output { parser, previous, now, each, progress, stall } = output;
+        // Of a record that is split into several messages, only the first may stall: the record's lines cannot be
+        // pushed again once a part has been passed on.
+        let progress = progress.filter(|_| before.passed[stream] < self.end);
+        match parser.parse(&self.text, source, previous, *now, progress.map(|progress| (progress, self.end))) {
+            Ok(parsed) if self.is_skipped(parsed, &before, *now) => parser.reset_to(tally),
             Ok(parsed) => each(parsed),
             Err(clue) => {
-                *stall = Some(Box::new(Stall { clue, first_end: self.first_end, end: self.end, previous, tally }));
+                *stall =
+                    Some(Box::new(Stall { clue, first_end: self.first_end, end: self.end, previous: before, tally }));
             }
         }
     }

@@ -1,5 +1,12 @@
 //! The part of the joiner that handles tables: finds the header, drops the titles above it, and joins the lines of a
 //! row whose quoted cell contains line breaks.
+//!
+//! ```text
+//! Errors of March                 a title: held, and dropped when the header arrives
+//! time,level,message              the header
+//! 05:06:07,ERROR,"first line      a row with an open quote: held
+//! second line"                    completes the row
+//! ```
 use super::{Held, Joiner, Settled};
 use crate::lines::LINE_BYTES_MAX;
 use crate::parse::Output;
@@ -31,22 +38,26 @@ impl<P: Copy> Joiner<P> {
         let is_first = output.previous.is_at_start() && self.channels[0].record.is_none();
         if let Some(table) = self.table_of(text, is_first, output) {
             let is_text = |line: &str| !(line.starts_with(SEPARATOR_HINT) || table.ignores(line));
-            output.parser.more.titles += self.titles.drain(..).filter(|it| is_text(&it.text.lines)).count() as u64;
+            output.parser.more.titles +=
+                self.titles.drain(..).filter(|title| is_text(&title.text.lines)).count() as u64;
             self.flush(Settled::ALL, output);
-            // The message before the header is read again, and so is the header.
+            // If the message before the header has stalled, that message and the header will both be pushed again.
             if output.stall.is_some() {
                 return;
             }
             // A previous header that was accepted only because it came first was really a title.
-            let was_title = self.source.table.as_ref().is_some_and(|it| !it.is_certain(&output.parser.keys));
+            let was_title = self.source.table.as_ref().is_some_and(|old| !old.is_certain(&output.parser.keys));
             output.parser.more.titles += u64::from(was_title);
             self.source.table = Some(table);
             output.previous.passed[0] = line.end;
         } else if let Some(table) = &self.source.table {
-            match table.ignores(text) {
-                true => (),
-                false if table.is_open_after(text, false) => self.channels[0].record = Some((line, Trace::default())),
-                false => line.finish(&self.source, output),
+            if table.ignores(text) {
+                return;
+            }
+            if table.is_open_after(text, false) {
+                self.channels[0].record = Some((line, Trace::default()));
+            } else {
+                line.finish(&self.source, output);
             }
         } else if is_first && self.may_be_title(text) {
             self.titles.push(line);
@@ -96,6 +107,7 @@ impl<P: Copy> Joiner<P> {
         (table.is_w3c || (table.is_certain(keys) && !is_row) || is_likely()).then_some(table)
     }
 
+    /// Whether to hold a line at the start of the file, because a header may still follow.
     fn may_be_title(&self, line: &str) -> bool {
         let is_marked = line.starts_with('#') || line.starts_with(SEPARATOR_HINT);
         self.titles.len() < TITLES_MAX

@@ -1,7 +1,8 @@
 //! Notices the messages from which a plan could learn something.
 //!
 //! A message has a *clue* if it lacks a time or a level, and yet contains something that looks like one. The clue is a
-//! checksum of where that is, so all lines of one format have the same clue, and one survey serves them all.
+//! checksum of that text's key or position. So all lines of one format have the same clue, and one survey of a sample
+//! serves them all.
 //!
 //! ```text
 //! {"msg":"table 7"}                no clue, because nothing looks like a level
@@ -18,7 +19,7 @@ const SEARCHED_BYTES: usize = 1_024;
 /// The number of digits in the seconds since 1970.
 const EPOCH_DIGITS: usize = 10;
 
-/// The longest run of messages with one clue that is told from a shorter run.
+/// Runs of messages with the same clue are counted up to this length.
 const RUN_MAX: u8 = 16;
 
 /// What the parser has found in a message.
@@ -42,8 +43,8 @@ impl Clue {
 }
 
 impl Parser {
-    /// The clue of the message that was just read from `lines`, if it has one. Unless a survey has already seen
-    /// the message (`is_surveyed`), a date or a number that may correct a guess is a clue too.
+    /// The clue of the message that was just read from `lines`, if it has one. A date or a numeric level that could
+    /// correct one of the plan's guesses is a clue too, unless `is_surveyed` says that a survey has seen the message.
     pub(super) fn clue(&self, lines: &str, found: &Found, plan: &Plan, is_surveyed: bool) -> Option<u32> {
         let mut clue = Clue::default();
         if found.lacks_time {
@@ -75,6 +76,7 @@ impl Parser {
         clue.0
     }
 
+    /// Adds the keys whose values may be times or, for a text line, the column of its first possible time.
     fn add_possible_times(&self, lines: &str, clue: &mut Clue) {
         if self.is_keyed {
             for (key, _) in self.record.fields.iter().filter(|(_, value)| may_have_time(value)) {
@@ -89,6 +91,7 @@ impl Parser {
         }
     }
 
+    /// Adds the keys whose values are names of levels, and whether the text may be another program's line.
     fn add_possible_level_keys(&self, plan: &Plan, clue: &mut Clue) {
         for (key, value) in self.record.fields.iter() {
             if severity::from_unlikely_word(value).is_some() {
@@ -103,8 +106,9 @@ impl Parser {
     }
 }
 
-/// Changes a clue each time that its `run` of messages has doubled, so that earlier stray lines cannot have used up the
-/// clue of a new format. Within a sample, which has already seen the run, only the second message changes the clue.
+/// Counts the `run` of consecutive messages with this clue, and mixes its length into the clue. The result changes at
+/// the 2nd, 4th, 8th and 16th message, so a new format gets a survey even if a few stray lines had the same clue
+/// earlier. Within a sample (`is_surveyed`), which has already seen the run, only the 2nd message changes the clue.
 pub fn with_run(clue: Option<u32>, run: &mut Option<(u32, u8)>, is_surveyed: bool) -> Option<u32> {
     let earlier = run.take();
     let clue = clue?;
@@ -114,6 +118,7 @@ pub fn with_run(clue: Option<u32>, run: &mut Option<(u32, u8)>, is_surveyed: boo
     Some(clue ^ (counted.ilog2() << 24))
 }
 
+/// Adds the columns of a text line that may be levels, and whether JSON follows a header.
 fn add_possible_level_places(lines: &str, head: Option<Head>, plan: &Plan, clue: &mut Clue) {
     let text = examined(lines);
     let time = head.and_then(|head| head.time).unwrap_or(places::NO_TIME);

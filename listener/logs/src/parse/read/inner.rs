@@ -45,6 +45,17 @@ pub enum Outer {
     Header(usize),
 }
 
+impl Outer {
+    /// Whether the inner line may supply this column of the message.
+    fn takes(self, column: Column) -> bool {
+        match column {
+            Column::Time => matches!(self, Outer::Undated | Outer::Header(_)),
+            Column::Hostname | Column::Pid => false,
+            _ => true,
+        }
+    }
+}
+
 impl Inner {
     /// Reads the inner line in the record's payload. A structured inner line adds its fields to the record, and its
     /// text may replace the payload.
@@ -63,33 +74,13 @@ impl Inner {
         let read_time = |text: &str| times.stamp(text, context.moment());
         let is_json = self.read_json(line);
         if !is_json && !self.read_logfmt(line, keys) {
-            let Some(head) = Head::from_layouts(line, times) else {
-                // After a time in the user's own format, privacy rules could not find the request, so it stays
-                // unparsed.
-                let is_evident = start == 0 || times.format.is_none();
-                let time = if is_evident { self.read_request(line, &mut record.fields) } else { None };
-                let time = time.and_then(read_time);
-                let severity = severity::from_cisco_tag(line).or_else(|| severity::from_label(line));
-                return Found { time, severity: severity.map(Severity::number), number: None };
-            };
-            // After a time, the layouts have already decided whether a word such as `ALERT` is a level.
-            let severity = Shown::Prose.severity(&head).filter(|_| start == 0 || !head.is_bare());
-            let time = if outer == Outer::Undated { head.read_time(line, read_time).flatten() } else { None };
-            return Found {
-                time,
-                severity: severity.or_else(|| severity::from_cisco_tag(line)).map(Severity::number),
-                number: None,
-            };
+            return self.read_text(line, start, outer, times, context, &mut record.fields);
         }
-        let facts = columns::Line::new(&self.record.fields, keys.severity_scale, context.plan.scale.map(|it| it.value));
-        let is_inner = |(column, _): &(Column, u8)| match column {
-            Column::Time => matches!(outer, Outer::Undated | Outer::Header(_)),
-            Column::Hostname | Column::Pid => false,
-            _ => true,
-        };
+        let facts =
+            columns::Line::new(&self.record.fields, keys.severity_scale, context.plan.scale.map(|scale| scale.value));
         let column_of = |at: usize, fields: &Fields| {
             let (key, _) = fields.at(at);
-            keys.choose(key, fields, facts.column_of(key, fields)).filter(is_inner)
+            keys.choose(key, fields, facts.column_of(key, fields)).filter(|(column, _)| outer.takes(*column))
         };
         let Inner { record: own, scratch } = self;
         let found = columns::extract(own, facts, column_of, read_time, scratch, &mut Counts::default());
@@ -97,13 +88,40 @@ impl Inner {
         for (key, value) in own.fields.iter() {
             record.fields.push(key, value);
         }
-        // A time followed by logfmt pairs counts as an ordinary text line, and stays whole.
+        // The inner line's text replaces the payload if the inner line was the whole payload, or is JSON directly after
+        // a time. A time followed by logfmt pairs counts as an ordinary text line, and stays whole.
         if found.has_message && (start == 0 || (is_json && outer == Outer::Text(start))) {
             own.payload.push_str(rest);
             std::mem::swap(&mut record.payload, &mut own.payload);
             record.fields.push_preferred(ORIGINAL_FIELD, &own.payload);
         }
         Found { time: found.time, severity: found.severity, number: found.number }
+    }
+
+    /// Reads an inner line that is neither JSON nor logfmt, and begins at the offset `start` of the payload. If the
+    /// line is a request in an access log, adds its columns to `fields`.
+    fn read_text(
+        &mut self,
+        line: &str,
+        start: usize,
+        outer: Outer,
+        times: &TimeReader,
+        context: Context<'_>,
+        fields: &mut Fields,
+    ) -> Found {
+        let read_time = |text: &str| times.stamp(text, context.moment());
+        let Some(head) = Head::from_layouts(line, times) else {
+            // After a time in the user's own format, privacy rules could not find the request, so it stays unparsed.
+            let may_be_request = start == 0 || times.format.is_none();
+            let time = if may_be_request { self.read_request(line, fields) } else { None };
+            let severity = severity::from_cisco_tag(line).or_else(|| severity::from_label(line));
+            return Found { time: time.and_then(read_time), severity: severity.map(Severity::number), number: None };
+        };
+        // After a time, the layouts have already decided whether a word such as `ALERT` is a level.
+        let severity = Shown::Prose.severity(&head).filter(|_| start == 0 || !head.is_bare());
+        let severity = severity.or_else(|| severity::from_cisco_tag(line));
+        let time = if outer == Outer::Undated { head.read_time(line, read_time).flatten() } else { None };
+        Found { time, severity: severity.map(Severity::number), number: None }
     }
 
     fn read_json(&mut self, line: &str) -> bool {

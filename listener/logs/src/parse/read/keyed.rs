@@ -38,7 +38,7 @@ impl Parser {
             takes_logger: context.takes_logger,
             passed_at: context.is_dated.then_some(context.now),
             is_row: table.is_some(),
-            ..columns::Line::new(&record.fields, keys.severity_scale, plan.scale.map(|it| it.value))
+            ..columns::Line::new(&record.fields, keys.severity_scale, plan.scale.map(|scale| scale.value))
         };
         last_keys.update(line, &record.fields);
         let has_usual_keys = table.is_none() && !keys.names_any();
@@ -51,6 +51,7 @@ impl Parser {
             keys.choose(key, fields, usual)
         };
         more.keyless += u64::from(keys.names_any() && keys.named().any(|(key, _)| record.fields.get(key).is_none()));
+        // A survey needs all fields, including those that are about to become columns.
         let observed = observed.as_mut().and_then(|all| all.last_mut()).map(|last| (last, record.fields.clone()));
         let invalid_times = counts.without_time;
         let unknown_severities = counts.without_severity;
@@ -68,7 +69,8 @@ impl Parser {
             let read = |key: &str| times.stamp(record.fields.get(key)?, moment);
             if let Some((key, time)) = plan.time_keys.iter().find_map(|key| Some((key, read(&key.value)?))) {
                 // If a usual key had an unreadable time, that key may still be the right one, so the time is doubtful.
-                let has_other = std::mem::replace(&mut counts.without_time, invalid_times) > invalid_times;
+                let has_other = counts.without_time > invalid_times;
+                counts.without_time = invalid_times;
                 more.doubtful_times += u64::from(key.is_guess || has_other);
                 found.time = Some(time);
                 time_key = Some(&key.value);
@@ -97,6 +99,8 @@ impl Parser {
         }
         self.number = found.number;
         self.is_keyed = true;
+
+        // The text may be another program's line, with the level and the time that this line lacks.
         if found.has_message && found.severity.is_none() && (table.is_some() || plan.has_inner_lines) {
             let needs_time = found.time.is_none() && !context.is_dated && self.counts.without_time == invalid_times;
             let (time, severity) = self.unpack(if needs_time { Outer::Undated } else { Outer::Dated }, context);

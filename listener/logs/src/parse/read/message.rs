@@ -11,11 +11,11 @@ use crate::record::{RECORD_BYTES_MAX, Record};
 use metlog_model::wire::limits::NAME_BYTES_MAX;
 
 impl Parser {
-    /// Parses joined lines as Metlog JSON, or else as any other text. `watch` has the progress of the file's planning,
-    /// and the offset at which the lines end.
+    /// Parses joined lines as Metlog JSON, or else as any other text. `watch` holds the progress of the file's planning
+    /// and the offset at which the lines end, if the file is being planned.
     ///
     /// # Errors
-    /// The message's clue, if the progress says that it calls for a survey.
+    /// Returns the message's clue if the message should wait for a survey. See [`clues`].
     pub(in crate::parse) fn parse<'p>(
         &'p mut self,
         text: &'p Text,
@@ -29,9 +29,12 @@ impl Parser {
         self.counts.carriage_returns += u64::from(memchr::memchr(b'\r', text.lines.as_bytes()).is_some());
         let trimmed = text.lines.trim_ascii_end();
         let written_at = text.runtime_time().unwrap_or(now);
-        let kind = match self.keys.names_any() && trimmed.starts_with('{') && self.keys.may_be_in(trimmed) {
-            true => None,
-            false => self.metlog.read(trimmed, self.format != Format::Lines, written_at, &mut self.record),
+        // A line with a key that the user has named is another logger's, even if it looks like Metlog JSON.
+        let has_named_key = self.keys.names_any() && trimmed.starts_with('{') && self.keys.may_be_in(trimmed);
+        let kind = if has_named_key {
+            None
+        } else {
+            self.metlog.read(trimmed, self.format != Format::Lines, written_at, &mut self.record)
         };
         self.format_name = "Metlog JSON";
         match kind {
@@ -100,6 +103,7 @@ impl Parser {
             }
         }
         let is_verbatim = self.format == Format::Lines;
+        // Metlog JSON names its own logger and host, and is then passed on as it was written.
         let mut keeps_origin = kind == Some(Kind::Message);
         // Any program may log objects with `type` and `payload`, and the rules for its logger must still apply.
         if keeps_origin && !is_verbatim {

@@ -9,7 +9,7 @@ use crate::parse::{Context, Dated, Parser, Previous, Source};
 const NEIGHBOURS_MICROSECONDS: i64 = 60_000_000;
 
 impl Parser {
-    /// The time of day that the message has in place of its time: in the pattern's group, under a key or in its head.
+    /// Finds a time of day without a date: in the group `time` of the user's pattern, under a key, or in the head.
     pub(super) fn find_clock(&mut self, head: Option<Head>, lines: &str) -> Option<Clock> {
         if self.clock.is_some() {
             return self.clock;
@@ -55,8 +55,9 @@ impl Parser {
         Some(stamp)
     }
 
-    /// The timestamp of a message that has the time `own`. A message without one inherits the previous line's time or,
-    /// in a banner, the first time in the file. `invalid_times` is the count of invalid times before this message.
+    /// Chooses a message's timestamp. `own` is the time that the message states. A message without one inherits the
+    /// previous line's time or, before the file's first time, that first time. `invalid_times` is the count of invalid
+    /// times before this message.
     pub(super) fn timestamp(
         &mut self,
         own: Option<i64>,

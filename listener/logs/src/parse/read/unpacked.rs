@@ -67,6 +67,7 @@ impl Parser {
     }
 }
 
+/// The logger that a line would have if it were not split into items. `named` is the logger that the user configured.
 fn logger_of_line<'l>(named: Option<&'l str>, text: &'l Text, source: &'l Source) -> &'l str {
     short(named.or(text.container(source)).unwrap_or(&source.name))
 }
@@ -76,6 +77,7 @@ pub fn fields_within(payload: &str) -> Vec<(String, String)> {
     let (line, _) = split_first(payload);
     let head = Head::from_layouts(line, &TimeReader::new(None, Zone::default()));
     let after_time = head.and_then(|head| head.after_leading_time(line));
+    // An inner line may start at any of these offsets.
     let first_key = line.split_once('=').and_then(|(start, _)| start.rfind([' ', '\t', ']', '|', ',', ':']));
     let starts = [Some(0), after_time, line.find('{'), json::start_in(line), first_key.map(|before| before + 1)];
     let mut found = Vec::new();
@@ -95,6 +97,7 @@ pub fn fields_within(payload: &str) -> Vec<(String, String)> {
     found
 }
 
+/// Reads a line as JSON, logfmt or an access log, without moving any field to a column.
 fn read(line: &str) -> Option<Record> {
     let mut record = Record::default();
     let scratch = &mut String::new();

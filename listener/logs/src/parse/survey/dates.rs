@@ -9,7 +9,7 @@ use metlog_model::time::{DAY, HOUR};
 use std::cmp::Reverse;
 
 const YEAR: i64 = 365 * DAY;
-/// No two readings of one date are closer to each other.
+/// The least distance between two interpretations of one date. A log whose last line is younger counts as recent.
 const READINGS_APART: i64 = 27 * DAY;
 
 /// The times of a sample when its dates are read in one order. All times are treated as UTC.
@@ -19,6 +19,12 @@ struct Reading {
 }
 
 impl Reading {
+    /// Reads the dates in this order, and leaves out the dates that do not exist in it.
+    fn new(order: Order, dates: &[(Unordered, i64)], written_at: i64) -> Reading {
+        let times = dates.iter().filter_map(|(date, clock)| local_time(date.read(order)?, *clock, written_at + DAY));
+        Reading { order, times: times.map(|time| time.and_utc().timestamp_micros()).collect() }
+    }
+
     fn newest(&self) -> i64 {
         self.times.iter().copied().max().unwrap_or_default()
     }
@@ -30,9 +36,9 @@ impl Reading {
 }
 
 /// Chooses the order of dates for a file that was last written at `written_at`. An order that earlier lines have proved
-/// stays, unless these messages prove another, or have a date that does not exist in that order.
+/// is kept, unless these messages prove another order, or have a date that does not exist in the proved one.
 pub fn decide(plan: &mut Plan, messages: &[Observed], written_at: i64) {
-    let mut dates = Vec::from_iter(messages.iter().filter_map(|it| it.time?.unordered));
+    let mut dates = Vec::from_iter(messages.iter().filter_map(|message| message.time?.unordered));
     let Some(&(last_date, _)) = dates.last() else { return };
     let earlier = plan.order.filter(|order| dates.iter().all(|(date, _)| date.read(order.value).is_some()));
     if let Some(date) = plan.last_date {
@@ -44,8 +50,8 @@ pub fn decide(plan: &mut Plan, messages: &[Observed], written_at: i64) {
     plan.last_date = plan.order.filter(|order| order.is_guess).map(|_| last_date);
 }
 
-/// The order that fits best for the `dates` of the messages, each with its time of day. Of equally good orders, the
-/// `earlier` one wins.
+/// The order that best fits the messages' `dates`, each of which comes with its time of day. Among equally good orders,
+/// the `earlier` choice wins.
 fn likeliest(
     dates: &[(Unordered, i64)],
     messages: &[Observed],
@@ -53,37 +59,49 @@ fn likeliest(
     written_at: i64,
 ) -> Option<Choice<Order>> {
     let (first, _) = *dates.first()?;
-    let read = |order| {
-        let times = dates.iter().filter_map(|(date, clock)| local_time(date.read(order)?, *clock, written_at + DAY));
-        Reading { order, times: times.map(|time| time.and_utc().timestamp_micros()).collect() }
-    };
-    let mut readings = Vec::from(Order::ALL.map(read));
-    let most = readings.iter().map(|it| it.times.len()).max()?;
-    readings.retain(|it| it.times.len() == most);
-    // Each test in turn drops the orders that fail it, unless all orders fail.
-    let evidence: [&dyn Fn(&Reading) -> bool; 4] = [
-        &|it| first.is_european() && it.order == Order::Day,
-        &|it| it.newest() <= written_at + DAY,
-        // The log continues across a midnight.
-        &|it| it.steps().any(|step| step < 12 * HOUR),
-        // The newest line matches the file's modification time, in some time zone.
-        &|it| (it.newest() - written_at).abs() < 15 * HOUR,
-    ];
-    for fits in evidence {
-        if readings.iter().any(fits) {
-            readings.retain(fits);
-        }
-    }
-    // Choose the likeliest of the remaining orders: logs have few gaps, and most logs are recent.
-    let layout_order = messages.iter().find_map(|it| it.head?.usual_order());
-    let best = readings.iter().min_by_key(|it| {
-        let age = written_at - it.newest();
-        let fits_layout = Some(it.order) == layout_order && age < 10 * YEAR;
-        let year = first.read(it.order).and_then(|(year, ..)| year);
-        let gaps = it.steps().fold(0, i64::saturating_add) / DAY;
-        let is_recent = (0..READINGS_APART).contains(&age);
-        let is_usual = it.order == first.usual_order();
-        (gaps, Reverse((Some(it.order) == earlier, fits_layout, is_recent, year, is_usual)))
+    let mut readings = Vec::from(Order::ALL.map(|order| Reading::new(order, dates, written_at)));
+    let most = readings.iter().map(|reading| reading.times.len()).max()?;
+    readings.retain(|reading| reading.times.len() == most);
+
+    // Dates such as `04.03.2025` begin with the day.
+    narrow(&mut readings, |reading| first.is_european() && reading.order == Order::Day);
+    // No line is from the future.
+    narrow(&mut readings, |reading| reading.newest() <= written_at + DAY);
+    // The log continues across a midnight.
+    narrow(&mut readings, |reading| reading.steps().any(|step| step < 12 * HOUR));
+    // The newest line matches the file's modification time, in some time zone.
+    narrow(&mut readings, |reading| (reading.newest() - written_at).abs() < 15 * HOUR);
+
+    // Of the remaining orders, choose the one with the fewest days without lines, and then by preference.
+    let layout_order = messages.iter().find_map(|message| message.head?.usual_order());
+    let best = readings.iter().min_by_key(|reading| {
+        let age = written_at - reading.newest();
+        let preference = Preference {
+            is_earlier_choice: Some(reading.order) == earlier,
+            fits_layout: Some(reading.order) == layout_order && age < 10 * YEAR,
+            is_recent: (0..READINGS_APART).contains(&age),
+            year: first.read(reading.order).and_then(|(year, ..)| year),
+            is_usual: reading.order == first.usual_order(),
+        };
+        (reading.steps().fold(0, i64::saturating_add) / DAY, Reverse(preference))
     })?;
     Some(Choice { value: best.order, is_guess: readings.len() > 1 || most < dates.len() })
+}
+
+/// The reasons to prefer an order when the dates prove nothing, with the strongest reason first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Preference {
+    is_earlier_choice: bool,
+    fits_layout: bool,
+    is_recent: bool,
+    /// The year of the first date. A later year is likelier.
+    year: Option<u32>,
+    is_usual: bool,
+}
+
+/// Drops the readings that fail a test, unless all readings fail.
+fn narrow(readings: &mut Vec<Reading>, fits: impl Fn(&Reading) -> bool) {
+    if readings.iter().any(&fits) {
+        readings.retain(fits);
+    }
 }

@@ -1,5 +1,10 @@
 //! Describes a plan to the user: where the time, the level and the text are, and then each assumption together with the
 //! option that overrides it.
+//!
+//! ```text
+//! plan: time in "logged.time"; level in "level"; text perhaps in "text" (--message-key)
+//! assumed: times without a zone are in UTC (--time-zone)
+//! ```
 use super::grouped;
 use crate::parse::head::examined;
 use crate::parse::plan::Plan;

@@ -87,7 +87,9 @@ fn choose_time_keys(mut undated: Vec<&Keyed>, total: usize, keeper: Timekeeper<'
     let mut chosen = Vec::new();
     while chosen.len() < TIME_KEYS_MAX {
         let candidates = time_candidates(&undated, total, keeper);
-        let best = candidates.iter().min_by_key(|it| (it.fit, Reverse(it.lines), it.key.matches('.').count()));
+        let best = candidates
+            .iter()
+            .min_by_key(|candidate| (candidate.fit, Reverse(candidate.lines), candidate.key.matches('.').count()));
         let Some(best) = best else { break };
         let mut rivals = candidates.iter().filter(|other| other.fit <= Fit::Likely);
         let has_rival = rivals.any(|rival| undated.iter().any(|line| times_differ(line, best.key, rival.key, keeper)));

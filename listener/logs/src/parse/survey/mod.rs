@@ -1,6 +1,11 @@
 //! Makes the [`Plan`] of a log. A *survey* parses a sample of lines with the plan so far, and looks at what was not
 //! recognised. It then adds the places, keys, order of dates and scale of levels on which the lines agree. The
 //! `planner` decides which lines are sampled.
+//!
+//! ```text
+//! web1 cart 2025-03-04 05:06:07 I paid     No layout matches these lines. They agree on a time after two columns,
+//! web2 mail 2025-03-04 05:06:08 W slow     and then on a letter for the level, so the plan gets both places.
+//! ```
 mod dates;
 mod describe;
 mod keys;
@@ -20,8 +25,8 @@ use metlog_model::time::HOUR;
 
 /// The longest banner, in messages. A file with more messages before its first time counts as a log without times.
 const BANNER_MESSAGES_MAX: usize = 100;
-/// A sample from the middle of a file needs this many messages to show a new format. Fewer may be mere exceptions, so
-/// they only show keys whose names are beyond doubt.
+/// A sample from the middle of a file needs this many messages to show a new format. Fewer messages may be stray lines,
+/// so only keys whose names are beyond doubt are taken from them.
 const NEW_FORMAT_MESSAGES_MIN: usize = 4;
 /// The most keys or places that a plan keeps for one purpose.
 const CHOICES_MAX: usize = 8;
@@ -38,7 +43,7 @@ struct Sample<'s> {
     is_full: bool,
     /// The file, with the plan so far.
     source: &'s Source,
-    /// What the file's earlier lines have shown.
+    /// The parser's state after the file's earlier lines.
     previous: &'s Previous,
     now: i64,
 }
@@ -59,7 +64,7 @@ impl Timekeeper<'_> {
     }
 }
 
-/// A plan in the making, and how it parses the sample.
+/// A plan that is being extended, and the sample's messages as that plan parses them.
 struct Draft<'s> {
     sample: &'s Sample<'s>,
     parser: Parser,
@@ -111,7 +116,7 @@ impl Parser {
     fn survey(&self, sample: &Sample<'_>) -> Plan {
         let before = &sample.source.plan;
         let mut draft = Draft { sample, parser: self.with_same_settings(), plan: before.clone(), messages: Vec::new() };
-        // Any order is enough to find the dates.
+        // The order of dates is decided below. Until then, any order is enough to find the dates.
         draft.plan.order.get_or_insert(Choice { value: Order::Month, is_guess: true });
         draft.observe();
         self.find_columns(&mut draft);
@@ -136,7 +141,8 @@ impl Parser {
         let keeper = Timekeeper { times: &self.times, now: draft.sample.now };
         let is_first = draft.sample.start == 0;
         let is_short = !is_first && draft.messages.len() < NEW_FORMAT_MESSAGES_MIN;
-        // A sample that begins at an exception, and is cut short, may show little else.
+        // A sample that begins at a stray line, and that the end of the file cuts short, may consist mostly of such
+        // lines.
         let needs_proof = !is_first && !draft.sample.is_full;
         // A user's pattern already says where the time and the level are.
         let has_pattern = self.pattern.is_some();
@@ -168,6 +174,7 @@ impl Parser {
             plan.description = lines;
             return;
         }
+        // The plan has not changed in any way that affects how lines are read.
         if *plan == (Plan { last_date: plan.last_date, message_key: plan.message_key.clone(), ..before.clone() }) {
             return;
         }
@@ -178,6 +185,7 @@ impl Parser {
             plan.description.retain(|earlier| *earlier != line);
             plan.description.push(line);
         }
+        // Keep the first line, which describes the start of the file.
         while plan.description.len() > DESCRIPTION_LINES_MAX {
             plan.description.remove(1);
         }
@@ -191,8 +199,8 @@ fn add_choices<T: PartialEq>(choices: &mut Vec<T>, new: impl IntoIterator<Item =
     choices.truncate(CHOICES_MAX);
 }
 
-/// Whether the usual time of these messages is a time of day without a date. With `needs_proof`, several messages
-/// must have such a time, and hardly any a date.
+/// Whether most of the messages' times are a time of day without a date. With `needs_proof`, several messages must have
+/// such a time, and hardly any may have a date.
 fn have_clocks(messages: &[Observed], needs_proof: bool) -> bool {
     let clocks = messages.iter().filter(|message| message.has_clock).count();
     let dates = messages.iter().filter(|message| message.time.is_some() && !message.has_clock).count();
@@ -205,7 +213,9 @@ fn have_clocks(messages: &[Observed], needs_proof: bool) -> bool {
 /// The file's first time, if a short run of undated messages precedes it.
 fn time_after_banner(messages: &[Observed]) -> Option<i64> {
     // A line that has a time of day but no date is not part of a banner.
-    let is_dated = |it: &Observed| it.time.is_some() || it.is_in_container || it.head.is_some_and(|it| it.has_time());
+    let is_dated = |message: &Observed| {
+        message.time.is_some() || message.is_in_container || message.head.is_some_and(|head| head.has_time())
+    };
     let first = messages.iter().position(is_dated).filter(|first| (1..=BANNER_MESSAGES_MAX).contains(first))?;
     Some(messages[first].time?.micros)
 }

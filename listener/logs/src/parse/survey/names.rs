@@ -46,12 +46,13 @@ fn words(name: &str) -> Vec<String> {
         follows_lower_case = c.is_lowercase();
         spaced.push(if c.is_alphabetic() { c.to_ascii_lowercase() } else { ' ' });
     }
-    let split = |word: &str| {
-        let start = ["timestamp", "time", "level", "message"].iter().find_map(|end| word.strip_suffix(end));
-        let (start, end) = word.split_at(start.map_or(0, str::len));
-        [start.to_owned(), end.to_owned()]
-    };
-    spaced.split(' ').flat_map(split).filter(|word| !word.is_empty()).collect()
+    spaced.split(' ').flat_map(split_compound).filter(|word| !word.is_empty()).map(str::to_owned).collect()
+}
+
+/// Splits a word such as `eventtime` before its known ending. The first part of any other word is empty.
+fn split_compound(word: &str) -> [&str; 2] {
+    let start = ["timestamp", "time", "level", "message"].iter().find_map(|end| word.strip_suffix(end));
+    word.split_at(start.map_or(0, str::len)).into()
 }
 
 fn has_any(words: &[String], among: &[&str]) -> bool {
@@ -66,21 +67,28 @@ fn is_own(words: &[String], among: &[&str]) -> bool {
 /// Rates a name as the key of the line's time. Returns `None` for the name of another time, such as `expires_at`.
 pub fn fit_for_time(name: &str) -> Option<Fit> {
     let words = words(name);
-    Some(match () {
-        () if has_any(&words, &OTHER) || words.last().is_some_and(|last| last == "id") => return None,
-        // `rt` is the time in CEF, and `devTime` in LEEF.
-        () if matches!(name, "rt" | "devTime") => Fit::Own,
-        () if is_own(&words, &TIME) || is_own(&words, &["at"]) => Fit::Own,
-        () if has_any(&words, &LIKELY) || has_any(&words, &["timestamp"]) => Fit::Likely,
-        () if has_any(&words, &TIME) || has_any(&words, &["at"]) => Fit::Possible,
-        () => Fit::Unknown,
-    })
+    if has_any(&words, &OTHER) || words.last().is_some_and(|last| last == "id") {
+        return None;
+    }
+    // `rt` is the time in CEF, and `devTime` in LEEF.
+    let fit = if matches!(name, "rt" | "devTime") || is_own(&words, &TIME) || is_own(&words, &["at"]) {
+        Fit::Own
+    } else if has_any(&words, &LIKELY) || has_any(&words, &["timestamp"]) {
+        Fit::Likely
+    } else if has_any(&words, &TIME) || has_any(&words, &["at"]) {
+        Fit::Possible
+    } else {
+        Fit::Unknown
+    };
+    Some(fit)
 }
 
+/// Whether a name such as `log_level` or `meta.sev` suggests the line's level.
 pub fn is_for_level(name: &str) -> bool {
     is_own(&words(name.rsplit('.').next().unwrap_or(name)), &["level", "lvl", "lv", "severity", "sev"])
 }
 
+/// Whether a name such as `event_text` suggests the line's text. The text of a request is something else.
 pub fn is_for_text(name: &str) -> bool {
     const TEXT: [&str; 5] = ["message", "msg", "text", "summary", "description"];
     let words = words(name);

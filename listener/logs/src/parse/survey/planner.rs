@@ -1,7 +1,8 @@
 //! Decides when a file is surveyed, and passes its lines to a [`Joiner`] once the plan for them is made.
 //!
-//! A sample begins at the start of the file, and at each message with a new clue. Such a message is not passed on.
-//! The planner takes it back from the joiner, collects the lines that follow, and extends the plan before it goes on:
+//! A sample begins at the start of the file, and at each message with a new *clue*: something that looks like a time or
+//! a level, but that the plan does not cover. Such a message *stalls* instead of being passed on. The planner takes it
+//! back from the joiner, collects the lines that follow, and extends the plan before going on:
 //!
 //! ```text
 //! {"msg":"table 7"}                 passed on at once
@@ -9,8 +10,8 @@
 //! {"msg":"served","sev":"info"}     waits as part of the sample
 //! ```
 //!
-//! Lines never wait for others that are yet to be written. A sample that the end of the file cuts short is surveyed as
-//! it is, but stays *open*, and is surveyed afresh when the file has grown.
+//! No line waits for lines that are yet to be written. A sample that the end of the file cuts short is surveyed as it
+//! is, but stays *open*, and is surveyed again when the file has grown. See [`Progress`].
 //!
 //! **Invariant.** The plan depends on the log's lines so far, and not on how they were appended, stored or read.
 use super::Sample;
@@ -35,7 +36,7 @@ pub struct Planner<P> {
     fed: usize,
     /// The offset at which the next line starts.
     offset: u64,
-    /// Whether the lines get a plan.
+    /// Whether a plan is made. If not, lines go straight to the joiner.
     is_active: bool,
 }
 
@@ -56,8 +57,8 @@ impl<P: Copy> Planner<P> {
         Planner { joiner, progress: Progress::default(), lines: VecDeque::new(), fed: 0, offset: 0, is_active: false }
     }
 
-    /// Plans the lines from `offset` on. The stored `plan` and `progress` are dropped if the parser's settings differ
-    /// from those that they were made for.
+    /// Starts planning the lines from `offset` on. The stored `plan` and `progress` are dropped if the parser's
+    /// settings have changed since they were stored.
     pub fn activate(&mut self, parser: &Parser, offset: u64, plan: &Plan, progress: &Progress) {
         if parser.is_verbatim() {
             return;
@@ -186,8 +187,8 @@ impl<P: Copy> Planner<P> {
         }
     }
 
-    /// Begins a sample at the message that has stalled, and goes back to the line that ends at `first_end`. As after a
-    /// restart, the joiner then skips the lines that it has already passed on.
+    /// Opens a sample at the message that has stalled, and rewinds to the line that ends at `first_end`, the first line
+    /// that the joiner held. As after a restart, the joiner then skips the lines that it has already passed on.
     fn take_back(&mut self, first_end: u64, stall: &Stall, output: &mut Output<'_>) {
         *output.previous = stall.previous;
         output.parser.reset_to(stall.tally);
@@ -195,7 +196,7 @@ impl<P: Copy> Planner<P> {
         self.fed = self.lines.partition_point(|kept| kept.end < first_end);
         self.progress.add_tried(stall.clue, stall.end);
         let first_line = self.lines.iter().find(|kept| kept.end >= stall.first_end);
-        // The file's first message has been surveyed in any case.
+        // The first message of a file needs no new sample, because a sample always begins there.
         if let Some(start) = first_line.map(|kept| kept.start).filter(|start| *start > 0) {
             let newest = self.progress.open.last().copied().unwrap_or(0);
             self.progress.open.push(start.max(newest));
@@ -214,24 +215,28 @@ impl<P: Copy> Planner<P> {
         }
     }
 
+    /// Whether lines have arrived that no survey has seen.
     fn has_new_lines(&self) -> bool {
         self.lines.back().is_some_and(|last| last.end > self.progress.surveyed_until)
     }
 
+    /// Whether the plan lacks an open sample, or the latest lines of one.
     fn needs_survey(&self) -> bool {
         let Progress { open, included, .. } = &self.progress;
         !open.is_empty() && !self.lines.is_empty() && (*included < open.len() || self.has_new_lines())
     }
 
+    /// Whether enough lines have arrived to fill the newest open sample, and so all of them.
     fn has_full_samples(&self) -> bool {
         self.progress.open.last().is_none_or(|start| sample_at(&self.lines, *start).1)
     }
 
-    /// Makes the plan include all open samples, and closes those that are full.
+    /// Extends the plan by all open samples, and closes the samples that are full.
     fn survey(&mut self, parser: &Parser, previous: &Previous, now: i64) {
         let has_new_lines = self.has_new_lines();
         let Planner { joiner, progress, lines, .. } = self;
         let source = &mut joiner.source;
+        // New lines may change what the open samples show, so go back to the plan without those samples.
         if has_new_lines && let Some(base) = progress.base.take() {
             source.plan = *base;
             progress.included = 0;
@@ -244,6 +249,7 @@ impl<P: Copy> Planner<P> {
             let plan = parser.survey(&Sample { lines: short_lines, start, is_full, source, previous, now });
             let before = std::mem::replace(&mut source.plan, plan);
             progress.surveyed_until = progress.surveyed_until.max(sampled.last().map_or(0, |kept| kept.end));
+            // A full sample is final only if no sample before it is still open.
             if is_full && progress.included == 0 {
                 progress.open.remove(0);
             } else {

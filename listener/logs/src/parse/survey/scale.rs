@@ -4,7 +4,8 @@ use crate::parse::plan::Choice;
 use crate::parse::read::Observed;
 use crate::parse::severity::Scale;
 
-/// Chooses the scale. The `earlier` choice stays unless it cannot read these messages, or they prove another scale.
+/// Chooses the scale. The `earlier` choice is kept unless it cannot read these messages' levels, or the levels prove
+/// another scale.
 pub fn decide(earlier: Option<Choice<Scale>>, messages: &[Observed]) -> Option<Choice<Scale>> {
     let undecided = messages.iter().filter_map(|message| message.number).filter(|number| number.scale_is_undecided);
     let numbers = Vec::from_iter(undecided.map(|number| number.value));
@@ -18,19 +19,27 @@ fn infer(numbers: &[i32]) -> Option<Choice<Scale>> {
     let count = |wanted: i32| numbers.iter().filter(|number| **number == wanted).count();
     let has = |wanted: i32| count(wanted) > 0;
     let all = |fits: fn(i32) -> bool| numbers.iter().copied().all(fits);
-    // The guesses assume that most lines of a log are informational, and that emergencies are very rare.
-    let (value, is_certain) = match () {
-        () if numbers.is_empty() => return None,
-        () if all(|it| matches!(it, -8 | -4 | 0 | 4 | 8 | 12)) && !all(|it| it == 4) => {
-            (Scale::Slog, has(-4) || has(8))
-        }
-        () if all(|it| (-1..=5).contains(&it)) && (has(-1) || count(0) * 3 >= numbers.len()) => (Scale::Zap, has(-1)),
-        () if all(|it| (0..=7).contains(&it)) => (Scale::Syslog, has(6) || has(7)),
-        () if all(|it| (1..=24).contains(&it)) && (has(9) || has(13) || has(17)) => (Scale::OpenTelemetry, has(9)),
-        () if all(|it| (0..=50).contains(&it)) && count(20) > 0 && count(20) >= count(30) => (Scale::Python, false),
-        () if all(|it| (10..100).contains(&it)) => (Scale::Pino, has(60)),
-        () if all(|it| (100..=600).contains(&it) && it % 50 == 0) => (Scale::Monolog, has(250) || has(550)),
-        () => return None,
+    if numbers.is_empty() {
+        return None;
+    }
+    // The first scale that fits is taken, and is certain if some number is typical of that scale alone. The guesses
+    // assume that most lines of a log are informational, and that emergencies are very rare.
+    let (value, is_certain) = if all(|n| matches!(n, -8 | -4 | 0 | 4 | 8 | 12)) && !all(|n| n == 4) {
+        (Scale::Slog, has(-4) || has(8))
+    } else if all(|n| (-1..=5).contains(&n)) && (has(-1) || count(0) * 3 >= numbers.len()) {
+        (Scale::Zap, has(-1))
+    } else if all(|n| (0..=7).contains(&n)) {
+        (Scale::Syslog, has(6) || has(7))
+    } else if all(|n| (1..=24).contains(&n)) && (has(9) || has(13) || has(17)) {
+        (Scale::OpenTelemetry, has(9))
+    } else if all(|n| (0..=50).contains(&n)) && has(20) && count(20) >= count(30) {
+        (Scale::Python, false)
+    } else if all(|n| (10..100).contains(&n)) {
+        (Scale::Pino, has(60))
+    } else if all(|n| (100..=600).contains(&n) && n % 50 == 0) {
+        (Scale::Monolog, has(250) || has(550))
+    } else {
+        return None;
     };
     Some(Choice { value, is_guess: !is_certain })
 }

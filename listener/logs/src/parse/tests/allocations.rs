@@ -4,7 +4,8 @@ mod allocator;
 
 use super::*;
 
-/// Threads share the caches of constant regular expressions, and another test may take the one that has grown here.
+/// Counts in another process, because threads share the caches of constant regular expressions, and a concurrent test
+/// could take the cache that has grown here.
 #[test]
 fn a_line_needs_no_allocation() {
     let mut alone = std::process::Command::new(std::env::current_exe().unwrap());
@@ -36,14 +37,18 @@ fn count_in_a_process_of_its_own() {
         planner.activate(&parser, 0, &Plan::default(), &Progress::default());
         let mut previous = Previous::default();
         let mut each =
-            |parsed: Parsed<'_>| assert!(matches!(parsed, Parsed::Text(it) if it.timestamp == TIME), "{line}");
+            |parsed: Parsed<'_>| assert!(matches!(parsed, Parsed::Text(record) if record.timestamp == TIME), "{line}");
         let mut output = parser.output(&mut previous, NOW, &mut each);
         planner.push_str(header, (), 1, &mut output);
         let mut push = |end: u64| planner.push_str(line, (), end, &mut output);
-        // Samples for the plan are taken meanwhile.
-        (2..600).for_each(&mut push);
+        // The first lines fill the samples for the plan, and let the buffers grow.
+        for end in 2..600 {
+            push(end);
+        }
         let ((), allocations) = allocator::counted(|| (600..610).for_each(&mut push));
-        wrong.extend((allocations > 0).then_some((allocations, line)));
+        if allocations > 0 {
+            wrong.push((allocations, line));
+        }
     }
     assert_eq!(wrong, []);
 }

@@ -1,4 +1,4 @@
-//! Tests that a container's lines stay its own, and apart from those of its next run.
+//! Tests that a container's lines keep its logger and host, and are not joined with the lines of its next run.
 use super::*;
 use serde_json::json;
 
@@ -22,7 +22,7 @@ fn no_line_replaces_the_logger_and_host_of_its_container() {
 fn metlog_json_without_a_logger_gets_that_of_its_file() {
     let text = "{\"type\":\"a\",\"payload\":1}\n{\"type\":\"a\",\"payload\":2,\"logger\":\"db\",\"hostname\":\"h\"}";
     let records = auto_at("app.log", text);
-    let origins = Vec::from_iter(records.iter().map(|it| (it.logger.as_str(), it.hostname.as_deref())));
+    let origins = Vec::from_iter(records.iter().map(|record| (record.logger.as_str(), record.hostname.as_deref())));
     assert_eq!(origins, [("app.log", None), ("db", Some("h"))]);
 }
 
@@ -48,8 +48,9 @@ fn lines_of_docker_compose_are_read_like_those_of_their_containers() {
                 db_1        | \tat a.B.c\n\
                 cache       | 2025-03-04T05:06:07.000000000Z   indented";
     let records = auto_at("all.log", text);
-    let found =
-        records.iter().map(|it| (it.timestamp, it.severity, &*it.logger, it.fields.get("service.name"), &*it.payload));
+    let found = records.iter().map(|record| {
+        (record.timestamp, record.severity, &*record.logger, record.fields.get("service.name"), &*record.payload)
+    });
     let expected = [
         (TIME, 4, "shop-web-1", Some("shop-web"), "slow"),
         (TIME, 3, "db_1", Some("db"), "2025-03-04 05:06:07 ERROR failed\n\tat a.B.c"),
@@ -73,7 +74,7 @@ fn containers_of_docker_compose_may_have_names_of_their_own() {
         (format!("MyApp-1  | up\nDb       | {json}"), &["MyApp-1", "Db"]),
     ] {
         let records = auto_at("all.log", text.as_str());
-        assert_eq!(Vec::from_iter(records.iter().map(|it| it.logger.as_str())), loggers, "{text}");
+        assert_eq!(Vec::from_iter(records.iter().map(|record| record.logger.as_str())), loggers, "{text}");
         assert_eq!(records.last().unwrap().severity, 3, "{text}");
     }
     for text in ["Thread-1 | INFO | up", "ERROR | 2025-03-04 05:06:07 no", "Time  | Message\n2025-03-04 05:06:07 | up"]

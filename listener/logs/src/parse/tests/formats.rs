@@ -70,7 +70,7 @@ fn wide_json_keeps_nested_values_as_text() {
 fn metlog_json_keeps_its_meaning_among_other_json() {
     let records = auto("{\"type\":\"a\",\"payload\":\"p\"}\n{\"type\":\"b\",\"fields\":{\"message\":\"m\"}}");
     assert_eq!(
-        Vec::from_iter(records.iter().map(|it| (it.r#type.as_str(), fields(it)))),
+        Vec::from_iter(records.iter().map(|record| (record.r#type.as_str(), fields(record)))),
         [("a", "".into()), ("b", "message=m".into())]
     );
 }
@@ -265,6 +265,6 @@ fn lines_that_are_not_joined_inherit_time_and_severity() {
     let text =
         "2025-03-04 05:06:07 ERROR a\nTraceback (most recent call last):\n  File\nKeyError\n2025-03-04 05:06:08 b\nc";
     let options = Options { format: Format::Auto, multiline: Some(Multiline::Off), ..Options::default() };
-    let found = Vec::from_iter(read(options, "app", text).0.iter().map(|it| (it.timestamp, it.severity)));
+    let found = Vec::from_iter(read(options, "app", text).0.iter().map(|record| (record.timestamp, record.severity)));
     assert_eq!(found, [(TIME, 3), (TIME, 3), (TIME, 3), (TIME, 3), (TIME + 1_000_000, 6), (TIME + 1_000_000, 6)]);
 }

@@ -6,6 +6,7 @@ use super::*;
 use crate::parse::layout::LAYOUTS;
 use metlog_model::time::DAY;
 
+/// One message of the fixture, and what is expected of it.
 pub struct Sample {
     file: &'static str,
     pub text: String,
@@ -14,6 +15,7 @@ pub struct Sample {
     layout: &'static str,
 }
 
+/// Parses the fixture.
 pub fn messages() -> Vec<Sample> {
     let mut file = "";
     let mut samples = Vec::<Sample>::new();
@@ -51,7 +53,10 @@ fn each_layout_reads_its_samples() {
     let samples = messages();
     let times = TimeReader::new(None, Zone::default());
     let layout = |sample: &Sample| Head::from_layouts(&sample.text, &times).map_or("", |head| head.layout.name);
-    let wrong = samples.iter().filter(|it| layout(it) != it.layout).map(|it| (layout(it), it.text.as_str()));
+    let wrong = samples
+        .iter()
+        .filter(|sample| layout(sample) != sample.layout)
+        .map(|sample| (layout(sample), sample.text.as_str()));
     assert_eq!(Vec::from_iter(wrong), []);
     for layout in &LAYOUTS {
         assert!(samples.iter().any(|sample| sample.layout == layout.name), "{} has no sample", layout.name);
@@ -65,19 +70,25 @@ fn messages_of_known_programs_stay_whole_with_their_time_and_severity() {
     for file in samples.chunk_by(|a, b| a.file == b.file) {
         let text = String::from_iter(file.iter().map(|sample| format!("{}\n", sample.text)));
         let plain = Vec::from_iter(file.iter().map(|sample| without_colours(&sample.text)));
-        let expected = Vec::from_iter(file.iter().zip(&plain).map(|(it, text)| (it.severity, it.timestamp, &**text)));
+        let expected =
+            Vec::from_iter(file.iter().zip(&plain).map(|(sample, text)| (sample.severity, sample.timestamp, &**text)));
         let undated = file.iter().filter(|sample| sample.timestamp == NOW).count() as u64;
         let in_container = text.lines().map(|line| format!("2025-03-04T05:06:07Z stderr F {line}\n"));
         for (records, parser) in [auto(text.as_str()), auto(text.replace('\n', "\r\n"))] {
-            let found = Vec::from_iter(records.iter().map(|it| (it.severity, it.timestamp, it.payload.as_str())));
-            if found != expected || parser.undated() != undated || records.iter().any(|it| it.logger != "app.log") {
+            let found = Vec::from_iter(
+                records.iter().map(|record| (record.severity, record.timestamp, record.payload.as_str())),
+            );
+            if found != expected
+                || parser.undated() != undated
+                || records.iter().any(|record| record.logger != "app.log")
+            {
                 wrong.push(format!("{}: {found:#?}", file[0].file));
                 break;
             }
         }
         let records = auto(String::from_iter(in_container)).0;
         let is_whole = |sample: &&Sample| {
-            records.iter().any(|it| it.payload == without_colours(&sample.text) && it.timestamp == TIME)
+            records.iter().any(|record| record.payload == without_colours(&sample.text) && record.timestamp == TIME)
         };
         let torn = file.iter().filter(|sample| sample.severity <= 3 && !is_whole(sample));
         wrong.extend(torn.map(|sample| format!("in a container: {}", sample.text)));

@@ -17,6 +17,7 @@ use crate::stream::Stream;
 const TIME: i64 = 1_741_064_767_000_000;
 pub const NOW: i64 = 1_767_323_045_000_000;
 
+/// Parses `bytes` as the content of a file at `path`. Also returns the parser, which has the counts.
 pub fn read(options: Options, path: &str, bytes: impl Into<Vec<u8>>) -> (Vec<Record>, Parser) {
     read_with(Parser::new(Options { r#type: "line".into(), ..options }), path, bytes)
 }
@@ -33,10 +34,12 @@ fn read_with(mut parser: Parser, path: &str, bytes: impl Into<Vec<u8>>) -> (Vec<
     (records, parser)
 }
 
+/// Like [`read`], with each line's format detected.
 pub fn auto_at(path: &str, bytes: impl Into<Vec<u8>>) -> Vec<Record> {
     read(Options { format: Format::Auto, ..Options::default() }, path, bytes).0
 }
 
+/// Parses a text with a user's pattern or, without one, as verbatim lines.
 fn parse(pattern: Option<&str>, text: &str) -> (Vec<Record>, Counts) {
     let pattern = pattern.map(|pattern| Regex::new(pattern).unwrap());
     let (records, parser) = read(Options { pattern, ..Options::default() }, "app", text);
@@ -64,7 +67,8 @@ fn groups_become_columns_and_fields() {
 fn keeps_and_counts_what_cannot_be_read() {
     let (records, counts) = parse(Some(r"^(?<time>\S+) (?<severity>\S+) (?<type>\S+)"), "noon loud login\nshort");
     assert_eq!(counts, Counts { texts: 2, without_time: 1, without_severity: 1, unmatched: 1, ..Counts::default() });
-    let found: Vec<_> = records.iter().map(|it| (it.timestamp, it.r#type.as_str(), it.payload.as_str())).collect();
+    let found: Vec<_> =
+        records.iter().map(|record| (record.timestamp, record.r#type.as_str(), record.payload.as_str())).collect();
     assert_eq!(found, [(NOW, "login", "noon loud login"), (NOW, "line", "short")]);
 }
 
@@ -94,7 +98,8 @@ fn reads_severities_of_common_loggers() {
 fn stack_traces_inherit_time_and_severity() {
     let text = "1741064767 ERROR failed\njava.io.IOException: closed\n\tat Cart.pay\n1741064768 ERROR again\nbanner";
     let (records, _) = parse(Some(r"^(?<time>\d+) (?<severity>\w+)"), text);
-    let found: Vec<_> = records.iter().map(|it| (it.timestamp / 1_000_000 - 1_741_064_767, it.severity)).collect();
+    let found: Vec<_> =
+        records.iter().map(|record| (record.timestamp / 1_000_000 - 1_741_064_767, record.severity)).collect();
     assert_eq!(found, [(0, 3), (0, 3), (0, 3), (1, 3), (1, 6)]);
 }
 

@@ -1,18 +1,20 @@
 //! Tests what is decided from a sample of a file.
 //!
-//! In the fixture, `==` starts a file. Each line follows its severity, or `+` if it goes on from the one before. All
-//! have the same time, at which their file was last written.
+//! In the fixture, `==` starts a file. Each line is preceded by its expected severity, or by `+` if it continues the
+//! previous line. All lines have the same time, which is also when their file was last written.
 use super::*;
 use chrono::DateTime;
 use metlog_model::time::{DAY, HOUR, SECOND};
 use rand::prelude::*;
 
+/// The messages of a file, the parser's remarks about them, and the description of the file's plan.
 struct Read {
     records: Vec<Record>,
     remarks: String,
     description: String,
 }
 
+/// Parses a file with a plan, and checks that the plan can be stored and read back.
 fn read_file(text: &str, written_at: i64, keys: Keys) -> Read {
     let mut parser = Parser::new(Options { format: Format::Auto, ..Options::default() });
     parser.set_keys(keys);
@@ -47,7 +49,7 @@ fn times_and_levels_are_found_where_no_layout_has_them() {
         let lines = file.lines().skip(1).map(|line| line.split_once(' ').unwrap());
         let expected = Vec::from_iter(lines.clone().filter_map(|(level, _)| Some((TIME, level.parse::<u8>().ok()?))));
         let read = planned(&String::from_iter(lines.map(|(_, line)| format!("{line}\n"))));
-        let found = Vec::from_iter(read.records.iter().map(|it| (it.timestamp, it.severity)));
+        let found = Vec::from_iter(read.records.iter().map(|record| (record.timestamp, record.severity)));
         let is_expected =
             |remark: &str| remark.ends_with("the first in the file was used") || remark.contains("no level");
         if found != expected || !read.remarks.lines().all(is_expected) {
@@ -70,7 +72,7 @@ fn a_time_that_a_line_only_mentions_is_not_taken() {
         r#"{"msg":"saved","checkin":"2025-09-01T10:00:00Z"}"#,
     ] {
         let read = planned(&format!("{line}\n").repeat(3));
-        assert_eq!(Vec::from_iter(read.records.iter().map(|it| it.timestamp)), [NOW; 3], "{line}");
+        assert_eq!(Vec::from_iter(read.records.iter().map(|record| record.timestamp)), [NOW; 3], "{line}");
     }
     assert_eq!(planned("05:06:07 INFO imported 2025-03-01 10:00:00").records[0].timestamp, TIME);
     let jumping = (0..40).map(|at| format!("{{\"joined\":\"20{}-01-01T00:00:00Z\"}}\n", 10 + at * 7 % 13));
@@ -79,13 +81,13 @@ fn a_time_that_a_line_only_mentions_is_not_taken() {
     assert!(read.records[0].timestamp == TIME && read.remarks.contains("--time-key"));
     assert_eq!(planned(r#"{"id":{"time":"2025-03-04T05:06:07Z"}}"#).records[0].timestamp, TIME);
     let some_have_none = "CEF:0|Shop|Gate|1|7|up|1|rt=1741064767000\nCEF:0|Shop|Gate|1|7|up|1|src=a\n".repeat(2);
-    assert_eq!(Vec::from_iter(planned(&some_have_none).records.iter().map(|it| it.timestamp)), [TIME; 4]);
+    assert_eq!(Vec::from_iter(planned(&some_have_none).records.iter().map(|record| record.timestamp)), [TIME; 4]);
 }
 
 #[test]
 fn a_log_without_times_has_levels_and_is_not_dated_by_its_banner() {
     let read = planned("Shop 1.2 (2024-01-01 10:00:00)\n12 [main] INFO up\n340 [pool 1] ERROR failed");
-    let found = read.records.iter().map(|it| (it.timestamp, it.severity));
+    let found = read.records.iter().map(|record| (record.timestamp, record.severity));
     assert_eq!(Vec::from_iter(found), [(NOW, 6), (NOW, 6), (NOW, 3)]);
 }
 
@@ -105,7 +107,7 @@ fn dates_in_any_order_are_right_or_reported() {
         let text = String::from_iter(times.iter().map(|time| line.replace('@', &written(time)) + "\n"));
         let is_copy = random.random();
         let read = read_file(&text, if is_copy { NOW } else { times[times.len() - 1] }, Keys::default());
-        let is_right = read.records.iter().map(|it| it.timestamp).eq(times);
+        let is_right = read.records.iter().map(|record| record.timestamp).eq(times);
         assert!(is_right || read.remarks.contains("guessed: see --time-format"), "{text}");
         decided += usize::from(read.remarks.is_empty());
     }
@@ -117,7 +119,7 @@ fn numbers_are_read_on_the_scale_that_their_file_shows() {
     let read = |levels: [i32; 3], severity_scale| {
         let lines = levels.map(|level| format!("{{\"ts\":1741064767,\"message\":\"a\",\"level\":{level}}}\n"));
         let read = read_file(&lines.concat(), TIME, Keys { severity_scale, ..Keys::default() });
-        (Vec::from_iter(read.records.iter().map(|it| it.severity)), read.remarks.contains("--severity-scale"))
+        (Vec::from_iter(read.records.iter().map(|record| record.severity)), read.remarks.contains("--severity-scale"))
     };
     for (info, error, is_guess) in
         [(6, 3, false), (0, 8, false), (9, 17, false), (0, 2, true), (20, 40, true), (30, 50, true), (200, 400, true)]
@@ -173,7 +175,9 @@ fn each_record_of_otlp_and_each_event_of_a_list_is_a_row() {
     let event = r#"{"time":1741064767,"level":"error","msg":"refused","logger":"shop","n":7}"#;
     for (text, count) in [(request(2) + &request(16_000), 16_002), (format!(r#"{{"events":[{event},{event}]}}"#), 2)] {
         let records = auto_at("app.json", text);
-        let found = records.iter().map(|it| (it.timestamp, it.severity, &*it.logger, &*it.payload, it.fields.get("n")));
+        let found = records.iter().map(|record| {
+            (record.timestamp, record.severity, &*record.logger, &*record.payload, record.fields.get("n"))
+        });
         assert_eq!(Vec::from_iter(found), vec![(TIME, 3, "shop", "refused", Some("7")); count]);
     }
     let (records, parser) = read(Options::default(), "app.json", request(60_000));
@@ -186,7 +190,7 @@ fn each_record_of_otlp_and_each_event_of_a_list_is_a_row() {
 #[test]
 fn damaged_lines_are_all_kept() {
     let fixtures = [include_str!("../../../fixtures/plans.txt"), include_str!("../../../fixtures/layouts.txt")];
-    let lines = Vec::from_iter(fixtures.iter().flat_map(|it| it.lines()).filter(|line| line.contains(":06")));
+    let lines = Vec::from_iter(fixtures.iter().flat_map(|fixture| fixture.lines()).filter(|line| line.contains(":06")));
     let mut random = StdRng::seed_from_u64(1);
     for _ in 0..2_000 {
         let mut line = Vec::from_iter(lines.choose(&mut random).unwrap().chars().skip(random.random_range(0..3)));

@@ -5,10 +5,11 @@ const CSV: &str = "timestamp,level,message,user\n\
                    2025-03-04T05:06:07Z,ERROR,\"paid, \"\"at last\"\"\nsecond line\",ann\n\
                    2025-03-04T05:06:08Z,warn,slow,\n";
 
+/// Describes each record as its seconds after [`TIME`], its severity, its payload and its fields.
 fn rows(records: &[Record]) -> Vec<String> {
-    let row = |it: &Record| {
-        let fields = String::from_iter(it.fields.iter().map(|(key, value)| format!(" {key}={value}")));
-        format!("{} {} {}{fields}", (it.timestamp - TIME) / 1_000_000, it.severity, it.payload)
+    let row = |record: &Record| {
+        let fields = String::from_iter(record.fields.iter().map(|(key, value)| format!(" {key}={value}")));
+        format!("{} {} {}{fields}", (record.timestamp - TIME) / 1_000_000, record.severity, record.payload)
     };
     records.iter().map(row).collect()
 }
@@ -68,7 +69,7 @@ fn only_a_header_is_taken_for_one() {
         assert_eq!(payloads.join("\n"), text);
     }
     let records = auto_at("users.csv", "user,action,Date\nann,in,\nbob,time,out");
-    assert_eq!(Vec::from_iter(records.iter().map(|it| it.fields.get("user"))), [Some("ann"), Some("bob")]);
+    assert_eq!(Vec::from_iter(records.iter().map(|record| record.fields.get("user"))), [Some("ann"), Some("bob")]);
 }
 
 #[test]
@@ -79,8 +80,9 @@ fn w3c_logs_are_in_utc_and_may_change_their_columns() {
                 2025-03-04\t05:06:07\t0.002\t200\tPUT\t/c\t-\n";
     let options = Options { format: Format::Auto, zone: "Asia/Tokyo".parse().unwrap(), ..Options::default() };
     let (records, parser) = read(options, "u_ex250304.log", text);
-    let found =
-        records.iter().map(|it| (it.timestamp, &*it.payload, ["status", "duration_ms"].map(|key| it.fields.get(key))));
+    let found = records.iter().map(|record| {
+        (record.timestamp, &*record.payload, ["status", "duration_ms"].map(|key| record.fields.get(key)))
+    });
     let expected = [(TIME, "GET /a?b=1", [Some("500"), Some("15")]), (TIME, "PUT /c", [Some("200"), Some("2")])];
     assert_eq!((Vec::from_iter(found), parser.remarks()), (expected.to_vec(), vec![]));
 }
@@ -97,7 +99,7 @@ fn a_row_of_words_does_not_replace_the_header() {
 }
 
 #[test]
-fn the_header_of_another_table_does() {
+fn the_header_of_another_table_replaces_the_header() {
     for (table, expected) in [
         ("time,message\n2025-03-04 05:06:08,b", "1 6 b"),
         ("msg;severity;ts\nb;warn;2025-03-04 05:06:08", "1 4 b"),

@@ -7,7 +7,7 @@
 //! 00:00:03 refused    5 March, because the file was last changed on 5 March at 00:00:04
 //! ```
 //!
-//! The date of a line thus depends on the rest of its file, which is read once more to make the file's [`Calendar`].
+//! The date of a line thus depends on the rest of its file, so the file is read a second time to make its [`Calendar`].
 use super::grammar::{self, WrittenZone};
 use super::{DISORDER_MICROSECONDS, Moment, Stamp, TimeReader, fields, storable};
 use chrono::{DateTime, Timelike};
@@ -60,7 +60,8 @@ impl Days {
         self.next_time.get_or_insert(time);
     }
 
-    /// Dates the days, so that the last clock comes just before the next date, or else the file's last change.
+    /// Computes the first day's date. The last clock is placed just before the next message with a date or, if there is
+    /// none, just before the file's last change.
     pub fn finish(mut self, times: &TimeReader, now: i64) -> Days {
         if let Some((_, clock)) = self.last {
             let written_by = times.last_written(now).min(self.next_time.unwrap_or(i64::MAX));
@@ -69,6 +70,7 @@ impl Days {
         self
     }
 
+    /// The number of the day of the message that ends at `offset`.
     fn number_at(&self, offset: u64) -> i64 {
         let earlier = self.changes.partition_point(|(before, _)| *before < offset);
         self.changes[..earlier].last().map_or(0, |(_, day)| *day)
@@ -115,7 +117,7 @@ impl TimeReader {
             let micros = i64::from(time.num_seconds_from_midnight()) * SECOND + i64::from(time.nanosecond() / 1_000);
             return Clock::new(micros, parsed.offset().map(WrittenZone::Offset).or(name.map(WrittenZone::Name)));
         }
-        let written = grammar::scan(text).filter(|it| it.date.is_none() && it.length == text.len())?;
+        let written = grammar::scan(text).filter(|written| written.date.is_none() && written.length == text.len())?;
         Clock::new(written.clock?, written.zone)
     }
 

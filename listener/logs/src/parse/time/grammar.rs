@@ -5,7 +5,8 @@
 //! ```
 //!
 //! A *clock* is a time of day. The grammar only finds the parts and the length of a timestamp. `TimeReader` checks
-//! whether the date exists.
+//! whether the date exists. Each method of `Scanner` in this file scans one element, and returns `None` if the text
+//! does not continue with that element.
 use super::order::{Unordered, with_century};
 use super::scanner::Scanner;
 use metlog_formats::syslog::zones;
@@ -59,6 +60,7 @@ enum Style {
     CompactWithoutCentury,
     /// `Mar  4`, which may have its year after the clock.
     MonthFirst,
+    /// `03-04`, `0304` or `04 Mar`.
     WithoutYear,
 }
 
@@ -107,6 +109,7 @@ fn ordered(year: Option<u32>, month: u32, day: u32) -> Date {
 }
 
 impl<'t> Scanner<'t> {
+    /// Scans the first form of the grammar, such as `Tue Mar  4 05:06:07 CET 2025`.
     fn date_and_clock(&mut self) -> Option<Written<'t>> {
         let starts_with_digit = self.peek()?.is_ascii_digit();
         let mut zone = if starts_with_digit { None } else { self.attempt(Scanner::leading_zone) };
@@ -120,11 +123,12 @@ impl<'t> Scanner<'t> {
         let clock = self.clock(style, is_spaced)?;
         if style == Style::MonthFirst
             && let Date::Ordered { year, .. } = &mut date
-            && let Some((before_year, found)) = self.attempt(|it| it.year_last(has_weekday))
+            && let Some((before_year, found)) = self.attempt(|scanner| scanner.year_last(has_weekday))
         {
             *year = Some(found);
             zone = before_year.or(zone);
         }
+        // Db2 has dots in its clock, and may append an offset in minutes.
         if self.text.as_bytes()[start + 2] == b'.' {
             zone = self.attempt(Scanner::offset_in_minutes).or(zone);
         }
@@ -132,6 +136,7 @@ impl<'t> Scanner<'t> {
         Some(Written { date: Some(date), clock, zone, length: self.at })
     }
 
+    /// Scans the second form of the grammar, such as `05:06:07 2025-03-04`.
     fn clock_and_date(&mut self) -> Option<Written<'t>> {
         let clock = self.clock(Style::WithoutYear, true)?;
         let zone = self.attempt(Scanner::zone);
@@ -208,6 +213,7 @@ impl<'t> Scanner<'t> {
         }
     }
 
+    /// Scans the rest of a date whose `first` number has one or two `digits`, such as `04/Mar/2025` or `04.03.25`.
     fn after_short_number(&mut self, first: u32, digits: usize) -> Option<(Date, Style)> {
         // SAS writes `04Mar2025`.
         let Some(separator) = self.one_of(b"-/. ") else {
@@ -216,15 +222,15 @@ impl<'t> Scanner<'t> {
         };
         if !self.peek()?.is_ascii_digit() {
             let month = self.name(&MONTHS)?;
-            let year = self.attempt(|it| it.year_after(separator));
+            let year = self.attempt(|scanner| scanner.year_after(separator));
             return Some((ordered(year, month, first), if year.is_some() { Style::Full } else { Style::WithoutYear }));
         }
         let start = self.at;
         let second = self.number(1..=2).filter(|_| separator != b' ')?;
         let is_padded = digits == 2 && self.at - start == 2;
-        let third = self.attempt(|it| {
-            it.byte(separator)?;
-            it.attempt(|it| it.number(4..=4)).or_else(|| it.number(2..=2))
+        let third = self.attempt(|scanner| {
+            scanner.byte(separator)?;
+            scanner.attempt(|scanner| scanner.number(4..=4)).or_else(|| scanner.number(2..=2))
         });
         let date = Unordered { first, second, third, separator };
         match third {
@@ -243,15 +249,17 @@ impl<'t> Scanner<'t> {
         self.spaces();
         let day = self.number(1..=2)?;
         ["st", "nd", "rd", "th"].into_iter().find_map(|ending| self.literal(ending));
-        let year = self.attempt(|it| it.year_after(separator));
+        let year = self.attempt(|scanner| scanner.year_after(separator));
         Some((ordered(year, month, day), if year.is_some() { Style::Full } else { Style::MonthFirst }))
     }
 
+    /// Scans the separator and the year after a day or month. A year of two digits must be followed by a space.
     fn year_after(&mut self, separator: u8) -> Option<u32> {
         self.byte(b',');
         self.repeated(separator)?;
-        let short = |it: &mut Self| it.number(2..=2).filter(|_| separator != b' ' && it.peek() == Some(b' '));
-        self.attempt(|it| it.number(4..=4)).or_else(|| short(self).map(with_century))
+        let short =
+            |scanner: &mut Self| scanner.number(2..=2).filter(|_| separator != b' ' && scanner.peek() == Some(b' '));
+        self.attempt(|scanner| scanner.number(4..=4)).or_else(|| short(self).map(with_century))
     }
 
     /// Skips the separator between a date and its clock. Returns whether the separator is a space or a `T`.
@@ -271,34 +279,16 @@ impl<'t> Scanner<'t> {
         Some(true)
     }
 
-    /// Scans a time of day, as µs since midnight. Returns `Some(None)` for a well-formed but invalid clock.
+    /// Scans a time of day, as µs since midnight. Returns `Some(None)` for a well-formed but invalid clock. `style` is
+    /// that of the date, and `is_spaced` says that a space or a `T` separates the date from the clock.
     fn clock(&mut self, style: Style, is_spaced: bool) -> Option<Option<i64>> {
         let start = self.at;
         let first = self.number(1..=6)?;
-        let has_century = matches!(style, Style::Full | Style::Compact);
         let (hour, minute, second) = match self.at - start {
-            6 if matches!(style, Style::Compact | Style::CompactWithoutCentury) => {
-                self.word_end().or_else(|| (self.peek() == Some(b'Z')).then_some(()))?;
-                let parts = (first / 10_000, first / 100 % 100, Some(first % 100));
-                matches!(parts, (0..24, 0..60, Some(0..60))).then_some(parts)?
-            }
+            6 if matches!(style, Style::Compact | Style::CompactWithoutCentury) => self.compact_clock(first)?,
             digits @ (1 | 2) => {
-                let separator = self.one_of(if style == Style::Full && digits == 2 { b":.-" } else { b":" })?;
-                let least = if has_century && separator == b':' { 1 } else { 2 };
-                let minute_at = self.at;
-                let minute = self.number(least..=2)?;
-                // Spreadsheets leave out the seconds.
-                let may_end = style == Style::Full && is_spaced && separator == b':' && self.at - minute_at == 2;
-                let second = if self.peek() == Some(separator) && self.has_digits_after_next(1) {
-                    self.at += 1;
-                    Some(self.number(least..=2)?)
-                } else {
-                    may_end.then_some(None)?
-                };
-                // In `2025-03-04 10.20.30.40`, the date is followed by an IP address and not by a clock.
-                let is_address =
-                    separator == b'.' && is_spaced && self.peek() == Some(b'.') && !self.has_digits_after_next(3);
-                (!is_address).then_some((first, minute, second))?
+                let (minute, second) = self.minute_and_second(style, digits, is_spaced)?;
+                (first, minute, second)
             }
             _ => return None,
         };
@@ -310,6 +300,36 @@ impl<'t> Scanner<'t> {
         };
         let hour = hour.filter(|hour| *hour < 24 && minute < 60 && second <= 60);
         Some(hour.map(|hour| i64::from(hour * 3_600 + minute * 60 + second) * SECOND + micros))
+    }
+
+    /// Splits the six `digits` of a clock such as `050607`, which have been scanned, into hour, minute and second.
+    fn compact_clock(&self, digits: u32) -> Option<(u32, u32, Option<u32>)> {
+        let is_at_end = self.word_end().is_some() || self.peek() == Some(b'Z');
+        let parts = (digits / 10_000, digits / 100 % 100, Some(digits % 100));
+        (is_at_end && matches!(parts, (0..24, 0..60, Some(0..60)))).then_some(parts)
+    }
+
+    /// Scans the `:06:07` after an hour of `hour_digits`. The other arguments are those of [`Scanner::clock`].
+    #[inline]
+    fn minute_and_second(&mut self, style: Style, hour_digits: usize, is_spaced: bool) -> Option<(u32, Option<u32>)> {
+        let separator = self.one_of(if style == Style::Full && hour_digits == 2 { b":.-" } else { b":" })?;
+        let has_century = matches!(style, Style::Full | Style::Compact);
+        let digits_min = if has_century && separator == b':' { 1 } else { 2 };
+        let minute_at = self.at;
+        let minute = self.number(digits_min..=2)?;
+        // Spreadsheets leave out the seconds.
+        let may_end = style == Style::Full && is_spaced && separator == b':' && self.at - minute_at == 2;
+        let second = if self.peek() == Some(separator) && self.has_digits_after_next(1) {
+            self.at += 1;
+            Some(self.number(digits_min..=2)?)
+        } else if may_end {
+            None
+        } else {
+            return None;
+        };
+        // In `2025-03-04 10.20.30.40`, the date is followed by an IP address and not by a clock.
+        let is_address = separator == b'.' && is_spaced && self.peek() == Some(b'.') && !self.has_digits_after_next(3);
+        (!is_address).then_some((minute, second))
     }
 
     /// Scans a fraction of a second, as µs. Two digits after a colon are not accepted: they could be the frames of a
@@ -375,7 +395,7 @@ impl<'t> Scanner<'t> {
         self.peek().filter(u8::is_ascii_uppercase)?;
         let name = self.take(u8::is_ascii_alphabetic);
         if matches!(name, "UTC" | "GMT")
-            && let Some(offset) = self.attempt(|it| it.offset(1..=4))
+            && let Some(offset) = self.attempt(|scanner| scanner.offset(1..=4))
         {
             return Some(offset);
         }
@@ -393,6 +413,7 @@ impl<'t> Scanner<'t> {
         (!self.take(|byte| b" \t[]),:|".contains(byte)).is_empty()).then_some(zone)
     }
 
+    /// Scans a zone such as `(CET)` or `[Europe/Berlin]`.
     fn zone_in_brackets(&mut self) -> Option<WrittenZone<'t>> {
         self.byte(b' ');
         self.one_of(b"([")?;
@@ -421,11 +442,15 @@ impl<'t> Scanner<'t> {
         let mut number = self.number(1..=4)?;
         let mut count = self.at - sign_at - 1;
         if count <= 2 {
-            let minutes = self.attempt(|it| it.byte(b':').and_then(|()| it.number(2..=2)));
+            let minutes = self.attempt(|scanner| scanner.byte(b':').and_then(|()| scanner.number(2..=2)));
             number = number * 100 + minutes.unwrap_or(0);
             count += minutes.map_or(0, |_| 2);
         }
-        self.word_end().filter(|()| digits.contains(&count) && (count != 3 || digits.contains(&1)))?;
+        // Three digits, as in `+530`, are accepted only where the hour may have a single digit.
+        let has_valid_length = digits.contains(&count) && (count != 3 || digits.contains(&1));
+        if !has_valid_length || self.word_end().is_none() {
+            return None;
+        }
         Some(match (number / 100, number % 100) {
             (hours @ 0..24, minutes @ 0..60) => {
                 WrittenZone::Offset(sign * (hours * 3_600 + minutes * 60).cast_signed())

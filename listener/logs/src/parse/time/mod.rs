@@ -1,5 +1,12 @@
-//! Parses timestamps, with the user's format or else with the `grammar`. Supplies a missing year or zone, and the
-//! `calendar` a missing date.
+//! Parses timestamps, with the user's format or else with the `grammar`, and supplies the parts that a timestamp lacks:
+//!
+//! ```text
+//! 2025-03-04T05:06:07Z    complete
+//! 2025-03-04 05:06:07     gets the reader's zone
+//! Mar  4 05:06:07         also gets a year, from when the file was last written
+//! 03/04/25 05:06:07       gets the `order` of day and month from the log's plan
+//! 05:06:07                gets its date from the file's `calendar`
+//! ```
 mod calendar;
 mod grammar;
 mod order;
@@ -173,22 +180,24 @@ impl TimeReader {
             Some(format) => self.in_format(format, text, moment),
             None => as_number(text, moment.now).map(Stamp::new).or_else(|| self.by_grammar(text, moment)),
         };
-        stamp.filter(|it| storable(it.micros).is_some())
+        stamp.filter(|stamp| storable(stamp.micros).is_some())
     }
 
     /// Finds the timestamp that begins at offset `start` of the text.
     pub(super) fn find_at(&self, text: &str, start: usize) -> Option<Span> {
         let rest = &text[start..];
         let span = |length: usize, has_date: bool| Span { start, end: start + length, has_date };
-        let own = self.length_of_own(rest).map(|length| {
+        if let Some(length) = self.length_of_own(rest) {
             let is_clock = self.clock(&rest[..length]).is_some()
-                || grammar::scan(rest).is_some_and(|it| it.date.is_none() && it.length >= length);
-            span(length, !is_clock)
-        });
-        own.or_else(|| grammar::scan(rest).map(|it| span(it.length, it.date.is_some())))
+                || grammar::scan(rest).is_some_and(|written| written.date.is_none() && written.length >= length);
+            return Some(span(length, !is_clock));
+        }
+        grammar::scan(rest)
+            .map(|written| span(written.length, written.date.is_some()))
             .or_else(|| grammar::epoch_length(rest).map(|length| span(length, true)))
     }
 
+    /// Parses a timestamp in any of the usual formats.
     fn by_grammar(&self, text: &str, moment: Moment) -> Option<Stamp> {
         let written = grammar::scan(text).or_else(|| grammar::fourteen_digits(text))?;
         let clock = written.clock?;
@@ -207,6 +216,7 @@ impl TimeReader {
         Some(Stamp { lacks_year: reading.0.is_none(), unordered, ..stamp })
     }
 
+    /// Converts a local date and time to UTC, in the written `zone` or else in the reader's zone.
     #[inline]
     fn resolve(&self, local: NaiveDateTime, zone: Option<WrittenZone<'_>>, moment: Moment) -> Option<Stamp> {
         let micros = match (zone.or(moment.is_utc.then_some(WrittenZone::Offset(0))), moment.better) {
@@ -231,7 +241,8 @@ impl TimeReader {
         // The first line of a request has no previous line, so `now` stands in if the line was written just now.
         let is_fresh = |found: &i64| previous.is_some() || (now - *found).abs() <= DISORDER_MICROSECONDS;
         let near = |previous| in_zone(local, self.zone, previous);
-        let micros = match (near(previous.or(Some(now))).filter(is_fresh).or_else(|| near(None)), self.zone) {
+        let found = near(previous.or(Some(now))).filter(is_fresh).or_else(|| near(None));
+        let micros = match (found, self.zone) {
             // The local time does not exist, because the clocks were set forward.
             (None, Zone::Named(zone)) => time.resolve(&zone, self.last_written(now)),
             (found, _) => found,
@@ -242,9 +253,11 @@ impl TimeReader {
     /// The length of a timestamp in the user's format at the start of the text. `None` if the reader has no format.
     pub fn length_of_own(&self, text: &str) -> Option<usize> {
         let format = self.format.as_ref()?;
-        Some(text.len() - fields(format, text)?.2.len()).filter(|length| *length > 0)
+        let (.., rest) = fields(format, text)?;
+        Some(text.len() - rest.len()).filter(|length| *length > 0)
     }
 
+    /// Parses a timestamp in the user's format. A missing year becomes the latest one that is possible.
     fn in_format(&self, format: &[Item<'static>], text: &str, moment: Moment) -> Option<Stamp> {
         let (parsed, name, _) = fields(format, text).filter(|(.., rest)| rest.is_empty())?;
         if parsed.timestamp().is_some() {
@@ -260,10 +273,14 @@ impl TimeReader {
         (0..=YEARS_BACK).find_map(|back| {
             let mut parsed = parsed.clone();
             parsed.set_year(i64::from(latest_year - back)).ok()?;
-            resolve(&parsed).filter(|it| it.micros <= self.latest(now)).map(|it| Stamp { lacks_year: true, ..it })
+            resolve(&parsed)
+                .filter(|stamp| stamp.micros <= self.latest(now))
+                .map(|stamp| Stamp { lacks_year: true, ..stamp })
         })
     }
 
+    /// Converts a local time in a zone such as `CET` or `Europe/Berlin`. The reader's zone is asked first, because an
+    /// abbreviation such as `CST` has several meanings.
     fn in_zone_named(&self, local: NaiveDateTime, name: &str, previous: Option<i64>) -> Option<i64> {
         if let Zone::Named(zone) = self.zone {
             let times = zone.from_local_datetime(&local);
@@ -363,6 +380,7 @@ fn has_milliseconds_after_colon(text: &str) -> bool {
     text.strip_prefix(':').is_some_and(|rest| rest.bytes().take_while(u8::is_ascii_digit).count() >= 3)
 }
 
+/// Reads the leading digits as a fraction of a second, and returns the text after them.
 fn fraction<'t>(text: &'t str, parsed: &mut Parsed) -> Option<&'t str> {
     let (digits, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
     if digits.is_empty() {
@@ -373,6 +391,7 @@ fn fraction<'t>(text: &'t str, parsed: &mut Parsed) -> Option<&'t str> {
     parsed.set_nanosecond(nanoseconds).ok().map(|()| rest)
 }
 
+/// Reads the leading name or offset into `zone`, and returns the text after it.
 fn zone_name<'t>(text: &'t str, zone: &mut Option<&'t str>) -> Option<&'t str> {
     let length = text.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || b"+-:/_".contains(byte)).count();
     *zone = Some(text[..length].trim_end_matches(':')).filter(|name| !name.is_empty());
@@ -384,6 +403,8 @@ fn offset(text: &str) -> Option<FixedOffset> {
     FixedOffset::east_opt(grammar::whole_offset(text)?)
 }
 
+/// Converts a local time to µs since 1970. In the hour that repeats when clocks are set back, the later meaning is
+/// chosen if the `previous` line is already past the earlier one.
 fn in_zone(local: NaiveDateTime, zone: Zone, previous: Option<i64>) -> Option<i64> {
     let times = match zone {
         Zone::Fixed(zone) => zone.from_local_datetime(&local).map(|time| time.timestamp_micros()),

@@ -34,12 +34,14 @@ impl<'t> Scanner<'t> {
         if separator == b' ' { self.spaces() } else { self.byte(separator) }
     }
 
+    /// Consumes one or more spaces.
     pub fn spaces(&mut self) -> Option<()> {
         self.byte(b' ')?;
         while self.byte(b' ').is_some() {}
         Some(())
     }
 
+    /// Succeeds, and consumes nothing, if no letter, digit or `_` follows.
     pub fn word_end(&self) -> Option<()> {
         self.peek().is_none_or(|byte| !byte.is_ascii_alphanumeric() && byte != b'_').then_some(())
     }
@@ -77,7 +79,7 @@ impl<'t> Scanner<'t> {
 
     /// True if at least this many digits follow the next byte.
     pub fn has_digits_after_next(&self, count: usize) -> bool {
-        self.text.as_bytes().get(self.at + 1..=self.at + count).is_some_and(|it| it.iter().all(u8::is_ascii_digit))
+        self.text.as_bytes().get(self.at + 1..=self.at + count).is_some_and(|next| next.iter().all(u8::is_ascii_digit))
     }
 
     /// Runs `read`, and restores the position if `read` fails.

@@ -29,7 +29,7 @@ const LONE: [&str; 13] = [
     "",
 ];
 
-/// Lines that are repeated without the text that is searched, and then lines whose rows depend on those.
+/// Pairs of an earlier line without the searched text, and later lines whose rows depend on other lines.
 const DEPENDENT: [(&str, &str); 14] = [
     (r#"{"time":"TIME","msg":"dated"}"#, r#"{"level":"warn","msg":"needle"}"#),
     (r#"{"time":"TIME","sev":"info","msg":"a"}"#, r#"{"time":"TIME","sev":"error","msg":"needle"}"#),
@@ -94,6 +94,7 @@ fn collected(batches: impl Iterator<Item = Result<RecordBatch, ArrowError>>) -> 
     concat_batches(batches[0].schema_ref(), &batches).unwrap()
 }
 
+/// The rows of a full scan whose payload matches `texts`.
 fn matching(table: &FileTable, texts: &Regex) -> RecordBatch {
     let rows = collected(table.scan(&all_columns(), None));
     let payloads = rows["payload"].as_string::<i32>();

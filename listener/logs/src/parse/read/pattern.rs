@@ -1,0 +1,119 @@
+//! Reads a line with the user's regular expression, whose named groups become columns and fields.
+//!
+//! ```text
+//! ^(?<time>\S+) (?<severity>\w+) (?<user>\w+): (?<payload>.*)
+//! 2025-03-04T05:06:07Z WARN ann: slow     =>   a warning at that time, payload "slow", fields {user: ann}
+//! ```
+use super::inner::Outer;
+use crate::parse::head::Head;
+use crate::parse::table::Table;
+use crate::parse::time::Moment;
+use crate::parse::{Context, Format, Parser, Stated, has_names, json, severity, short, split_first};
+use metlog_model::wire::Severity;
+
+impl Parser {
+    /// Reads lines that the user's pattern matches. The groups are added to the fields of a JSON object or a row, and
+    /// take precedence over them.
+    pub(super) fn read_pattern(
+        &mut self,
+        format: Format,
+        lines: &str,
+        table: Option<&Table>,
+        container: Option<&str>,
+        context: Context<'_>,
+    ) -> Option<Stated> {
+        let pattern = self.pattern.take()?;
+        let stated = self.read_groups(&pattern, format, lines, table, container, context);
+        self.pattern = Some(pattern);
+        stated
+    }
+
+    /// Does the work of [`Parser::read_pattern`], which takes the pattern out of the parser meanwhile.
+    fn read_groups(
+        &mut self,
+        pattern: &regex::Regex,
+        format: Format,
+        lines: &str,
+        table: Option<&Table>,
+        container: Option<&str>,
+        context: Context<'_>,
+    ) -> Option<Stated> {
+        // The further lines of a row are inside its cells, so they are not split off as a continuation.
+        let (first, rest) = if table.is_some() { (lines, "") } else { split_first(lines) };
+        // A pattern may be written for the first line, or for all of them.
+        let whole = if rest.is_empty() { None } else { captures_to_end(pattern, lines) };
+        let (groups, line, rest) = match whole {
+            Some(groups) => (groups, lines, ""),
+            None => (pattern.captures(first)?, first, rest),
+        };
+
+        let counts = self.counts;
+        let from_row = table.and_then(|table| self.read_row(table, lines, context));
+        // The groups are captured from the raw line, which still has its colour codes.
+        self.needs_colours_removed = true;
+        let takes_json = format.allows(Format::Json) && has_names(pattern);
+        let structured = from_row.or_else(|| if takes_json { self.read_json(lines, context) } else { None });
+        if structured.is_some() {
+            self.assign_to(container);
+        } else {
+            self.record.fields.clear();
+            self.format_name = "--line-regex";
+        }
+
+        // The payload is the group `payload`, or else the text of a structured line, or else the line.
+        let record = &mut self.record;
+        let (mut time, mut severity) = structured.unwrap_or_default();
+        let payload = groups.name("payload").map(|found| found.as_str());
+        if let Some(payload) = payload.or(structured.is_none().then_some(line)) {
+            if from_row.is_some() {
+                json::write_object(&record.fields, &mut self.scratch);
+            }
+            let is_whole_row = from_row.is_some() && record.payload == self.scratch;
+            // Keep a structured line's own text as a field, unless that text is only the whole line or row again.
+            if structured.is_some() && !is_whole_row && record.payload != lines && record.payload != payload {
+                record.fields.push("message", &record.payload);
+            }
+            payload.clone_into(&mut record.payload);
+            record.payload.push_str(rest);
+        }
+
+        for name in pattern.capture_names().flatten() {
+            let Some(value) = groups.name(name).map(|found| found.as_str()) else { continue };
+            match name {
+                "payload" => (),
+                "time" => {
+                    let moment = Moment { better: None, ..context.moment() };
+                    let by_layout = || {
+                        let order = Head::from_layouts(lines, &self.times)?.usual_order();
+                        self.times.stamp(value, Moment { order, ..moment })
+                    };
+                    time = self.times.stamp(value, moment).or_else(by_layout).or(time);
+                    self.counts.without_time = counts.without_time + u64::from(time.is_none());
+                    self.clock = if time.is_none() { self.times.clock(value) } else { None };
+                }
+                "severity" => {
+                    let scaled = || self.keys.severity_scale?.read(value.trim().parse().ok()?);
+                    severity = scaled().or_else(|| severity::read(value)).map(Severity::number).or(severity);
+                    self.counts.without_severity = counts.without_severity + u64::from(severity.is_none());
+                }
+                "type" => short(value).clone_into(&mut record.r#type),
+                "logger" => short(value).clone_into(&mut record.logger),
+                "hostname" => record.hostname = Some(short(value).to_owned()).filter(|name| !name.is_empty()),
+                "pid" => record.pid = value.trim().parse().ok(),
+                field if record.fields.get(field) == Some(value) => (),
+                field => record.fields.push_preferred(field, value),
+            }
+        }
+
+        // A payload that the pattern has cut out may be another program's line, with a level of its own.
+        if payload.is_some() && severity.is_none() && format != Format::Lines {
+            severity = self.unpack(Outer::Dated, context).1;
+        }
+        Some((time, severity))
+    }
+}
+
+/// The pattern's groups, if its match reaches the end of `lines`.
+fn captures_to_end<'l>(pattern: &regex::Regex, lines: &'l str) -> Option<regex::Captures<'l>> {
+    pattern.captures(lines).filter(|groups| groups.get(0).is_some_and(|whole| whole.end() == lines.len()))
+}
