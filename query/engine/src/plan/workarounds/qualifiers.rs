@@ -1,10 +1,20 @@
-//! Gives some columns another table name, where DataFusion chooses between two of one name by their tables.
+//! Works around two cases in which DataFusion picks the wrong one of two columns with the same name, because it chooses
+//! by the names of their tables.
 //!
 //! - In `HAVING` and `QUALIFY`, an alias hides an input that has no table, even in `sum(n) AS n … HAVING sum(n) > 1`.
 //! - `*` takes the key of `LEFT JOIN … USING` from the table that comes first in the alphabet, where it may be null.
 //!
-//! A table's columns are known only once it is planned. So [`mark`] puts it in parentheses, with an alias that lists
-//! the names, and [`Requalify`] plans that. The alias has a space but no quotes, so no SQL text can contain it.
+//! The remedy is to give such columns another table name, or *qualifier*. A table's columns are known only once the
+//! table is planned, so this takes two steps. [`mark`] wraps the table in an alias, the *mark*, that lists the columns.
+//! [`Requalify`] removes the mark, plans the table, and qualifies the listed columns:
+//!
+//! ```text
+//! as written               marked                                 the column becomes
+//! FROM (SELECT 1 AS n)     FROM (…) AS unnamed subquery(n)        "unnamed subquery".n
+//! LEFT JOIN a USING (id)   LEFT JOIN (a) AS using 0001(id) …      "using 0001".a.id
+//! ```
+//!
+//! A mark's name has a space but no quotes, so no alias in a user's SQL can be mistaken for a mark.
 use crate::plan::idioms::{aliases, normalized};
 use crate::walk;
 use datafusion::common::{Column, TableReference};
@@ -20,8 +30,10 @@ use std::iter::once;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+/// The mark, and the new qualifier, for the columns of a subquery without an alias.
 const UNNAMED: &str = "unnamed subquery";
 
+/// Marks each table in `sql` that has columns which need another qualifier.
 pub(super) fn mark(sql: &mut impl VisitMut, state: &SessionState) {
     _ = walk::sql::visit_mut(sql, &mut Marker { state, joins: 0 });
 }
@@ -63,6 +75,7 @@ impl VisitorMut for Marker<'_> {
 }
 
 impl Marker<'_> {
+    /// Marks the right side of each left join in `table`, including the joins in parentheses.
     fn mark_joins(&mut self, table: &mut TableWithJoins) {
         for factor in factors(table) {
             if let TableFactor::NestedJoin { table_with_joins, .. } = factor {
@@ -74,7 +87,8 @@ impl Marker<'_> {
         }
     }
 
-    /// The keys of the right side get a schema, which sorts them after those of all earlier tables.
+    /// Marks the right side of a left join with `USING` or `NATURAL`. The mark becomes the schema of that side's keys,
+    /// which makes them sort after the keys of all earlier tables.
     fn mark_join(&mut self, join: &mut Join) {
         let (JoinOperator::Left(constraint) | JoinOperator::LeftOuter(constraint)) = &join.join_operator else {
             return;
@@ -90,6 +104,7 @@ impl Marker<'_> {
     }
 }
 
+/// Marks the columns with these `names` in each of the table's subqueries that has no alias.
 fn mark_unnamed(table: &mut TableWithJoins, names: &[String]) {
     for factor in factors(table) {
         match factor {
@@ -100,6 +115,7 @@ fn mark_unnamed(table: &mut TableWithJoins, names: &[String]) {
     }
 }
 
+/// The first table of a `FROM` item, and each table that is joined to it.
 fn factors(table: &mut TableWithJoins) -> impl Iterator<Item = &mut TableFactor> {
     once(&mut table.relation).chain(table.joins.iter_mut().map(|join| &mut join.relation))
 }
@@ -108,6 +124,7 @@ fn has_wildcard(columns: &[SelectItem]) -> bool {
     columns.iter().any(|column| matches!(column, SelectItem::Wildcard(_)))
 }
 
+/// Whether the joined tables all have names, in alphabetical order. If so, DataFusion already picks the right key.
 fn is_alphabetical(table: &mut TableWithJoins) -> bool {
     let names = factors(table).map(|factor| match &*factor {
         TableFactor::Table { alias: Some(alias), .. } | TableFactor::Derived { alias: Some(alias), .. } => {
@@ -119,12 +136,13 @@ fn is_alphabetical(table: &mut TableWithJoins) -> bool {
     names.collect::<Option<Vec<String>>>().is_some_and(|names| names.is_sorted())
 }
 
+/// The name of a table or column, unless the name has several parts.
 fn plain_name(name: &ObjectName) -> Option<String> {
     let [part] = &name.0[..] else { return None };
     part.as_ident().map(normalized)
 }
 
-/// An empty list of names stands for all columns.
+/// Wraps `table` in a mark that lists the columns with these `names`. An empty list stands for all columns.
 fn enclose(table: &mut TableFactor, mark: &str, names: &[String]) {
     let columns = names.iter().map(|name| TableAliasColumnDef { name: Ident::new(name), data_type: None }).collect();
     let alias = Some(TableAlias { explicit: true, name: Ident::new(mark), columns, at: None });
@@ -132,6 +150,7 @@ fn enclose(table: &mut TableFactor, mark: &str, names: &[String]) {
     *table = TableFactor::NestedJoin { table_with_joins, alias };
 }
 
+/// Plans the tables that [`mark`] has wrapped, and gives the listed columns their new qualifier.
 #[derive(Debug)]
 pub(crate) struct Requalify;
 
@@ -142,7 +161,8 @@ impl RelationPlanner for Requalify {
         context: &mut dyn RelationPlannerContext,
     ) -> Result<RelationPlanning> {
         if let TableFactor::NestedJoin { alias, .. } = &mut table
-            && let Some(mark) = alias.take_if(|it| it.name.quote_style.is_none() && it.name.value.contains(' '))
+            && let Some(mark) =
+                alias.take_if(|alias| alias.name.quote_style.is_none() && alias.name.value.contains(' '))
         {
             let rows = context.plan(table)?;
             let columns = rows.schema().columns().into_iter().map(|column| requalified(column, &mark)).collect();
@@ -153,6 +173,7 @@ impl RelationPlanner for Requalify {
     }
 }
 
+/// The expression that selects `column`, under its new qualifier if the mark lists the column.
 fn requalified(column: Column, mark: &TableAlias) -> Expr {
     let is_listed = mark.columns.is_empty() || mark.columns.iter().any(|listed| listed.name.value == column.name);
     let table = match (mark.name.value.as_str(), &column.relation) {

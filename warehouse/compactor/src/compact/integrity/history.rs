@@ -1,5 +1,5 @@
-//! What a partition must remember even without the catalog, in `history/`: which objects it has, and which rows were
-//! erased from it. Both go when it has no objects left.
+//! The records in `history/`, which a partition keeps even if the catalog is lost: an *inventory* of its objects, and
+//! the hashes of the rows that were erased from it. Both are deleted once the partition has no objects left.
 use super::rows::RowSet;
 use crate::catalog::{CLOSED_AFTER_MICROS, Cover, HourState, Manifest};
 use crate::compact::context::{Context, download, is_full};
@@ -18,8 +18,12 @@ use object_store::path::Path;
 
 /// The name of a partition's inventory, which holds a [`Cover`] of its objects.
 const INVENTORY: &str = "objects.json";
-/// Begins the name of an object with a hash of eight bytes for each erased row. The name ends in its checksum.
+/// The prefix of the objects that list erased rows, each as a hash of eight bytes. Such an object's name ends with the
+/// size and checksum of its content.
 const ERASED: &str = "erased-";
+/// The value of [`HourState::inventory`] for a stored inventory whose checksum is unknown. It differs from the checksum
+/// of the next inventory, so the stored one is rewritten or deleted.
+const UNKNOWN_CHECKSUM: u32 = 0;
 
 pub(in crate::compact) fn directory(table: Table, partition: impl Into<Partition>) -> String {
     layout::directory(&layout::history(table), partition)
@@ -42,11 +46,11 @@ pub(in crate::compact) fn is_damaged(name: &str, content: &[u8]) -> bool {
     }
 }
 
-/// Reads the inventory: the objects that a partition had. It stands in for a manifest that has never listed the
-/// partition.
+/// Reads the inventory: the objects that a partition had. The inventory stands in for a manifest that has never listed
+/// the partition.
 pub(in crate::compact) async fn read_inventory(storage: &Storage, table: Table, partition: Partition) -> Result<Cover> {
     let content = match storage.get(&storage.path(&inventory_key(table, partition))).await {
-        // An archived inventory must not keep its day from being listed, which replaces it.
+        // An inventory in an archive tier cannot be read. Go on without it: listing the day writes a new inventory.
         Err(Error::Refused { .. }) => None,
         other => other?,
     };
@@ -69,11 +73,13 @@ pub(super) async fn write_inventory(
     Ok(())
 }
 
+/// The paths of an hour's objects in `history/`.
 pub(in crate::compact) async fn history_of(storage: &Storage, table: Table, hour: Hour) -> Result<Vec<Path>> {
     Ok(storage.list(&directory(table, hour)).await?.into_iter().map(|meta| meta.location).collect())
 }
 
-/// Remembers rows that are about to be erased, so that they are not taken for new ones if an old object returns.
+/// Stores the hashes of rows that are about to be erased, so that the rows are not taken for new ones if an old object
+/// is restored.
 pub(in crate::compact) async fn note_erased(
     storage: &Storage,
     table: Table,
@@ -83,7 +89,7 @@ pub(in crate::compact) async fn note_erased(
     let content: Vec<u8> = hashes.into_iter().flat_map(u64::to_le_bytes).collect();
     let key = format!("{}/{}", directory(table, partition), erased_name(&content));
     match storage.put(&key, content.into()).await {
-        // The erasure may be what makes room.
+        // Go on with the erasure, which may be what makes room in the store.
         Err(error) if is_full(&error) => {
             tracing::warn!("warehouse: no room for {key}; a restore can revive its rows")
         }
@@ -92,7 +98,7 @@ pub(in crate::compact) async fn note_erased(
     Ok(())
 }
 
-/// Adds the rows that were erased from a partition.
+/// Returns `rows` together with the rows that were erased from a partition.
 pub(in crate::compact) async fn with_erased(
     storage: &Storage,
     rows: RowSet,
@@ -131,16 +137,15 @@ impl DayHistory<'_> {
             if stored.iter().all(|meta| storage.key(&meta.location) != key) {
                 state.inventory = None;
             } else if state.listed_at == 0 {
-                state.unmerged =
-                    state.unmerged.union(&read_inventory(&self.context.storage, self.table, hour.into()).await?);
-                // It is written again or deleted, whatever it holds.
-                state.inventory = Some(crc32c::crc32c(&[]));
+                let inventory = read_inventory(storage, self.table, hour.into()).await?;
+                state.unmerged = state.unmerged.union(&inventory);
+                state.inventory = Some(UNKNOWN_CHECKSUM);
             }
         }
         Ok(())
     }
 
-    /// Writes the inventory of an hour that needs no more work, or deletes its history if it has no objects left.
+    /// Writes the inventory of an hour that needs no more work, or deletes the hour's history if no objects are left.
     pub(in crate::compact) async fn update(
         &mut self,
         state: &mut HourState,
@@ -156,11 +161,13 @@ impl DayHistory<'_> {
             }
             return Ok(());
         }
+        // The first inventory waits while the hour may still get objects, because it would soon be outdated.
         let is_closed = state.listed_at >= layout::end(hour) + CLOSED_AFTER_MICROS;
         let is_changing = !is_closed && state.replacements().next().is_none() && self.mode == Mode::Background;
         if is_changing && state.inventory.is_none() {
             return Ok(());
         }
+        // Lost objects stay in the inventory, so that the loss is still known without the catalog.
         let lost: Vec<_> = state.losses.iter(self.table, hour).map(|loss| loss.path).collect();
         let paths = listing.iter().map(|object| &object.path).chain(&lost);
         let objects: Cover = paths.filter(|path| !matches!(Kind::from(*path), Kind::Guard(_))).collect();
