@@ -14,6 +14,7 @@ pub mod number;
 pub mod parameter;
 pub mod period;
 pub mod range;
+pub mod report;
 pub mod saved;
 mod state_file;
 pub mod statement;

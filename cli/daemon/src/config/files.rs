@@ -1,5 +1,5 @@
 //! The logs that the listener follows: `[[listener.files]]`, `[listener.journald]` and `[listener.kubernetes]`.
-use super::document::{Section, ValueError};
+use super::document::{InvalidSetting, Section, ValueError};
 use super::values;
 use metlog_listener::config::{JournaldConfig, KubernetesConfig, Options};
 use metlog_logs::files::{Input, Pattern, Start};
@@ -104,7 +104,8 @@ fn api_url(value: &DeValue<'_>) -> Result<String, ValueError> {
 /// A list of names, or of patterns with `*`, `?` and `[…]`.
 pub fn patterns(value: &DeValue<'_>) -> Result<Vec<Pattern>, ValueError> {
     let pattern = |text: &String| {
-        Pattern::new(text).map_err(|error| ValueError::Glob { pattern: text.clone(), reason: error.msg })
+        Pattern::new(text)
+            .map_err(|error| ValueError::refused(InvalidSetting::Glob { pattern: text.clone(), reason: error.msg }))
     };
     values::texts(value)?.iter().map(pattern).collect()
 }

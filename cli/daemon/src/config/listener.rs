@@ -1,5 +1,5 @@
 //! The `[listener]`, `[journal]`, `[statsd]` and `[privacy]` sections: their keys, defaults, bounds and constraints.
-use super::document::{Document, Section, ValueError};
+use super::document::{Document, InvalidSetting, Section, ValueError};
 use super::sinks::ParquetConfig;
 use super::{Context, values};
 use crate::arguments::AddressOptions;
@@ -152,7 +152,7 @@ fn listener_name(value: &toml::de::DeValue<'_>) -> Result<String, ValueError> {
     if is_listener_name(&name) {
         return Ok(name);
     }
-    Err(ValueError::ListenerName { valid: fit(&name) })
+    Err(ValueError::refused(InvalidSetting::ListenerName { valid: fit(&name) }))
 }
 
 /// Turns any string into a name that is safe in a path.

@@ -1,5 +1,5 @@
 //! The `[mesh]` section: the agent that measures the network to other nodes.
-use super::document::{Section, ValueError, VariableError};
+use super::document::{InvalidSetting, Section, ValueError, VariableError};
 use super::values;
 use metlog_mesh::agent::{ProbeKind, Probing};
 use std::collections::BTreeMap;
@@ -196,7 +196,7 @@ fn kinds(value: &DeValue<'_>) -> Result<Vec<ProbeKind>, ValueError> {
     let names = values::texts(value)?;
     let kind = |name: &String| {
         let found = ProbeKind::ALL.into_iter().find(|kind| kind.name() == name);
-        found.ok_or_else(|| ValueError::UnknownProbeKind(name.clone()))
+        found.ok_or_else(|| ValueError::refused(InvalidSetting::UnknownProbeKind(name.clone())))
     };
     let kinds = names.iter().map(kind).collect::<Result<Vec<_>, _>>()?;
     let is_twice = kinds.iter().enumerate().any(|(at, kind)| kinds[..at].contains(kind));

@@ -264,11 +264,11 @@ fn read_file(file: Option<&Path>, context: &Context) -> Result<Config, LoadError
 /// # Errors
 /// All problems in the text at once.
 pub fn from_text(file: &str, text: &str, context: &Context) -> Result<Config, ConfigError> {
-    let document = Document::parse(file, text)?;
+    let document = document::parse(file, text)?;
     let mut config = read(&document, context);
     forward::apply(&document, &mut config);
     limits::apply(&document, context.program, &mut config);
-    document.finish()?;
+    document::finish(file, &document)?;
     Ok(config)
 }
 
@@ -299,7 +299,7 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     let services = services::read(&mut root);
     root.finish();
     let unused = program::check(document, context, &sinks, &warehouse, &mesh);
-    let settings = document.settings();
+    let settings = Settings::from_table(document.table());
     Config {
         listener,
         intake,

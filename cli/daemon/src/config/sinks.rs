@@ -5,7 +5,7 @@ mod http;
 pub mod kafka;
 mod optional;
 
-use super::document::{Section, ValueError, nearest};
+use super::document::{InvalidSetting, Section, ValueError, nearest};
 use super::values;
 use metlog_model::carbon::Naming;
 use metlog_sink::{forward, parquet};
@@ -133,7 +133,7 @@ fn parquet(mut section: Section<'_>, data: &Path, environment: Option<&[(String,
     let option = |key: &str, text: &str| {
         check_option(&url, key).map_err(|error| {
             let meant = nearest(&key.to_ascii_lowercase(), &usual_options(&url)).map(str::to_owned);
-            ValueError::UnknownStoreOption { cause: Box::new(error), meant }
+            ValueError::refused(InvalidSetting::UnknownStoreOption { cause: Box::new(error), meant })
         })?;
         // These go into headers, and the store's client panics on what a header cannot hold.
         let is_header = ["token", "key_id", "region"].iter().any(|end| key.to_ascii_lowercase().ends_with(end));

@@ -48,10 +48,10 @@ fn the_documented_file_says_the_defaults() {
 fn the_documented_file_has_every_key() {
     let all = all_keys();
     let context = context();
-    let document = Document::parse("metlog.toml", &all).unwrap();
+    let document = document::parse("metlog.toml", &all).unwrap();
     read(&document, &context);
     let known = document.asked();
-    document.finish().unwrap();
+    document::finish("metlog.toml", &document).unwrap();
     let typed = typed_keys(&all);
     let missing: Vec<_> = known.difference(&typed).collect();
     assert!(missing.is_empty(), "docker/metlog.toml does not document {missing:?}");

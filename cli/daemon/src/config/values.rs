@@ -1,7 +1,8 @@
 //! Configuration value types: their syntax and error messages.
 //!
 //! Every function here reads one value; its error completes the sentence "`<key>`: …".
-use super::document::{ValueError, described, nearest};
+use super::document::{InvalidSetting, ValueError};
+pub use metlog_document::value::{any_text, boolean, choice, text};
 use metlog_model::wire::Severity;
 use regex::Regex;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -24,20 +25,6 @@ const SIZE_UNITS: [(&str, u64); 9] = [
     ("B", 1),
 ];
 
-/// A non-empty string.
-pub fn text(value: &DeValue<'_>) -> Result<String, ValueError> {
-    match value.as_str() {
-        Some("") => Err(ValueError::Empty),
-        Some(text) => Ok(text.to_owned()),
-        None => Err(ValueError::unexpected("a string", value)),
-    }
-}
-
-/// A string that may be empty.
-pub fn any_text(value: &DeValue<'_>) -> Result<String, ValueError> {
-    if value.as_str() == Some("") { Ok(String::new()) } else { text(value) }
-}
-
 /// The path of a file or folder.
 pub fn path(value: &DeValue<'_>) -> Result<PathBuf, ValueError> {
     match text(value)? {
@@ -47,11 +34,6 @@ pub fn path(value: &DeValue<'_>) -> Result<PathBuf, ValueError> {
         }
         text => Ok(text.into()),
     }
-}
-
-/// `true` or `false`.
-pub fn boolean(value: &DeValue<'_>) -> Result<bool, ValueError> {
-    value.as_bool().ok_or_else(|| ValueError::unexpected("true or false", value))
 }
 
 /// An integer within bounds.
@@ -96,18 +78,6 @@ pub fn size(bounds: RangeInclusive<u64>) -> impl Fn(&DeValue<'_>) -> Result<u64,
     }
 }
 
-/// One of a fixed set of words.
-pub fn choice<T: Copy>(words: &[(&str, T)]) -> impl Fn(&DeValue<'_>) -> Result<T, ValueError> {
-    move |value| {
-        if let Some((_, chosen)) = words.iter().find(|(word, _)| value.as_str() == Some(word)) {
-            return Ok(*chosen);
-        }
-        let names: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
-        let meant = value.as_str().and_then(|typed| nearest(typed, &names)).map(str::to_owned);
-        Err(ValueError::UnknownChoice { choices: names.join(", "), found: described(value), meant })
-    }
-}
-
 /// A number within bounds.
 pub fn number(bounds: RangeInclusive<f64>) -> impl Fn(&DeValue<'_>) -> Result<f64, ValueError> {
     move |value| {
@@ -133,7 +103,7 @@ pub fn percentiles(value: &DeValue<'_>) -> Result<Vec<f64>, ValueError> {
     let numbers: Option<Vec<f64>> = value.as_array().ok_or_else(refused)?.iter().map(|v| number(v.get_ref())).collect();
     let numbers = numbers.ok_or_else(refused)?;
     match numbers.iter().find(|n| !(0.0 < n.abs() && n.abs() <= 100.0)) {
-        Some(bad) => Err(ValueError::Percentile(*bad)),
+        Some(bad) => Err(ValueError::refused(InvalidSetting::Percentile(*bad))),
         None => Ok(numbers),
     }
 }
@@ -200,13 +170,15 @@ pub fn header(name: &str, value: &str) -> Result<(String, String), ValueError> {
 /// A regular expression.
 pub fn regex(value: &DeValue<'_>) -> Result<Regex, ValueError> {
     let text = text(value)?;
-    Regex::new(&text).map_err(ValueError::Regex)
+    Regex::new(&text).map_err(InvalidSetting::Regex).map_err(ValueError::refused)
 }
 
 /// A regular expression that must match the whole string.
 pub fn whole_regex(value: &DeValue<'_>) -> Result<Regex, ValueError> {
     let inner = regex(value)?;
-    Regex::new(&format!(r"\A(?:{})\z", inner.as_str())).map_err(ValueError::Unanchorable)
+    Regex::new(&format!(r"\A(?:{})\z", inner.as_str()))
+        .map_err(InvalidSetting::Unanchorable)
+        .map_err(ValueError::refused)
 }
 
 fn number_and_unit(text: &str) -> Option<(u64, &str)> {

@@ -1,5 +1,5 @@
 //! The `[warehouse]` section: merging, replacing and retention.
-use super::document::{Section, ValueError};
+use super::document::{InvalidSetting, Section, ValueError};
 use super::values;
 use metlog_compactor::{Compactor, Settings, default_workers};
 use metlog_model::table::Table;
@@ -79,7 +79,7 @@ pub fn read(root: &mut Section<'_>, compression_level: i32) -> WarehouseConfig {
     };
     let tables = section.texts("retention", |name, text| match Table::from_name(name) {
         Some(_) => retention(name, text),
-        None => Err(ValueError::UnknownTable),
+        None => Err(ValueError::refused(InvalidSetting::UnknownTable)),
     });
     for (table, keep) in tables {
         settings.retention.entry(table).or_default().default = Some(keep);

@@ -1,12 +1,8 @@
 //! What a rule says about its alerts besides their values: its description, its runbook, and labels of its own.
-//!
-//! These are no fields of [`super::Rule`], because programs build that with a literal.
 use super::instances::{Evaluation, Labels, label_name};
-use crate::chart;
 use crate::number::{rounded, short, span};
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
-use toml::{Table, Value};
 
 /// Maximum length of an alert's description, in characters.
 const DESCRIPTION_MAX: usize = 1_000;
@@ -23,30 +19,17 @@ static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| {
 /// A rule's description and labels. Both may have placeholders, such as `{{ $labels.job }}` and `{{ $value }}`.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Details {
-    description: String,
+    pub(super) description: String,
     /// Those of `[alert.labels]`.
     pub labels: Labels,
     /// The URL of `alert.runbook`; may be empty.
-    runbook: String,
+    pub(super) runbook: String,
     /// True if a chart writes the rule's query. Its columns are then the chart's groups, and not chosen as labels.
     /// Incidents have no groups.
-    is_chart: bool,
+    pub(super) is_chart: bool,
 }
 
 impl Details {
-    /// Those in a report's text.
-    pub fn of(text: &str) -> Details {
-        let report: Table = text.parse().unwrap_or_default();
-        let labels = report.get("alert").and_then(|alert| alert.get("labels")?.as_table()).into_iter().flatten();
-        let runbook = report.get("alert").and_then(|alert| alert.get("runbook")?.as_str());
-        Details {
-            runbook: runbook.unwrap_or_default().to_owned(),
-            is_chart: report.get(chart::TABLE).is_some_and(|chart| chart.get("kind") != Some(&"incidents".into())),
-            description: report.get("answers").and_then(Value::as_str).unwrap_or_default().to_owned(),
-            labels: labels.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))).collect(),
-        }
-    }
-
     /// The description of one alert.
     pub(super) fn describe(&self, labels: &Labels, value: f64) -> String {
         expand(&self.description, labels, value).chars().take(DESCRIPTION_MAX).collect()

@@ -1,6 +1,6 @@
 //! Alerts: reports with a threshold, evaluated periodically, sent to receivers and shown in the web UI.
 //!
-//! `rule`, `defaults` and `details` parse a report's `[alert]`, `window` chooses the time that it reads,
+//! `definition` makes a `rule` and its `details` from a report's `[alert]`, `window` chooses the time that it reads,
 //! `instances` finds threshold breaches in its rows, `state` decides what is
 //! pending, firing or resolved, and `payload` formats that as Alertmanager does. These are pure; time is an argument.
 //! In the tasks of `runner`, `evaluation` runs the rules by their `schedule`, and `notify` sends each `receiver` what
@@ -11,7 +11,7 @@
 //! restart. It resolves with the labels, and at the receiver, that it fired with.
 //! A rule that cannot be read or evaluated raises an alert itself; meanwhile its other alerts stay unchanged. A partial
 //! result resolves nothing, and fires only what the missing rows could not undo.
-mod defaults;
+mod definition;
 mod details;
 mod evaluation;
 mod instances;
@@ -21,6 +21,7 @@ mod payload;
 mod receiver;
 mod route;
 mod rule;
+mod rules;
 mod runner;
 mod saved;
 mod schedule;
@@ -32,13 +33,14 @@ mod tests;
 mod urgency;
 mod window;
 
+pub use definition::Definition;
 pub use details::Details;
 pub use instances::{Evaluation, EvaluationError, Labels, compared_column, instances, values};
 pub use notify::TestError;
 pub use receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind, ReceiverStatus, Receivers, UnusableReceiver};
 pub use route::Route;
-pub use rule::RULES_MAX;
-pub use rule::{Rule, RuleError, receivers_of};
+pub use rule::{Rule, RuleError};
+pub use rules::RULES_MAX;
 pub use runner::{Alerts, Config, Seen};
 pub use saved::SavedRules;
 pub use shared::NotificationLog;

@@ -1,7 +1,8 @@
 //! Keeps the rules' state, and runs the background tasks.
 use super::pacing::Pacing;
 use super::receiver::{ReceiverConfig, Receivers, UnusableReceiver};
-use super::rule::{Rule, read_folder};
+use super::rule::Rule;
+use super::rules::read_folder;
 use super::saved::SavedRules;
 use super::schedule::Schedule;
 use super::shared::NotificationLog;

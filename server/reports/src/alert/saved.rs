@@ -1,5 +1,7 @@
 //! The rules among saved reports: whose permissions they run with, and who may see them.
-use super::rule::{RULES_MAX, Rule, RuleError, Rules};
+use super::definition::Definition;
+use super::rule::{Rule, RuleError};
+use super::rules::{RULES_MAX, Rules};
 use crate::incidents;
 use crate::saved::{Item, Kind, Library};
 use metlog_engine::Permissions;
@@ -114,7 +116,7 @@ impl SavedRules {
             let permissions = read.as_ref().ok().map(|(_, permissions)| permissions.clone());
             grants.insert(item.name.clone(), Grant { loggers: item.origin.loggers.clone(), permissions });
             match read {
-                Ok((rule, _)) => rules.add(rule, item.text.as_deref().unwrap_or_default()),
+                Ok((definition, _)) => rules.add(definition),
                 Err(error) => rules.errors.push(error),
             }
         }
@@ -142,10 +144,11 @@ impl SavedRules {
     }
 
     /// The rule in a report, if it has one, and its permissions. `count` rules precede it.
-    fn read(&self, item: &Item, count: usize) -> Result<Option<(Rule, Permissions)>, RuleError> {
+    fn read(&self, item: &Item, count: usize) -> Result<Option<(Definition, Permissions)>, RuleError> {
         let error = |message: String| RuleError { name: item.name.clone(), message };
         let text = item.text.as_ref().map_err(|damage| error(damage.to_string()))?;
-        let Some(rule) = Rule::read(&item.name, text)? else { return Ok(None) };
+        let read = Definition::read(&item.name, text).map_err(|all| RuleError::from_problems(&item.name, &all))?;
+        let Some(definition) = read else { return Ok(None) };
         if count >= RULES_MAX {
             return Err(error(format!("there are more than {RULES_MAX} rules")));
         }
@@ -156,7 +159,7 @@ impl SavedRules {
                 error(format!("its author `{name}` no longer has access; save it again to take it over"))
             })?,
         };
-        Ok(Some((rule, author.within(item.origin.loggers.as_ref()))))
+        Ok(Some((definition, author.within(item.origin.loggers.as_ref()))))
     }
 
     /// True if the rule is a saved one.

@@ -72,16 +72,6 @@ impl Keys {
         Keys::new(fields.iter().filter_map(|(name, value)| Some((name.strip_prefix(prefix)?, value.as_str()))))
     }
 
-    pub(super) fn from_table(table: &toml::Table) -> Keys {
-        let mut fields = Vec::new();
-        for (key, value) in table {
-            for item in value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice) {
-                fields.push((key.clone(), item.as_str().map_or_else(|| item.to_string(), str::to_owned)));
-            }
-        }
-        Keys::from_fields(&fields, "")
-    }
-
     /// The name of the form's field for one of a key's values, counted from 0.
     pub fn field_name(prefix: &str, key: &str, at: usize) -> String {
         if at == 0 { format!("{prefix}{key}") } else { format!("{prefix}{key}.{}", at + 1) }

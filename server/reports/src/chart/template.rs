@@ -1,8 +1,8 @@
 //! A report's description, in which variables may stand for values: `service=${name}` in a search, or all of `by` or
 //! `every`. Without braces, only a declared name is a variable, because tokens such as `$pageview` are common.
+use super::Description;
 use super::events::{Source, WORD, all_of};
 use super::keys::{InvalidChart, Keys, is_search};
-use super::{Description, TABLE};
 use crate::parameter::Value;
 use crate::statement::Statement;
 use metlog_model::table::Table;
@@ -108,30 +108,6 @@ impl Template {
         let example = Description::from_keys(&Keys::from_fields(&substitute(keys, &unknown), ""))?;
         let keys = keys.only(example.kind.keys()).with("kind", keys.kind());
         Ok(Template { variables: keys.variables(is_declared), keys, outline: example.outline() })
-    }
-
-    /// The one in a report's file, if it has one.
-    ///
-    /// # Errors
-    /// The first key that is wrong, missing or unknown.
-    pub fn from_report(report: &toml::Table) -> Result<Option<Template>, InvalidChart> {
-        let Some(table) = report.get(TABLE) else { return Ok(None) };
-        if let Some(key) = ["sql", "promql"].into_iter().find(|key| report.contains_key(*key)) {
-            return Err(InvalidChart::new(key, "a report has either this or `[query]`"));
-        }
-        let table = table.as_table().ok_or_else(|| InvalidChart::new(TABLE, "must be a table: `[query]`"))?;
-        let parameters = report.get("parameters").and_then(toml::Value::as_array).into_iter().flatten();
-        let declared = Vec::from_iter(parameters.filter_map(|parameter| parameter.get("name")?.as_str()));
-        let in_table = |error: InvalidChart| InvalidChart { key: format!("{TABLE}.{}", error.key), ..error };
-        let keys = Keys::from_table(table);
-        let template = Template::from_keys(&keys, |name| declared.contains(&name)).map_err(in_table)?;
-        if let Some(name) = template.variables.iter().find(|name| !declared.contains(&name.as_str())) {
-            return Err(InvalidChart::new(TABLE, format!("`${{{name}}}` is not declared in [[parameters]]")));
-        }
-        match table.keys().find(|key| keys.get(key).is_some() && template.keys.get(key).is_none()) {
-            Some(key) => Err(in_table(InvalidChart::new(key, format!("is no key of the kind `{}`", keys.kind())))),
-            None => Ok(Some(template)),
-        }
     }
 
     /// The description for these values. A search loses its conditions on a variable that is empty.

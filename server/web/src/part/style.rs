@@ -6,6 +6,8 @@ use crate::text::visible;
 use maud::{Markup, html};
 use metlog_reports::number::with_unit;
 use metlog_reports::range::Micros;
+use metlog_reports::report::Chart;
+pub(crate) use metlog_reports::report::Summary;
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
 
@@ -33,21 +35,19 @@ pub(crate) struct Style {
     pub(crate) critical: Option<f64>,
 }
 
-/// Which number stands for values over time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Summary {
-    #[default]
-    Last,
-    Sum,
-    Mean,
-    Min,
-    Max,
-}
-
 /// A threshold, with its class in the style sheet and its name.
 pub(crate) type Level = (f64, &'static str, &'static str);
 
 impl Style {
+    pub(crate) fn from_chart(chart: &Chart) -> Style {
+        Style {
+            unit: chart.unit.clone(),
+            legend: chart.legend.clone(),
+            warning: chart.warning,
+            critical: chart.critical,
+        }
+    }
+
     /// The same with a unit, unless it has one.
     pub(crate) fn or_unit(&self, unit: &str) -> Style {
         Style { unit: if self.unit.is_empty() { unit } else { self.unit.as_str() }.to_owned(), ..self.clone() }

@@ -1,19 +1,26 @@
 //! Which keys of the configuration hold credentials. They are registered before any key is checked, so that not even the
 //! message about an invalid value shows one. A sink other than the store names its own, in `OptionalSink`.
+use metlog_document::Section;
 use metlog_store::secret::{register, register_header, register_option, register_url};
 use toml::de::DeValue;
 
-/// Calls `visit` with each text in the value at a path of keys, and below it.
-pub fn for_each_text<'k>(path: &mut Vec<&'k str>, value: &'k DeValue<'_>, visit: fn(&[&str], &str)) {
+/// Calls `visit` with each text in a section, valid or not, and the path of keys from that section.
+pub fn for_each_text(section: &Section<'_>, visit: fn(&[&str], &str)) {
+    for (key, value) in section.entries() {
+        visit_texts(&mut vec![key], value, visit);
+    }
+}
+
+fn visit_texts<'k>(path: &mut Vec<&'k str>, value: &'k DeValue<'_>, visit: fn(&[&str], &str)) {
     match value {
         DeValue::Table(table) => {
             for (key, value) in table.iter() {
                 path.push(key.get_ref());
-                for_each_text(path, value.get_ref(), visit);
+                visit_texts(path, value.get_ref(), visit);
                 path.pop();
             }
         }
-        DeValue::Array(items) => items.iter().for_each(|item| for_each_text(path, item.get_ref(), visit)),
+        DeValue::Array(items) => items.iter().for_each(|item| visit_texts(path, item.get_ref(), visit)),
         DeValue::String(text) => visit(path, text),
         // A secret of digits that lacks its quotes.
         DeValue::Integer(number) => visit(path, number.as_str()),

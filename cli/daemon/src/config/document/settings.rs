@@ -18,7 +18,7 @@ impl std::fmt::Debug for Settings {
 }
 
 impl Settings {
-    pub(super) fn of(root: &DeTable<'_>) -> Settings {
+    pub(in crate::config) fn from_table(root: &DeTable<'_>) -> Settings {
         let mut settings = Settings::default();
         root.iter().for_each(|(key, value)| settings.add(key.get_ref().to_string(), value.get_ref()));
         settings

@@ -1,5 +1,5 @@
 //! What the rest of the program must know about a sink other than the store.
-use crate::config::document::Section;
+use crate::config::document::{Section, for_each_text};
 use metlog_sink::Sink;
 use std::error::Error;
 use std::path::Path;
@@ -36,6 +36,6 @@ pub trait OptionalSink {
 /// Reads `[sink.NAME]`. Its secrets are registered first, so that not even the message about an invalid one shows it.
 pub fn read<S: OptionalSink>(sinks: &mut Section<'_>, name: &'static str, data: &Path) -> S {
     let section = sinks.section(name);
-    section.for_each_text(S::register_secret);
+    for_each_text(&section, S::register_secret);
     S::read(section, data)
 }

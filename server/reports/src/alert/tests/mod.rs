@@ -235,7 +235,7 @@ async fn a_broken_rule_is_an_alert() {
     assert_eq!((seen.len(), seen[0].alerts.len()), (1, 2));
     write_rule(folder.path(), &RULE.replace("threshold = 5", "threshold = \"many\""));
     alerts.evaluate_due(21 * SECOND).await;
-    assert!(alerts.seen()[0].error.as_ref().unwrap().starts_with("alert.threshold: must be a number"));
+    assert!(alerts.seen()[0].error.as_ref().unwrap().contains(", alert.threshold: must be a number"));
     write_rule(folder.path(), RULE);
     *outcome.lock() = Ok(vec![rows(&[("a", 9.0)])]);
     alerts.evaluate_due(40 * SECOND).await;

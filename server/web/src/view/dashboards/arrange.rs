@@ -8,9 +8,9 @@ use crate::view::reports::catalog::ReportCatalog;
 use crate::view::reports::dashboard::{Dashboard, PANELS_MAX, Panel};
 use crate::view::reports::draft::{KEEP_RANGE, path};
 use crate::view::reports::edit::{AS_PANEL, WITHOUT_ALERT};
-use crate::view::reports::file::Report;
 use crate::view::reports::form::fields_of_parameter;
 use maud::{Markup, html};
+use metlog_reports::report::Report;
 use metlog_reports::saved::Kind;
 
 /// The URL parameters for the version that is being edited, and for its unsaved panels. No report's parameter can have

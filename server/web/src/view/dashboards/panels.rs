@@ -12,8 +12,8 @@ use crate::view::reports;
 use crate::view::reports::catalog::ReportCatalog;
 use crate::view::reports::dashboard::Panel;
 use crate::view::reports::draft::{deleted, path};
-use crate::view::reports::file::Report;
 use maud::{PreEscaped, html};
+use metlog_reports::report::Report;
 use metlog_reports::saved::{Item, Kind, Library};
 
 /// What all panels of a page share.

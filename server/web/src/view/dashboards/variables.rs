@@ -5,9 +5,9 @@
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::reports::dashboard::Panel;
-use crate::view::reports::file::{Parameter, Report};
 use crate::view::reports::{choices, fields};
 use metlog_reports::lists;
+use metlog_reports::report::{Parameter, Report};
 use metlog_reports::statement::Statement;
 
 #[derive(Clone)]

@@ -1,5 +1,4 @@
 //! A report's alert on its page: its condition, its state, and the values that it compares over time.
-use super::file::Report;
 use crate::cell::time;
 use crate::part::alert::{self, badge, labels};
 use crate::part::bars::link_to;
@@ -13,13 +12,14 @@ use crate::text::visible;
 use arrow::array::RecordBatch;
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
-use metlog_reports::alert::{Labels, Phase, Rule, values};
+use metlog_reports::alert::{Definition, Labels, Phase, Rule, values};
 use metlog_reports::calendar::Calendar;
 use metlog_reports::chart::POINTS_MAX;
 use metlog_reports::exceptions;
 use metlog_reports::number::span;
 use metlog_reports::parameter::{Value, time_zone};
 use metlog_reports::range::{Micros, Range};
+use metlog_reports::report::Report;
 use metlog_reports::statement::{Language, Prepared, Statement};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -36,7 +36,13 @@ const ALERTS_MAX: usize = 10;
 
 /// The rule that is evaluated for a report. That of a built-in one is only there to be copied.
 pub(super) fn rule_of(report: &Report) -> Option<Rule> {
-    Rule::read(&report.name, &report.text).ok().flatten().filter(|_| report.is_own)
+    Rule::read(&report.name, &report.text).ok().flatten().filter(|_| !report.is_built_in)
+}
+
+/// A link to the runbook of a report's alert, if all of its alerts have the same.
+pub(super) fn runbook(report: &Report) -> Markup {
+    let definition = Definition::read(&report.name, &report.text).ok().flatten();
+    alert::runbook(definition.as_ref().and_then(|it| it.details.runbook()))
 }
 
 /// When it fires, in words.
@@ -194,7 +200,7 @@ mod tests {
     #[test]
     fn the_range_in_a_chart_of_promql_is_the_window_of_its_rule() {
         let text = "title = 'E'\npromql = 'increase(errors_total[$__range]) > 100'\n[alert]\nwindow = '5m'";
-        let report = super::super::file::read("e", "e.toml", true, text).unwrap();
+        let report = Report::read("e", text).unwrap();
         let (query, rule) = charted(&report, &report.query, &pinned(0, 86_400_000_000)).unwrap();
         assert_eq!((query.text.as_str(), rule.threshold), ("increase(errors_total[300s])", 100.0));
     }

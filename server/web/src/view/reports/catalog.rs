@@ -1,14 +1,11 @@
 //! All reports: the built-in ones, those in the owner's folder and the saved ones, which are reread each time.
-use super::file::{Problem, Report, read};
 use crate::request::RequestContext;
+use metlog_reports::report::{Problem, Report, files_in, name_of, text_of};
 use metlog_reports::saved::{self, Item, Kind, Library};
 use std::path::Path;
 
 /// Maximum files read from the owner's folder.
 const FILES_MAX: usize = 500;
-
-/// Maximum file size.
-const FILE_BYTES_MAX: u64 = 256 * 1024;
 
 macro_rules! shipped {
     ($($name:literal),* $(,)?) => { [$(($name, include_str!(concat!("../../../reports/", $name, ".toml")))),*] };
@@ -47,7 +44,7 @@ pub(super) struct Broken {
 
 impl Broken {
     pub(super) fn name(&self) -> String {
-        self.saved.as_ref().map_or_else(|| name_of(&self.file), |item| item.name.clone())
+        self.saved.as_ref().map_or_else(|| name_of(Path::new(&self.file)), |item| item.name.clone())
     }
 }
 
@@ -93,8 +90,8 @@ impl ReportCatalog {
                 continue;
             }
             let file = item.name.clone();
-            let text = item.text.as_ref().map_err(|damage| vec![Problem::of_file(damage.to_string())]);
-            match text.and_then(|text| read(&item.name, &file, true, text)) {
+            let text = item.text.as_ref().map_err(|damage| vec![Problem::from_message(damage.to_string())]);
+            match text.and_then(|text| Report::read(&item.name, text)) {
                 Ok(report) => reports.push(Report { saved: Some(item), ..report }),
                 Err(problems) => self.broken.push(Broken { file, problems, saved: Some(item) }),
             }
@@ -116,8 +113,8 @@ impl ReportCatalog {
             if catalog.has(name) {
                 continue;
             }
-            match read(name, &format!("{name}.toml"), false, text) {
-                Ok(report) => catalog.reports.push(report),
+            match Report::read(name, text) {
+                Ok(report) => catalog.reports.push(Report { is_built_in: true, ..report }),
                 Err(problems) => catalog.add_broken(format!("{name}.toml"), problems),
             }
         }
@@ -126,46 +123,27 @@ impl ReportCatalog {
 
     fn add_folder(&mut self, folder: &Path) {
         let shown = folder.display().to_string();
-        let entries = match std::fs::read_dir(folder) {
-            Ok(entries) => entries,
+        let files = match files_in(folder) {
+            Ok(files) => files,
             Err(error) => {
                 return self
-                    .add_broken(shown, vec![Problem::of_file(format!("the directory cannot be read: {error}"))]);
+                    .add_broken(shown, vec![Problem::from_message(format!("the directory cannot be read: {error}"))]);
             }
         };
-        let mut files: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
-        files.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
-        files.sort();
         if files.len() > FILES_MAX {
             self.add_broken(
                 shown,
-                vec![Problem::of_file(format!("has more than {FILES_MAX} files: the rest are ignored"))],
+                vec![Problem::from_message(format!("has more than {FILES_MAX} files: the rest are ignored"))],
             );
         }
         for path in files.into_iter().take(FILES_MAX) {
             let file = path.display().to_string();
-            let name = name_of(&file);
-            let read = text_of(&path).map_err(|problem| vec![problem]).and_then(|text| read(&name, &file, true, &text));
-            match read {
-                Ok(report) => self.reports.push(report),
+            match text_of(&path).and_then(|text| Report::read(&name_of(&path), &text)) {
+                Ok(report) => self.reports.push(Report { file: Some(file), ..report }),
                 Err(problems) => self.add_broken(file, problems),
             }
         }
     }
-}
-
-fn text_of(path: &Path) -> Result<String, Problem> {
-    let unreadable = |error: std::io::Error| Problem::of_file(format!("cannot be read: {error}"));
-    let metadata = path.metadata().map_err(unreadable)?;
-    if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
-        return Err(Problem::of_file(format!("must be a regular file of at most {FILE_BYTES_MAX} bytes")));
-    }
-    std::fs::read_to_string(path).map_err(unreadable)
-}
-
-/// The name of the report in a file.
-fn name_of(file: &str) -> String {
-    Path::new(file).file_stem().unwrap_or_default().to_string_lossy().into_owned()
 }
 
 #[cfg(test)]
@@ -177,7 +155,7 @@ mod tests {
         let catalog = ReportCatalog::load(None);
         assert_eq!(catalog.broken, []);
         assert_eq!(catalog.reports.len(), SHIPPED.len());
-        assert!(catalog.reports.iter().all(|report| !report.answers.is_empty() && !report.is_own));
+        assert!(catalog.reports.iter().all(|report| !report.answers.is_empty() && report.is_built_in));
     }
 
     #[test]
@@ -188,7 +166,7 @@ mod tests {
         write("notes.txt", "no report");
         let catalog = ReportCatalog::load(Some(folder.path()));
         assert_eq!(
-            (catalog.reports[0].title.as_str(), catalog.reports[0].is_own, catalog.broken.len()),
+            (catalog.reports[0].title.as_str(), catalog.reports[0].file.is_some(), catalog.broken.len()),
             ("Mine", true, 0)
         );
         write("mine.toml", "title = \"Mine\"\n\nsqll = \"select 1\"\n");

@@ -1,8 +1,8 @@
 //! The choices of parameters that a query lists: the first column of SQL, or Grafana's `label_values(selector, label)`.
-use super::file::Parameter;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use futures::future::join_all;
+use metlog_reports::report::Parameter;
 use metlog_reports::statement::{Language, Statement};
 use std::collections::HashSet;
 

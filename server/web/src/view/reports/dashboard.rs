@@ -1,13 +1,13 @@
 //! A dashboard's TOML: its reports in order, and the defaults of the parameters that they share.
 use super::catalog::ReportCatalog;
 use super::draft::{Fields, KEEP_RANGE, path};
-use super::file::{Parameter, Report, range_problem};
 use crate::part::save::{FOR_DASHBOARD, NEW_REPORT};
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use axum::response::Redirect;
 use maud::{Markup, html};
 use metlog_model::duration::millis;
+use metlog_reports::report::{Parameter, Report, range_problem};
 use metlog_reports::saved::{Item, Kind, Library};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

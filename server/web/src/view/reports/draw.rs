@@ -1,5 +1,4 @@
 //! A report's result as the chart that its file asks for.
-use super::file::{Chart, ChartKind, Report};
 use crate::part::bars::{Bar, bars, link_to};
 use crate::part::chart::Shape;
 use crate::part::heat;
@@ -11,6 +10,7 @@ use crate::text::visible;
 use arrow::datatypes::DataType;
 use maud::Markup;
 use metlog_reports::number::with_unit;
+use metlog_reports::report::{Chart, ChartKind, Report};
 use std::collections::BTreeMap;
 
 /// Maximum bars, or heat map rows and columns, to draw.
@@ -104,7 +104,7 @@ fn barred(chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -> Result<Drawn,
             let text = row[name_at].text();
             let label =
                 link_to(origin.link(&[(name, &text)]), visible(if text.is_empty() { "(empty)" } else { &text }));
-            Some(Bar { label, value: number.max(0.0), shown: with_unit(number, &chart.style.unit) })
+            Some(Bar { label, value: number.max(0.0), shown: with_unit(number, &chart.unit) })
         })
         .collect();
     Ok(Drawn::new(bars([name, value], &drawn), [name, value], drawn.len() == rows.len()))

@@ -14,7 +14,7 @@ use crate::text::visible;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
-use metlog_reports::alert::{DEFAULT_RECEIVER, Evaluation, RULES_MAX, Rule, compared_column, instances, receivers_of};
+use metlog_reports::alert::{DEFAULT_RECEIVER, Definition, Evaluation, RULES_MAX, Rule, compared_column, instances};
 use metlog_reports::chart::{Description, is_search, write_out};
 use metlog_reports::number::{counted, span};
 use metlog_reports::range::{FROM, InvalidRange, Range};
@@ -206,19 +206,16 @@ pub(in crate::view) fn range_of(request: &RequestContext, fields: &Fields) -> Re
 
 /// The text to save. A rule that cannot be evaluated would notify someone, so it is tried first.
 async fn checked_text(request: &RequestContext, library: &Library, draft: &Draft) -> Result<String, Vec<String>> {
-    let (report, rule) = form::read(&draft.fields)?;
+    let (report, definition) = form::read(&draft.fields)?;
     range_of(request, &draft.fields).map_err(|error| vec![error.to_string()])?;
-    let Some(rule) = rule else {
+    let Some(Definition { rule, receivers: named, .. }) = definition else {
         return if request.path == NEW_ALERT {
             Err(vec!["alert.threshold: is required".to_owned()])
         } else {
             Ok(report.text)
         };
     };
-    if let Some(name) = receivers_of(&report.text)
-        .into_iter()
-        .find(|name| name != DEFAULT_RECEIVER && !receivers(request).contains(name))
-    {
+    if let Some(name) = named.into_iter().find(|name| name != DEFAULT_RECEIVER && !receivers(request).contains(name)) {
         return Err(vec![format!("alert.receiver: `{name}` is not in this server's configuration")]);
     }
     let rules = request.site.alerts.as_ref().map(|alerts| alerts.seen()).unwrap_or_default();
@@ -305,9 +302,9 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
     page.now(draft.form(&request, html! { (dashboards) (body) }, preview));
     page.begin("previews");
     match read {
-        Ok((mut report, rule)) => {
+        Ok((mut report, definition)) => {
             choices::fill(&request, &mut report.parameters).await;
-            if let Some(rule) = rule {
+            if let Some(Definition { rule, .. }) = definition {
                 page.later("Alert preview", alert_preview(as_rule(&request, &library, &draft).await, rule));
             }
             match fields::read(&report.parameters, &[]).fill(&report) {

@@ -1,12 +1,12 @@
 //! Renders a report's parameters as form fields, and parses the input into values.
-use super::file::{ChartKind, Parameter, ParameterType, Report};
-use crate::part::style::Summary;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
 use metlog_reports::chart::{Description, InvalidChart, Kind, Show, Statistic};
 use metlog_reports::parameter::Value;
+pub(in crate::view) use metlog_reports::report::chosen;
+use metlog_reports::report::{ChartKind, Parameter, ParameterType, Report, Summary};
 use metlog_reports::statement::Statement;
 
 /// The user's input.
@@ -66,7 +66,7 @@ fn as_chart_type(chart: Description, report: &Report) -> Result<Description, Inv
                 Kind::Scraped(metric) => metric.is_rate(),
                 _ => false,
             };
-            let keeps_rate = !settings.values.is_empty() || !settings.style.unit.is_empty();
+            let keeps_rate = !settings.values.is_empty() || !settings.unit.is_empty();
             let whole = chart.with("show", "number")?;
             if is_rate && !keeps_rate { whole.with("stat", "count") } else { Ok(whole) }
         }
@@ -76,71 +76,6 @@ fn as_chart_type(chart: Description, report: &Report) -> Result<Description, Inv
 
 /// The input of a parameter with several values if none is chosen. Unlike an empty one, it stays in links.
 const NONE_CHOSEN: &str = "\n";
-
-/// The values in the input of a parameter that takes several.
-pub(in crate::view) fn chosen(text: &str) -> impl Iterator<Item = &str> {
-    text.lines().filter(|line| !line.is_empty())
-}
-
-/// Why an input is no value of its parameter.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum InvalidInput {
-    #[error("choose a value, since its choices cannot all be listed: {why}")]
-    NoneChosen { why: String },
-    #[error("`{typed}` is not one of {}", .choices.join(", "))]
-    NotAChoice { typed: String, choices: Vec<String> },
-    #[error("`{0}` is not a number")]
-    NotANumber(String),
-    #[error("`{0}` is neither true nor false")]
-    NotABoolean(String),
-    #[error("`{0}` is not a duration such as 90s, 5m, 1h or 1d")]
-    NotADuration(String),
-}
-
-impl Parameter {
-    /// Parses input into its value, or into all of them if it takes several.
-    ///
-    /// # Errors
-    /// Why it is invalid.
-    pub(super) fn values(&self, typed: &str) -> Result<Vec<Value>, InvalidInput> {
-        let is_left_open = chosen(typed).next().is_none();
-        match &self.unlisted {
-            Some(why) if is_left_open => Err(InvalidInput::NoneChosen { why: why.clone() }),
-            _ if !self.is_multiple => Ok(vec![self.value(typed)?]),
-            _ if is_left_open => self.choices.iter().map(|choice| self.value(choice)).collect(),
-            _ => chosen(typed).map(|text| self.value(text)).collect(),
-        }
-    }
-
-    /// Parses input into a value.
-    ///
-    /// # Errors
-    /// Why it is invalid.
-    fn value(&self, typed: &str) -> Result<Value, InvalidInput> {
-        if self.query.is_none() && !self.choices.is_empty() && !self.choices.iter().any(|choice| choice == typed) {
-            return Err(InvalidInput::NotAChoice { typed: typed.to_owned(), choices: self.choices.clone() });
-        }
-        match self.kind {
-            ParameterType::Text => Ok(Value::Text(typed.to_owned())),
-            ParameterType::Number => {
-                let number = typed.trim().parse::<f64>().ok().filter(|number| number.is_finite());
-                number.map(Value::Number).ok_or_else(|| InvalidInput::NotANumber(typed.to_owned()))
-            }
-            ParameterType::Boolean => match typed {
-                "true" => Ok(Value::Boolean(true)),
-                "false" => Ok(Value::Boolean(false)),
-                _ => Err(InvalidInput::NotABoolean(typed.to_owned())),
-            },
-            ParameterType::Interval => {
-                let micros = metlog_reports::range::moment(&format!("-{}", typed.trim()), 0)
-                    .ok()
-                    .map(|micros| -micros / 1_000_000);
-                let seconds = micros.filter(|seconds| *seconds > 0);
-                seconds.map(Value::Seconds).ok_or_else(|| InvalidInput::NotADuration(typed.to_owned()))
-            }
-        }
-    }
-}
 
 /// Reads the input, such as a URL's parameters.
 pub(in crate::view) fn read(parameters: &[Parameter], input: &[(String, String)]) -> Typed {
@@ -226,36 +161,91 @@ pub(in crate::view) fn field(parameter: &Parameter, name: &str, text: &str) -> M
 #[cfg(test)]
 mod tests {
     use super::*;
+    use metlog_reports::alert::Rule;
+    use metlog_reports::statement::Language;
 
-    fn parameter(kind: ParameterType, choices: &[&str]) -> Parameter {
-        let choices = choices.iter().map(|&choice| choice.to_owned()).collect();
-        Parameter { name: "p".to_owned(), title: "P".to_owned(), kind, choices, ..Parameter::default() }
+    /// A parameter's `type`, and three values as a file may write them, each with its literal in SQL.
+    const TYPES: [(&str, [(&str, &str); 3]); 8] = [
+        ("", [("'a'", "'a'"), ("\"o'x\"", "'o''x'"), ("'7'", "'7'")]),
+        ("type = 'text'", [("' b '", "' b '"), ("'true'", "'true'"), ("'1h'", "'1h'")]),
+        ("type = 'choice'", [("'a'", "'a'"), ("'b'", "'b'"), ("'7'", "'7'")]),
+        ("type = 'choice'", [("1", "1"), ("2.5", "2.5"), ("-3", "(-3)")]),
+        ("type = 'number'", [("1_000", "1000"), ("0x10", "16"), ("1e3", "1000")]),
+        ("type = 'number'", [("' 2.5'", "2.5"), ("'-1'", "(-1)"), ("+4", "4")]),
+        ("type = 'boolean'", [("true", "true"), ("'false'", "false"), ("'true'", "true")]),
+        (
+            "type = 'interval'",
+            [
+                ("'1h30m'", "interval '5400 seconds'"),
+                ("'2 min'", "interval '120 seconds'"),
+                ("'1H'", "interval '3600 seconds'"),
+            ],
+        ),
+    ];
+
+    /// The ways to give a parameter its default, each with the literals that the default stands for.
+    fn declarations(values: [(&str, &str); 3]) -> Vec<(String, String)> {
+        let [(a, a_sql), (b, b_sql), (c, c_sql)] = values;
+        let choices = format!("choices = [{a}, {b}, {c}]");
+        let query = "query = 'select 1'";
+        vec![
+            (format!("default = {a}"), a_sql.to_owned()),
+            (choices.clone(), a_sql.to_owned()),
+            (format!("{choices}\ndefault = {b}"), b_sql.to_owned()),
+            (format!("{choices}\n{query}\ndefault = {c}"), c_sql.to_owned()),
+            (format!("{choices}\nmultiple = true"), format!("{a_sql}, {b_sql}, {c_sql}")),
+            (format!("{choices}\nmultiple = true\ndefault = ''"), format!("{a_sql}, {b_sql}, {c_sql}")),
+            (format!("{choices}\nmultiple = true\ndefault = []"), format!("{a_sql}, {b_sql}, {c_sql}")),
+            (format!("{choices}\nmultiple = true\ndefault = {b}"), b_sql.to_owned()),
+            (format!("{choices}\n{query}\nmultiple = true\ndefault = [{c}, {a}]"), format!("{c_sql}, {a_sql}")),
+        ]
+    }
+
+    /// The queries that a file's page opens with, and that its alert runs.
+    fn queries(text: &str) -> [String; 2] {
+        let report = Report::read("r", text).unwrap_or_else(|problems| panic!("{text}: {problems:?}"));
+        let rule = Rule::read("r", text).unwrap().unwrap();
+        [
+            read(&report.parameters, &[]).fill(&report).unwrap().statement.text,
+            rule.statement().with(&rule.parameters).text,
+        ]
     }
 
     #[test]
-    fn what_is_typed_is_a_value_of_its_type_or_a_mistake() {
-        let value = |kind, typed: &str| parameter(kind, &[]).value(typed).ok();
-        assert_eq!(value(ParameterType::Text, "'; drop"), Some(Value::Text("'; drop".to_owned())));
-        assert_eq!(value(ParameterType::Number, " 2.5 "), Some(Value::Number(2.5)));
-        assert_eq!(
-            [
-                value(ParameterType::Number, "1; select"),
-                value(ParameterType::Number, "inf"),
-                value(ParameterType::Number, "")
-            ],
-            [None, None, None]
-        );
-        assert_eq!(value(ParameterType::Boolean, "true"), Some(Value::Boolean(true)));
-        assert_eq!(value(ParameterType::Interval, "1h30m"), Some(Value::Seconds(5_400)));
-        assert_eq!(
-            [
-                value(ParameterType::Interval, "0s"),
-                value(ParameterType::Interval, "x"),
-                value(ParameterType::Interval, "")
-            ],
-            [None, None, None]
-        );
-        let error = parameter(ParameterType::Number, &["1", "2"]).value("3").unwrap_err();
-        assert_eq!(error.to_string(), "`3` is not one of 1, 2");
+    fn page_and_alert_have_the_same_parameters_and_defaults() {
+        let mut all = vec![(String::new(), "''".to_owned())];
+        for (kind, values) in TYPES {
+            for first in 0..values.len() {
+                let rotated = [0, 1, 2].map(|at| values[(first + at) % values.len()]);
+                let each = declarations(rotated).into_iter();
+                // Only `choice` needs its choices, to tell numbers from text.
+                let each = each.filter(|(keys, _)| !kind.contains("choice") || keys.contains("choices"));
+                all.extend(each.map(|(keys, literals)| (format!("{kind}\n{keys}"), literals)));
+            }
+        }
+        for ((p, p_sql), (q, q_sql)) in all.iter().zip(all.iter().rev()) {
+            let file = |language: Language, query: &str| {
+                let parameters = format!("[[parameters]]\nname = 'p'\n{p}\n[[parameters]]\nname = 'q'\n{q}");
+                format!("title = 'T'\n{} = '{query}'\n{parameters}\n[alert]\nthreshold = 1", language.key())
+            };
+            let sql = file(Language::Sql, "select 1 where a in (:p) and b in (:q)");
+            let expected = format!("select 1 where a in ({p_sql}) and b in ({q_sql})");
+            assert_eq!(queries(&sql), [expected.as_str(); 2], "{sql}");
+            let promql = file(Language::Promql, r#"up{a="$p", b="${q}"}"#);
+            let [page, alert] = queries(&promql);
+            assert!(page == alert && !page.contains('$'), "{promql}: {page}, {alert}");
+        }
+    }
+
+    #[test]
+    fn an_alert_keeps_the_type_that_a_default_is_written_with() {
+        for (keys, expected) in [
+            ("default = 5", ["select '5'", "select 5"]),
+            ("type = 'choice'\nchoices = ['1', '2']", ["select 1", "select '1'"]),
+        ] {
+            let text =
+                format!("title = 'T'\nsql = 'select :p'\n[[parameters]]\nname = 'p'\n{keys}\n[alert]\nthreshold = 1");
+            assert_eq!(queries(&text), expected, "{keys}");
+        }
     }
 }

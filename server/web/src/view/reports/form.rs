@@ -1,12 +1,12 @@
 //! A report as the fields of its form, and back. Fields are named after their keys in the file: `chart.type`,
 //! `alert.for`, `parameters.NAME.default`.
 use super::draft::{Fields, KEEP_RANGE};
-use super::file::{self, CHART_KINDS, Parameter, ParameterType, Report, SUMMARIES};
 use crate::part::chart_kinds::controls;
 use crate::part::save::described::PREFIX;
 use maud::{Markup, html};
-use metlog_reports::alert::{DEFAULT_RECEIVER, Details, Rule, receivers_of};
+use metlog_reports::alert::{DEFAULT_RECEIVER, Definition};
 use metlog_reports::chart::{Keys, MEASURE_KEYS, Template};
+use metlog_reports::report::{CHART_KINDS, Parameter, ParameterType, Problem, Report, SUMMARIES, is_built_in};
 use metlog_reports::statement::Language;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -75,7 +75,7 @@ fn parameter_names(fields: &Fields) -> Vec<String> {
         let field = format!("parameters.{name}.type");
         fields.0.iter().position(|(key, _)| *key == field).unwrap_or(usize::MAX)
     });
-    names.retain(|name| !file::is_built_in(name) || is_declared(fields, name));
+    names.retain(|name| !is_built_in(name) || is_declared(fields, name));
     names
 }
 
@@ -93,7 +93,7 @@ fn table<'k>(entries: impl IntoIterator<Item = (&'k str, Option<Value>)>) -> Tab
 ///
 /// # Errors
 /// Everything that is wrong with them.
-pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Rule>), Vec<String>> {
+pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Definition>), Vec<String>> {
     super::pasted::adopt(fields).map_err(|error| vec![error.to_string()])?;
     let labels = labels(fields)?;
     let description = keys(fields).map(|keys| Template::from_keys(&keys, |name| is_declared(fields, name))).transpose();
@@ -170,10 +170,10 @@ fn labels(fields: &Fields) -> Result<Option<Value>, Vec<String>> {
     Ok((!labels.is_empty()).then_some(Value::Table(labels)))
 }
 
-fn parse(text: &str) -> Result<(Report, Option<Rule>), Vec<String>> {
-    let report = file::read("", "", true, text);
-    let report = report.map_err(|problems| problems.iter().map(file::Problem::without_line).collect::<Vec<_>>())?;
-    Ok((report, Rule::read("", text).map_err(|error| vec![error.message])?))
+fn parse(text: &str) -> Result<(Report, Option<Definition>), Vec<String>> {
+    let without_lines = |problems: Vec<Problem>| Vec::from_iter(problems.iter().map(Problem::without_line));
+    let report = Report::read("", text).map_err(without_lines)?;
+    Ok((report, Definition::read("", text).map_err(without_lines)?))
 }
 
 /// The fields of a report's text.
@@ -181,7 +181,7 @@ fn parse(text: &str) -> Result<(Report, Option<Rule>), Vec<String>> {
 /// # Errors
 /// Everything that is wrong with it.
 pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
-    let (report, rule) = parse(text)?;
+    let (report, definition) = parse(text)?;
     let mut fields = Fields::default();
     fields.set("title", report.title);
     fields.set("answers", report.answers);
@@ -204,24 +204,23 @@ pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
             chart.name.unwrap_or_default(),
             chart.rows,
             chart.columns,
-            chart.style.unit,
-            chart.style.legend,
-            number(chart.style.warning),
-            number(chart.style.critical),
+            chart.unit,
+            chart.legend,
+            number(chart.warning),
+            number(chart.critical),
             name_in(&SUMMARIES, chart.summary).to_owned(),
         ]) {
             fields.set(&format!("chart.{key}"), value);
         }
     }
-    if let Some(rule) = rule {
+    if let Some(Definition { rule, details, receivers }) = definition {
         fields.set("alert.comparison", rule.comparison.symbol());
         if rule.comparison.symbol() != ANY {
             fields.set("alert.threshold", rule.threshold.to_string());
         }
-        let labels: Vec<String> =
-            Details::of(text).labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        let labels: Vec<String> = details.labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
         fields.set("alert.labels", labels.join("\n"));
-        let mut receivers = receivers_of(text).into_iter();
+        let mut receivers = receivers.into_iter();
         fields.set(RECEIVER, receivers.next().unwrap_or_default());
         fields.0.extend(receivers.map(|name| (ALSO.to_owned(), name)));
         // As written, not as parsed.
@@ -428,8 +427,7 @@ mod tests {
             let (before, rule_before) = parse(&text).unwrap();
             let (after, rule_after) = read(&fields_of(&text).unwrap()).unwrap();
             assert_eq!(Report { text: String::new(), ..after }, Report { text: String::new(), ..before }, "{name}");
-            let trimmed = rule_before.map(|rule| Rule { sql: rule.sql.trim().to_owned(), ..rule });
-            assert_eq!(rule_after, trimmed, "{name}");
+            assert_eq!(rule_after, rule_before, "{name}");
         }
     }
 
@@ -450,7 +448,7 @@ mod tests {
         let body =
             "title=T&sql=select+:a,+:b,+:from&parameters.b.type=boolean&parameters.b.default=true&alert.threshold=1";
         let expected = [("b", parameter::Value::Boolean(true)), ("a", parameter::Value::Text(String::new()))];
-        let rule = read(&Fields::posted(body)).unwrap().1.unwrap();
+        let rule = read(&Fields::posted(body)).unwrap().1.unwrap().rule;
         assert_eq!(rule.parameters, expected.map(|(name, value)| (name.to_owned(), value)));
     }
 

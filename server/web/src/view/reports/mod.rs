@@ -1,6 +1,6 @@
 //! Reports: saved queries, with form fields for their parameters.
 //!
-//! `file` parses a report file with `reader`, `catalog` finds all reports (built in, in the owner's folder and saved), `fields` turns
+//! `catalog` finds all reports (built in, in the owner's folder and saved), `fields` turns
 //! parameters and their `choices` into a form and input into values, and `draw` and `number` show the result. `edit`
 //! saves reports, with the fields of `form`, a `pasted` Prometheus rule, and what `draft` shares with dashboards.
 //! `alert` shows a report's rule, and `threshold` suggests one.
@@ -12,20 +12,18 @@ pub(super) mod draft;
 mod draw;
 pub(super) mod edit;
 pub(super) mod fields;
-pub(super) mod file;
 pub(super) mod form;
 mod number;
 mod pasted;
-mod reader;
 pub(super) mod threshold;
 
 use crate::cell::Cell;
-use crate::part::alert::runbook;
 use crate::part::block;
 use crate::part::chart::Shape;
 use crate::part::chart_kinds::{self, Form, Look};
 use crate::part::save::{self, described};
 use crate::part::source::Origin;
+use crate::part::style::Style;
 use crate::part::table::Table;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -36,12 +34,12 @@ use axum::extract::Path;
 use catalog::{Broken, ReportCatalog};
 use dashboard::{ADD_WITH, Panel};
 use fields::ReportQuery;
-use file::{Chart, ChartKind, Report};
 use maud::{Markup, html};
 use metlog_reports::alert::Details;
 use metlog_reports::chart::{self, Description};
 use metlog_reports::exceptions;
 use metlog_reports::number::counted;
+use metlog_reports::report::{Chart, ChartKind, Report};
 use metlog_reports::saved::{Kind, Library};
 use metlog_reports::statement::{Language, Statement};
 
@@ -78,7 +76,7 @@ async fn list(library: Library, request: RequestContext) -> Page {
                 h2 { a href=(request.link(&draft::path(Kind::Report, &report.name), &[("service", service)])) { (visible(&report.title)) } }
                 p { (visible(&Details::in_general(&report.answers))) }
                 @if let Some(item) = &report.saved { p.note { (draft::saved_by(item)) } }
-                @else if report.is_own { p.note { "Custom: " code { (visible(&report.file)) } } }
+                @else if let Some(file) = &report.file { p.note { "Custom: " code { (visible(file)) } } }
             }
         } }
         p.note {
@@ -122,7 +120,7 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
     choices::fill(&request, &mut parameters).await;
     let typed = fields::read(&parameters, &request.parameters);
     page.now(html! {
-        p.lead { (visible(&Details::in_general(&report.answers))) (runbook(Details::of(&report.text).runbook())) }
+        p.lead { (visible(&Details::in_general(&report.answers))) (alert::runbook(report)) }
         (origin(&request, report))
         (block::restricted(&request))
     });
@@ -249,14 +247,14 @@ struct ResultParts {
 fn look(chart: &Description, settings: &Chart) -> Option<Look> {
     let has_groups = matches!(chart.kind, chart::Kind::Grouped(_) | chart::Kind::Metric(_) | chart::Kind::Scraped(_));
     let form = match settings.kind {
-        ChartKind::Auto => return Some(Look { style: settings.style.clone(), ..Look::default() }),
+        ChartKind::Auto => return Some(Look { style: Style::from_chart(settings), ..Look::default() }),
         ChartKind::Line => Form::OverTime(Shape::Line),
         ChartKind::Columns => Form::OverTime(Shape::Stack),
         ChartKind::Bars => Form::Bars,
         ChartKind::Number => Form::Number(settings.summary),
         ChartKind::Heat | ChartKind::None => return None,
     };
-    has_groups.then(|| Look { style: settings.style.clone(), form, columns: settings.values.clone() })
+    has_groups.then(|| Look { style: Style::from_chart(settings), form, columns: settings.values.clone() })
 }
 
 /// Runs a report's query, whose own parameters are filled in, with the reader's permissions.
@@ -290,7 +288,7 @@ async fn run(report: &Report, request: &RequestContext, query: &ReportQuery) -> 
     }
     let mut origin = Origin::new(request, query);
     origin.rule = charted.as_ref().map(|(_, rule)| rule);
-    origin.style = settings.style.clone();
+    origin.style = Style::from_chart(&settings);
     let notes = html! { (notes) (origin.incomplete(&rows)) };
     let drawn = match settings.kind == ChartKind::Number || (settings.kind == ChartKind::Auto && number::is_one(&rows))
     {
@@ -308,7 +306,7 @@ async fn run(report: &Report, request: &RequestContext, query: &ReportQuery) -> 
         let id = value("id").or_else(|| value("exception")).filter(|_| has_exceptions && column == "exception")?;
         Some(request.link_with_range(exceptions::PAGE, &[("service", &value("service")?), ("id", &id)]))
     };
-    let table = Table::new(&rows, report.title.clone()).unit(&settings.style.unit, &settings.values).link(link).show();
+    let table = Table::new(&rows, report.title.clone()).unit(&settings.unit, &settings.values).link(link).show();
     let is_marked = drawn.as_ref().is_some_and(|drawn| drawn.is_marked);
     Ok(ResultParts { notes, chart: drawn.map(|drawn| drawn.markup), table, left_out, is_marked })
 }

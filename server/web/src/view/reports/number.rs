@@ -1,5 +1,4 @@
 //! A result as big numbers. One over time shows its course; any other is compared with the period before the range.
-use super::file::Chart;
 use crate::part::measure::periods;
 use crate::part::pivot::{Missing, Pivot, spread};
 use crate::part::source::Origin;
@@ -9,6 +8,7 @@ use crate::query::{ResultSet, ViewError};
 use arrow::datatypes::DataType;
 use maud::{Markup, html};
 use metlog_reports::bucket;
+use metlog_reports::report::Chart;
 use metlog_reports::statement::Statement;
 
 /// Maximum numbers in a panel.
@@ -43,7 +43,7 @@ pub(super) async fn draw(
             let pivot = Pivot { time, name, values: values.clone(), bucket_seconds: step, missing: Missing::Gap };
             (over_time(chart, rows, origin, &pivot)?, false)
         }
-        None => (compared(&chart.style, rows, origin, query, (name, &values)).await, true),
+        None => (compared(&Style::from_chart(chart), rows, origin, query, (name, &values)).await, true),
     };
     let markup = html! { div.big-numbers { @for tile in tiles.iter().take(NUMBERS_MAX) { (tile) } } };
     let columns = values.into_iter().chain(name).chain(time);
@@ -69,7 +69,7 @@ fn over_time(
     let end = request.range.end.min(request.now);
     let tiles = drawn.series.iter().take(NUMBERS_MAX).filter_map(|series| {
         let points = Vec::from_iter(drawn.times.iter().copied().zip(series.values.iter().copied()));
-        chart.style.summary(chart.summary, &origin.legend(pivot, &series.name), &points, length, end)
+        Style::from_chart(chart).summary(chart.summary, &origin.legend(pivot, &series.name), &points, length, end)
     });
     Ok(tiles.collect())
 }

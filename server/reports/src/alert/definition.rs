@@ -1,0 +1,264 @@
+//! Makes a rule from a report and its `[alert]` table.
+use super::details::Details;
+use super::instances::label_name;
+use super::rule::{BUCKET, Comparison, DEFAULT_SEVERITY, PROMQL_MARK, Rule, RuleError};
+use crate::chart::{InvalidChart, TABLE};
+use crate::parameter::{INTERVAL, RATE_INTERVAL, Value as Literal, bucket_seconds};
+use crate::range::{Micros, Range, usual_length};
+use crate::report::{Problem, Report};
+use crate::statement::{Language, Statement};
+use metlog_document::value::{ValueError, any_text, list, scalar};
+use metlog_document::{Document, Section};
+use metlog_model::duration::millis;
+use toml::de::DeValue;
+
+const SECOND: Micros = 1_000_000;
+/// The default evaluation interval.
+const EVERY: Micros = 60 * SECOND;
+/// The longest duration that a rule may specify.
+const TIME_MAX: Micros = 366 * 86_400 * SECOND;
+/// The default span from `:from` to `:to`.
+const WINDOW: Micros = 3_600 * SECOND;
+
+/// All that a report says about its alert. Programs build a [`Rule`] with a literal, so a rule cannot get new fields.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Definition {
+    /// What is evaluated.
+    pub rule: Rule,
+    /// What a notification says besides the value.
+    pub details: Details,
+    /// The names in `alert.receiver`.
+    pub receivers: Vec<String>,
+}
+
+impl Rule {
+    /// The rule in a report's text; `None` if the report has no `[alert]`.
+    ///
+    /// # Errors
+    /// [`RuleError`].
+    pub fn read(name: &str, text: &str) -> Result<Option<Rule>, RuleError> {
+        let definition = Definition::read(name, text).map_err(|problems| RuleError::from_problems(name, &problems))?;
+        Ok(definition.map(|definition| definition.rule))
+    }
+}
+
+impl Definition {
+    /// The alert in a report's text; `None` if the report has no `[alert]`.
+    ///
+    /// # Errors
+    /// The problems that keep the rule from being evaluated.
+    pub fn read(name: &str, text: &str) -> Result<Option<Definition>, Vec<Problem>> {
+        let document = Document::parse(text).map_err(|problem| vec![problem])?;
+        if !document.root().has("alert") {
+            return Ok(None);
+        }
+        let report = Report::from_document(name, text, &document);
+        let problems = document.take_problems();
+        // A mistake that only spoils the report's page, such as a missing title, must not silence its alert.
+        let Some(report) = report else { return Err(problems) };
+        let definition = Definition::from_report(&report, &mut document.root());
+        let problems = document.take_problems();
+        if problems.is_empty() { Ok(Some(definition)) } else { Err(problems) }
+    }
+
+    fn from_report(report: &Report, root: &mut Section<'_>) -> Definition {
+        let mut alert = root.section("alert");
+        // As in Prometheus, an expression is a condition by itself.
+        if report.query.language == Language::Sql || report.description.is_some() {
+            alert.require("threshold");
+        }
+        let (comparison, threshold) = alert.read("threshold", threshold).unwrap_or((Comparison::Any, 0.0));
+        let is_zero_a_breach = comparison != Comparison::Any && comparison.holds(0.0, threshold);
+        let (parameters, lists) = default_values(report, root);
+        let statement = statement(report, &parameters, &lists, is_zero_a_breach).unwrap_or_else(|error| {
+            if root.has(&error.key) {
+                root.problem(&error.key, error.message);
+            } else {
+                root.problem(TABLE, error.to_string());
+            }
+            report.query.clone()
+        });
+        let shown = report.from.as_deref().and_then(usual_length).unwrap_or(WINDOW);
+        let mark = if statement.language == Language::Promql { PROMQL_MARK } else { "" };
+        let mut rule = Rule {
+            name: report.name.clone(),
+            title: report.title.clone(),
+            sql: format!("{mark}{}", statement.text),
+            parameters,
+            comparison,
+            threshold,
+            column: alert.read("column", any_text),
+            hold: alert.read("for", duration).unwrap_or(0),
+            every: alert.read("every", duration).unwrap_or(EVERY),
+            window: alert.read("window", duration).unwrap_or(shown),
+            severity: alert.read("severity", any_text).unwrap_or_else(|| DEFAULT_SEVERITY.to_owned()),
+        };
+        if rule.every < SECOND {
+            alert.problem("every", "must be at least 1s");
+        }
+        // A threshold is chosen for the buckets that the report opens with.
+        if statement.language.names(&statement.text).iter().any(|name| [BUCKET, INTERVAL, RATE_INTERVAL].contains(name))
+        {
+            let range = Range { from: String::new(), to: String::new(), start: 0, end: shown };
+            rule.parameters.push((BUCKET.to_owned(), Literal::Seconds(bucket_seconds(&range))));
+        }
+        let receivers = alert.read("receiver", |value| list(value, any_text)).unwrap_or_default();
+        let details = Details {
+            description: report.answers.clone(),
+            labels: alert.texts("labels", label).into_iter().collect(),
+            runbook: alert.read("runbook", any_text).unwrap_or_default(),
+            is_chart: report.description.as_ref().is_some_and(|chart| chart.keys.kind() != "incidents"),
+        };
+        alert.finish();
+        Definition { rule, details, receivers }
+    }
+}
+
+type Named<T> = Vec<(String, T)>;
+
+/// The defaults of the parameters that take one value, and of those that take several.
+fn default_values(report: &Report, root: &Section<'_>) -> (Named<Literal>, Named<Vec<Literal>>) {
+    let mut single = Vec::new();
+    let mut lists = Vec::new();
+    for parameter in &report.parameters {
+        let name = parameter.name.clone();
+        // The choices of a query differ by reader and time range, so a rule cannot take them.
+        if parameter.query.is_some() && parameter.alert_values.is_empty() {
+            root.problem(
+                "parameters",
+                format!("an alert needs a default for `{name}`, whose choices come from a query"),
+            );
+        } else if parameter.is_multiple {
+            lists.push((name, parameter.alert_values.clone()));
+        } else if let Some(value) = parameter.alert_values.first() {
+            single.push((name, value.clone()));
+        }
+    }
+    (single, lists)
+}
+
+/// The query that the rule runs.
+fn statement(
+    report: &Report,
+    single: &[(String, Literal)],
+    lists: &[(String, Vec<Literal>)],
+    is_zero_a_breach: bool,
+) -> Result<Statement, InvalidChart> {
+    match &report.description {
+        Some(template) => template.fill(single, lists)?.alert_statement(is_zero_a_breach),
+        None => Ok(crate::lists::fill(&report.query, lists)),
+    }
+}
+
+fn label(name: &str, text: &str) -> Result<(String, String), ValueError> {
+    if label_name(name, false) != name {
+        return Err(ValueError::Constraint { rule: "must be letters, digits and `_`, and not `alertname` or `rule`" });
+    }
+    Ok((name.to_owned(), text.to_owned()))
+}
+
+/// `"> 5"`, `"any"`, or a number that must not be exceeded.
+fn threshold(value: &DeValue<'_>) -> Result<(Comparison, f64), ValueError> {
+    let text = scalar(value).unwrap_or_default();
+    let text = text.trim();
+    if text == Comparison::Any.symbol() {
+        return Ok((Comparison::Any, 0.0));
+    }
+    let found = Comparison::SYMBOLS.iter().find_map(|(symbol, it)| Some((*it, text.strip_prefix(symbol)?)));
+    let (comparison, rest) = found.unwrap_or((Comparison::Above, text));
+    match rest.trim().parse::<f64>() {
+        Ok(number) if number.is_finite() => Ok((comparison, number)),
+        _ => Err(ValueError::unexpected("a number, or a comparison such as \"> 5\" or \"<= 0.1\"", value)),
+    }
+}
+
+/// Whole seconds, such as `"90s"`, `"1h30m"` or `"2d"`.
+fn duration(value: &DeValue<'_>) -> Result<Micros, ValueError> {
+    let micros = value.as_str().and_then(|text| millis(text.trim())?.checked_mul(1_000));
+    let micros = micros.filter(|micros| micros % SECOND == 0 && *micros <= TIME_MAX);
+    micros.ok_or_else(|| ValueError::unexpected("a duration such as \"5m\"", value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const REPORT: &str = "title = \"Errors\"\nsql = \"select 1\"\n";
+
+    fn read(alert: &str) -> Result<Rule, String> {
+        let parameters = "[[parameters]]\nname = \"logger\"\ndefault = \"sync\"\n\
+            [[parameters]]\nname = \"step\"\ntype = \"interval\"\ndefault = \"1m\"\n";
+        let text = format!("{REPORT}from = \"-24h\"\n{parameters}[alert]\n{alert}");
+        Rule::read("errors", &text).map(Option::unwrap).map_err(|error| error.message)
+    }
+
+    #[test]
+    fn a_rule_is_a_report_with_a_threshold() {
+        assert_eq!(Rule::read("errors", REPORT), Ok(None));
+        let rule = read("threshold = \"<= 0.5\"\nfor = \"1h30m\"\nevery = \"10s\"\ncolumn = \"n\"").unwrap();
+        assert_eq!((rule.comparison, rule.threshold, rule.column.as_deref()), (Comparison::AtMost, 0.5, Some("n")));
+        assert_eq!((rule.hold, rule.every, rule.severity.as_str()), (5_400_000_000, 10_000_000, "warning"));
+        let expected = [("logger", Literal::Text("sync".to_owned())), ("step", Literal::Seconds(60))];
+        assert_eq!(rule.parameters, expected.map(|(name, value)| (name.to_owned(), value)));
+        assert_eq!(rule.window, 86_400_000_000, "what the report shows");
+        assert_eq!(read("threshold = 5").unwrap().comparison, Comparison::Above);
+    }
+
+    #[test]
+    fn a_value_is_not_rounded_past_its_threshold() {
+        let rule = read("threshold = \"< 99.99\"").unwrap();
+        assert_eq!([99.96, 99.98951, 12.345].map(|value| rule.format_value(value)), ["99.96", "99.9895", "12.3"]);
+    }
+
+    #[test]
+    fn promql_needs_no_threshold() {
+        let text = "promql = 'up{job=$job} == 0'\n[[parameters]]\nname = 'job'\ndefault = 'node'\n[alert]\n";
+        let rule = Rule::read("down", text).unwrap().unwrap();
+        assert_eq!((rule.statement().language, rule.condition().as_str()), (Language::Promql, "any"));
+        assert_eq!(rule.prepare(0).filled.sql, "up{job=\"node\"} == 0");
+        assert_eq!(Rule::read("down", &format!("{text}threshold = 1")).unwrap().unwrap().condition(), "> 1");
+        assert!(Rule::read("down", &format!("sql = 'select 1'\n{text}")).unwrap_err().message.contains("either"));
+    }
+
+    #[test]
+    fn mistakes_that_only_spoil_the_page_leave_the_rule_as_it_is() {
+        let file = |top: &str, parameter: &str| {
+            format!(
+                "sql = 'select :n'\n{top}\n[[parameters]]\nname = 'n'\ndefault = 'a'\n\
+                 {parameter}\n[alert]\nthreshold = 1"
+            )
+        };
+        let expected = Rule::read("r", &file("title = 'r'", "")).unwrap();
+        for (top, parameter) in [
+            ("", ""),
+            ("title = 'r'\nowner = 'ann'\nfrom = 'soon'\nchart = 5", ""),
+            ("title = 'r'", "type = 'string'\nchoices = ['b']\nhelp = 'x'"),
+            ("title = 'r'", "[[parameters]]\n[chart]\ntype = 'pie'"),
+        ] {
+            let text = file(top, parameter);
+            assert!(Report::read("r", &text).is_err(), "{text}");
+            assert_eq!(Rule::read("r", &text).unwrap(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn mistakes_name_the_key() {
+        for (alert, why) in [
+            ("", "alert.threshold: is required"),
+            ("threshold = \"> many\"", "alert.threshold: must be a number"),
+            ("threshold = nan", "alert.threshold: must be a number"),
+            ("threshold = 1\nfor = 5", "alert.for: must be a duration such as \"5m\", not the number 5"),
+            ("threshold = 1\nfor = \"5\"", "alert.for: must be a duration"),
+            ("threshold = 1\nevery = \"0s\"", "alert.every: must be at least 1s"),
+            ("threshold = 1\nevry = \"1s\"", "line 13, alert.evry: unknown key, did you mean `every`?"),
+            ("threshold = 1\nlabels = { a = 1 }", "alert.labels.a: must be a string"),
+            ("threshold = 1\nlabels = { rule = \"a\" }", "alert.labels.rule: must be letters"),
+            ("threshold = ", "line 12: string values must be quoted"),
+        ] {
+            let found = read(alert).unwrap_err();
+            assert!(found.contains(why), "{found}");
+        }
+        let none = Rule::read("x", "title = \"t\"\n[alert]\nthreshold = 1").unwrap_err();
+        assert_eq!(none.message, "line 1, sql: is required");
+    }
+}
