@@ -8,6 +8,7 @@ mod layout;
 mod live;
 pub(crate) mod login;
 mod mesh;
+mod mesh_presence;
 mod messages;
 mod navigation;
 mod overview;

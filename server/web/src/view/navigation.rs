@@ -1,11 +1,6 @@
 //! The navigation: an entry for each main view, and tabs for the views that share one.
 use crate::request::RequestContext;
 use maud::{Markup, html};
-use metlog_engine::output::MaybePartial;
-use metlog_engine::{Permissions, Query};
-use metlog_model::time::HOUR;
-use metlog_reports::range::timestamp;
-use std::time::Duration;
 
 /// A link to a view.
 struct Link {
@@ -32,8 +27,6 @@ const ENTRIES: [Link; 10] = [
 /// The views behind the entry [`DASHBOARDS`].
 const TABS: [Link; 3] =
     [DASHBOARDS, Link { title: "Reports", path: "/reports" }, Link { title: "Explore", path: "/explore" }];
-/// How long a page waits to learn whether there is a mesh. A later answer serves the next page.
-const MESH_TIMEOUT: Duration = Duration::from_millis(250);
 
 fn is_under(path: &str, view: &str) -> bool {
     path == view || (view != "/" && path.strip_prefix(view).is_some_and(|rest| rest.starts_with('/')))
@@ -66,29 +59,4 @@ pub(super) fn tabs(request: &RequestContext) -> Markup {
             a href=(request.link(path, &[])) aria-current=[(path == request.path).then_some("page")] { (title) }
         } }
     } }
-}
-
-/// Finds out whether probers have reported in the last day, unless that was done a moment ago.
-pub(super) async fn look_for_mesh(request: &RequestContext) {
-    let watch = request.site.watch.clone();
-    let Some(pool) = request.site.pool.clone() else { return };
-    if request.rights.is_restricted() || !watch.begin_looking_for_mesh(request.now) {
-        return;
-    }
-    let now = request.now;
-    // Hours that had no probes are not read again. On a bucket, a recent range takes two listings, and any other six.
-    let since = watch.mesh_absent_at().map_or(i64::MIN, |at| at - HOUR).max(now - 24 * HOUR);
-    let sql = format!(
-        "select timestamp from pings where timestamp between {} and {} limit 1",
-        timestamp(since),
-        timestamp(now)
-    );
-    let looking = tokio::spawn(async move {
-        let found = pool.query(Query::batches(sql, &Permissions::everything())).await;
-        // While the store cannot be read, the entry stays as it is.
-        if let Ok(found) = found.and_then(MaybePartial::complete) {
-            watch.set_has_mesh(found.batches.iter().any(|batch| batch.num_rows() > 0), now);
-        }
-    });
-    let _ = tokio::time::timeout(MESH_TIMEOUT, looking).await;
 }

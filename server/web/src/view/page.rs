@@ -5,7 +5,7 @@
 use crate::part::block;
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use crate::view::{layout, navigation};
+use crate::view::{layout, mesh_presence};
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -152,7 +152,7 @@ impl IntoResponse for Page {
         let mut chunks: FuturesOrdered<BoxFuture<'static, Pieces>> = FuturesOrdered::new();
         let whole = |text: String| stream::once(ready(text)).boxed();
         let frame = async move {
-            navigation::look_for_mesh(&self.request).await;
+            mesh_presence::look_for_mesh(&self.request).await;
             let opened = layout::open(&self.request, self.section.unwrap_or(&self.title)).into_string();
             format!("<!doctype html><html lang=\"en\">{head}{opened}")
         };

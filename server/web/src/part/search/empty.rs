@@ -1,17 +1,15 @@
 //! Why a search found nothing: how many rows similar searches find, as links to them.
 use super::complete;
+use super::count::count;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_model::table::Table;
-use metlog_read::filter::Filter;
 use metlog_read::filter::typed::{self, Difference};
-use metlog_reports::number::{grouped, iso};
+use metlog_reports::number::iso;
 use metlog_reports::range::{Micros, timestamp};
 use std::time::Duration;
 
-/// Counting stops after this many rows.
-const COUNT_MAX: u64 = 1_000;
 /// What has not been counted by then is left out: the rest of a warehouse can be far larger than the range.
 const TIME_MAX: Duration = Duration::from_secs(10);
 const SECOND: Micros = 1_000_000;
@@ -28,21 +26,6 @@ pub(crate) struct Searched {
     name: &'static str,
     /// The SQL condition of its other criteria, without the time range.
     others: String,
-}
-
-/// Some rows, and the first and last of their times.
-struct MatchingRows {
-    count: u64,
-    times: [Micros; 2],
-}
-
-impl MatchingRows {
-    fn words(&self, table: Table) -> String {
-        // A row of metrics is not a metric, but one of its windows.
-        let noun = if table == Table::Metrics { "row" } else { table.name().trim_end_matches('s') };
-        let more = if self.count > COUNT_MAX { "More than " } else { "" };
-        format!("{more}{} {noun}{}", grouped(self.count.min(COUNT_MAX)), if self.count == 1 { "" } else { "s" })
-    }
 }
 
 fn list(items: Vec<Markup>) -> Markup {
@@ -89,29 +72,11 @@ impl Searched {
         self.request.get(self.name).unwrap_or_default()
     }
 
-    /// `None` if no row matches.
-    async fn count(&self, table: Table, filter: &str, condition: &str) -> Option<MatchingRows> {
-        let filter = Filter::parse(table, filter).ok()?.to_sql();
-        let sql = format!(
-            "select count(*) as n, min(timestamp) as earliest, max(timestamp) as latest \
-             from (select timestamp from {} where {condition} and ({filter}) limit {})",
-            table.name(),
-            COUNT_MAX + 1
-        );
-        let rows = self.request.query(&sql).await.ok()?;
-        let row = rows.iter().next()?;
-        let cell = |name: &str| row.get(rows.column(name)?);
-        Some(MatchingRows {
-            count: cell("n")?.number()? as u64,
-            times: [cell("earliest")?.time()?, cell("latest")?.time()?],
-        })
-    }
-
     async fn with_other_filters(&self, items: &mut Vec<Markup>) {
         let within = format!("{} and {}", self.request.range.condition("timestamp"), self.others);
         let mut in_other_case = 0;
         for other in typed::alternatives(self.table, self.text()) {
-            let Some(found) = self.count(self.table, &other.filter, &within).await else { continue };
+            let Some(found) = count(&self.request, self.table, &other.filter, &within).await else { continue };
             let how = match other.difference {
                 Difference::Case => {
                     in_other_case = found.count;
@@ -139,7 +104,7 @@ impl Searched {
         let (longer, missing) = typed::with_longer_names(self.table, self.text(), &known);
         let within = format!("{} and {}", self.request.range.condition("timestamp"), self.others);
         if let Some(filter) = longer
-            && let Some(found) = self.count(self.table, &filter, &within).await
+            && let Some(found) = count(&self.request, self.table, &filter, &within).await
         {
             let link = self.request.here_with(&[(self.name, &filter)]);
             items.push(html! { a href=(link) { (found.words(self.table)) " with a longer name" } ": " code { (visible(&filter)) } });
@@ -156,7 +121,8 @@ impl Searched {
                 continue;
             }
             let filter = typed::write_out(table, &id);
-            if let Some(found) = self.count(table, &filter, &self.request.range.condition("timestamp")).await {
+            if let Some(found) = count(&self.request, table, &filter, &self.request.range.condition("timestamp")).await
+            {
                 let link = self.request.link(path, &[("filter", &filter)]);
                 items.push(html! { a href=(link) { (found.words(table)) " with this ID" } });
             }
@@ -171,7 +137,7 @@ impl Searched {
         let before = items.len();
         // Nothing is within the range, so it need not be excluded.
         for (condition, how) in [(&near, "within a day of this range"), (others, "outside this range")] {
-            let Some(found) = self.count(self.table, self.text(), condition).await else { continue };
+            let Some(found) = count(&self.request, self.table, self.text(), condition).await else { continue };
             let [first, last] = found.times;
             // Rows that have arrived since are in the range after all.
             if range.start <= first && last < range.end {

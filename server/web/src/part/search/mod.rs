@@ -1,6 +1,7 @@
 //! The message search box: its input, errors, removable terms and SQL.
 pub(crate) mod bar;
 pub(crate) mod complete;
+mod count;
 pub(crate) mod empty;
 pub(crate) mod trace_limits;
 pub(crate) mod typed;

@@ -1,9 +1,10 @@
 //! Ad hoc SQL and PromQL: an editor, a schema browser, and streamed results.
 //!
-//! `result` streams a result as HTML, within the page or standalone for the script; `schema` lists tables and
+//! `result` streams a result as HTML, within the page or standalone for the script; `panels` shows `schema`: tables and
 //! functions; `export` writes files; `suggest` charts suitable results. Without scripts the editor is a text area, and
 //! a query runs by loading the page.
 mod export;
+mod panels;
 mod result;
 mod schema;
 
@@ -48,11 +49,11 @@ async fn show(request: RequestContext) -> Page {
     page.now(editor(&request, &statement));
     page.begin("side");
     if statement.language == Language::Sql {
-        page.now(schema::tables(&request));
+        page.now(panels::tables(&request));
         let asking = request.clone();
-        page.later("Functions", async move { schema::functions(&asking).await });
+        page.later("Functions", async move { panels::functions(&asking).await });
     } else {
-        page.now(schema::promql_functions());
+        page.now(panels::promql_functions());
     }
     page.now(html! { section.card #history hidden { div.card-head { h2 { "History" } button type="button" data-clear { "Clear" } } ol {} } });
     page.end();

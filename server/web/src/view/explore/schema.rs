@@ -1,16 +1,15 @@
-//! The schema browser: tables with their columns, types and descriptions, and functions.
+//! What can be queried: tables with their columns, types and descriptions, and functions.
 use crate::part::table::kind;
-use crate::query::{ResultSet, ViewError};
+use crate::query::ResultSet;
 use crate::request::RequestContext;
-use crate::text::visible;
 use axum::Json;
 use axum::response::{IntoResponse, Response};
-use maud::{Markup, html};
 use metlog_model::table::{PARTITION_COLUMNS, Table};
 use serde_json::json;
 
 /// Lists each function once.
-const FUNCTIONS: &str = "select routine_name as name, min(description) as description, min(syntax_example) as example
+pub(super) const FUNCTIONS: &str =
+    "select routine_name as name, min(description) as description, min(syntax_example) as example
 from information_schema.routines group by 1 order by 1";
 
 /// The columns of the table that is not stored.
@@ -29,14 +28,14 @@ const SENDERS: [(&str, &str, &str); 12] = [
     ("implausible", "bigint", "rejected: implausibly high sequence number"),
 ];
 
-struct Listed {
-    name: &'static str,
-    row: &'static str,
-    sample: String,
-    columns: Vec<(String, String, String)>,
+pub(super) struct Listed {
+    pub(super) name: &'static str,
+    pub(super) row: &'static str,
+    pub(super) sample: String,
+    pub(super) columns: Vec<(String, String, String)>,
 }
 
-fn listed(request: &RequestContext) -> Vec<Listed> {
+pub(super) fn listed(request: &RequestContext) -> Vec<Listed> {
     let seen = Table::ALL.into_iter().filter(|table| request.rights.sees_table(*table));
     let mut all: Vec<Listed> = seen
         .map(|table| {
@@ -69,58 +68,8 @@ fn listed(request: &RequestContext) -> Vec<Listed> {
 }
 
 /// A line of Markdown as plain text.
-fn plain(markdown: &str) -> String {
+pub(super) fn plain(markdown: &str) -> String {
     markdown.replace('`', "")
-}
-
-/// The tables panel.
-pub(super) fn tables(request: &RequestContext) -> Markup {
-    html! {
-        section.card.schema #tables {
-            div.card-head { h2 { "Tables" } }
-            @for table in listed(request) {
-                details {
-                    summary { code { (table.name) } }
-                    p.note { (plain(table.row)) " " a href=(request.link("/explore", &[("sql", &table.sample)])) { "Sample" } }
-                    dl { @for (name, kind, meaning) in &table.columns {
-                        dt { button type="button" data-insert=(name) title=(format!("Insert {name}")) { (name) } " " span.note { (kind) } }
-                        dd { (meaning) }
-                    } }
-                }
-            }
-        }
-    }
-}
-
-/// The functions panel.
-pub(super) async fn functions(request: &RequestContext) -> Result<Markup, ViewError> {
-    let rows = request.query(FUNCTIONS).await?;
-    Ok(html! {
-        p { input.find type="search" placeholder="Find a function" aria-label="Find a function"; }
-        dl.functions { @for row in rows.rows() {
-            @let [name, description, example] = ["name", "description", "example"].map(|column| row[column].text());
-            div {
-                dt { button type="button" data-insert=(format!("{name}(")) title=(example) { (visible(&name)) } }
-                dd { (visible(&description)) }
-            }
-        } }
-    })
-}
-
-/// The functions panel for PromQL. The editor also completes from it.
-pub(super) fn promql_functions() -> Markup {
-    html! {
-        section.card {
-            div.card-head { h2 { "Functions" } }
-            p { input.find type="search" placeholder="Find a function" aria-label="Find a function"; }
-            dl.functions { @for (names, meaning) in metlog_promql::FUNCTIONS {
-                div {
-                    @for name in names.split(' ') { dt { button type="button" data-insert=(format!("{name}(")) { (name) } } }
-                    dd { (meaning) }
-                }
-            } }
-        }
-    }
 }
 
 /// The tables and SQL's functions, for completion in the editor.

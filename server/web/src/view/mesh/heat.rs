@@ -1,35 +1,17 @@
 //! The heat map: each cell shows a number, or the reason it has none.
 use super::matrix::{Cell, Grade, Matrix, Measure, Measured};
 use super::pattern::patterns;
+use super::queries::{self, LEVELS, level, selection};
 use super::{PAIR, PATH};
 use crate::part::block;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
-use metlog_model::sql;
 use metlog_reports::number::{rate, with_unit};
 
 /// Maximum groups per map, so that adjacent cells stay readable.
 const GROUPS_MAX: usize = 64;
-
-/// Levels that a map can have.
-const LEVELS: [(&str, &str, &str); 3] = [
-    ("zone", "zones", "case when :side_zone = '' then '(no zone)' else :side_zone end"),
-    ("rack", "racks", "case when :side_rack = '' then :side else :side_zone || '/' || :side_rack end"),
-    ("node", "nodes", ":side"),
-];
-
-fn level(request: &RequestContext) -> (&'static str, &'static str, &'static str) {
-    let asked = request.get("by").unwrap_or("rack");
-    LEVELS.into_iter().find(|(name, ..)| *name == asked).unwrap_or(LEVELS[1])
-}
-
-/// The cell that was drilled into: the SQL of its level, and its two groups.
-fn selection(request: &RequestContext) -> Option<(&'static str, &str, &str)> {
-    let (.., group) = LEVELS.into_iter().find(|(name, ..)| Some(*name) == request.get("within"))?;
-    Some((group, request.get("source")?, request.get("target")?))
-}
 
 /// The form for choosing the measure and grouping.
 pub(super) fn form(request: &RequestContext) -> Markup {
@@ -62,7 +44,7 @@ pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> 
     let (by, plural, group) = level(request);
     let measure = Measure::of(request.get("show").unwrap_or_default());
     let (_, title, unit) = measure.named();
-    let rows = request.query(&sql(request, group, measure)).await?;
+    let rows = request.query(&queries::heat_map(request, group, measure)).await?;
     if rows.is_empty() {
         return Ok(block::empty(
             "No node has measured anything in this time range.",
@@ -154,33 +136,4 @@ fn legend(measure: Measure) -> Markup {
             li { span.key.leaving {} "leaving the mesh: no longer probed" }
         }
     }
-}
-
-/// Loss is directional: loss from one node to another is known from both nodes' probes, forward and reverse. Only a
-/// node's own measurements show that it is reporting.
-fn sql(request: &RequestContext, group: &str, measure: Measure) -> String {
-    let of = |side: &str| group.replace(":side", side);
-    let kind = request.get("kind").map_or_else(String::new, |kind| format!(" and kind = {}", sql::string(kind)));
-    let selected = selection(request).map_or_else(String::new, |(group, source, target)| {
-        let groups = format!("({}, {})", sql::string(source), sql::string(target));
-        ["source", "target"].map(|side| format!(" and {} in {groups}", group.replace(":side", side))).concat()
-    });
-    let condition = format!("{}{kind}{selected}", request.range.condition("timestamp"));
-    let (value, from) = match measure {
-        Measure::Median => ("sketch_quantile(sketch_merge(sketch), 0.5) / 1000", "pings"),
-        Measure::P99 => ("sketch_quantile(sketch_merge(sketch), 0.99) / 1000", "pings"),
-        Measure::Loss => ("100.0 * sum(lost) / nullif(sum(sent), 0)", "there union all select * from back"),
-    };
-    let from = if from == "pings" { from.to_owned() } else { format!("(select * from {from})") };
-    let condition_outside = if measure == Measure::Loss { "true" } else { condition.as_str() };
-    format!(
-        "with there as (select source, target, source_zone, target_zone, source_rack, target_rack, timestamp, interval_seconds, sent, \
-           lost_forward + lost_unknown + refused as lost from pings where {condition}), \
-         back as (select target as source, source as target, target_zone, source_zone, target_rack, source_rack, cast(null as timestamp), \
-           interval_seconds, sent - lost_forward - lost_unknown - refused, lost_reverse from pings where {condition}) \
-         select {} as source, {} as target, {value} as value, max(timestamp) as last, max(interval_seconds) as interval \
-         from {from} where {condition_outside} group by 1, 2 order by 1, 2",
-        of("source"),
-        of("target"),
-    )
 }

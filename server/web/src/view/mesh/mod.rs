@@ -8,6 +8,7 @@ mod matrix;
 mod members;
 mod pair;
 mod pattern;
+mod queries;
 mod verdicts;
 
 use crate::request::RequestContext;
@@ -39,8 +40,5 @@ async fn show(request: RequestContext) -> Page {
 }
 
 fn explore_link() -> String {
-    crate::request::address(
-        "/explore",
-        [("sql", "select * from pings where timestamp >= :from order by timestamp desc limit 100")].into_iter(),
-    )
+    crate::request::address("/explore", [("sql", queries::NEWEST_PINGS)].into_iter())
 }

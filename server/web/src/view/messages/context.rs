@@ -1,5 +1,6 @@
 //! The messages around one: those of its process, of its logger, or all. The URL says how many.
-use super::message::{self, Message, SELECTED};
+use super::lookup::{self, Stretch};
+use super::message::{self, Message};
 use super::rows;
 use crate::part::block;
 use crate::part::search::Search;
@@ -9,7 +10,6 @@ use maud::{Markup, html};
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_reports::number::grouped;
-use metlog_reports::range::timestamp;
 
 /// Messages on each side: at first, added by a click, and at most.
 const FIRST: usize = 10;
@@ -71,26 +71,16 @@ pub(super) async fn show(request: &RequestContext, search: &Search, message: &Me
         _ if has_no_process => &["hostname", "pid", "logger"],
         _ => &["hostname", "pid"],
     };
-    let equal = |column: &&str| format!(" and {column} = {}", message.literal(column));
-    let same: String = columns.iter().map(equal).collect();
     let before = Side::of(request, "before");
     let after = Side::of(request, "after");
     let at = message.timestamp;
-    let part = |from: i64, to: i64, order: &str, limit: usize| {
-        format!(
-            "select * from (select {SELECTED} from messages where timestamp >= {} and timestamp < {}{same} \
-             order by timestamp {order}, received_at {order} limit {limit})",
-            timestamp(from),
-            timestamp(to)
-        )
-    };
     // Many logs have whole seconds, so messages of the same time must not use up a side.
-    let parts = [
-        part(at - before.reach, at, "desc", before.count + 1),
-        part(at, at + 1, "asc", MOST),
-        part(at + 1, at + after.reach, "asc", after.count + 1),
+    let stretches = [
+        Stretch { times: at - before.reach..at, is_newest_first: true, limit: before.count + 1 },
+        Stretch { times: at..at + 1, is_newest_first: false, limit: MOST },
+        Stretch { times: at + 1..at + after.reach, is_newest_first: false, limit: after.count + 1 },
     ];
-    let rows = request.query(&parts.join(" union all ")).await?;
+    let rows = request.query(&lookup::around(message, columns, &stretches)).await?;
     let mut messages = message::of(&rows)?;
     if !messages.contains(message) {
         messages.push(message.clone());

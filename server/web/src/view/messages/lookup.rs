@@ -1,12 +1,14 @@
-//! Finds the message that a permalink names by its time and ID.
-use super::message::{self, Message, WHOLE};
+//! The queries for particular messages: that of a permalink, those around one, and those of a trace.
+use super::message::{self, Message, SELECTED, TRACE_KEYS, WHOLE};
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use metlog_reports::range::timestamp;
+use metlog_engine::trace::Trace;
+use metlog_reports::range::{Micros, Range, timestamp};
 
 /// Maximum messages with the same timestamp to search.
 const SAME_TIME_MAX: usize = 1_000;
 
+/// The message that a permalink names by its time and ID.
 pub(super) async fn find(request: &RequestContext) -> Result<Message, ViewError> {
     let at: i64 = request
         .get("at")
@@ -21,4 +23,43 @@ pub(super) async fn find(request: &RequestContext) -> Result<Message, ViewError>
         )
     };
     messages.into_iter().find(|message| message.id() == id).ok_or_else(gone)
+}
+
+/// A stretch of time, of which only the oldest or the newest messages are read.
+pub(super) struct Stretch {
+    pub(super) times: std::ops::Range<Micros>,
+    pub(super) is_newest_first: bool,
+    pub(super) limit: usize,
+}
+
+/// The SQL for the messages in some stretches that have the same values in `columns` as `message`.
+pub(super) fn around(message: &Message, columns: &[&str], stretches: &[Stretch]) -> String {
+    let same = String::from_iter(columns.iter().map(|column| format!(" and {column} = {}", message.literal(column))));
+    let mut parts = Vec::new();
+    for Stretch { times, is_newest_first, limit } in stretches {
+        let order = if *is_newest_first { "desc" } else { "asc" };
+        parts.push(format!(
+            "select * from (select {SELECTED} from messages where timestamp >= {} and timestamp < {}{same} \
+             order by timestamp {order}, received_at {order} limit {limit})",
+            timestamp(times.start),
+            timestamp(times.end)
+        ));
+    }
+    parts.join(" union all ")
+}
+
+/// The messages in a range that name a trace, the most severe first.
+pub(super) async fn of_trace(
+    request: &RequestContext,
+    trace: &Trace,
+    range: &Range,
+    limit: usize,
+) -> Result<Vec<Message>, ViewError> {
+    let ids = format!("('{}', '{}')", trace.id, trace.id.short());
+    let sql = format!(
+        "select {SELECTED} from messages where {} and ({}) order by severity, timestamp, received_at limit {limit}",
+        range.condition("timestamp"),
+        TRACE_KEYS.map(|key| format!("fields['{key}'] in {ids}")).join(" or ")
+    );
+    message::of(&request.query(&sql).await?)
 }

@@ -1,6 +1,6 @@
 //! The messages that name a trace, ready for its waterfall.
-use super::message::{self, Message, SELECTED, TRACE_KEYS};
-use super::{PATH, ROW};
+use super::message::{self, Message, TRACE_KEYS};
+use super::{PATH, ROW, lookup};
 use crate::part::measure::{link, pinned};
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -53,13 +53,7 @@ impl Logs {
 
     pub(in crate::view) async fn read(request: &RequestContext, trace: &Trace) -> Result<Logs, ViewError> {
         let mut logs = Logs::none(trace);
-        let ids = format!("('{}', '{}')", trace.id, trace.id.short());
-        let sql = format!(
-            "select {SELECTED} from messages where {} and ({}) order by severity, timestamp, received_at limit {MESSAGES_MAX}",
-            logs.range.condition("timestamp"),
-            TRACE_KEYS.map(|key| format!("fields['{key}'] in {ids}")).join(" or ")
-        );
-        let mut messages = message::of(&request.query(&sql).await?)?;
+        let mut messages = lookup::of_trace(request, trace, &logs.range, MESSAGES_MAX).await?;
         messages.sort_by_cached_key(|message| (message.timestamp, message.text("received_at")));
         for message in &messages {
             logs.of_trace

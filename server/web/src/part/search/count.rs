@@ -1,0 +1,47 @@
+//! Counts the rows that a search finds, up to a limit.
+use crate::request::RequestContext;
+use metlog_model::table::Table;
+use metlog_read::filter::Filter;
+use metlog_reports::number::grouped;
+use metlog_reports::range::Micros;
+
+/// Counting stops after this many rows.
+const COUNT_MAX: u64 = 1_000;
+
+/// Some rows, and the first and last of their times.
+pub(super) struct MatchingRows {
+    pub(super) count: u64,
+    pub(super) times: [Micros; 2],
+}
+
+impl MatchingRows {
+    pub(super) fn words(&self, table: Table) -> String {
+        // A row of metrics is not a metric, but one of its windows.
+        let noun = if table == Table::Metrics { "row" } else { table.name().trim_end_matches('s') };
+        let more = if self.count > COUNT_MAX { "More than " } else { "" };
+        format!("{more}{} {noun}{}", grouped(self.count.min(COUNT_MAX)), if self.count == 1 { "" } else { "s" })
+    }
+}
+
+/// `None` if no row matches.
+pub(super) async fn count(
+    request: &RequestContext,
+    table: Table,
+    filter: &str,
+    condition: &str,
+) -> Option<MatchingRows> {
+    let filter = Filter::parse(table, filter).ok()?.to_sql();
+    let sql = format!(
+        "select count(*) as n, min(timestamp) as earliest, max(timestamp) as latest \
+         from (select timestamp from {} where {condition} and ({filter}) limit {})",
+        table.name(),
+        COUNT_MAX + 1
+    );
+    let rows = request.query(&sql).await.ok()?;
+    let row = rows.iter().next()?;
+    let cell = |name: &str| row.get(rows.column(name)?);
+    Some(MatchingRows {
+        count: cell("n")?.number()? as u64,
+        times: [cell("earliest")?.time()?, cell("latest")?.time()?],
+    })
+}
