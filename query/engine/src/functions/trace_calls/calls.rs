@@ -231,7 +231,8 @@ impl State for Spans {
             part.own.extend(own.as_chunks().0.iter().map(|key| u64::from_le_bytes(*key)));
             at += 1;
         }
-        Some(())
+        // A state has all parts once it has a span, so any other count means that bytes are missing.
+        (at == if numbers.is_empty() { 0 } else { PARTS }).then_some(())
     }
 
     fn calls(mut self) -> Calls {
@@ -341,6 +342,7 @@ impl Table {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use proptest::sample::Index;
 
     /// A reference implementation that checks every pair.
     fn slowly(spans: &[Row]) -> Calls {
@@ -406,12 +408,13 @@ mod tests {
         }
 
         #[test]
-        fn what_is_cut_off_is_refused(rows in prop::collection::vec(row(), 1..20), cut in 1..40_usize) {
+        fn what_is_cut_off_is_refused(rows in prop::collection::vec(row(), 0..20), cut in any::<Index>()) {
             let written = of(&rows).written();
-            prop_assume!(cut < written.len());
-            let mut spans = Spans::default();
-            // Input truncated at a part boundary may still be read; nothing panics.
-            let _ = spans.read(&written[..written.len() - cut]);
+            prop_assert_eq!(Spans::default().read(&written), Some(()));
+            // An empty last part is three lengths, so that cut is at a boundary between parts.
+            for kept in [cut.index(written.len()), written.len().saturating_sub(3 * 8)] {
+                prop_assert_eq!(Spans::default().read(&written[..kept]), None, "{} of {}", kept, written.len());
+            }
         }
     }
 
