@@ -17,11 +17,24 @@ fn parts(page: &str) -> impl Iterator<Item = &str> {
     page.split("<section class=\"card").skip(1)
 }
 
+/// How many parts of a page say that they have nothing to show, on an empty installation.
+fn empty_notices(address: &str) -> usize {
+    match address.split('?').next().unwrap() {
+        "/reports" | "/live" | "/services/deploys" | "/explore/completions" => 0,
+        "/messages/row" | "/messages/row/fields" => 0,
+        "/services" if address.contains("service=") => 2,
+        "/overview/rejected" | "/overview/volume" | "/messages" | "/messages/patterns" | "/series" | "/traces" => 2,
+        "/overview/pipeline" => 3,
+        "/" | "/overview" | "/series/cardinality" | "/traces/services" | "/mesh" => 4,
+        "/mesh/pair" => 7,
+        _ => 1,
+    }
+}
+
 /// Guarantees: on an empty installation nothing fails, and no part is left at "Loading".
 #[test]
 fn every_view_of_an_empty_installation_says_that_there_is_nothing() {
     let running = Running::up("");
-    let mut said = 0;
     for address in pages() {
         let (status, page) = running.get(&address);
         assert!(status == 200 || (status == 404 && address.contains("/traces/")), "{address}: {status}");
@@ -35,9 +48,8 @@ fn every_view_of_an_empty_installation_says_that_there_is_nothing() {
             let after = part.split("Loading…</p>").nth(1);
             assert!(after.is_none_or(|after| !after.trim_start().starts_with("</section>")), "{address}: {part}");
         }
-        said += page.matches("class=\"empty\"").count();
+        assert_eq!(page.matches("class=\"empty\"").count(), empty_notices(&address), "{address}: {page}");
     }
-    assert!(said >= 20, "{said}");
 }
 
 /// Guarantees: each failing part shows one error in its own place, and the rest of the page renders.
