@@ -19,11 +19,11 @@ use std::sync::Arc;
 /// Builds rows and states. Remembers every live series as of the last closed window, because idle series get rows too.
 #[derive(Debug, Default)]
 pub struct Closer {
-    known: HashMap<Arc<Identity>, Known>,
+    known: HashMap<Arc<Identity>, LastValues>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct LastValues {
     last_value: i64,
     gauge: f64,
 }
@@ -54,7 +54,8 @@ impl Closer {
     /// Creates a closer with the series of a saved state. Each has its identity, the end of its last window, and its
     /// value if it is a gauge.
     pub fn new(series: impl IntoIterator<Item = (Arc<Identity>, i64, f64)>) -> Closer {
-        let known = series.into_iter().map(|(identity, last_value, gauge)| (identity, Known { last_value, gauge }));
+        let known =
+            series.into_iter().map(|(identity, last_value, gauge)| (identity, LastValues { last_value, gauge }));
         Closer { known: known.collect() }
     }
 
@@ -84,7 +85,7 @@ impl Closer {
             } else {
                 rows.push(row(&identity, true, data.row(percentiles)));
             }
-            self.known.insert(identity, Known { last_value: open.end, gauge });
+            self.known.insert(identity, LastValues { last_value: open.end, gauge });
         }
         for (identity, known) in
             self.known.iter().filter(|(_, known)| known.last_value < open.end && !is_unset(known.gauge))

@@ -49,7 +49,7 @@ pub fn kind_of(word: &str) -> Option<MetricKind> {
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct SeriesIndex {
     series: Vec<Arc<Identity>>,
     /// By key, a series' place in `series`, and the latest hour in which it was found.
     places: HashMap<String, (u32, i64)>,
@@ -72,7 +72,7 @@ struct Read {
 #[derive(Debug)]
 pub struct Names {
     naming: Naming,
-    known: Mutex<HashMap<String, Known>>,
+    known: Mutex<HashMap<String, SeriesIndex>>,
     /// A per-reader lock that serialises loading, since a dashboard's panels query concurrently.
     turns: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
@@ -251,7 +251,7 @@ impl Names {
 
     fn keep_batch(
         &self,
-        known: &mut Known,
+        known: &mut SeriesIndex,
         batch: &arrow::array::RecordBatch,
         hours: &mut BTreeMap<i64, BTreeSet<u32>>,
     ) -> Option<()> {

@@ -34,12 +34,12 @@ pub(crate) struct Directory {
     /// The listener of this process, which is not a peer.
     own: Option<Arc<Member>>,
     pub(crate) dialer: Dialer,
-    known: Mutex<Known>,
+    known: Mutex<ListedPeers>,
     refreshing: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
-struct Known {
+struct ListedPeers {
     peers: BTreeMap<String, Arc<Peer>>,
     /// When the last listing began.
     listed: Option<Instant>,
@@ -63,11 +63,11 @@ impl Directory {
     }
 
     /// True for a listener without peers.
-    fn is_alone(&self, known: &Known) -> bool {
+    fn is_alone(&self, known: &ListedPeers) -> bool {
         self.own.is_some() && known.peers.is_empty()
     }
 
-    fn age_limits(&self, known: &Known) -> AgeLimits {
+    fn age_limits(&self, known: &ListedPeers) -> AgeLimits {
         let usable_for = |time: Duration| AgeLimits { refresh_after: time, wait_after: Some(time) };
         let is_large = known.peers.len() > CHEAP_LISTING_MAX;
         if self.store.folder.is_some() && !is_large {

@@ -34,7 +34,7 @@ impl Template {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Known {
+struct TemplateCost {
     template: Template,
     /// Its longest run, which is usually the first.
     cost: Duration,
@@ -42,7 +42,7 @@ struct Known {
 
 /// The templates of a worker's latest queries, newest first.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct Recent(VecDeque<Known>);
+pub(crate) struct Recent(VecDeque<TemplateCost>);
 
 impl Recent {
     pub(crate) fn contains(&self, template: Template) -> bool {
@@ -56,7 +56,7 @@ impl Recent {
     fn note(&mut self, template: Template, time: Duration) {
         let cost = time.max(self.cost(template).unwrap_or_default());
         self.0.retain(|known| known.template != template);
-        self.0.push_front(Known { template, cost });
+        self.0.push_front(TemplateCost { template, cost });
         self.0.truncate(REMEMBERED);
     }
 }

@@ -67,7 +67,7 @@ enum Status {
 
 /// What this server goes by while the store fails.
 #[derive(Default)]
-struct Known {
+struct CachedSessions {
     sessions: HashMap<Session, Status>,
     store_failed_at: Option<Instant>,
 }
@@ -76,7 +76,7 @@ struct Known {
 pub(super) struct SharedSessions {
     store: Store,
     runtime: Handle,
-    known: Mutex<Known>,
+    known: Mutex<CachedSessions>,
 }
 
 impl SharedSessions {

@@ -127,7 +127,7 @@ impl Shares {
 
 /// What an earlier judgement found, when it could still see the good past.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Known {
+pub(super) struct EarlierFinding {
     pub(super) episode: Episode,
     /// The share of bad requests before it.
     pub(super) usual: f64,
@@ -137,7 +137,7 @@ pub(super) struct Known {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Past {
     /// An episode that is to be continued.
-    pub(super) known: Option<Known>,
+    pub(super) known: Option<EarlierFinding>,
     /// The samples of the baseline, if that lies before the recent minutes.
     pub(super) earlier: Option<Tally>,
 }

@@ -3,7 +3,7 @@ use super::baseline;
 use super::figures::{Figures, Micros, Minutes, during, merged};
 use super::findings::{Extent, Finding, Measure, Usually};
 use super::harm::{CLEAR_OUTAGE, Harm, LASTING, Severity};
-use super::rules::{self, CALM, Episode, Known, NOTABLE, Past, Shares, Symptom};
+use super::rules::{self, CALM, EarlierFinding, Episode, NOTABLE, Past, Shares, Symptom};
 use super::series::{Series, counted_time};
 use super::silence::{Silence, Traffic};
 use super::system::{Operations, Sent, System};
@@ -141,7 +141,7 @@ fn more_errors(system: &System, service: &str, sent: &Sent, earlier: Option<&Fin
         let has_rows = sent.earlier.messages.range(time.clone()).next().is_some();
         has_rows.then(|| rules::message_tally(&sent.earlier.messages, time))
     });
-    let known = earlier.map(|finding| Known { episode: finding.episode, usual: finding.usual });
+    let known = earlier.map(|finding| EarlierFinding { episode: finding.episode, usual: finding.usual });
     let judged = rules::more_errors(&sent.messages, &system.observed, Past { known, earlier: baseline::of_days(days) });
     let finding = |episode: &Episode| {
         let messages = during(&sent.messages, &counted_time(episode, &judged.minutes));

@@ -3,7 +3,7 @@ use super::baseline::{self, Baseline};
 use super::figures::{Figures, Micros, Minutes, during, merged, quantiles};
 use super::findings::{Extent, Finding, Measure, Outcome, Usually};
 use super::harm::Harm;
-use super::rules::{self, Episode, Judged, Known, MINUTES_MAX, Past, Shares, Symptom};
+use super::rules::{self, EarlierFinding, Episode, Judged, MINUTES_MAX, Past, Shares, Symptom};
 use super::silence;
 use super::system::{Operation, Operations, System};
 use super::tally::{Bad, Tally};
@@ -115,7 +115,7 @@ impl<'s> Series<'s> {
         }));
         let operations = Vec::from_iter(members.iter().map(|member| (member.minutes, question.criterion(member))));
         let shares = self.shares(question);
-        let known = question.earlier.map(|finding| Known { episode: finding.episode, usual: finding.usual });
+        let known = question.earlier.map(|finding| EarlierFinding { episode: finding.episode, usual: finding.usual });
         if known.is_none() && !rules::may_have_episodes(&operations, shares) {
             return Vec::new();
         }

@@ -6,7 +6,7 @@ use super::rules::read_folder;
 use super::saved::SavedRules;
 use super::schedule::Schedule;
 use super::shared::NotificationLog;
-use super::silence::Known;
+use super::silence::LoadedSilences;
 use super::state::{Alert, OUTAGE, RuleState, State};
 use crate::incidents::Baselines;
 use crate::range::Micros;
@@ -88,7 +88,7 @@ pub struct Alerts {
     /// Rules that could be read.
     pub(super) rules: Mutex<Vec<Rule>>,
     /// Locked before `state`.
-    pub(super) silences: Mutex<Known>,
+    pub(super) silences: Mutex<LoadedSilences>,
     pub(super) log: OnceLock<NotificationLog>,
     pub(super) baselines: Baselines,
 }

@@ -91,7 +91,7 @@ pub enum SilenceError {
 
 /// The silences as a server last read them.
 #[derive(Default)]
-pub(super) struct Known {
+pub(super) struct LoadedSilences {
     all: Vec<SavedSilence>,
     /// When they were last listed, and the library's count of changes then.
     listed: Option<(Instant, u64)>,
