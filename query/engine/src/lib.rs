@@ -24,7 +24,7 @@ pub mod trace;
 mod walk;
 mod worker;
 
-use metlog_read::{error, exception, filter, permissions, service};
+use metlog_read::{conventions, error, exception, filter, permissions, service};
 
 pub use engine::as_of::AsOf;
 pub use engine::condition::Condition;

@@ -22,6 +22,7 @@
 
 mod anywhere;
 mod column;
+pub mod conventions;
 mod error;
 mod evaluate;
 pub mod exception;

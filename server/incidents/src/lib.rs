@@ -6,7 +6,6 @@
 //!
 //! This crate is internal: its API may change in any release.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
-pub mod conventions;
 mod describe;
 mod judge;
 mod read;
@@ -24,6 +23,7 @@ pub use judge::rules::{Episode, Symptom};
 pub use judge::sample::{Role, Span};
 pub use judge::system::{Charts, Earlier, Node, Operation, Operations, Peer, Sent, Source, System, Target};
 pub use judge::{activity, deploys, figures};
+pub use metlog_filter::conventions;
 pub use read::cache::Cache;
 pub use read::peers::dependencies;
 pub use read::warehouse::{Error, NewException, SqlForTime, Warehouse};

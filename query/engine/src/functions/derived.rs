@@ -1,7 +1,7 @@
-//! The values that filters treat as columns, although they are not stored: patterns, exceptions and services.
+//! The values that follow from a row, and are not stored: patterns, exceptions, services, and how requests ended.
 use super::simple;
-use crate::{exception, service};
-use arrow::datatypes::DataType::Utf8;
+use crate::{conventions, exception, service};
+use arrow::datatypes::DataType::{Boolean, Utf8};
 use datafusion::common::cast::as_string_array;
 use datafusion::logical_expr::ScalarUDF;
 use metlog_catalog::search::pattern::patterns;
@@ -31,5 +31,11 @@ pub(super) fn service() -> ScalarUDF {
 pub(super) fn services() -> ScalarUDF {
     simple::function("services_of", vec![Utf8, map_type()], list_type(), |arguments| {
         Ok(Arc::new(service::of_all_series(as_string_array(&arguments[0])?, &arguments[1])?))
+    })
+}
+
+pub(super) fn request_failed() -> ScalarUDF {
+    simple::function("request_failed", vec![Utf8, map_type()], Boolean, |arguments| {
+        Ok(Arc::new(conventions::have_failed(as_string_array(&arguments[0])?, &arguments[1])?))
     })
 }

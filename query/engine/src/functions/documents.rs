@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// Name, syntax, and what it returns.
-const OWN: [(&str, &str, &str); 63] = [
+const OWN: [(&str, &str, &str); 64] = [
     ("arg_max", "arg_max(x, y)", "The x of the row with the largest y."),
     ("arg_min", "arg_min(x, y)", "The x of the row with the smallest y."),
     ("array_regexp_like", "array_regexp_like(list, pattern)", "True if the pattern matches any string in the list."),
@@ -73,6 +73,7 @@ const OWN: [(&str, &str, &str); 63] = [
         "The text matched by a capture group; by default the whole match.",
     ),
     ("repeat", "repeat(text, count)", "The text, that many times."),
+    ("request_failed", "request_failed(name, tags)", "Whether the requests of a series failed; null if unknown."),
     ("rpad", "rpad(text, length[, filling])", "The text, filled on the right or cut to that many characters."),
     ("second", "second(time)", "The whole seconds, from 0 to 59."),
     ("service_of", "service_of(logger, fields['service.name'])", "The service of a message."),

@@ -41,6 +41,7 @@ fn own_scalar() -> Vec<Arc<ScalarUDF>> {
         extract,
         Arc::new(derived::exception()),
         Arc::new(derived::pattern()),
+        Arc::new(derived::request_failed()),
         Arc::new(derived::service()),
         Arc::new(derived::services()),
         Arc::new(regex_list::like()),

@@ -1,6 +1,6 @@
 //! The requests of services that send only metrics: statsd's timers and counters, and OpenTelemetry's histograms.
 use super::warehouse::{Error, Row, Warehouse, one_of, rows, within};
-use crate::conventions;
+use crate::conventions::{self, HAS_FAILED};
 use crate::judge::figures::{Bin, Figures, Micros, Minutes};
 use crate::judge::system::{Operation, Operations, Sent, Source};
 use metlog_filter::service::{OWNER_TAGS, prefixes, rules};
@@ -86,7 +86,6 @@ pub(super) async fn read(
     let keys: String = (0..OWNER_TAGS.len()).map(|at| format!("tag{at}, ")).collect();
     let quantile = |(at, (rank, _))| format!(", sketch_quantile(sketch, {rank}) * unit_ms(unit) as q{at}");
     let quantiles: String = QUANTILES.into_iter().enumerate().map(quantile).collect();
-    let has_failed = conventions::has_failed_sql();
     // A window's time is its end, so one that ends on the minute belongs to the minute before.
     let moment = "timestamp - interval '1 microsecond'";
     // Only a listener's own windows have a `sum_squares`.
@@ -94,7 +93,7 @@ pub(super) async fn read(
         let time = within(time);
         format!(
             "select name, kind, {keys}at, n, samples, own_windows, has_failed, earliest, latest{quantiles} from ( \
-               select name, kind, {tags}tags['unit'] as unit, {has_failed} as has_failed, \
+               select name, kind, {tags}tags['unit'] as unit, {HAS_FAILED} as has_failed, \
                  time_bucket(interval '{} seconds', {moment}) as at, sum(count) as n, sum(samples) as samples, \
                  count(sum_squares) as own_windows, min({moment}) as earliest, max(timestamp) as latest, \
                  sketch_merge(sketch) as sketch \

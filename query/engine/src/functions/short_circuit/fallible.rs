@@ -17,6 +17,7 @@ const TOTAL: &[&str] = &[
     "exception_fields", "exception_group", "exception_message", "log_pattern", "lower", "ltrim", "make_array",
     "map_extract", "map_keys", "map_values", "named_struct", "now", "nullif", "nvl", "octet_length", "random", "replace",
     "duration_bucket", "right", "rtrim", "service_of", "services_of", "starts_with", "strpos", "text_hash", "upper",
+    "request_failed",
 ];
 
 /// True if an expression can fail for some rows.

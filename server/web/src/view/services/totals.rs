@@ -6,7 +6,7 @@ use crate::part::measure::Periods;
 use crate::query::ViewError;
 use crate::query::periods::over;
 use crate::request::RequestContext;
-use metlog_incidents::conventions::has_failed_sql;
+use metlog_incidents::conventions::HAS_FAILED;
 use metlog_incidents::figures::percent_of;
 use metlog_model::table::Table;
 use metlog_reports::calendar::Calendar;
@@ -106,10 +106,9 @@ impl Rows {
             }
             Rows::Metrics(text) => {
                 let wanted = filter(Table::Metrics, text)?.to_sql();
-                let has_failed = has_failed_sql();
                 let parts = window::over(ranges, |time| {
                     format!(
-                        "select {by} as subject, kind, tags['unit'] as unit, {has_failed} as has_failed, \
+                        "select {by} as subject, kind, tags['unit'] as unit, {HAS_FAILED} as has_failed, \
                          max(window_seconds) as seconds, sum(count) as count, sum(samples) as samples, \
                          sketch_merge(sketch) as sketch from metrics where {time} and ({wanted}) group by 1, 2, 3, 4"
                     )

@@ -9,7 +9,7 @@ use crate::view::services::summary::{Requests, Summary};
 use crate::view::services::totals::{ByName, Group, Rows, of_sketches};
 use crate::view::services::trends;
 use futures::try_join;
-use metlog_incidents::conventions::has_failed_sql;
+use metlog_incidents::conventions::HAS_FAILED;
 use metlog_model::table::Table;
 use metlog_model::window::LOSS_COUNTERS;
 use metlog_read::service::{OF_MESSAGE, OWNER_TAGS, prefixes, rules};
@@ -50,7 +50,9 @@ async fn courses(request: &RequestContext) -> Result<Courses, ViewError> {
     let range = &request.range;
     let condition = format!("{} and ({})", range.condition("timestamp"), filter(Table::Spans, REQUESTS)?.to_sql());
     let bucket = trends::bucket(request, "timestamp");
-    let sql = durations::of_spans(&[("service", "service_name"), (&bucket, "at")], &condition);
+    let totals = durations::of_spans(&[("service", "service_name"), (&bucket, "at")], &condition);
+    // The other percentiles are then not computed.
+    let sql = format!("select service_name, at, n, errors, p95 from ({totals})");
     let points: Vec<Point> = request.query(&sql).await?.parse()?;
     let seconds = trends::bucket_seconds(request);
     let calendar = request.calendar();
@@ -110,11 +112,10 @@ pub(super) async fn summaries(request: &RequestContext) -> Result<(BTreeMap<Stri
 /// Each series counts once for each of its services, the `owner`.
 fn series_sql(periods: &[Range]) -> String {
     let tags = OWNER_TAGS.map(|tag| format!("coalesce(tags['{tag}'], '')")).join(", ");
-    let has_failed = has_failed_sql();
     let parts = window::over(periods, |time| {
         format!(
             "select name, kind, services_of(name, tags) as owners, [{tags}] as tagged, tags['unit'] as unit, \
-             {has_failed} as has_failed, sum(count) as count, sum(samples) as samples, sketch_merge(sketch) as sketch \
+             {HAS_FAILED} as has_failed, sum(count) as count, sum(samples) as samples, sketch_merge(sketch) as sketch \
              from metrics where {time} group by 1, 2, 3, 4, 5, 6"
         )
     });

@@ -2,6 +2,9 @@
 //!
 //! Incidents and the pages of services both go by these tables. Names are OpenTelemetry's; Prometheus has the same ones
 //! with `_` for each dot.
+use crate::service::entries;
+use arrow::array::{ArrayRef, BooleanArray, StringArray};
+use arrow::error::ArrowError;
 use regex::Regex;
 use std::sync::LazyLock;
 
@@ -31,7 +34,7 @@ const OF_LIBRARIES: [&str; 12] = [
     "request_latency_seconds",
 ];
 /// Where such libraries count statuses if their histogram has none.
-pub(crate) const COUNTERS: [&str; 4] = [
+pub const COUNTERS: [&str; 4] = [
     "http_requests_total",
     "http_server_requests_total",
     "django_http_responses_total_by_status_total",
@@ -41,6 +44,11 @@ pub(crate) const COUNTERS: [&str; 4] = [
 const WORDS: [&str; 2] = ["request", "response"];
 /// A name with one of these parts is about what a service calls.
 const OF_CALLEES: [&str; 7] = ["cache", "client", "db", "outgoing", "redis", "sql", "upstream"];
+/// The start of the names of OpenTelemetry's metrics of outgoing requests.
+const OF_CLIENTS: &str = "http.client.";
+
+/// The SQL that calls [`have_failed`] for a row of `metrics`.
+pub const HAS_FAILED: &str = "request_failed(name, tags)";
 
 /// The values of a tag that tell how a request ended, as regular expressions.
 struct Statuses {
@@ -71,20 +79,37 @@ const STATUS_TAGS: [(&str, Statuses); 9] = [
     ("error.type", Statuses { failed: ".+", served: ".+" }),
 ];
 
+/// [`Statuses`] as compiled patterns.
+struct Outcomes {
+    failed: Regex,
+    served: Regex,
+}
+
+impl Outcomes {
+    fn new(statuses: &Statuses) -> Outcomes {
+        let whole = |pattern: &str| Regex::new(&format!("^({pattern})$")).expect("a constant pattern is valid");
+        Outcomes { failed: whole(statuses.failed), served: whole(statuses.served) }
+    }
+
+    fn has_failed(&self, value: &str) -> Option<bool> {
+        if self.failed.is_match(value) { Some(true) } else { self.served.is_match(value).then_some(false) }
+    }
+}
+
 /// For each of the [`STATUS_TAGS`], its label in Prometheus and what failed and served requests have there.
-static STATUS_LABELS: LazyLock<[(String, [Regex; 2]); STATUS_TAGS.len()]> = LazyLock::new(|| {
-    let whole = |pattern: &str| Regex::new(&format!("^({pattern})$")).expect("a constant pattern is valid");
-    STATUS_TAGS.map(|(tag, statuses)| (tag.replace('.', "_"), [statuses.failed, statuses.served].map(whole)))
-});
+static STATUS_LABELS: LazyLock<[(String, Outcomes); STATUS_TAGS.len()]> =
+    LazyLock::new(|| STATUS_TAGS.map(|(tag, statuses)| (tag.replace('.', "_"), Outcomes::new(&statuses))));
+static AT_END_OF_NAME: LazyLock<Outcomes> = LazyLock::new(|| Outcomes::new(&CODES));
 
 /// Prometheus's histograms of requests. A job's first one counts. Unlike a pattern, a list of names lets a query skip
 /// all other samples.
-pub(crate) static HISTOGRAMS: LazyLock<Vec<String>> = LazyLock::new(|| {
+pub static HISTOGRAMS: LazyLock<Vec<String>> = LazyLock::new(|| {
     let standard = STANDARD.iter().map(|(name, unit)| format!("{}_{unit}", name.replace('.', "_")));
     standard.chain(OF_LIBRARIES.map(str::to_owned)).collect()
 });
 
-pub(crate) fn is_standard(name: &str) -> bool {
+/// True for one of OpenTelemetry's histograms of requests and jobs.
+pub fn is_standard(name: &str) -> bool {
     STANDARD.iter().any(|(standard, _)| *standard == name)
 }
 
@@ -93,7 +118,7 @@ fn standard_names() -> String {
 }
 
 /// True if a name begins like that of a call. Unless such a service is known, `redis.request` is about calls to Redis.
-pub(crate) fn may_be_callee(name: &str) -> bool {
+pub fn may_be_callee(name: &str) -> bool {
     name.split(['.', '_']).next().is_some_and(|part| OF_CALLEES.contains(&part))
 }
 
@@ -109,47 +134,97 @@ pub fn is_of_requests(name: &str) -> bool {
 }
 
 /// The SQL condition for the names that [`is_of_requests`] may accept.
-pub(crate) fn of_requests_sql() -> String {
+pub fn of_requests_sql() -> String {
     let words = String::from_iter(WORDS.map(|word| format!(" or name ilike '%{word}%'")));
-    format!("(name in ({}){words}) and name not like 'http.client.%'", standard_names())
+    format!("(name in ({}){words}) and name not like '{OF_CLIENTS}%'", standard_names())
 }
 
-/// SQL for a row of `metrics`: true if its requests failed, false if they were served, and null if it does not say or
-/// is not about requests. Without a tag, the end of its name may say, as in `response.503`. A standard histogram has a
-/// tag whenever a request failed.
-pub fn has_failed_sql() -> String {
-    let outcome = |value: &str, Statuses { failed, served }: &Statuses| {
-        format!("case when {value} ~ '^({failed})$' then true when {value} ~ '^({served})$' then false end")
-    };
-    let tagged = STATUS_TAGS.iter().map(|(tag, statuses)| {
-        let value = format!("tags['{tag}']");
-        format!("when {value} != '' then {} ", outcome(&value, statuses))
-    });
-    format!(
-        "case when not ({}) then null {}when name in ({}) then false else {} end",
-        of_requests_sql(),
-        String::from_iter(tagged),
-        standard_names(),
-        outcome("split_part(name, '.', -1)", &CODES)
-    )
+/// True for the names that [`of_requests_sql`] selects.
+fn may_be_of_requests(name: &str) -> bool {
+    let lower_case = name.to_ascii_lowercase();
+    (is_standard(name) || WORDS.iter().any(|word| lower_case.contains(word))) && !name.starts_with(OF_CLIENTS)
+}
+
+/// For each row of `metrics`: true if its requests failed, false if they were served, and null if the row does not say
+/// or is not about requests.
+///
+/// # Errors
+/// If the tags are not maps of strings.
+pub fn have_failed(names: &StringArray, tags: &ArrayRef) -> Result<BooleanArray, ArrowError> {
+    let mut outcomes = Vec::new();
+    let mut previous = "";
+    let mut is_candidate = false;
+    for (name, tags) in names.iter().zip(entries(tags)?) {
+        let name = name.unwrap_or_default();
+        // Rows are stored in the order of their names.
+        if name != previous {
+            previous = name;
+            is_candidate = may_be_of_requests(name);
+        }
+        outcomes.push(if is_candidate { series_has_failed(name, tags) } else { None });
+    }
+    Ok(BooleanArray::from(outcomes))
+}
+
+/// Without a status tag, the end of the name may say, as in `response.503`. A standard histogram has a tag whenever a
+/// request failed.
+fn series_has_failed<'t>(name: &str, tags: impl Iterator<Item = (&'t str, &'t str)>) -> Option<bool> {
+    let statuses = tags
+        .filter(|(_, value)| !value.is_empty())
+        .filter_map(|(key, value)| Some((STATUS_TAGS.iter().position(|(tag, _)| *tag == key)?, value)));
+    match statuses.min_by_key(|(place, _)| *place) {
+        Some((place, value)) => STATUS_LABELS[place].1.has_failed(value),
+        None if is_standard(name) => Some(false),
+        None => AT_END_OF_NAME.has_failed(name.rsplit('.').next()?),
+    }
 }
 
 /// The labels that tell how requests ended, for PromQL's `by`.
-pub(crate) fn status_labels() -> String {
+pub fn status_labels() -> String {
     Vec::from_iter(STATUS_LABELS.iter().map(|(label, _)| label.as_str())).join(", ")
 }
 
-/// Like [`has_failed_sql`], for a series of Prometheus's with this name and these labels.
-pub(crate) fn has_failed<'l>(name: &str, label: impl Fn(&str) -> Option<&'l str>) -> Option<bool> {
-    let Some((value, [failed, served])) = STATUS_LABELS.iter().find_map(|(name, all)| Some((label(name)?, all))) else {
+/// Like [`have_failed`], for a series of Prometheus's with this name and these labels.
+pub fn has_failed<'l>(name: &str, label: impl Fn(&str) -> Option<&'l str>) -> Option<bool> {
+    let Some((value, outcomes)) = STATUS_LABELS.iter().find_map(|(name, all)| Some((label(name)?, all))) else {
         return HISTOGRAMS[..STANDARD.len()].iter().any(|standard| standard == name).then_some(false);
     };
-    if failed.is_match(value) { Some(true) } else { served.is_match(value).then_some(false) }
+    outcomes.has_failed(value)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use arrow::array::{MapBuilder, StringBuilder};
+    use std::sync::Arc;
+
+    #[test]
+    fn the_first_tag_with_a_status_decides_and_else_the_name() {
+        let cases = [
+            ("shop.Request_time", vec![("code", "200"), ("http.status_code", "503")], Some(true)),
+            ("shop.Request_time", vec![("http.status_code", ""), ("code", "404")], Some(false)),
+            ("shop.Request_time", vec![("status", "paid"), ("code", "500")], None),
+            ("shop.Request_time", vec![], None),
+            ("shop.orders", vec![("status", "500")], None),
+            ("shop.response.503", vec![], Some(true)),
+            ("shop.response.2xx", vec![("host", "500")], Some(false)),
+            ("rpc.server.duration", vec![("rpc.grpc.status_code", "14")], Some(true)),
+            ("messaging.process.duration", vec![("error.type", "KeyError")], Some(true)),
+            ("messaging.process.duration", vec![], Some(false)),
+            ("http.client.request.duration", vec![("http.response.status_code", "500")], None),
+        ];
+        let mut maps = MapBuilder::new(None, StringBuilder::new(), StringBuilder::new());
+        for (_, tags, _) in &cases {
+            for (key, value) in tags {
+                maps.keys().append_value(key);
+                maps.values().append_value(value);
+            }
+            maps.append(true).unwrap();
+        }
+        let names = StringArray::from_iter_values(cases.iter().map(|(name, ..)| name));
+        let found = have_failed(&names, &(Arc::new(maps.finish()) as ArrayRef)).unwrap();
+        assert_eq!(Vec::from_iter(&found), cases.map(|(.., expected)| expected));
+    }
 
     #[test]
     fn names_tell_requests_from_calls() {
