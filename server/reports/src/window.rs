@@ -11,11 +11,11 @@ const LONG: Micros = 24 * HOUR;
 /// The windows that end in the time range.
 const PLAIN: &str = "timestamp > :from and timestamp <= :to";
 
-/// A value with its own timestamp has a window without length. The oldest rows do not say when theirs started.
+/// A value with its own timestamp has a window without length. The oldest rows do not say when theirs started. Only
+/// bare columns are compared with the times, so that the engine can use one plan for every range.
 fn overlaps(start: &str, end: &str) -> String {
-    format!(
-        "(timestamp > {start} or window_seconds = 0) and coalesce(window_start, timestamp - interval '1 microsecond') < {end}"
-    )
+    let has_begun = format!("window_start < {end} or (window_start is null and timestamp <= {end})");
+    format!("(timestamp > {start} or window_seconds = 0) and ({has_begun})")
 }
 
 /// The condition for the windows that [`over`] counts for a period from `:from` to `:to`.

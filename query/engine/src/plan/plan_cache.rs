@@ -85,8 +85,15 @@ fn is_uncacheable(node: &LogicalPlan) -> bool {
 }
 
 fn has_named_placeholder(node: &LogicalPlan) -> bool {
-    let has_only_conditions = matches!(node, LogicalPlan::Filter(_) | LogicalPlan::TableScan(_) | LogicalPlan::Join(_));
-    !has_only_conditions && any_expression(node, |expr| matches!(expr, Expr::Placeholder(_)))
+    let is_placeholder = |expr: &Expr| matches!(expr, Expr::Placeholder(_));
+    match node {
+        LogicalPlan::Filter(_) | LogicalPlan::TableScan(_) | LogicalPlan::Join(_) => false,
+        LogicalPlan::Projection(projection) => {
+            let mut unnamed = projection.expr.iter().filter(|column| !matches!(column, Expr::Alias(_)));
+            unnamed.any(|column| column.has_node(|expr| Ok(is_placeholder(expr))).unwrap_or(true))
+        }
+        _ => any_expression(node, is_placeholder),
+    }
 }
 
 fn estimate_bytes(plan: &LogicalPlan) -> Result<usize> {
@@ -122,7 +129,7 @@ struct Arguments {
 }
 
 impl Arguments {
-    /// Notes a node's table, or replaces the times with which its condition compares a column.
+    /// Notes a node's table, or replaces the times with which its conditions compare columns.
     fn take(&mut self, mut node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         match &mut node {
             LogicalPlan::TableScan(scan) => {
@@ -132,15 +139,24 @@ impl Arguments {
                 let schema = filter.input.schema();
                 self.take_times(&mut filter.predicate, &|column| column.get_type(schema).ok());
             }
+            LogicalPlan::Projection(projection) => {
+                let schema = projection.input.schema();
+                for column in &mut projection.expr {
+                    // A column without an alias is named after its expression.
+                    if let Expr::Alias(alias) = column {
+                        self.take_times(&mut alias.expr, &|column| column.get_type(schema).ok());
+                    }
+                }
+            }
             _ => (),
         }
         Ok(Transformed::yes(node))
     }
 
-    /// Only the terms of a conjunction are taken. They are what scans apply exactly, whatever their values.
+    /// Only comparisons of a bare column are taken. Scans accept those in the same way, whatever their times.
     fn take_times(&mut self, condition: &mut Expr, type_of: &impl Fn(&Expr) -> Option<DataType>) {
         let Expr::BinaryExpr(BinaryExpr { left, op, right }) = condition else { return };
-        if *op == Operator::And {
+        if matches!(op, Operator::And | Operator::Or) {
             self.take_times(left, type_of);
             self.take_times(right, type_of);
         } else if is_bound(*op)
@@ -170,7 +186,10 @@ impl Arguments {
             {
                 scan.source = Arc::clone(table);
             }
-            if matches!(node, LogicalPlan::Filter(_) | LogicalPlan::TableScan(_) | LogicalPlan::Join(_)) {
+            if matches!(
+                node,
+                LogicalPlan::Filter(_) | LogicalPlan::TableScan(_) | LogicalPlan::Join(_) | LogicalPlan::Projection(_)
+            ) {
                 node = node.rewrite_expressions(|expr| expr.rewrite_up(bind_time))?.data;
             }
             Ok(Transformed::yes(node))
@@ -179,17 +198,27 @@ impl Arguments {
     }
 }
 
-/// The value of `'2026-03-04T05:06:07Z'`, also after `timestamp`. Any other way to write a time is left to DataFusion.
+/// The value of `'2026-03-04T05:06:07Z'`, also after `timestamp`, and then also with `+ interval '90 seconds'`. Any
+/// other way to write a time is left to DataFusion.
 fn micros(constant: &Expr) -> Option<i64> {
     let is_exact =
         |to: &DataType| matches!(to, DataType::Timestamp(TimeUnit::Microsecond | TimeUnit::Nanosecond, None));
     let literal = match constant {
         Expr::Cast(cast) if is_exact(cast.field.data_type()) => return micros(&cast.expr),
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Plus, right }) if matches!(**left, Expr::Cast(_)) => {
+            return micros(left)?.checked_add(length_micros(right)?);
+        }
         other => other.as_literal()?,
     };
     let text = literal.try_as_str().flatten().filter(|text| text.ends_with('Z'))?;
     let nanos = DateTime::parse_from_rfc3339(text).ok()?.timestamp_nanos_opt()?;
     (nanos % 1_000 == 0).then_some(nanos / 1_000)
+}
+
+/// The length of an interval without months or days.
+fn length_micros(constant: &Expr) -> Option<i64> {
+    let ScalarValue::IntervalMonthDayNano(Some(length)) = constant.as_literal()? else { return None };
+    (length.months == 0 && length.days == 0 && length.nanoseconds % 1_000 == 0).then_some(length.nanoseconds / 1_000)
 }
 
 #[cfg(test)]

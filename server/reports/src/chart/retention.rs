@@ -50,13 +50,6 @@ impl Retention {
         })
     }
 
-    /// The same chart for a range that ends now, after which there is nothing to read. The range's end is then no part
-    /// of what is computed for each row, so a reload finds its aggregates in the cache.
-    #[must_use]
-    pub fn ending_now(&self) -> Retention {
-        Retention { beyond: 0, ..self.clone() }
-    }
-
     /// What its period is called.
     pub fn period(&self) -> &'static str {
         unit_name(self.every).unwrap_or_default()
@@ -101,10 +94,8 @@ impl Retention {
             start = LONG_AGO;
         }
         let first = self.first.to_sql();
-        let (is_first, end) = match self.beyond {
-            0 => (format!("({first})"), ":to".to_owned()),
-            beyond => (format!("(timestamp < :to and ({first}))"), format!(":to + {}", interval(beyond))),
-        };
+        let is_first = format!("(timestamp < :to and ({first}))");
+        let end = format!(":to + {}", interval(self.beyond));
         let again = format!("({})", self.again.to_sql());
         format!(
             "select {who} as who, {period} as period, {is_first} as is_first, {again} as is_again\n  \

@@ -23,6 +23,8 @@ pub(super) struct Key {
     pub(super) recipe: Arc<Recipe>,
     /// The rows of the objects that were used.
     pub(super) window: Window,
+    /// For each of the recipe's other comparisons with the time, the rows of the objects for which it was true.
+    pub(super) comparisons: Vec<Window>,
     pub(super) objects: [u8; 32],
 }
 
@@ -89,7 +91,7 @@ impl Session {
     pub(super) fn get(&self, key: &Key) -> Option<RecordBatch> {
         let mut entries = self.cache.entries.lock();
         let is_same = |Entry { key: other, .. }: &&mut Entry| {
-            Arc::ptr_eq(&other.recipe, &key.recipe) && other.objects == key.objects && other.window == key.window
+            Arc::ptr_eq(&other.recipe, &key.recipe) && other.objects == key.objects && other.window == key.window && other.comparisons == key.comparisons
         };
         let entry = entries.list.iter_mut().find(is_same)?;
         entry.used_by = self.query;
@@ -144,7 +146,7 @@ mod tests {
         let states =
             |bytes| RecordBatch::try_from_iter([("n", Arc::new(Int8Array::from(vec![0; bytes])) as ArrayRef)]).unwrap();
         let recipe = Arc::new(Recipe::default());
-        let key = |n| Key { recipe: Arc::clone(&recipe), window: Window::ALWAYS, objects: [n; 32] };
+        let key = |n| Key { recipe: Arc::clone(&recipe), window: Window::ALWAYS, comparisons: Vec::new(), objects: [n; 32] };
         let kept = || cache.entries.lock().list.iter().map(|entry| entry.key.objects[0]).collect::<Vec<_>>();
         let first = cache.session();
         (0..6).for_each(|n| first.put(key(n), states(10_000)));

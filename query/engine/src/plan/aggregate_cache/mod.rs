@@ -93,7 +93,7 @@ impl Split<'_> {
         }
         if let Some(scan) = ObjectScan::of(plan)
             && let Some(recipe) = recipe.with_scan(scan)
-            && let source = Arc::new(Source::new(self.session, scan, &recipe))
+            && let source = Arc::new(Source::new(self.session, scan, &recipe)?)
             && let Some(chunks) = chunk::split(&source.parts, self.threads)
         {
             let overlaps = source.overlaps();

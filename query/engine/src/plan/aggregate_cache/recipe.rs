@@ -6,13 +6,16 @@ use super::Plan;
 use super::window::Window;
 use crate::functions::short_circuit::ShortCircuit;
 use crate::scan::objects::ObjectScan;
+use crate::walk::Walk;
 use arrow::datatypes::SchemaRef;
-use datafusion::common::UnnestOptions;
+use datafusion::common::{ScalarValue, UnnestOptions};
+use datafusion::common::tree_node::Transformed;
+use datafusion::error::Result;
 use datafusion::logical_expr::Volatility;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::expressions::{
     BinaryExpr, CaseExpr, CastExpr, Column, InListExpr, IsNotNullExpr, IsNullExpr, LikeExpr, Literal, NegativeExpr,
-    NotExpr, TryCastExpr,
+    NotExpr, TryCastExpr, lit,
 };
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr, split_conjunction};
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
@@ -48,6 +51,33 @@ enum Step {
     Project,
     Unnest { lists: Vec<ListUnnest>, structs: Vec<usize>, options: UnnestOptions },
     Scan { table: SchemaRef },
+}
+
+/// The times that were taken out of a recipe.
+#[derive(Debug)]
+pub(super) struct Times {
+    /// The times of the rows that its filters keep.
+    pub(super) window: Window,
+    /// For each other comparison of the time with a constant, as in a column or under `or`, the times that make it true.
+    pub(super) comparisons: Vec<Window>,
+}
+
+impl Times {
+    pub(super) fn is_empty(&self) -> bool {
+        self.window == Window::ALWAYS && self.comparisons.is_empty()
+    }
+
+    /// Takes the constant out of each comparison with the time, and leaves 0 in its place.
+    fn take_comparisons(&mut self, expression: Expression, is_time: &dyn Fn(&Column) -> bool) -> Result<Expression> {
+        let rewritten = expression.rewrite_up(|node| {
+            let Some(window) = Window::of_predicate(&node, is_time) else { return Ok(Transformed::no(node)) };
+            self.comparisons.push(window);
+            let time = Arc::clone(node.children()[0]);
+            let zero = lit(ScalarValue::TimestampMicrosecond(Some(0), Some("UTC".into())));
+            node.with_new_children(vec![time, zero]).map(Transformed::yes)
+        });
+        Ok(rewritten?.data)
+    }
 }
 
 impl Recipe {
@@ -108,11 +138,10 @@ impl Recipe {
         self.clone().then(Step::Project, columns)?.then(Step::Scan { table }, filters)
     }
 
-    /// This recipe without its comparisons of the scan's column `time` with constants, and the times that they
-    /// keep.
-    pub(super) fn without_times(&self, time: &str) -> (Recipe, Window) {
+    /// This recipe without its comparisons of the scan's column `time` with constants, and their times.
+    pub(super) fn without_times(&self, time: &str) -> Result<(Recipe, Times)> {
         let mut recipe = self.clone();
-        let mut window = Window::ALWAYS;
+        let mut times = Times { window: Window::ALWAYS, comparisons: Vec::new() };
         // Where the time is in the input of the step at hand. Expressions of the scan itself go by names.
         let mut places: Option<Vec<usize>> = None;
         for (step, expressions) in recipe.steps.iter_mut().rev() {
@@ -124,11 +153,14 @@ impl Recipe {
                 let mut others = Vec::new();
                 for predicate in expressions.iter().flat_map(split_conjunction) {
                     match Window::of_predicate(predicate, is_time) {
-                        Some(kept) => window = window.and(kept),
+                        Some(kept) => times.window = times.window.and(kept),
                         None => others.push(Arc::clone(predicate)),
                     }
                 }
                 *expressions = others;
+            }
+            for expression in expressions.iter_mut() {
+                *expression = times.take_comparisons(Arc::clone(expression), &is_time)?;
             }
             let outputs: Vec<bool> = match step {
                 Step::Scan { .. } | Step::Filter { columns: None } => continue,
@@ -145,7 +177,7 @@ impl Recipe {
         let mut hasher = DefaultHasher::new();
         recipe.steps.iter().for_each(|(_, expressions)| expressions.hash(&mut hasher));
         recipe.hash = hasher.finish();
-        (recipe, window)
+        Ok((recipe, times))
     }
 
     fn then(mut self, step: Step, expressions: impl IntoIterator<Item = Expression>) -> Option<Recipe> {

@@ -19,6 +19,8 @@ use std::sync::Arc;
 
 const HOUR: Hour = Hour(492_389);
 const BY_LOGGER: &str = "select logger, count(*) as n from messages where RANGE group by 1 order by 1";
+const FLAGGED: &str =
+    "select is_in, count(*) as n from (select RANGE as is_in from messages) group by 1 order by 1";
 
 struct Fixture {
     store: Arc<InMemory>,
@@ -113,6 +115,17 @@ async fn a_sliding_range_reads_only_the_objects_at_its_ends() {
 }
 
 #[tokio::test]
+async fn a_comparison_with_the_time_matters_only_to_the_objects_that_it_cuts() {
+    let fixture = small_objects().await;
+    assert_eq!(fixture.ask(FLAGGED, -9..500).await.objects_cached, 0);
+    assert_eq!(fixture.ask(FLAGGED, -8..501).await.rows, 0, "true for all rows");
+    let read = fixture.ask(FLAGGED, -7..395).await;
+    assert!((1..40).contains(&read.objects_cached), "{read:?}");
+    assert_eq!(fixture.ask(FLAGGED, 600..700).await.objects_cached, 0);
+    assert_eq!(fixture.ask(FLAGGED, 601..701).await.rows, 0, "false for all rows");
+}
+
+#[tokio::test]
 async fn a_single_large_object_is_read_once() {
     let fixture = Fixture::new();
     fixture.put(1_000..2_000, 400).await;
@@ -149,6 +162,11 @@ async fn results_are_exact_wherever_the_range_cuts() {
          where RANGE and logger != 'l1'",
         "select count(*) filter (where RANGE) as n from messages",
         "select count(*) as n from messages where (RANGE) or logger = 'l1'",
+        "select count(*) as n from messages where not (RANGE) and logger != 'l1'",
+        FLAGGED,
+        "select sum(n) as n from (select case when RANGE then 1 else 1000 end as n from messages)",
+        "select sum(n) as n from (select case when RANGE then 1 else 1000 end as n \
+         from (select received_at as timestamp from messages))",
     ] {
         for range in ranges.clone() {
             fixture.ask(sql, range).await;
@@ -162,7 +180,7 @@ async fn a_plan_is_optimised_once_for_all_ranges_and_sees_new_objects() {
     let time = |second: i64| chrono::DateTime::from_timestamp_micros(HOUR.start() + second * SECOND).unwrap();
     let count = async |sql: &str, seconds: Range<i64>| {
         let [start, end] = [seconds.start, seconds.end].map(|second| time(second).format("%FT%TZ"));
-        let sql = sql.replace("RANGE", &format!("timestamp >= timestamp '{start}' and timestamp < '{end}'"));
+        let sql = sql.replace("RANGE", &format!("timestamp >= '{start}' and timestamp < timestamp '{end}'"));
         let rows = fixture.cached.query(&sql).await.unwrap().collect().await.unwrap();
         rows[0].column(0).as_primitive::<Int64Type>().value(0)
     };
@@ -175,4 +193,11 @@ async fn a_plan_is_optimised_once_for_all_ranges_and_sees_new_objects() {
     assert_eq!(fixture.cached.plans.count(), 2);
     assert_eq!(count("select count(*) from messages where RANGE and now() > timestamp '2001-01-01'", 0..4).await, 4);
     assert_eq!(fixture.cached.plans.count(), 2, "the time of a query is not kept");
+    let either = "select count(*) from messages where (RANGE) or payload = '500'";
+    let flagged = "select count(*) filter (where is_in) from (select RANGE as is_in from messages)";
+    let longer = "select count(*) from messages where RANGE + interval '3 seconds'";
+    for (sql, expected) in [(either, [21, 5]), (flagged, [20, 4]), (longer, [23, 7])] {
+        assert_eq!([count(sql, 5..25).await, count(sql, 8..12).await], expected, "{sql}");
+    }
+    assert_eq!(fixture.cached.plans.count(), 5);
 }

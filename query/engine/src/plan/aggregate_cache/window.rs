@@ -30,6 +30,7 @@ pub(super) enum Overlap {
 
 impl Window {
     pub(super) const ALWAYS: Window = Window { first: i64::MIN, last: i64::MAX };
+    const NEVER: Window = Window { first: i64::MAX, last: i64::MIN };
 
     /// The times that a predicate keeps, if it only compares the time column with a constant.
     pub(super) fn of_predicate(predicate: &Arc<dyn PhysicalExpr>, is_time: impl Fn(&Column) -> bool) -> Option<Window> {
@@ -57,7 +58,7 @@ impl Window {
             return None;
         }
         // Without any row group, this stays empty, and so is within every window.
-        let mut all = Window { first: i64::MAX, last: i64::MIN };
+        let mut all = Window::NEVER;
         for group in footer.row_groups() {
             if bytes.contains(&group.columns().first()?.byte_range().0) {
                 let (first, last) = footers::bounds(group, time)?;
@@ -77,6 +78,18 @@ impl Window {
         let first = if self.first <= object.first { i64::MIN } else { self.first };
         let last = if object.last <= self.last { i64::MAX } else { self.last };
         Window { first, last }
+    }
+
+    /// This window, or one without ends if it keeps all rows or none of the objects with these times.
+    pub(super) fn simplified_for(self, objects: &[Window]) -> Window {
+        let is_always = |overlap| objects.iter().all(|object| self.overlap(*object) == overlap);
+        if is_always(Overlap::All) {
+            Window::ALWAYS
+        } else if is_always(Overlap::Nothing) {
+            Window::NEVER
+        } else {
+            self
+        }
     }
 
     /// What it keeps of an object with these times.

@@ -30,11 +30,10 @@ struct Returned {
     users: u64,
 }
 
-/// The cells of the cohorts, whose returns are read until `end`.
-async fn read(request: &RequestContext, retention: &Retention, end: Micros) -> Result<Vec<Returned>, ViewError> {
+/// The cells of the cohorts.
+async fn read(request: &RequestContext, retention: &Retention) -> Result<Vec<Returned>, ViewError> {
     let range = &request.range;
-    let retention = if range.end >= request.now { retention.ending_now() } else { retention.clone() };
-    if (end - range.start) / SECOND / retention.every <= IN_MEMORY_PERIODS_MAX {
+    if ((range.end - range.start) / SECOND + retention.beyond) / retention.every <= IN_MEMORY_PERIODS_MAX {
         match request.query_over(retention.in_memory_sql(), range).await {
             Err(error) if error.is_out_of_memory() => {}
             found => return found?.parse(),
@@ -50,7 +49,7 @@ pub(super) async fn draw(request: &RequestContext, retention: &Retention) -> Res
         return Err(ViewError::new(format!("The time range has more than {PERIODS_MAX} {period}s.")));
     }
     let end = (range.end + retention.beyond * SECOND).min(request.now);
-    let rows = read(request, retention, end).await?;
+    let rows = read(request, retention).await?;
     let cells: HashMap<[Micros; 2], &Returned> = rows.iter().map(|row| ([row.cohort, row.period], row)).collect();
     let Some(first) = rows.iter().map(|row| row.cohort).min() else {
         return Ok(block::empty("No users in this time range.", "Check the user field, or choose a longer range."));
@@ -61,7 +60,9 @@ pub(super) async fn draw(request: &RequestContext, retention: &Retention) -> Res
     let highest = later.filter_map(|row| Some(row.returned as f64 / size(row.cohort)? as f64)).fold(0.0, f64::max);
     let shade = |back: u64, all: u64| (SHADES * back as f64 / all as f64 / highest.max(1e-9)).ceil().min(SHADES);
     let calendar = request.calendar();
-    let starts = calendar.starts(retention.every, first..end);
+    // A sender's clock may be ahead, and the table has every row of the chart's file.
+    let after_last = rows.iter().map(|row| row.period + 1).fold(end, Micros::max);
+    let starts = calendar.starts(retention.every, first..after_last);
     let is_cut = |start: Micros, end: Micros| start < range.start || calendar.end(retention.every, start) > end;
     let mark = |start: Micros, end: Micros| if is_cut(start, end) { "*" } else { "" };
     let end_of_cohorts = range.end.min(end);
