@@ -33,6 +33,8 @@ PAGES = [
     "/series?name=node_load1",
     "/traces",
     "/traces?from=-24h",
+    "/traces?from=-7d",
+    "/traces?tracemin=500ms",
     "/traces/services",
     "/traces/services?service=shop.web",
 ]

@@ -28,7 +28,7 @@ END_SECOND = 30 * 60
 SERVER, CLIENT = 2, 3
 # The second range divides minutes, so the rows at its ends have to be read.
 RANGES = ["from=2026-12-27T09:00:00Z&to=2026-12-27T10:30:00Z", "from=2026-12-27T10:10:20Z&to=2026-12-27T10:28:40Z"]
-PAGES = ["/?", "/services?", "/services?service=api&", "/messages?"]
+PAGES = ["/?", "/services?", "/services?service=api&", "/messages?", "/traces?"]
 
 
 def attributes(values):

@@ -53,6 +53,8 @@ export default async function traces(browser, server) {
   await page.locator("#filter").fill("trace.duration>295ms trace.duration<355ms duration>100ms");
   await Promise.all([page.waitForEvent("load"), page.locator("#filter").press("Enter")]);
   check(await rows.count() === 6, "traces of 300 to 350 ms");
+  const charted = JSON.parse(await page.locator("#matching-traces figure").first().getAttribute("data-chart"));
+  check(charted.values[0].reduce((sum, value) => sum + value) === 6, "the chart counts those traces");
   await page.goto(`${server.base}/traces`);
   await page.locator("#filter").fill("service=bank and status=error");
   await page.locator("#search select[name=results]").selectOption("spans");

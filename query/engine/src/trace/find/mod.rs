@@ -6,6 +6,7 @@
 mod known_calls;
 mod load;
 mod outline;
+mod over_time;
 mod passes;
 mod red;
 mod search;
@@ -17,6 +18,7 @@ mod tags;
 pub use known_calls::KnownCalls;
 pub use load::Found;
 pub use outline::{OUTLINE_MAX, Outline};
+pub use over_time::{Bucket, OverTime};
 pub use red::{Point, Red, RedQuery, Series, span_weight};
 pub use search::{Order, Search};
 #[doc(hidden)]
@@ -31,7 +33,7 @@ use crate::memory::results::ResultMemory;
 use crate::output::{Batches, MaybePartial};
 use crate::permissions::Permissions;
 use arrow::array::{Array, AsArray, RecordBatch, StringArray};
-use arrow::datatypes::{DataType, Float64Type, Int64Type};
+use arrow::datatypes::{DataType, Float64Type, Int64Type, TimeUnit, TimestampMicrosecondType};
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, OnceLock};
@@ -172,6 +174,12 @@ impl Columns<'_> {
     pub fn numbers(&self, name: &str) -> Result<Vec<i64>, Error> {
         let column = self.column(name, &DataType::Int64)?;
         Ok(column.as_primitive::<Int64Type>().iter().map(Option::unwrap_or_default).collect())
+    }
+
+    /// In µs since 1970.
+    fn times(&self, name: &str) -> Result<Vec<Option<i64>>, Error> {
+        let column = self.column(name, &DataType::Timestamp(TimeUnit::Microsecond, None))?;
+        Ok(column.as_primitive::<TimestampMicrosecondType>().iter().collect())
     }
 
     /// Nulls become `None`.

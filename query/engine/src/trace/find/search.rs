@@ -26,7 +26,7 @@ const SPANS_A_TRACE: usize = 40;
 const NEWEST_SPANS_MAX: usize = 20_000;
 
 /// The duration of a trace, from its summaries.
-const DURATION: &str = "coalesce(max(end_unix_nanos) - min(start_unix_nanos), 0)";
+pub(super) const DURATION: &str = "coalesce(max(end_unix_nanos) - min(start_unix_nanos), 0)";
 
 /// The sort order: which trace comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -144,7 +144,7 @@ impl Search {
     }
 
     /// `from … group by … having …` over the summaries of the traces that have a matching span and the wanted duration.
-    fn whole_traces(&self, summaries: &str, of_pass: &str) -> String {
+    pub(super) fn whole_traces(&self, summaries: &str, of_pass: &str) -> String {
         let least = self.trace_min.map(|nanos| format!("{DURATION} >= {nanos}"));
         let most = self.trace_max.map(|nanos| format!("{DURATION} <= {nanos}"));
         let wanted = sql::all(&least.into_iter().chain(most).collect::<Vec<_>>());
@@ -155,16 +155,18 @@ impl Search {
         )
     }
 
-    /// The traces with a matching span as `matched`, and their order by time as `by_time`.
+    /// The traces with a matching span as `matched`, their order `by_time`, and the time of their `first_match`.
     fn matches(&self, of_pass: &str) -> String {
         let rank = if self.order.is_of_traces() { "0" } else { self.order.rank() };
         let condition = self.condition();
         format!(
-            "select trace_id as matched, {rank} as by_time from spans where {condition} and {of_pass} group by trace_id"
+            "select trace_id as matched, {rank} as by_time, min(timestamp) as first_match \
+             from spans where {condition} and {of_pass} group by trace_id"
         )
     }
 
-    fn has_trace_duration(&self) -> bool {
+    /// True if it limits the duration of whole traces, which is no condition on spans.
+    pub fn has_trace_duration(&self) -> bool {
         self.trace_min.is_some() || self.trace_max.is_some()
     }
 
@@ -174,7 +176,7 @@ impl Search {
 
     /// The query for the summaries of the traces that it may find. Stored ones mix the clocks of a span's halves, so
     /// they are made afresh if the range has halves, and durations decide the result.
-    fn summaries_around(&self, has_halves: bool) -> String {
+    pub(super) fn summaries_around(&self, has_halves: bool) -> String {
         let around = sql::near(self.from.saturating_sub(MARGIN_NANOS), self.until.saturating_add(MARGIN_NANOS));
         match has_halves && self.needs_durations() {
             true => sql::joined_summaries(&around),
@@ -183,16 +185,26 @@ impl Search {
     }
 
     /// How many traces there are up to the end of the page.
-    fn end(&self) -> usize {
+    pub(super) fn end(&self) -> usize {
         self.offset.saturating_add(self.limit).min(isize::MAX.unsigned_abs())
+    }
+
+    /// The aggregate over [`Search::whole_traces`] by which the first trace is the smallest.
+    pub(super) fn whole_rank(&self) -> &'static str {
+        if self.order.is_of_traces() { self.order.rank() } else { "min(by_time)" }
+    }
+
+    /// The requested page of some traces, each with its rank.
+    pub(super) fn page(&self, mut ranked: Vec<(i64, TraceId)>) -> Vec<TraceId> {
+        ranked.sort_unstable();
+        ranked.into_iter().skip(self.offset).take(self.limit).map(|(_, id)| id).collect()
     }
 
     /// The first traces of a pass, as `trace_id` and `rank`.
     fn sql(&self, summaries: &str, of_pass: &str) -> String {
-        let ranked = match (self.order.is_of_traces(), self.has_trace_duration()) {
-            (false, false) => format!("matched as trace_id, by_time as rank from ({})", self.matches(of_pass)),
-            (false, true) => format!("trace_id, min(by_time) as rank {}", self.whole_traces(summaries, of_pass)),
-            (true, _) => format!("trace_id, {} as rank {}", self.order.rank(), self.whole_traces(summaries, of_pass)),
+        let ranked = match self.order.is_of_traces() || self.has_trace_duration() {
+            true => format!("trace_id, {} as rank {}", self.whole_rank(), self.whole_traces(summaries, of_pass)),
+            false => format!("matched as trace_id, by_time as rank from ({})", self.matches(of_pass)),
         };
         format!("select {ranked} order by 2, 1 limit {}", self.end())
     }
@@ -277,9 +289,7 @@ impl Traces {
                 break;
             }
         }
-        let mut ranked: Vec<(i64, TraceId)> = ranks.into_iter().map(|(id, rank)| (rank, id)).collect();
-        ranked.sort_unstable();
-        Ok((ranked.into_iter().skip(search.offset).take(search.limit).map(|(_, id)| id).collect(), partial))
+        Ok((search.page(ranks.into_iter().map(|(id, rank)| (rank, id)).collect()), partial))
     }
 
     /// The newest spans that a search matches, if they settle which traces come first. Only the end of the time range

@@ -1,10 +1,14 @@
 //! Trace summaries, computed without loading whole traces.
 use super::load::IN_HALVES;
-use super::{Columns, Traces, sql, text};
-use crate::error::Error;
+use super::{Columns, SpanScan, Traces, sql, text};
+use crate::error::{Error, ErrorKind};
 use crate::trace::TraceId;
 use metlog_runtime::boxed;
 use std::collections::HashMap;
+
+/// Up to so many traces with so many spans in all are added up here, which saves planning a query.
+const FEW_TRACES_MAX: usize = 100;
+const FEW_SPANS_MAX: usize = 10_000;
 
 /// A service's span counts within a trace.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -47,6 +51,41 @@ impl Summary {
     }
 }
 
+/// Some of the spans that one service has in a trace.
+struct Share {
+    id: TraceId,
+    service: ServiceCount,
+    start: u64,
+    end: u64,
+    /// The start and the name of the earliest root among them.
+    root: Option<(i64, String)>,
+    has_halves: bool,
+}
+
+impl Share {
+    /// `root_start` is that of the summary's root.
+    fn add_to(self, summary: &mut Summary, root_start: &mut i64) {
+        summary.start = summary.start.min(self.start);
+        summary.end = summary.end.max(self.end);
+        summary.spans += self.service.spans;
+        summary.errors += self.service.errors;
+        if let Some((start, name)) = self.root
+            && start < *root_start
+        {
+            *root_start = start;
+            summary.root_name = name;
+            summary.root_service.clone_from(&self.service.name);
+        }
+        match summary.services.iter_mut().find(|known| known.name == self.service.name) {
+            Some(known) => {
+                known.spans += self.service.spans;
+                known.errors += self.service.errors;
+            }
+            None => summary.services.push(self.service),
+        }
+    }
+}
+
 impl Traces {
     /// Trace summaries in the given order, omitting traces that do not exist.
     ///
@@ -72,6 +111,66 @@ impl Traces {
     }
 
     async fn summarize(&self, ids: &[TraceId], to: &mut HashMap<TraceId, (Summary, i64)>) -> Result<(), Error> {
+        let shares = match self.shares_by_span(ids).await? {
+            Some(shares) => shares,
+            None => self.shares_by_service(ids).await?,
+        };
+        let mut with_halves = Vec::new();
+        for share in shares {
+            let Share { id, start, end, .. } = share;
+            with_halves.extend(share.has_halves.then_some(id));
+            let new = || (Summary { id, start, end, ..Summary::default() }, i64::MAX);
+            let (summary, root_start) = to.entry(id).or_insert_with(new);
+            share.add_to(summary, root_start);
+        }
+        with_halves.sort_unstable();
+        with_halves.dedup();
+        if with_halves.is_empty() { Ok(()) } else { self.join_times(&with_halves, to).await }
+    }
+
+    /// A share for each span; `None` if there are too many.
+    async fn shares_by_span(&self, ids: &[TraceId]) -> Result<Option<Vec<Share>>, Error> {
+        if ids.len() > FEW_TRACES_MAX {
+            return Ok(None);
+        }
+        let names =
+            ["trace_id", "parent_span_id", "service", "name", "status", "source", "start_unix_nanos", "duration_nanos"];
+        let columns = Some(names.map(str::to_owned).into());
+        let scan = SpanScan { columns, conditions: vec![sql::of_traces(ids)], limit: FEW_SPANS_MAX + 1 };
+        let found = match self.scan(scan).await {
+            Ok(found) if found.rows() <= FEW_SPANS_MAX => found,
+            Err(error) if error.kind != ErrorKind::Limit => return Err(error),
+            Ok(_) | Err(_) => return Ok(None),
+        };
+        let mut shares = Vec::new();
+        for batch in &found.batches {
+            let columns = Columns(batch);
+            let ids = columns.texts("trace_id")?;
+            let parents = columns.texts("parent_span_id")?;
+            let services = columns.texts("service")?;
+            let names = columns.texts("name")?;
+            let statuses = columns.texts("status")?;
+            let sources = columns.texts("source")?;
+            let durations = columns.numbers("duration_nanos")?;
+            for (row, start) in columns.numbers("start_unix_nanos")?.into_iter().enumerate() {
+                let Some(id) = TraceId::parse(text(&ids, row)) else { continue };
+                let errors = u64::from(text(&statuses, row) == "error");
+                let name = text(&names, row);
+                shares.push(Share {
+                    id,
+                    service: ServiceCount { name: text(&services, row).to_owned(), spans: 1, errors },
+                    start: start.cast_unsigned(),
+                    end: start.saturating_add(durations[row].max(0)).cast_unsigned(),
+                    root: (text(&parents, row).is_empty() && !name.is_empty()).then(|| (start, name.to_owned())),
+                    has_halves: text(&sources, row) == IN_HALVES,
+                });
+            }
+        }
+        Ok(Some(shares))
+    }
+
+    /// A share for each service of each trace.
+    async fn shares_by_service(&self, ids: &[TraceId]) -> Result<Vec<Share>, Error> {
         let query = format!(
             "select trace_id, service, count(*) as spans, sum(case when status = 'error' then 1 else 0 end) as errors, \
                min(start_unix_nanos) as first, max(start_unix_nanos + greatest(coalesce(duration_nanos, 0), 0)) as last, \
@@ -81,7 +180,7 @@ impl Traces {
              from spans where {} group by trace_id, service",
             sql::of_traces(ids)
         );
-        let mut with_halves = Vec::new();
+        let mut shares = Vec::new();
         for batch in &self.sql(query).await?.batches {
             let columns = Columns(batch);
             let ids = columns.texts("trace_id")?;
@@ -93,30 +192,22 @@ impl Traces {
             let halves = columns.numbers("halves")?;
             for row in 0..batch.num_rows() {
                 let Some(id) = TraceId::parse(text(&ids, row)) else { continue };
-                with_halves.extend((halves[row] > 0).then_some(id));
-                let start = first[row].cast_unsigned();
-                let end = last[row].cast_unsigned();
-                let spans = spans[row].unsigned_abs();
-                let errors = errors[row].unsigned_abs();
-                let new = || (Summary { id, start, end, ..Summary::default() }, i64::MAX);
-                let (summary, root_start) = to.entry(id).or_insert_with(new);
-                summary.start = summary.start.min(start);
-                summary.end = summary.end.max(end);
-                summary.spans += spans;
-                summary.errors += errors;
-                let service = text(&services, row).to_owned();
-                if !text(&names, row).is_empty() && root_starts[row] < *root_start {
-                    *root_start = root_starts[row];
-                    summary.root_name = text(&names, row).to_owned();
-                    summary.root_service.clone_from(&service);
-                }
-                summary.services.push(ServiceCount { name: service, spans, errors });
+                let name = text(&names, row);
+                shares.push(Share {
+                    id,
+                    service: ServiceCount {
+                        name: text(&services, row).to_owned(),
+                        spans: spans[row].unsigned_abs(),
+                        errors: errors[row].unsigned_abs(),
+                    },
+                    start: first[row].cast_unsigned(),
+                    end: last[row].cast_unsigned(),
+                    root: (!name.is_empty()).then(|| (root_starts[row], name.to_owned())),
+                    has_halves: halves[row] > 0,
+                });
             }
         }
-        // A trace has a row for each of its services.
-        with_halves.sort_unstable();
-        with_halves.dedup();
-        if with_halves.is_empty() { Ok(()) } else { self.join_times(&with_halves, to).await }
+        Ok(shares)
     }
 
     /// Gives these traces the times that they have once the halves of their spans are joined.

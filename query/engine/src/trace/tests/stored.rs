@@ -125,6 +125,53 @@ async fn searches_measure_a_call_by_its_clients_clock() {
     }
 }
 
+/// Sixty traces, one every ten seconds. The nth has a root that takes n ms, and two calls; every third has an error.
+fn sixty_traces() -> Vec<Span> {
+    let mut spans = Vec::new();
+    for n in 1..=60_u64 {
+        let start = (n - 1) * 10_000_000_000;
+        let trace_id = TraceId(n.into());
+        let status = if n % 3 == 0 { Status::Error } else { Status::default() };
+        spans.push(Span { trace_id, ..at(1, 0, start, start + n * 1_000_000) });
+        spans.push(Span { trace_id, ..at(2, 1, start + 1, start + 5) });
+        spans.push(Span { trace_id, status, service: "bank".into(), ..at(3, 2, start + 2, start + 4) });
+    }
+    spans
+}
+
+#[tokio::test]
+async fn few_traces_have_the_same_summaries_as_many() {
+    let traces = Traces::complete(engine(&sixty_traces()).await, Permissions::everything());
+    let ids = Vec::from_iter((1..=500).map(TraceId));
+    let few = traces.summaries(&ids[..60], false).await.unwrap();
+    assert_eq!(few, traces.summaries(&ids, false).await.unwrap());
+    let services = Vec::from_iter(few[2].services.iter().map(|it| (it.name.as_str(), it.spans, it.errors)));
+    assert_eq!(services, [("shop", 2, 0), ("bank", 1, 1)]);
+    assert_eq!((few[2].root_name.as_str(), few[2].duration()), ("work 1", 3_000_000));
+}
+
+#[tokio::test]
+async fn matches_are_counted_over_the_whole_range() {
+    let traces = Traces::complete(engine(&sixty_traces()).await, Permissions::everything());
+    let bucket = "time_bucket(interval '300 seconds', timestamp)";
+    let check = |found: &find::OverTime, expected: [(u64, u64, f64); 2]| {
+        let start = (T / 1_000).cast_signed();
+        assert_eq!(Vec::from_iter(found.buckets.keys().copied()), [start, start + 300_000_000]);
+        for (bucket, (count, errors, ms)) in found.buckets.values().zip(expected) {
+            assert_eq!((bucket.count, bucket.errors), (count, errors));
+            assert!((bucket.p95.unwrap() / 1e6 / ms - 1.0).abs() < 0.1, "{bucket:?}");
+        }
+    };
+    let all = Search { from: T, until: T + 600_000_000_000, limit: 7, offset: 3, ..Search::default() };
+    check(&traces.over_time(&all, bucket).await.unwrap(), [(90, 10, 26.0), (90, 10, 56.0)]);
+    for order in find::Order::ALL {
+        let long = Search { trace_min: Some(21_000_000), trace_max: Some(50_000_000), order, ..all.clone() };
+        let found = traces.over_time(&long, bucket).await.unwrap();
+        check(&found, [(10, 4, 30.0), (20, 6, 49.0)]);
+        assert_eq!((found.page.len(), found.page), (7, traces.search(&long).await.unwrap().0), "{order:?}");
+    }
+}
+
 #[tokio::test]
 async fn rates_are_scaled_by_the_sampling_probability() {
     let quarter = Span { trace_state: "ot=th:c".into(), status: Status::Error, ..at(1, 0, 0, 1) };

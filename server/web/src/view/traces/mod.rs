@@ -8,6 +8,7 @@ mod format;
 mod lines;
 mod live;
 mod map;
+mod matches;
 mod minimap;
 mod one;
 pub(super) mod peers;

@@ -1,10 +1,11 @@
 //! Search: a form with its state in the URL, a scatter plot of the matches, and results as traces or spans, sorted
 //! across all matches.
+use super::matches::Matches;
 use super::{colour, duration_terms, format, scatter, searched, tabs, traces, with};
 use crate::cell::time;
 use crate::part::bars::track;
 use crate::part::block;
-use crate::part::chart_kinds::{Look, controls, draw};
+use crate::part::chart_kinds::controls;
 use crate::part::save::described;
 use crate::part::search::empty::Searched;
 use crate::part::search::{bar, trace_limits, typed};
@@ -23,9 +24,6 @@ use metlog_reports::number::{counted, grouped};
 /// Results per page unless the URL overrides it, and the maximum.
 const LIMIT: usize = 50;
 const LIMIT_MAX: usize = 1_000;
-
-/// The chart reads every matching span, which a search for the newest need not. Longer ranges have the tab Chart.
-const CHARTED_RANGE_MAX: i64 = metlog_model::time::DAY;
 
 /// Maximum services named in a trace's row.
 const SERVICES_MAX: usize = 6;
@@ -104,22 +102,19 @@ pub(super) async fn show(request: RequestContext) -> Page {
     let asking = request.clone();
     page.later("Search", async move { form(&asking).await });
     let asking = request.clone();
-    let is_spans = request.get("results") == Some("spans");
+    let matches = wanted(&request).map(|search| Matches::new(&request, search));
+    let listed = matches.clone();
     // The results do not wait for the chart, which the style sheet puts above them.
     page.begin("found-traces");
-    page.later("Results", async move { if is_spans { of_spans(&asking).await } else { of_traces(&asking).await } });
+    page.later("Results", async move { results(&asking, listed?).await });
     // The durations of whole traces are no condition on spans, so spans could not be counted with them.
-    if let Some(search) = wanted(&request).ok().filter(|it| it.trace_min.or(it.trace_max).is_none()) {
+    if let Some(search) = wanted(&request).ok().filter(|search| !search.has_trace_duration()) {
         let others = Search { filter: None, from: 0, until: u64::MAX, ..search }.condition();
         page.if_empty(Searched::new(&request, Table::Spans, "filter").and(others).explain());
     }
-    if let Some(chart) = whole_range(&request) {
-        let asking = request.clone();
-        let title = "Matching spans";
-        page.card(title, block::extras(title), async move { draw(&asking, &chart, &Look::default()).await });
-    } else if let Some(chart) = count(&request) {
-        let link = html! { a href=(described::address(&request, &chart.keys)) { "Chart the whole time range" } };
-        page.now(html! { p.note #matching-spans { (link) ", which reads every matching span." } });
+    if let Ok(matches) = matches {
+        let title = matches.title();
+        page.card(&title, block::extras(&title), matches.chart());
     }
     page.end();
     page.now(html! {
@@ -183,32 +178,28 @@ async fn form(request: &RequestContext) -> Result<Markup, ViewError> {
     })
 }
 
-/// The chart of the number of matching spans. The duration of a whole trace is no condition on those.
-fn count(request: &RequestContext) -> Option<Description> {
-    let is_of_spans = wanted(request).is_ok_and(|it| it.trace_min.or(it.trace_max).is_none());
-    let keys = Keys::new([("of", "spans"), ("filter", &all_of(searched(request)))]);
-    Description::from_keys(&keys).ok().filter(|_| is_of_spans)
-}
-
+/// Links that save the number of matching spans. The duration of a whole trace is no condition on those.
 fn save_links(request: &RequestContext) -> Markup {
-    count(request).map(|chart| described::save_links(request, &chart, &chart.keys)).unwrap_or_default()
+    let is_of_spans = wanted(request).is_ok_and(|search| !search.has_trace_duration());
+    let keys = Keys::new([("of", "spans"), ("filter", &all_of(searched(request)))]);
+    let chart = Description::from_keys(&keys).ok().filter(|_| is_of_spans);
+    chart.map(|chart| described::save_links(request, &chart, &chart.keys)).unwrap_or_default()
 }
 
-/// The chart of the matches' number, errors and duration. A page of results may cover only seconds of the time range.
-fn whole_range(request: &RequestContext) -> Option<Description> {
-    let count = count(request).filter(|_| request.range.end - request.range.start <= CHARTED_RANGE_MAX)?;
-    let measures = [("measure2", "count"), ("only2", "status=error"), ("measure3", "p95"), ("field3", "duration")];
-    Description::from_keys(&Keys::new(count.keys.pairs().chain(measures))).ok()
+async fn results(request: &RequestContext, matches: Matches) -> Result<Markup, ViewError> {
+    match request.get("results") {
+        Some("spans") => of_spans(request, &matches.search).await,
+        _ => of_traces(request, &matches).await,
+    }
 }
 
-async fn of_traces(request: &RequestContext) -> Result<Markup, ViewError> {
-    let search = wanted(request)?;
-    let traces = traces(request)?;
-    let (ids, partial) = traces.search(&search).await?;
-    let found = traces.summaries(&ids, false).await?;
+async fn of_traces(request: &RequestContext, matches: &Matches) -> Result<Markup, ViewError> {
+    let search = &matches.search;
+    let ids = matches.page().await?;
+    let found = traces(request)?.summaries(&ids, false).await?;
     if found.is_empty() {
         let advice = "Choose a longer time range, or fewer conditions.";
-        return Ok(html! { (block::partial(partial.as_deref())) (block::empty("No traces found.", advice)) });
+        return Ok(block::empty("No traces found.", advice));
     }
     let longest = found.iter().map(Summary::duration).max().unwrap_or_default().max(1);
     let sorted = |order: Order, title: &str| {
@@ -219,7 +210,6 @@ async fn of_traces(request: &RequestContext) -> Result<Markup, ViewError> {
         }
     };
     Ok(html! {
-        (block::partial(partial.as_deref()))
         (scatter::show(request, found.iter().map(|trace| scatter::Dot {
             at: trace.start,
             nanos: trace.duration(),
@@ -240,7 +230,7 @@ async fn of_traces(request: &RequestContext) -> Result<Markup, ViewError> {
                 tbody { @for trace in &found { (row(request, trace, longest)) } }
             }
         }
-        (pages(request, &search, found.len()))
+        (pages(request, search, found.len()))
     })
 }
 
@@ -284,9 +274,8 @@ fn pages(request: &RequestContext, search: &Search, shown: usize) -> Markup {
     }
 }
 
-async fn of_spans(request: &RequestContext) -> Result<Markup, ViewError> {
-    let search = wanted(request)?;
-    let found = traces(request)?.found_spans(&search).await?;
+async fn of_spans(request: &RequestContext, search: &Search) -> Result<Markup, ViewError> {
+    let found = traces(request)?.found_spans(search).await?;
     let spans = found.plain();
     if spans.is_empty() {
         return Ok(block::empty("No spans found.", "Choose a longer time range, or fewer conditions."));
@@ -323,6 +312,6 @@ async fn of_spans(request: &RequestContext) -> Result<Markup, ViewError> {
                 } } }
             }
         }
-        (pages(request, &search, spans.len()))
+        (pages(request, search, spans.len()))
     })
 }

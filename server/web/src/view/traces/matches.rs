@@ -1,0 +1,128 @@
+//! The matches of a search: the traces of one page, and the chart of all. A page of results may cover only seconds of
+//! the time range.
+use super::traces;
+use crate::part::block;
+use crate::part::chart::{Chart, Links, Series};
+use crate::partial;
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use futures::future::{BoxFuture, FutureExt, Shared};
+use maud::{Markup, html};
+use metlog_engine::trace::TraceId;
+use metlog_engine::trace::find::{Bucket, Order, OverTime, Search};
+use metlog_model::time::SECOND;
+use metlog_reports::chart::all_of;
+use metlog_reports::number::length;
+use metlog_reports::parameter::bucket_seconds;
+use metlog_reports::range::Micros;
+use std::sync::Arc;
+
+/// The counts, and why they are partial.
+type Outcome = (Result<Arc<OverTime>, ViewError>, Option<String>);
+
+#[derive(Clone)]
+pub(super) struct Matches {
+    request: RequestContext,
+    pub(super) search: Search,
+    /// Read once, when a part first needs them.
+    counts: Shared<BoxFuture<'static, Outcome>>,
+}
+
+async fn count(request: RequestContext, search: Search) -> Result<Arc<OverTime>, ViewError> {
+    let bucket = request.calendar().bucket_sql(bucket_seconds(&request.range), "timestamp");
+    Ok(Arc::new(traces(&request)?.over_time(&search, &bucket).await?))
+}
+
+impl Matches {
+    pub(super) fn new(request: &RequestContext, search: Search) -> Matches {
+        let counts = partial::collect(count(request.clone(), search.clone())).boxed().shared();
+        Matches { request: request.clone(), search, counts }
+    }
+
+    async fn counts(&self) -> Result<Arc<OverTime>, ViewError> {
+        let (counts, reason) = self.counts.clone().await;
+        partial::note(reason.as_deref());
+        counts
+    }
+
+    /// The traces of the requested page. A search by their duration reads all that the chart does, so both share a query.
+    pub(super) async fn page(&self) -> Result<Vec<TraceId>, ViewError> {
+        if self.search.has_trace_duration() {
+            return Ok(self.counts().await?.page.clone());
+        }
+        let (ids, _) = traces(&self.request)?.search(&self.search).await?;
+        Ok(ids)
+    }
+
+    /// What the chart counts.
+    fn noun(&self) -> &'static str {
+        if self.search.has_trace_duration() { "traces" } else { "spans" }
+    }
+
+    pub(super) fn title(&self) -> String {
+        format!("Matching {}", self.noun())
+    }
+
+    /// The URL of the first page of what the chart counts.
+    fn link(&self, changes: &[(&str, &str)]) -> String {
+        let results = if self.search.has_trace_duration() { "" } else { "spans" };
+        self.request.here_with(&[&[("results", results), ("offset", "")], changes].concat())
+    }
+
+    fn link_to_errors(&self) -> String {
+        // A trace's error need not be in the span that matches.
+        if self.search.has_trace_duration() {
+            return self.link(&[("sort", Order::MostErrors.name())]);
+        }
+        let filters = self.request.get("filter").into_iter().chain(["status=error"]);
+        self.link(&[("filter", &all_of(filters.map(str::to_owned)))])
+    }
+
+    /// A plot of their number and errors, and one of their duration.
+    pub(super) async fn chart(self) -> Result<Markup, ViewError> {
+        let counts = self.counts().await?;
+        let request = &self.request;
+        let seconds = bucket_seconds(&request.range);
+        let times = request.bucket_starts(seconds);
+        let series = |name: &str, value: fn(&Bucket) -> Option<f64>, if_empty: Option<f64>| {
+            let value_at = |start: &Micros| counts.buckets.get(start).map_or(if_empty, value);
+            Series { name: name.to_owned(), values: times.iter().map(value_at).collect() }
+        };
+        let numbers = Chart {
+            caption: self.title(),
+            times: times.clone(),
+            series: vec![
+                series(self.noun(), |bucket| Some(bucket.count as f64), Some(0.0)),
+                series("errors", |bucket| Some(bucket.errors as f64), Some(0.0)),
+            ],
+            range: Some((request.range.start, request.range.end)),
+            ..Chart::default()
+        };
+        let durations = Chart {
+            caption: "p95 of duration".to_owned(),
+            unit: "ms".to_owned(),
+            series: vec![series("p95 of duration", |bucket| Some(bucket.p95? / 1e6), None)],
+            ..numbers.clone()
+        };
+        let bucket = seconds * SECOND;
+        let to_rows = Links { bucket, all: self.link(&[]), series: vec![self.link(&[]), self.link_to_errors()] };
+        let to_longest = Links { bucket, all: self.link(&[("sort", Order::Longest.name())]), series: Vec::new() };
+        let cut = block::cut_ends(request, request.range.start, &times, seconds);
+        Ok(html! { div.grouped {
+            (numbers.show_buckets(numbers.series.len(), &to_rows, &[], cut))
+            @if !counts.buckets.is_empty() { (durations.show_buckets(durations.series.len(), &to_longest, &[], cut)) }
+            (block::footnotes(html! {
+                p.note {
+                    "In buckets of " (length(seconds)) ". "
+                    @if self.search.has_trace_duration() { "A trace counts at its first matching span." }
+                    @else { "The p95 is weighted by sampling probability." }
+                }
+                (block::incomplete(request, request.range.start, &times, seconds))
+            }))
+            p.note {
+                "Only stored " (self.noun()) " count, not those that sampling dropped. "
+                "The p95 is an estimate, within 10 %."
+            }
+        } })
+    }
+}
