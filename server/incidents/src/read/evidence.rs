@@ -1,8 +1,10 @@
 //! What an incident's sentence says beyond its figures: the error of failing calls, a host or a tenant that stands out,
 //! a new exception. Each takes a query over the first minutes of the incident, so it does not change once those are
-//! over.
+//! over. The results are then [`Kept`], until late or erased rows change the service's counts.
+use super::kept::Kept;
 use super::traces;
 use super::warehouse::{Error, NewException, Warehouse, condition, select, some_traces, within};
+use crate::judge::figures::Micros;
 use crate::judge::findings::{Finding, Measure, NEARLY_ALL};
 use crate::judge::rules::Symptom;
 use crate::judge::system::{Peer, Source, System};
@@ -58,6 +60,11 @@ pub(crate) async fn read(warehouse: &dyn Warehouse, system: &System, finding: &F
     // Its first occurrences may be too few to begin the episode.
     let mut time = finding.first_minutes();
     time.start -= 2 * MINUTE;
+    let kept = count_rows(system, finding, time.end).map(|count| Kept::new(warehouse, count));
+    let warehouse: &dyn Warehouse = match &kept {
+        Some(kept) => kept,
+        None => warehouse,
+    };
     let exception = async {
         if has_errors && time.start > finding.read_from {
             warehouse.new_exception(finding.service.clone(), time, finding.read_from).await
@@ -67,6 +74,17 @@ pub(crate) async fn read(warehouse: &dyn Warehouse, system: &System, finding: &F
     };
     let (attributes, exception) = try_join!(attributes(warehouse, system, finding), exception)?;
     Ok(Evidence { error: None, attribute: outstanding(&attributes).cloned(), exception })
+}
+
+/// The messages and requests that a finding's service sent before `end`. `None` if that time is still to come, or if
+/// the service's spans were not counted, since a metric counts its requests.
+fn count_rows(system: &System, finding: &Finding, end: Micros) -> Option<u64> {
+    let sent = system.services.get(&finding.service)?;
+    if end >= system.observed.end || (sent.is_traced && sent.source != Source::Spans) {
+        return None;
+    }
+    let minutes = sent.requests.values().chain([&sent.messages]).flat_map(|minutes| minutes.range(..end));
+    Some(minutes.map(|(_, figures)| figures.stored as u64).sum())
 }
 
 async fn error(warehouse: &dyn Warehouse, peer: &Peer, finding: &Finding) -> Result<Option<String>, Error> {

@@ -1,18 +1,19 @@
 //! Keeps the results of queries about the past, hour by hour, so that a later judgement reads only the hours it lacks.
 use super::cache::{Cache, copy, times_in};
-use super::warehouse::{Error, NewException, SqlForTime, Warehouse, normalised, union};
+use super::warehouse::{Error, NewException, SqlForTime, Warehouse, normalised, rows, union};
 use crate::judge::figures::Micros;
-use arrow::array::RecordBatch;
+use arrow::array::{ArrayRef, RecordBatch, StringArray};
 use futures::future::BoxFuture;
 use metlog_model::time::{HOUR, MINUTE};
 use std::ops::Range;
+use std::sync::Arc;
 
 type Rows<'r> = BoxFuture<'r, Result<Vec<RecordBatch>, Error>>;
 
 /// A warehouse that keeps its results.
 pub(super) struct Kept<'w> {
     warehouse: &'w dyn Warehouse,
-    /// Changes each hour, and when old rows arrive, as when a history is imported.
+    /// Changes when the results may have changed.
     digest: u64,
 }
 
@@ -25,9 +26,25 @@ struct TimeColumn {
 }
 
 impl<'w> Kept<'w> {
-    /// `first` is the time of the first recent row.
-    pub(super) fn new(warehouse: &'w dyn Warehouse, first: Micros) -> Kept<'w> {
-        Kept { warehouse, digest: first.cast_unsigned() }
+    pub(super) fn new(warehouse: &'w dyn Warehouse, digest: u64) -> Kept<'w> {
+        Kept { warehouse, digest }
+    }
+
+    /// Keeps a result as a whole, while the digest stays the same. `query` identifies it, and `run` reads it.
+    async fn whole(&self, query: &str, run: Rows<'_>) -> Result<Vec<RecordBatch>, Error> {
+        let Some((cache, reader)) = self.warehouse.cache_of_past() else { return run.await };
+        let key = format!("{reader}\n{query}");
+        if let Some(batches) = cache.get(&key, self.digest) {
+            return Ok(batches);
+        }
+        let mut batches = Vec::new();
+        for batch in run.await? {
+            batches.push(copy(&normalised(&batch)?, |_| true).map_err(Error::new)?);
+        }
+        if !self.warehouse.is_partial() {
+            cache.put_past(key, Some(self.digest), batches.clone());
+        }
+        Ok(batches)
     }
 
     /// The rows of some times. `query` identifies the query apart from its time, and `run` reads the missing times.
@@ -92,24 +109,16 @@ fn split(batches: &[RecordBatch], column: TimeColumn, hours: &[Range<Micros>]) -
     Ok(parts)
 }
 
+/// An exception in the form that the cache takes.
+fn as_rows(exception: Option<NewException>) -> Result<Vec<RecordBatch>, Error> {
+    let Some(NewException { id, name }) = exception else { return Ok(Vec::new()) };
+    let column = |text: String| Arc::new(StringArray::from(vec![text])) as ArrayRef;
+    Ok(vec![RecordBatch::try_from_iter([("id", column(id)), ("name", column(name))]).map_err(Error::new)?])
+}
+
 impl Warehouse for Kept<'_> {
-    /// Keeps the result as a whole, while the digest stays the same.
     fn query(&self, sql: String) -> Rows<'_> {
-        Box::pin(async move {
-            let Some((cache, reader)) = self.warehouse.cache_of_past() else { return self.warehouse.query(sql).await };
-            let key = format!("{reader}\n{sql}");
-            if let Some(batches) = cache.get(&key, self.digest) {
-                return Ok(batches);
-            }
-            let mut batches = Vec::new();
-            for batch in self.warehouse.query(sql).await? {
-                batches.push(copy(&normalised(&batch)?, |_| true).map_err(Error::new)?);
-            }
-            if !self.warehouse.is_partial() {
-                cache.put_past(key, Some(self.digest), batches.clone());
-            }
-            Ok(batches)
-        })
+        Box::pin(async move { self.whole(&sql, Box::pin(async { self.warehouse.query(sql.clone()).await })).await })
     }
 
     fn query_buckets<'q>(&'q self, times: &'q [Range<Micros>], sql: SqlForTime<'q>) -> Rows<'q> {
@@ -151,18 +160,22 @@ impl Warehouse for Kept<'_> {
         time: Range<Micros>,
         start: Micros,
     ) -> BoxFuture<'_, Result<Option<NewException>, Error>> {
-        self.warehouse.new_exception(service, time, start)
+        Box::pin(async move {
+            let query = format!("the new exception of {service:?} in {time:?} since {start}");
+            let run = async { as_rows(self.warehouse.new_exception(service, time, start).await?) };
+            let batches = self.whole(&query, Box::pin(run)).await?;
+            Ok(rows(&batches, |row| Ok(NewException { id: row.text("id")?, name: row.text("name")? }))?.pop())
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use arrow::array::{ArrayRef, TimestampMicrosecondArray};
+    use arrow::array::TimestampMicrosecondArray;
     use futures::FutureExt;
     use metlog_model::time::DAY;
     use parking_lot::Mutex;
-    use std::sync::Arc;
 
     const BUCKET: Micros = 10 * MINUTE;
 
@@ -233,7 +246,8 @@ mod tests {
             _: Range<Micros>,
             _: Micros,
         ) -> BoxFuture<'_, Result<Option<NewException>, Error>> {
-            Box::pin(async { Ok(None) })
+            let first = *self.first.lock();
+            Box::pin(async move { Ok((first > 0).then(|| NewException { id: first.to_string(), name: "E".to_owned() })) })
         }
     }
 
@@ -241,7 +255,7 @@ mod tests {
     fn each_hour_is_read_once_and_no_row_is_lost() {
         let windows = Windows::default();
         for (hour, hours_read) in [(0, 5), (0, 0), (1, 1), (3, 2), (3, 0)] {
-            let kept = Kept::new(&windows, hour);
+            let kept = Kept::new(&windows, hour.cast_unsigned());
             let days = [3 * DAY, DAY].map(|day| day + hour * HOUR..day + (hour + 5) * HOUR);
             let (mut expected, _) = windows.buckets(&windows, &days);
             let (mut found, read) = windows.buckets(&kept, &days);
@@ -255,6 +269,21 @@ mod tests {
             };
             assert_eq!(minutes(&kept), (minutes(&windows).0, hours_read));
         }
+    }
+
+    #[test]
+    fn a_new_exception_is_looked_for_again_once_the_digest_changes() {
+        let windows = Windows::default();
+        let id = |digest| {
+            let kept = Kept::new(&windows, digest);
+            let found = kept.new_exception("shop".to_owned(), 5..9, 0).now_or_never().unwrap().unwrap();
+            found.map(|exception| exception.id)
+        };
+        assert_eq!(id(1), None);
+        *windows.first.lock() = 7;
+        assert_eq!([id(1), id(2)], [None, Some("7".to_owned())]);
+        *windows.first.lock() = 8;
+        assert_eq!(id(2), Some("7".to_owned()));
     }
 
     #[test]

@@ -112,7 +112,8 @@ pub(crate) async fn read<'w>(
     for (service, timed) in timers::requests(warehouse, &system.services, &timers, end) {
         system.services.entry(service).or_default().offer(timed);
     }
-    let kept = Kept::new(warehouse, first_row(&system, &spans));
+    // The time of the first row changes each hour, and when old rows arrive, as when a history is imported.
+    let kept = Kept::new(warehouse, first_row(&system, &spans).cast_unsigned());
     let mut histogram_error = histograms::add(warehouse, &kept, &mut system, &histograms, end, end == now).await.err();
     system.observed = first_row(&system, &spans).min(end)..end;
     let jobs = requests.jobs + calls.jobs;
