@@ -247,7 +247,9 @@ mod tests {
             _: Micros,
         ) -> BoxFuture<'_, Result<Option<NewException>, Error>> {
             let first = *self.first.lock();
-            Box::pin(async move { Ok((first > 0).then(|| NewException { id: first.to_string(), name: "E".to_owned() })) })
+            Box::pin(
+                async move { Ok((first > 0).then(|| NewException { id: first.to_string(), name: "E".to_owned() })) },
+            )
         }
     }
 

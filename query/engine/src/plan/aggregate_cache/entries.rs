@@ -91,7 +91,10 @@ impl Session {
     pub(super) fn get(&self, key: &Key) -> Option<RecordBatch> {
         let mut entries = self.cache.entries.lock();
         let is_same = |Entry { key: other, .. }: &&mut Entry| {
-            Arc::ptr_eq(&other.recipe, &key.recipe) && other.objects == key.objects && other.window == key.window && other.comparisons == key.comparisons
+            Arc::ptr_eq(&other.recipe, &key.recipe)
+                && other.objects == key.objects
+                && other.window == key.window
+                && other.comparisons == key.comparisons
         };
         let entry = entries.list.iter_mut().find(is_same)?;
         entry.used_by = self.query;
@@ -146,7 +149,8 @@ mod tests {
         let states =
             |bytes| RecordBatch::try_from_iter([("n", Arc::new(Int8Array::from(vec![0; bytes])) as ArrayRef)]).unwrap();
         let recipe = Arc::new(Recipe::default());
-        let key = |n| Key { recipe: Arc::clone(&recipe), window: Window::ALWAYS, comparisons: Vec::new(), objects: [n; 32] };
+        let key =
+            |n| Key { recipe: Arc::clone(&recipe), window: Window::ALWAYS, comparisons: Vec::new(), objects: [n; 32] };
         let kept = || cache.entries.lock().list.iter().map(|entry| entry.key.objects[0]).collect::<Vec<_>>();
         let first = cache.session();
         (0..6).for_each(|n| first.put(key(n), states(10_000)));

@@ -19,8 +19,7 @@ use std::sync::Arc;
 
 const HOUR: Hour = Hour(492_389);
 const BY_LOGGER: &str = "select logger, count(*) as n from messages where RANGE group by 1 order by 1";
-const FLAGGED: &str =
-    "select is_in, count(*) as n from (select RANGE as is_in from messages) group by 1 order by 1";
+const FLAGGED: &str = "select is_in, count(*) as n from (select RANGE as is_in from messages) group by 1 order by 1";
 
 struct Fixture {
     store: Arc<InMemory>,
