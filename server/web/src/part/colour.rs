@@ -19,8 +19,9 @@ const REDS: [&str; 2] = ["v3", "v2"];
 /// Words and search terms for failures, and those that turn them into their opposite.
 static FAILURES: LazyLock<[Regex; 2]> = LazyLock::new(|| {
     let words = "err|errors?|fail|failed|failures?|exceptions?|fatal|panics?|5xx";
-    let named =
-        format!("(^|[^a-z])({words})([^a-z]|$)|severity ?(<=?|=|:)? ?([0-3]|crit|alert|emerg)|(status|code) ?(>=|=|:) ?5[0-9][0-9]");
+    let named = format!(
+        "(^|[^a-z])({words})([^a-z]|$)|severity ?(<=?|=|:)? ?([0-3]|crit|alert|emerg)|(status|code) ?(>=|=|:) ?5[0-9][0-9]"
+    );
     let denied =
         format!(r#"(^| )(not?|without) |(!=|!~|non-|severity>=?)"?({words})|({words})(="?false|-free)|(^| )-[a-z]"#);
     [named, denied].map(|pattern| Regex::new(&pattern).expect("a constant pattern is valid"))
@@ -183,7 +184,9 @@ mod tests {
     #[test]
     fn failures_are_red() {
         assert_eq!(of_series(&["paid", "shop.payments_failed", "terror"], true), ["s0", "v3", "s2"]);
-        for caption in ["Error rate", "Messages: severity<=3", "severity critical or worse", "status>=500", "http_errors_total"] {
+        for caption in
+            ["Error rate", "Messages: severity<=3", "severity critical or worse", "status>=500", "http_errors_total"]
+        {
             assert_eq!(of_chart(caption, &["count"], true), ["v3"], "{caption}");
         }
         for caption in ["Traffic", "status!=error", "not failed", "severity<=6"] {
