@@ -123,7 +123,7 @@ impl Trace {
     pub fn after(self, first: Opening<'_>, next: Opening<'_>, guess: Guess) -> Option<Trace> {
         let line = next.line.trim_ascii_end();
         let join_in = |state| Some(Trace { state, follows_blank: false, is_continued: true, ..self });
-        // Some lines are joined, or not, whatever their text is.
+        // First, the lines that are decided by where they stand or by how they are indented.
         match self.state {
             State::RustPanic => return join_in(State::Frames),
             State::NodeSource => return join_in(State::Thrown),
