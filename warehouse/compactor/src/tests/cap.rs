@@ -187,6 +187,20 @@ async fn objects_without_an_hour_are_measured_as_the_one_piece_that_their_rows_b
 }
 
 #[tokio::test]
+async fn dry_run_foresees_future_rows_beside_spans_and_objects_without_an_hour() {
+    let segments = vec![
+        (Segment::Unpartitioned(vec![1, 30, 36, 46]), 10),
+        (Segment::Unpartitioned(vec![4, 21, 40, 38]), 3_000),
+        (Segment::Hour(Table::Spans, 3), 30_000),
+        (Segment::Hour(Table::Messages, AHEAD), 3_000),
+        (Segment::Hour(Table::Messages, 21), 30_000),
+        (Segment::Hour(Table::Messages, 1), 3_000),
+        (Segment::Hour(Table::Spans, 29), 10),
+    ];
+    check_cap(segments, 97).await;
+}
+
+#[tokio::test]
 async fn old_import_loses_its_oldest_rows_and_their_index_entries() {
     for (warehouse, table) in Warehouse::both().into_iter().zip([Table::Messages, Table::Spans]) {
         warehouse.store_aged(table, 1..=3, 200).await;
