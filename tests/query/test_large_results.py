@@ -63,10 +63,13 @@ def test_a_result_that_is_cut_short_says_why(start_metlog):
 def test_workers_spill_and_pages_show_long_lines(start_metlog, tmp_path):
     port = free_port()
     limits = f'{PATIENT}memory = "32MiB"\nspill_directory = "{tmp_path}"\n[journal]\nbudget = "512MiB"\n'
-    metlog = start_metlog(extra=limits, listener=f'http = "127.0.0.1:{port}"\n')
+    metlog = start_metlog(extra=limits, listener=f'http = "127.0.0.1:{port}"\n', roll="1h")
     for number in range(70):
         message = {"type": "dump", "payload": f"{number:02} " + "x" * 1_000_000}
         assert request(port, "/api/messages", message)[0] == 200
+    # Segments are sealed by size and by the stop, so one row group has most rows. Decoding it whole kills a worker.
+    metlog.stop()
+    metlog.start()
     all_stored(metlog)
     status, body, _ = request(
         metlog.http, "/api/sql", {"query": "select payload from messages order by timestamp desc"}
