@@ -42,7 +42,7 @@ pub fn run_worker_with(
 ) -> io::Result<()> {
     let mut evaluators: Vec<(&str, Evaluator)> = vec![(graphite::EVALUATOR, graphite::evaluate)];
     evaluators.extend(evaluator.map(|evaluator| (metlog_engine::DEFAULT_EVALUATOR, evaluator)));
-    metlog_engine::run_worker_with(open, decoder, &evaluators, || ())
+    metlog_engine::run_worker_with(open, decoder, &evaluators, None, || ())
 }
 
 /// The protocols served over the engine.

@@ -4,6 +4,7 @@ use crate::config::Config;
 use crate::failure::Failure;
 use crate::startup::server::{engine_config, pool_config, spill};
 use crate::startup::sinks::open_url;
+use metlog_cluster::Relay;
 use metlog_daemon::startup::heaps;
 use metlog_daemon::startup::reload::Reloader;
 use metlog_engine::{
@@ -45,9 +46,11 @@ pub fn pool(
     directory: Option<PathBuf>,
     hot: Option<Arc<dyn Hot>>,
     fleet: Option<Fleet>,
+    relay: Option<&Relay>,
 ) -> Result<Arc<Pool>, Failure> {
     let mut options = StoreOptions::default();
     options.spill = Some(spill(config));
+    options.cluster = relay.map(|relay| Arc::new(relay.clone()) as _);
     if let Some(fleet) = fleet {
         tokio::spawn(fleet.refresh());
         options.peers = Some(Arc::new(fleet));
@@ -56,7 +59,11 @@ pub fn pool(
         Some(directory) => options.directory = Some(directory),
         None => options.cache = object_cache(config)?.map(Arc::new),
     }
-    Ok(Pool::with_options(pool_config(config), launch(config)?, hot, options))
+    let pool = Pool::with_options(pool_config(config), launch(config)?, hot, options);
+    if let Some(relay) = relay {
+        relay.lend_from(&pool);
+    }
+    Ok(pool)
 }
 
 /// Makes the pool's workers take the store's new credentials at a reload.
@@ -116,7 +123,8 @@ fn launch(config: &Config) -> Result<Launch, Failure> {
 pub fn run() -> ExitCode {
     let evaluators: [(&str, Evaluator); 2] =
         [(DEFAULT_EVALUATOR, metlog_promql::evaluate), (metlog_graphite::EVALUATOR, metlog_graphite::evaluate)];
-    match run_worker_with(open, Arc::new(metlog_listener::decode_compact_segment), &evaluators, heaps::release) {
+    let decoder = Arc::new(metlog_listener::decode_compact_segment);
+    match run_worker_with(open, decoder, &evaluators, Some(metlog_cluster::join), heaps::release) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("query-worker: {error}");

@@ -4,7 +4,7 @@ use crate::arguments::ServeOptions;
 use crate::config::{self, ParquetConfig};
 use crate::failure::Failure;
 use crate::startup::signals::Signals;
-use crate::startup::{fleet, server};
+use crate::startup::{cluster, fleet, server};
 use metlog_daemon::startup::reload::{Reloader, store};
 use tokio::runtime::Runtime;
 
@@ -27,7 +27,9 @@ pub fn run(options: &ServeOptions) -> Result<(), Failure> {
     runtime.block_on(async {
         let fleet = fleet::open(&config, &warehouse, None)?;
         let server = server::bind(&config).await?.with_fleet(fleet.clone());
-        let pool = query_worker::pool(&config, warehouse.folder.clone(), None, fleet)?;
+        let cluster = cluster::join(&config, &warehouse, &reloader).await?;
+        let relay = cluster.as_ref().map(|cluster| &cluster.relay);
+        let pool = query_worker::pool(&config, warehouse.folder.clone(), None, fleet, relay)?;
         query_worker::follow_credentials(&pool, &config, &reloader)?;
         let addresses = server.addresses();
         let mut signals = Signals::new().map_err(Failure::failed)?;
@@ -41,6 +43,9 @@ pub fn run(options: &ServeOptions) -> Result<(), Failure> {
         });
         let _ = print(&format!("metlog is serving {url}\n{}", lines.collect::<String>()));
         signals.next().await;
+        if let Some(cluster) = cluster {
+            cluster.membership.leave().await;
+        }
         Ok(())
     })
 }

@@ -128,6 +128,39 @@ impl ListenerRow {
     }
 }
 
+/// What a server has done for distributed queries since it started.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ServerWork {
+    /// The attempts at its own queries that it has spread over several servers.
+    pub coordinated: u64,
+    /// The attempts at other servers' queries that it has lent a worker to.
+    pub assisted: u64,
+    /// The stored objects in its shares of those queries, including objects whose aggregates were cached.
+    pub objects: u64,
+    /// The bytes that it has read from those objects.
+    pub bytes: u64,
+}
+
+/// One server that takes part in distributed queries.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ServerRow {
+    /// The server's configured name, which need not be unique.
+    pub name: String,
+    /// The address at which other servers reach the server.
+    pub address: String,
+    /// The server's release.
+    pub version: String,
+    /// Why the server gets no work, if it gets none.
+    pub problem: Option<String>,
+    /// The server's latest known counts.
+    #[serde(flatten)]
+    pub work: ServerWork,
+}
+
 /// All listeners.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

@@ -79,6 +79,14 @@ impl Dialer {
         Ok(Dialer { tls: config.tls.as_ref().map(Tls::load).transpose()?, config })
     }
 
+    /// A channel for signed calls to an address that has been judged. It connects when it is first used.
+    pub(crate) fn channel(&self, address: SocketAddr) -> Channel {
+        let tls = self.tls.clone();
+        let limit = self.config.timeout;
+        let connector = tower::service_fn(move |_: Uri| connect_within(limit, address, tls.clone()));
+        endpoint().connect_with_connector_lazy(connector)
+    }
+
     /// A client that connects when it is first used; otherwise the reason why there is none.
     pub(crate) fn client(&self, announcement: &Announcement) -> Result<Client, Trust> {
         let token = match trust::judge(&self.config, announcement.address, announcement.host == *trust::HOST) {
@@ -188,17 +196,12 @@ impl Client {
                 if is_spent {
                     return Err(io::Error::other("the connection to it was interrupted"));
                 }
-                let connected = timeout(limit, connect(address, tls)).await.unwrap_or_else(|late| Err(late.into()));
+                let connected = connect_within(limit, address, tls).await;
                 is_in_doubt.fetch_or(connected.is_err(), Ordering::SeqCst);
                 connected
             }
         });
-        let channel = Endpoint::from_static("http://metlog")
-            .initial_stream_window_size(WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
-            .connect_with_connector_lazy(connector);
+        let channel = endpoint().connect_with_connector_lazy(connector);
         Connection { channel, attempts, takes_token: AtomicBool::new(false) }
     }
 }
@@ -232,6 +235,18 @@ impl Connection {
         let mut client = FlightServiceClient::new(self.channel.clone()).max_decoding_message_size(bytes_max);
         Ok(client.do_get(request).await?.into_inner())
     }
+}
+
+fn endpoint() -> Endpoint {
+    Endpoint::from_static("http://metlog")
+        .initial_stream_window_size(WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .http2_keep_alive_interval(KEEP_ALIVE)
+        .keep_alive_timeout(KEEP_ALIVE)
+}
+
+async fn connect_within(limit: Duration, address: SocketAddr, tls: Option<Tls>) -> io::Result<TokioIo<Box<dyn Io>>> {
+    timeout(limit, connect(address, tls)).await?
 }
 
 async fn connect(address: SocketAddr, tls: Option<Tls>) -> io::Result<TokioIo<Box<dyn Io>>> {

@@ -2,7 +2,8 @@
 //!
 //! A listener is a [`Member`]. Its [`Announcer`] keeps `listeners/<name>.json` up to date, and [`router`] serves its
 //! unstored rows over Arrow Flight. A server's [`Fleet`] reads the announcements, and contacts those listeners for
-//! queries, the live tail and the status. `docs/reference/fleet.md` is the manual.
+//! queries, the live tail and the status. `docs/reference/fleet.md` is the manual. The [`servers`] that share
+//! queries find and call each other in the same way.
 //!
 //! **Invariants.** An announcement is untrusted input: `trust` alone decides which addresses are contacted, and which get
 //! signed calls. The token itself goes only to a listener that cannot verify those: see `client`.
@@ -24,6 +25,7 @@ mod profile;
 mod progress;
 mod protocol;
 mod scan;
+pub mod servers;
 mod service;
 mod tail;
 #[cfg(test)]

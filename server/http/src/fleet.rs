@@ -75,6 +75,16 @@ impl PeerPort {
         self.tls.clone()
     }
 
+    /// The address to announce.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Serves routes that authenticate their callers themselves, for as long as the runtime lives.
+    pub fn serve(self, routes: Router, budget: Budget) {
+        tokio::spawn(metlog_listener::serve_grpc(self.socket, routes, KEY, Limits::default(), budget, self.tls));
+    }
+
     /// Serves a listener's unstored rows for as long as the runtime lives, and announces it under its name in the
     /// warehouse. `is_protected` is true if its readers must authenticate.
     pub async fn join(

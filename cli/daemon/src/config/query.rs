@@ -38,6 +38,10 @@ pub struct QueryConfig {
     pub object_cache_bytes: u64,
     /// Bytes from a remote store that are kept on disk.
     pub disk_cache_bytes: u64,
+    /// Whether `metlog serve` shares large queries with the other servers of the warehouse.
+    pub is_distributed: bool,
+    /// The size of the smallest scan that it shares, if that is configured.
+    pub distribute_from_bytes: Option<u64>,
     /// The label that tells the replicas of a Prometheus apart.
     pub replica_label: Option<String>,
 }
@@ -76,6 +80,8 @@ pub fn read(root: &mut Section<'_>, flags: &AddressOptions) -> QueryConfig {
         cache: section.read("cache", values::boolean).unwrap_or(true),
         object_cache_bytes: section.read("object_cache", values::size(0..=1024 * 1024 * MIB)).unwrap_or(64 * MIB),
         disk_cache_bytes: section.read("disk_cache", values::size(0..=1024 * 1024 * MIB)).unwrap_or(0),
+        is_distributed: section.read("distributed", values::boolean).unwrap_or(false),
+        distribute_from_bytes: section.read("distribute_from", values::size(0..=1 << 50)),
         replica_label: section.read("replica_label", replica_label),
     };
     section.finish();

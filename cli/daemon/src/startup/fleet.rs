@@ -20,6 +20,11 @@ pub async fn bind(config: &Config) -> Result<Option<PeerPort>, Failure> {
     PeerPort::bind(&fleet.peers, fleet.certificate.as_ref()).await.map(Some).map_err(super::ports::not_started)
 }
 
+/// Makes the port show a renewed certificate after a reload.
+pub fn follow_certificate(port: &PeerPort, reloader: &Reloader) {
+    reload::certificate(reloader, "fleet.tls", port.tls(), |config| config.fleet.as_ref()?.certificate.clone());
+}
+
 /// What the configuration's listener announces about its metrics.
 pub fn profile(config: &Config) -> Profile {
     let listener = &config.listener;
@@ -36,7 +41,7 @@ pub async fn join(
     reloader: &Reloader,
 ) -> Option<(Arc<Member>, Announcer)> {
     let port = port?.with_profile(profile(config));
-    reload::certificate(reloader, "fleet.tls", port.tls(), |config| config.fleet.as_ref()?.certificate.clone());
+    follow_certificate(&port, reloader);
     let (protection, is_protected) = watch::channel(config.requires_authentication());
     reloader.add(move |change| {
         let protection = protection.clone();

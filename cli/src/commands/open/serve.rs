@@ -93,7 +93,7 @@ struct Opened<'o> {
 impl Opened<'_> {
     async fn serve(&mut self, server: Server, recipe: &Recipe, scratch: &Scratch) -> Result<(), Failure> {
         let Session { config, listener, warehouse } = &self.session;
-        let pool = query_worker::pool(config, warehouse.folder.clone(), Some(self.rows.clone()), None)?;
+        let pool = query_worker::pool(config, warehouse.folder.clone(), Some(self.rows.clone()), None, None)?;
         let reloader = Reloader::new(config)?;
         let _servers = server::serve(server, config, Some(listener), Some(pool), warehouse.clone(), &reloader)?;
         // Small files are read in a moment, and then their link has the exact times.

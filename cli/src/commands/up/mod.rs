@@ -42,6 +42,9 @@ fn serve_until_stopped(
     if has_sql {
         config.sinks.parquet.require_url()?;
         server::require_memory_for_queries(&config)?;
+        if config.query.is_distributed {
+            tracing::warn!("query.distributed applies only to `metlog serve`, so this process runs its queries alone");
+        }
         // Beside the memory of queries, the saving is not worth more objects.
         config.intake.saves_memory = false;
     }
@@ -54,7 +57,7 @@ fn serve_until_stopped(
         let server = server.with_fleet(fleet.clone());
         let directory = warehouse.folder.clone();
         let hot = metlog_server::hot_rows(listener);
-        let pool = has_sql.then(|| query_worker::pool(config, directory, Some(hot), fleet)).transpose()?;
+        let pool = has_sql.then(|| query_worker::pool(config, directory, Some(hot), fleet, None)).transpose()?;
         if let Some(pool) = &pool {
             query_worker::follow_credentials(pool, config, reloader)?;
         }

@@ -1,6 +1,7 @@
 //! The engine: what is set up once (functions, limits, the footer cache), and how one query runs.
 pub(crate) mod as_of;
 pub(crate) mod condition;
+mod lent;
 pub(crate) mod result;
 mod run;
 mod series;
@@ -11,6 +12,7 @@ use crate::memory::spill::Spill;
 use crate::output::Batches;
 use crate::permissions::Permissions;
 use crate::plan::aggregate_cache::AggregateCache;
+use crate::plan::distribution::Cluster;
 use crate::plan::fields::PushDownFields;
 use crate::plan::idioms::lateral::UnnestPerRow;
 use crate::plan::idioms::replace::ReplacedColumns;
@@ -107,6 +109,7 @@ pub struct Engine {
     pub(crate) plans: Arc<PlanCache>,
     source: Option<Arc<dyn Source>>,
     peers: Option<Arc<dyn Peers>>,
+    cluster: Option<Arc<dyn Cluster>>,
     external: Option<Arc<External>>,
     spill: Option<Spill>,
     is_for_influxdb: bool,
@@ -155,6 +158,7 @@ impl Engine {
             plans,
             source,
             peers: None,
+            cluster: None,
             external: None,
             spill: None,
             is_for_influxdb: false,

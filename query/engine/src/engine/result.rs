@@ -3,7 +3,8 @@ use super::Config;
 use crate::error::{Error, ErrorKind, too_late};
 use crate::memory::pool::QueryMemory;
 use crate::output::{MaybePartial, batch_bytes};
-use crate::plan::statistics::export_work;
+use crate::plan::distribution::Coordinator;
+use crate::plan::statistics::{Scanned, scanned, spilled_by_export};
 use crate::scan::store::Gaps;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
@@ -22,15 +23,49 @@ const PROGRESS_BYTES: usize = 1 << 20;
 
 /// The plan that a query runs, which changes when it starts again.
 #[derive(Clone, Default)]
-pub(crate) struct CurrentPlan(Arc<Mutex<Option<Arc<dyn ExecutionPlan>>>>);
+pub(crate) struct CurrentPlan(Arc<Mutex<Current>>);
+
+#[derive(Clone, Default)]
+struct Current {
+    plan: Option<Arc<dyn ExecutionPlan>>,
+    /// Set in an attempt that may run on several servers.
+    coordinator: Option<Arc<dyn Coordinator>>,
+}
 
 impl CurrentPlan {
     pub(crate) fn get(&self) -> Option<Arc<dyn ExecutionPlan>> {
-        self.0.lock().clone()
+        self.0.lock().plan.clone()
     }
 
-    pub(super) fn set(&self, plan: Option<Arc<dyn ExecutionPlan>>) {
-        *self.0.lock() = plan;
+    pub(super) fn set(&self, plan: Arc<dyn ExecutionPlan>) {
+        self.0.lock().plan = Some(plan);
+    }
+
+    pub(super) fn coordinator(&self) -> Option<Arc<dyn Coordinator>> {
+        self.0.lock().coordinator.clone()
+    }
+
+    pub(super) fn set_coordinator(&self, coordinator: Arc<dyn Coordinator>) {
+        self.0.lock().coordinator = Some(coordinator);
+    }
+
+    /// Lets go of an attempt, and so of its memory and its borrowed workers.
+    pub(super) fn clear(&self) {
+        *self.0.lock() = Current::default();
+    }
+
+    /// What the attempt has read so far, on all servers.
+    pub(crate) fn scanned(&self) -> Scanned {
+        let mut sum = self.get().as_ref().map(scanned).unwrap_or_default();
+        if let Some(coordinator) = self.coordinator() {
+            sum += coordinator.scanned();
+        }
+        sum
+    }
+
+    /// The bytes that the attempt has read from objects and spilled; `None` if it does more than list rows.
+    fn export_work(&self) -> Option<u64> {
+        Some(spilled_by_export(&self.get()?)? as u64 + self.scanned().bytes)
     }
 }
 
@@ -58,7 +93,7 @@ struct Export {
     bytes: usize,
     /// When its reader got the last batch.
     returned_at: Instant,
-    /// Its [`export_work`] when its time last ran out.
+    /// Its [`CurrentPlan::export_work`] when its time last ran out.
     work: u64,
 }
 
@@ -152,7 +187,7 @@ impl ResultRows {
 
     /// True for an export that has read or spilled enough since this was last called.
     fn has_worked(&mut self) -> bool {
-        let work = self.plan.get().as_ref().and_then(export_work);
+        let work = self.plan.export_work();
         let Some((export, work)) = self.export.as_mut().zip(work) else { return false };
         // A query that starts again counts from zero.
         work.abs_diff(std::mem::replace(&mut export.work, work)) >= PROGRESS_BYTES as u64

@@ -4,6 +4,7 @@
 //! - DataFusion has failed to optimise it. The second plan is [more cautious](workarounds::after_failed_planning).
 //! - Its rows are too long for the [size of its batches](BatchSize).
 //! - It has run out of memory. The second plan is slower, but [can spill](spilling).
+//! - It has failed on [another server](distribution). The second attempt does without that server, or without any.
 //! - A join without an equality cannot hold the side that seemed smaller.
 use super::result::{Bounds, CurrentPlan, ResultRows};
 use super::{Engine, RESTARTS_MAX, Statement};
@@ -14,6 +15,7 @@ use crate::memory::pool::QueryMemory;
 use crate::memory::spill::SpillSpace;
 use crate::output::batch_bytes;
 use crate::permissions::Permissions;
+use crate::plan::distribution::{self, Attempt, Distribution, RemoteFailure, Terms};
 use crate::plan::failed_cast::RowSearch;
 use crate::plan::workarounds::physical::joins::HeldSides;
 use crate::plan::{aggregate_cache, buckets, explain, guards, iox, steps, workarounds};
@@ -21,7 +23,7 @@ use crate::plan::{newest_first, orderings, rollups, single_stage, spilling, wind
 use crate::scan::objects::estimate::HasJoin;
 use crate::scan::snapshot::{Snapshot, Sources};
 use crate::scan::spans;
-use crate::scan::store::Gaps;
+use crate::scan::store::{Gaps, QueryStore};
 use arrow::array::RecordBatch;
 use datafusion::error::DataFusionError;
 use datafusion::execution::disk_manager::DiskManagerBuilder;
@@ -44,6 +46,9 @@ const LAST_BATCH_ROWS: usize = 16;
 /// How often, and how many times, an attempt checks whether the tasks of the one before have released their memory.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(2);
 const RELEASE_CHECKS_MAX: usize = 1_000;
+
+/// After this many attempts have each lost a server, a query runs only where it arrived.
+const LOST_SERVERS_MAX: usize = 2;
 
 /// See [`held_back`].
 const HELD_BYTES: usize = 1 << 20;
@@ -68,6 +73,8 @@ pub(super) struct Run {
     has_returned_rows: bool,
     /// How often it may still start again for the store's sake.
     restarts: usize,
+    /// How many more servers it may lose. At 0, it is no longer distributed.
+    servers_to_lose: usize,
 }
 
 /// A query, and its remaining rows.
@@ -105,7 +112,16 @@ impl Run {
             held_sides: None,
             has_returned_rows: false,
             restarts: RESTARTS_MAX,
+            servers_to_lose: LOST_SERVERS_MAX,
         }
+    }
+
+    /// Prepares to run parts of a plan that another server has made for batches of this many rows.
+    pub(super) fn into_lent_attempt(mut self, batch_rows: usize) -> Result<Attempt, Error> {
+        self.batch = self.batch.with_rows(batch_rows.min(self.batch.rows));
+        let mut state = SessionState::clone(&self.engine.state);
+        self.set_batch_size(&mut state);
+        self.attempt(&state, self.store())
     }
 
     /// Makes the first plan.
@@ -122,24 +138,69 @@ impl Run {
     }
 
     async fn start(&self) -> Result<SendableRecordBatchStream, Error> {
-        let Run { engine, statement, permissions, gaps, .. } = self;
+        let Run { engine, statement, permissions, .. } = self;
         let mut is_cautious = false;
         loop {
-            let store = engine.store.for_query(engine.config.store_wait, engine.config.memory_bytes, gaps.clone());
-            let sources =
-                Sources::new(store, engine.source.clone(), engine.peers.clone(), permissions, engine.view_number);
-            let (state, logical) = match statement {
+            let store = self.store();
+            let sources = Sources::new(Arc::clone(&store), engine.source.clone(), engine.peers.clone(), permissions, engine.view_number);
+            let (mut state, logical) = match statement {
                 Statement::Sql(sql) => self.plan_text(sql, &sources).await?,
                 Statement::Spans(scan) => {
                     let plan = spans::plan(scan, &engine.state, &sources).await?;
                     return self.execute(plan, self.context(&engine.state)?);
                 }
             };
+            self.allow_distribution(&mut state, store)?;
             match self.start_plan(logical, state, &sources, is_cautious).await {
                 Err(Error { kind: ErrorKind::Sql | ErrorKind::Internal, .. }) if !is_cautious => is_cautious = true,
                 started => return started,
             }
         }
+    }
+
+    /// The view of the store for one attempt.
+    fn store(&self) -> Arc<QueryStore> {
+        let Engine { store, config, .. } = &self.engine;
+        store.for_query(config.store_wait, config.memory_bytes, self.gaps.clone())
+    }
+
+    fn set_batch_size(&self, state: &mut SessionState) {
+        let config = state.config().clone().with_batch_size(self.batch.rows);
+        *state.config_mut() = config.with_extension(Arc::clone(&self.batch));
+    }
+
+    fn uses_buckets(&self) -> bool {
+        // Buckets hold states beside a table, which a query that has already run out of memory has no room for.
+        self.can_spill && !self.prefers_spilling
+    }
+
+    /// Gives an attempt's session a coordinator. A restricted reader's barrier exists only in this process.
+    fn allow_distribution(&self, state: &mut SessionState, store: Arc<QueryStore>) -> Result<(), Error> {
+        if let Some(cluster) = &self.engine.cluster
+            && self.servers_to_lose > 0
+            && !self.permissions.is_restricted()
+        {
+            let coordinator = cluster.coordinate(self.attempt(state, store)?);
+            state.config_mut().set_extension(Arc::new(Distribution(Arc::downgrade(&coordinator))));
+            self.plan.set_coordinator(coordinator);
+        }
+        Ok(())
+    }
+
+    fn attempt(&self, state: &SessionState, store: Arc<QueryStore>) -> Result<Attempt, Error> {
+        let sql = match &self.statement {
+            Statement::Sql(sql) => sql.clone(),
+            Statement::Spans(_) => String::new(),
+        };
+        let is_strict = self.gaps.is_strict();
+        Ok(Attempt {
+            terms: Terms { sql, is_strict, batch_rows: self.batch.rows, prefers_spilling: self.prefers_spilling },
+            context: self.context(state)?,
+            state: Arc::clone(&self.engine.state),
+            store,
+            aggregates: Arc::clone(&self.engine.aggregates),
+            uses_buckets: self.uses_buckets(),
+        })
     }
 
     /// The session of one attempt, and the plan as it was written.
@@ -149,8 +210,7 @@ impl Run {
             true => self.spilling_state(),
             false => SessionState::clone(&engine.state),
         };
-        let config = state.config().clone().with_batch_size(self.batch.rows);
-        *state.config_mut() = config.with_extension(Arc::clone(&self.batch));
+        self.set_batch_size(&mut state);
         if let Some(external) = &engine.external {
             state.config_mut().set_extension(Arc::clone(external));
         }
@@ -244,10 +304,34 @@ impl Run {
         let plan = workarounds::physical::joins::without_second_execution(plan)?;
         let plan = workarounds::physical::null_ranges::apply(plan)?;
         let plan = single_stage::large_aggregates(window_memory::count_windows(plan)?)?;
+        let plan = self.place(plan, &optimized, state).await?;
         let plan = aggregate_cache::apply(plan, &engine.aggregates, gaps, state.config().target_partitions())?;
-        // Buckets hold states beside a table, which a query that has already run out of memory has no room for.
-        let plan = if self.can_spill && !self.prefers_spilling { buckets::apply(plan)? } else { plan };
+        let plan = if self.uses_buckets() { buckets::apply(plan)? } else { plan };
         Ok(window_batches::apply(plan)?)
+    }
+
+    /// Spreads a plan over the servers, or has EXPLAIN say where its query would run.
+    async fn place(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        logical: &LogicalPlan,
+        state: &SessionState,
+    ) -> Result<Arc<dyn ExecutionPlan>, DataFusionError> {
+        match (logical, self.plan.coordinator()) {
+            (LogicalPlan::Explain(explain), Some(coordinator)) => {
+                // EXPLAIN shows a query's failure to be planned as one of its rows.
+                let Ok(query) = state.query_planner().create_physical_plan(&explain.plan, state).await else {
+                    return Ok(plan);
+                };
+                distribution::with_placement(plan, coordinator.explain(query).await?)
+            }
+            (LogicalPlan::Explain(_), None) if self.engine.cluster.is_some() => {
+                distribution::with_placement(plan, "on this server: the reader is restricted to some loggers".into())
+            }
+            // The counts of EXPLAIN ANALYZE come from the operators of this process.
+            (LogicalPlan::Analyze(_), _) => Ok(plan),
+            _ => distribution::spread(plan, state).await,
+        }
     }
 
     fn spilling_state(&self) -> SessionState {
@@ -264,7 +348,7 @@ impl Run {
         plan: Arc<dyn ExecutionPlan>,
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream, Error> {
-        self.plan.set(Some(Arc::clone(&plan)));
+        self.plan.set(Arc::clone(&plan));
         Ok(execute_stream(plan, context)?)
     }
 
@@ -312,6 +396,12 @@ impl Run {
 
     /// Prepares another attempt, or returns the error for the user.
     fn recover(&mut self, error: DataFusionError) -> Result<(), DataFusionError> {
+        if let Some(failure) = self.plan.coordinator().and_then(|coordinator| coordinator.failure())
+            && !self.has_returned_rows
+        {
+            self.servers_to_lose = if failure == RemoteFailure::Server { self.servers_to_lose - 1 } else { 0 };
+            return Ok(());
+        }
         let is_exhausted = matches!(root_of(&error), DataFusionError::ResourcesExhausted(_));
         let obstacle = self.space.as_ref().and_then(SpillSpace::obstacle);
         if let Some(obstacle) = obstacle.filter(|_| is_exhausted || self.can_spill) {
@@ -348,7 +438,7 @@ impl Run {
     /// Waits until the last attempt has given back its memory. Its tasks are cancelled, but end only when they yield.
     async fn release(&self) {
         // A hash join keeps its table in the plan.
-        self.plan.set(None);
+        self.plan.clear();
         for _ in (0..RELEASE_CHECKS_MAX).take_while(|_| self.memory.reserved() > 0) {
             tokio::time::sleep(RELEASE_INTERVAL).await;
         }

@@ -260,6 +260,11 @@ impl Operators {
             json_text: json::text(),
         }
     }
+
+    pub(super) fn into_functions(self) -> Vec<Arc<ScalarUDF>> {
+        let Operators { short, list, map, has_all, json, json_text } = self;
+        vec![short, list, map, has_all, json, json_text]
+    }
 }
 
 impl ExprPlanner for Operators {

@@ -118,6 +118,14 @@ fn is_allowed(list: &'static [Listed], name: &str) -> bool {
     matches!(verdict(list, name), Some(Verdict::Allowed(_)))
 }
 
+/// The functions that operators and comparisons are planned as. SQL cannot call them by name.
+pub(crate) fn of_operators() -> Vec<Arc<ScalarUDF>> {
+    let mut functions = growth::Operators::new().into_functions();
+    functions.push(match_all_groups());
+    functions.extend(operators::number_order::functions());
+    functions
+}
+
 /// [`regex::all_groups`], with the same bound on its output as the function that it replaces.
 pub(crate) fn match_all_groups(pattern: ::regex::Regex) -> Arc<ScalarUDF> {
     growth::guarded(Arc::new(regex::all_groups(pattern)), Growth::Text)

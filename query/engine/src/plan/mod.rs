@@ -3,6 +3,7 @@ pub(crate) mod aggregate_cache;
 pub(crate) mod buckets;
 pub(crate) mod depth;
 pub(crate) mod dialect;
+pub mod distribution;
 pub(crate) mod expansion;
 pub(crate) mod explain;
 pub(crate) mod failed_cast;

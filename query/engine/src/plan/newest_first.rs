@@ -3,6 +3,7 @@
 //! The sort's input is replaced by a node that runs the same sort over one [window](HourWindow) of stored hours after
 //! another, newest first and each as long as the rate of matches so far suggests. It stops once `n` rows are newer than
 //! all that is left. The windows cover all time, so where they are cut affects only the cost.
+use crate::plan::distribution;
 use crate::scan::forward::forward_scan;
 use crate::scan::partition::{HourWindow, Hours, Pruning, WantedRows};
 use crate::scan::peers::Limit;
@@ -156,7 +157,8 @@ impl NewestRows {
         if let Some(of_peers) = of_peers {
             state.config_mut().set_extension(of_peers);
         }
-        state.query_planner().create_physical_plan(&LogicalPlan::Sort(self.sort.clone()), &state).await
+        let plan = state.query_planner().create_physical_plan(&LogicalPlan::Sort(self.sort.clone()), &state).await?;
+        distribution::spread(plan, &state).await
     }
 }
 

@@ -10,6 +10,7 @@ use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::metrics::MetricValue;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use serde::{Deserialize, Serialize};
+use std::ops::AddAssign;
 use std::sync::Arc;
 
 /// What has been read so far.
@@ -31,6 +32,18 @@ pub struct Scanned {
     pub bytes: u64,
 }
 
+impl AddAssign for Scanned {
+    fn add_assign(&mut self, more: Scanned) {
+        self.objects += more.objects;
+        self.objects_pruned += more.objects_pruned;
+        self.objects_cached += more.objects_cached;
+        self.row_groups += more.row_groups;
+        self.row_groups_pruned += more.row_groups_pruned;
+        self.rows += more.rows;
+        self.bytes += more.bytes;
+    }
+}
+
 /// A plan's current scan statistics.
 pub(crate) fn scanned(plan: &Arc<dyn ExecutionPlan>) -> Scanned {
     let mut sum = Scanned::default();
@@ -38,14 +51,11 @@ pub(crate) fn scanned(plan: &Arc<dyn ExecutionPlan>) -> Scanned {
     sum
 }
 
-/// The bytes that a plan has read from objects and spilled; `None` if it does more than list rows.
-pub(crate) fn export_work(plan: &Arc<dyn ExecutionPlan>) -> Option<u64> {
-    fn spilled(plan: &Arc<dyn ExecutionPlan>) -> Option<usize> {
-        let is_listing = plan.fetch().is_none() && !plan.is::<AggregateExec>() && !plan.is::<RecursiveQueryExec>();
-        let own = plan.metrics().and_then(|metrics| metrics.spilled_bytes()).unwrap_or(0);
-        is_listing.then(|| inputs(plan).map(spilled).chain([Some(own)]).sum())?
-    }
-    Some(spilled(plan)? as u64 + scanned(plan).bytes)
+/// The bytes that a plan has spilled; `None` if it does more than list rows.
+pub(crate) fn spilled_by_export(plan: &Arc<dyn ExecutionPlan>) -> Option<usize> {
+    let is_listing = plan.fetch().is_none() && !plan.is::<AggregateExec>() && !plan.is::<RecursiveQueryExec>();
+    let own = plan.metrics().and_then(|metrics| metrics.spilled_bytes()).unwrap_or(0);
+    is_listing.then(|| inputs(plan).map(spilled_by_export).chain([Some(own)]).sum())?
 }
 
 fn inputs(plan: &Arc<dyn ExecutionPlan>) -> impl Iterator<Item = &Arc<dyn ExecutionPlan>> {

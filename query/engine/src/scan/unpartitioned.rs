@@ -61,9 +61,9 @@ pub(crate) fn scan(
 
 /// The `dt` or `hour` of a timestamp, identified by its position in [`PARTITION_COLUMNS`].
 #[derive(Debug, Clone, Eq)]
-struct PartOf {
-    part: usize,
-    time: Arc<dyn PhysicalExpr>,
+pub(crate) struct PartOf {
+    pub(crate) part: usize,
+    pub(crate) time: Arc<dyn PhysicalExpr>,
 }
 
 impl PartialEq for PartOf {

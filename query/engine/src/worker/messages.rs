@@ -9,6 +9,7 @@ use crate::error::{Error, ErrorKind};
 use crate::memory::spill::Spill;
 use crate::output::Format;
 use crate::permissions::Permissions;
+use crate::plan::distribution::Terms;
 use crate::scan::hot::HotReply;
 use crate::service::{self, Rules};
 use crate::trace::find::SpanScan;
@@ -43,6 +44,8 @@ pub(crate) struct Setup {
     pub(crate) spill: Option<Spill>,
     /// The server's rules for services.
     pub(crate) services: Rules,
+    /// Set if queries may be distributed. The worker's standard output is then its link for that.
+    pub(crate) cluster: Option<Value>,
 }
 
 impl Setup {
@@ -64,6 +67,7 @@ impl Setup {
             directory,
             spill: options.spill.clone(),
             services: service::rules().clone(),
+            cluster: options.cluster.as_ref().map(|links| links.settings()),
         }
     }
 
@@ -102,6 +106,8 @@ pub struct Query {
     pub(crate) evaluator: Option<String>,
     /// If set, it is run instead of `sql`, which has the same result.
     pub(crate) spans: Option<SpanScan>,
+    /// If set, the worker runs no query of its own, but is lent to another server under this ID and on these terms.
+    pub(crate) loan: Option<(String, Terms)>,
     pub(crate) as_of: Option<AsOf>,
     /// What it shares with other queries. This stays in the server, and the worker gets its number.
     #[serde(skip)]
@@ -128,6 +134,7 @@ impl Query {
             prefers_spilling: false,
             evaluator: None,
             spans: None,
+            loan: None,
             as_of: None,
             view: None,
             view_number: None,

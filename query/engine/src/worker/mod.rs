@@ -7,7 +7,7 @@
 //!
 //! **Invariants.** The server never parses, plans or evaluates what a user wrote, and never buffers more than a few
 //! chunks of a result, except for results it requested itself (`batches`), which are bounded. A worker has just one
-//! file descriptor from the server: its end of the channel.
+//! file descriptor from the server, its end of the channel, and a second if queries may be distributed.
 mod affinity;
 mod batches;
 mod confine;

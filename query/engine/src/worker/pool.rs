@@ -4,18 +4,21 @@ use super::exchange::{self, Reply};
 use super::frame::{Frame, FrameKind};
 use super::messages::{Failed, Query, Setup};
 use super::process::{Failure, Worker};
-use super::scheduler::Scheduler;
+use super::scheduler::{Permit, Scheduler};
 use crate::engine::Config;
 use crate::error::{Error, ErrorKind, too_late};
 use crate::memory::results::ResultBudget;
 use crate::memory::size_text;
 use crate::memory::spill::Spill;
+use crate::permissions::Permissions;
+use crate::plan::distribution::{Terms, WorkerLinks};
 use crate::plan::statistics::Scanned;
 use crate::scan::hot::Hot;
 use crate::scan::peers::Peers;
 use crate::scan::store::cache::ObjectCache;
 use crate::scan::store::shared_listings::SharedListings;
 use crate::trace::find::KnownCalls;
+use futures::future::BoxFuture;
 use metlog_runtime::budget::{Budget, Reservation, Use};
 use metlog_runtime::exposition::Exposition;
 use parking_lot::Mutex;
@@ -37,6 +40,9 @@ const IDLE_TIME_MAX: Duration = Duration::from_secs(150);
 
 /// How often a waiting query checks for available memory.
 const MEMORY_AGAIN: Duration = Duration::from_millis(50);
+
+/// The borrower ends a loan, so the pool's own deadline for one is only nominal.
+const LOAN_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// What a query may use beyond twice its memory limit: process overhead and its result in flight.
 const PROCESS_BYTES: u64 = 64 << 20;
@@ -99,6 +105,8 @@ pub struct StoreOptions {
     pub peers: Option<Arc<dyn Peers>>,
     /// Where its workers write what does not fit into their memory: see [`crate::Engine::with_spill`].
     pub spill: Option<Spill>,
+    /// Set if its queries may run on several servers.
+    pub cluster: Option<Arc<dyn WorkerLinks>>,
 }
 
 /// Counts since start-up.
@@ -123,6 +131,8 @@ pub struct Pool {
     idle: Mutex<Vec<Worker>>,
     busy: Busy,
     scheduler: Arc<Scheduler>,
+    /// Workers that are lent to other servers have permits of their own.
+    lending: Arc<Scheduler>,
     results: ResultBudget,
     pub(crate) counts: Counts,
     pub(crate) known_calls: KnownCalls,
@@ -146,6 +156,7 @@ impl Pool {
         // Queries waiting for readers may together hold as much memory as one query may use.
         let scheduler = Scheduler::new(config.query.concurrency, config.query.memory_bytes as u64);
         let pool = Arc::new(Pool {
+            lending: Scheduler::new(config.query.concurrency, 0),
             results: ResultBudget::within(config.budget.clone()),
             config,
             store: Mutex::new(Arc::new(launch.store.clone())),
@@ -241,9 +252,36 @@ impl Pool {
         until: Instant,
         progress: watch::Sender<Scanned>,
     ) -> Result<Reply, Failure> {
-        let time_max = self.config.query.time_max;
         let mut permit = self.scheduler.take(until).await.ok_or_else(|| no_turn(&self.config.query))?;
         permit.held = Some(self.memory(until).await.ok_or_else(|| no_memory(&self.config.budget))?);
+        self.dispatch(query, permit, until, progress).await
+    }
+
+    /// Lends a worker to another server's query. The future ends with the loan, and kills the worker if it is dropped.
+    ///
+    /// Returns `None` unless a permit and the memory are free now. A borrower thus never waits for another query, and
+    /// two servers that borrow from each other cannot deadlock.
+    pub fn lend(self: &Arc<Pool>, loan: String, terms: Terms) -> Option<BoxFuture<'static, ()>> {
+        let mut permit = self.lending.try_take()?;
+        permit.held = Some(self.try_memory(reserved_bytes(self.config.query.memory_bytes))?);
+        let mut query = Query::batches(terms.sql.clone(), &Permissions::everything());
+        query.loan = Some((loan, terms));
+        let pool = Arc::clone(self);
+        Some(Box::pin(async move {
+            // A loan has no result. The exchange logs a worker's failure, and the borrower notices it.
+            let _ = pool.dispatch(&mut query, permit, Instant::now() + LOAN_TIME_MAX, watch::Sender::default()).await;
+        }))
+    }
+
+    /// Gives a query that has its permit and its memory to a worker.
+    async fn dispatch(
+        self: &Arc<Pool>,
+        query: &mut Query,
+        permit: Permit,
+        until: Instant,
+        progress: watch::Sender<Scanned>,
+    ) -> Result<Reply, Failure> {
+        let time_max = self.config.query.time_max;
         let template = Template::of(&query.sql);
         let worker = async { if query.prefers_spilling { self.start().await } else { self.worker(template).await } };
         let mut worker = timeout_at(until, worker).await.map_err(|_| too_late(time_max))??;
@@ -338,7 +376,7 @@ impl Pool {
 
     async fn start(&self) -> Result<Worker, Error> {
         let start = async {
-            let mut worker = Worker::start(&self.launch, self.store()).await.map_err(|error| not_started(&error))?;
+            let mut worker = Worker::start(&self.launch, self.store(), self.options.cluster.as_deref()).await.map_err(|error| not_started(&error))?;
             let setup = Setup::new(&self.config.query, Value::clone(&worker.store), self.hot.is_some(), &self.options);
             let setup = Frame::json(FrameKind::Setup, 0, &setup).map_err(|error| not_started(&error))?;
             worker.send(&setup).await.map_err(|error| not_started(&error))?;

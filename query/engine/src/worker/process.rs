@@ -5,6 +5,7 @@ use super::frame::{self, BYTES_MAX_TO_SERVER, Frame};
 use super::pool::Launch;
 use crate::error::{Error, ErrorKind};
 use crate::memory::size_text;
+use crate::plan::distribution::WorkerLinks;
 use metlog_runtime::budget::Reservation;
 use nix::sys::signal::Signal;
 use parking_lot::Mutex;
@@ -57,11 +58,11 @@ impl Drop for Worker {
 }
 
 impl Worker {
-    /// Starts a process; it is not ready yet.
+    /// Starts a process; it is not ready yet. With `links`, its standard output is a socket that they serve.
     ///
     /// # Errors
     /// If the system lacks the resources for it.
-    pub(crate) async fn start(launch: &Launch, store: Arc<serde_json::Value>) -> io::Result<Worker> {
+    pub(crate) async fn start(launch: &Launch, store: Arc<serde_json::Value>, links: Option<&dyn WorkerLinks>) -> io::Result<Worker> {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
         let mut command = Command::new(&launch.program);
@@ -69,6 +70,11 @@ impl Worker {
         // When memory runs out, there is none left for loading symbols.
         command.env("RUST_BACKTRACE", "0");
         command.stdin(Stdio::from(OwnedFd::from(theirs))).stdout(Stdio::null()).stderr(Stdio::piped());
+        if let Some(links) = links {
+            let (ours, theirs) = UnixStream::pair()?;
+            command.stdout(OwnedFd::from(theirs.into_std()?));
+            links.attach(ours);
+        }
         // Terminal signals meant for the server must not reach its workers.
         command.arg0("metlog").process_group(0);
         let (started, is_started) = oneshot::channel();

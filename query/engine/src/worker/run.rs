@@ -8,7 +8,7 @@ use super::{confine, text};
 use crate::engine::result::{CurrentPlan, ResultRows};
 use crate::engine::{Config, Engine, Statement};
 use crate::error::{Error, ErrorKind};
-use crate::plan::statistics::scanned;
+use crate::plan::distribution::JoinCluster;
 use crate::scan::hot::Source;
 use metlog_model::hot::Decoder;
 use object_store::ObjectStore;
@@ -53,10 +53,11 @@ pub struct Opened {
 /// # Errors
 /// If the process was not started by a server, or cannot be confined.
 pub fn run_worker(open: impl FnOnce(&Value) -> Result<Opened, String>, decoder: Decoder) -> io::Result<()> {
-    run_worker_with(open, decoder, &[], || ())
+    run_worker_with(open, decoder, &[], None, || ())
 }
 
 /// Runs this process as a worker like [`run_worker`], with evaluators, by name, for queries that are not SQL.
+/// `join_cluster` is called if the server distributes queries.
 /// `release_memory` is called once it has started, and whenever it has been idle for a while.
 ///
 /// # Errors
@@ -65,6 +66,7 @@ pub fn run_worker_with(
     open: impl FnOnce(&Value) -> Result<Opened, String>,
     decoder: Decoder,
     evaluators: &[(&str, Evaluator)],
+    join_cluster: Option<JoinCluster>,
     release_memory: fn(),
 ) -> io::Result<()> {
     confine::begin()?;
@@ -78,12 +80,16 @@ pub fn run_worker_with(
     let (out, frames) = mpsc::channel(FRAMES_MAX);
     let line = Arc::new(Channel::new(out));
     spawn("channel-out", move || end(write_frames(channel, frames)))?;
+    let cluster = match join_cluster.zip(setup.cluster) {
+        Some((join, settings)) => Some(join(settings, io::stdout().as_fd().try_clone_to_owned()?.into())?),
+        None => None,
+    };
     let source = setup.has_hot.then(|| Arc::new(Remote { line: Arc::clone(&line), decoder }) as Arc<dyn Source>);
     let opened = open(&setup.store).map_err(|message| Error::new(ErrorKind::Storage, message));
     let engine = opened.and_then(|Opened { store, prefix }| Engine::with_source(config.clone(), store, prefix, source));
     let peers = setup.has_peers.then(|| Arc::new(RemotePeers(Arc::clone(&line))) as _);
     let engine =
-        engine.map(|engine| engine.with_peers(peers).with_spill(setup.spill)).map(|engine| match setup.directory {
+        engine.map(|engine| engine.with_peers(peers).with_cluster(cluster).with_spill(setup.spill)).map(|engine| match setup.directory {
             Some(directory) => engine.with_directory(directory.into()),
             None if setup.has_cache => {
                 engine.with_cache(Arc::clone(&line) as _).with_listing_server(Arc::clone(&line) as _)
@@ -195,6 +201,9 @@ async fn run(
     let line = Arc::clone(line);
     let mut task = JoinSet::new();
     task.spawn(async move {
+        if let Some((loan, terms)) = query.loan {
+            return (engine.assist(loan, terms).await, true);
+        }
         let rows = match query.evaluator.is_some() {
             true => evaluate(evaluator, &engine, &query).await,
             false => {
@@ -232,7 +241,7 @@ async fn write(rows: ResultRows, query: &Query, config: &Config, line: &Channel)
     // Pruning depends on rows that a user restricted to some loggers cannot see.
     let plan = (query.is_live && !query.permissions.is_restricted()).then(|| rows.current_plan());
     let tell = async || {
-        let so_far = plan.as_ref().and_then(CurrentPlan::get).as_ref().map(scanned);
+        let so_far = plan.as_ref().map(CurrentPlan::scanned);
         let frame = Frame::json(FrameKind::Progress, 0, &so_far.unwrap_or_default());
         let sent = match frame {
             Ok(frame) => line.send(frame).await,

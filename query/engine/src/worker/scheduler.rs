@@ -54,8 +54,17 @@ impl Scheduler {
     /// Waits for a permit; `None` on timeout.
     pub(crate) async fn take(self: &Arc<Scheduler>, until: Instant) -> Option<Permit> {
         let permit = timeout_at(until, Arc::clone(&self.running).acquire_owned()).await.ok()?.ok()?;
+        Some(self.permit(permit))
+    }
+
+    /// A permit, if one is free now.
+    pub(crate) fn try_take(self: &Arc<Scheduler>) -> Option<Permit> {
+        Some(self.permit(Arc::clone(&self.running).try_acquire_owned().ok()?))
+    }
+
+    fn permit(self: &Arc<Scheduler>, running: OwnedSemaphorePermit) -> Permit {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
-        Some(Permit { scheduler: Arc::clone(self), running: Some(permit), id, evicted: Arc::default(), held: None })
+        Permit { scheduler: Arc::clone(self), running: Some(running), id, evicted: Arc::default(), held: None }
     }
 }
 

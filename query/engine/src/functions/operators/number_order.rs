@@ -4,7 +4,7 @@ use arrow::array::{ArrayRef, AsArray, Int8Array, StringArray, StringBuilder};
 use arrow::compute::kernels::cast_utils::Parser;
 use arrow::datatypes::{DataType, Float64Type};
 use datafusion::error::Result;
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Expr, ScalarUDF, lit};
 use std::cmp::Ordering;
 use std::fmt::Write;
 use std::sync::Arc;
@@ -14,6 +14,17 @@ pub(crate) const CHOOSE: &str = "number_or_text";
 
 /// The hexadecimal digits of a [`rank`].
 const PREFIX_BYTES: usize = 20;
+
+/// The functions that the calls below use.
+pub(crate) fn functions() -> Vec<Arc<ScalarUDF>> {
+    let mut functions = Vec::new();
+    for call in [add_prefix(lit("")), choose(Vec::new()), compare(lit(""), lit(""))] {
+        if let Expr::ScalarFunction(call) = call {
+            functions.push(call.func);
+        }
+    }
+    functions
+}
 
 /// The result is null for a text that is no number.
 pub(crate) fn add_prefix(text: Expr) -> Expr {

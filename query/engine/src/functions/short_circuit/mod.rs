@@ -18,6 +18,7 @@ use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr, Literal};
 use datafusion::physical_expr::{PhysicalExpr, conjunction_opt};
 use datafusion::physical_expr_common::physical_expr::with_new_children_if_necessary;
 use fallible::can_fail_physical;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
@@ -85,8 +86,8 @@ fn tests_truth(parent: &Expression, child: &Expression) -> bool {
     })
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Logic {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) enum Logic {
     And,
     /// `AND` that may give null instead of false.
     AllTrue,
@@ -97,8 +98,8 @@ enum Logic {
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ShortCircuit {
-    logic: Logic,
-    operands: Vec<Expression>,
+    pub(crate) logic: Logic,
+    pub(crate) operands: Vec<Expression>,
 }
 
 impl ShortCircuit {

@@ -3,7 +3,7 @@ use super::fallible::can_fail_physical;
 use super::{Expression, lenient, protect};
 use crate::walk::Walk;
 use arrow::array::{RecordBatch, RecordBatchOptions};
-use arrow::datatypes::{DataType, Field, FieldRef, Schema};
+use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result;
@@ -16,10 +16,11 @@ use datafusion::logical_expr::{
 use datafusion::physical_expr::create_physical_expr;
 use datafusion::physical_expr::expressions::BinaryExpr;
 use datafusion::physical_expr_common::physical_expr::fmt_sql;
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// What is sealed, and how it is evaluated.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Seal {
     /// Nothing: the expression is only hidden from those around it.
     Hidden,
@@ -38,16 +39,64 @@ pub(crate) enum Seal {
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Sealed {
+    pub(super) outline: SealedOutline,
+    signature: Signature,
+    columns: SchemaRef,
+    /// In an array, since `PartialEq` cannot be derived for a bare `Arc<dyn _>`.
+    body: [Expression; 1],
+    returns: DataType,
+}
+
+/// The parts of a sealed expression that are neither types nor expressions.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct SealedOutline {
     seal: Seal,
     name: String,
-    signature: Signature,
-    /// Its columns are the arguments. In an array, since `PartialEq` cannot be derived for a bare `Arc<dyn _>`.
-    body: [Expression; 1],
+    is_volatile: bool,
     /// Which arguments were nullable when `is_nullable` was determined.
     nullable_arguments: Vec<bool>,
-    returns: DataType,
     is_nullable: bool,
     pub(super) can_fail: bool,
+}
+
+/// All that describes the function of a sealed expression.
+pub struct SealedParts {
+    /// The function's name and properties.
+    pub outline: SealedOutline,
+    /// The arguments, to which the body refers as columns.
+    pub columns: SchemaRef,
+    /// The expression that the function evaluates.
+    pub body: Expression,
+    /// The type of the body.
+    pub returns: DataType,
+}
+
+impl SealedParts {
+    /// `None` for any other function.
+    pub fn from_function(function: &ScalarUDF) -> Option<SealedParts> {
+        let Sealed { outline, columns, body: [body], returns, .. } = function.inner().downcast_ref()?;
+        Some(SealedParts {
+            outline: outline.clone(),
+            columns: Arc::clone(columns),
+            body: Arc::clone(body),
+            returns: returns.clone(),
+        })
+    }
+
+    /// The function that evaluates the body.
+    pub fn into_function(self) -> ScalarUDF {
+        let SealedParts { outline, columns, body, returns } = self;
+        let body: Expression = match (outline.seal, body.downcast_ref::<BinaryExpr>()) {
+            (Seal::Checked, Some(arithmetic)) => Arc::new(arithmetic.clone().with_fail_on_overflow(true)),
+            _ => body,
+        };
+        let volatility = if outline.is_volatile { Volatility::Volatile } else { Volatility::Immutable };
+        let signature = match columns.fields().len() {
+            0 => Signature::nullary(volatility),
+            count => Signature::any(count, volatility),
+        };
+        ScalarUDF::new_from_impl(Sealed { outline, signature, columns, body: [body], returns })
+    }
 }
 
 impl Seal {
@@ -65,33 +114,27 @@ impl Seal {
         let plain = create_physical_expr(&body, &columns, props, &PhysicalPlanningContext::default())?;
         let can_fail =
             self == Seal::Checked || (self != Seal::Lenient && can_fail_physical(&plain, columns.as_arrow()));
-        let body: Expression = match (self, plain.downcast_ref::<BinaryExpr>()) {
-            (Seal::Checked, Some(arithmetic)) => Arc::new(arithmetic.clone().with_fail_on_overflow(true)),
-            (Seal::Value | Seal::Held, _) => protect(&plain, columns.as_arrow(), self == Seal::Held)?,
-            (Seal::Lenient, _) => lenient(&plain),
-            _ => Arc::clone(&plain),
+        let body = match self {
+            Seal::Value | Seal::Held => protect(&plain, columns.as_arrow(), self == Seal::Held)?,
+            Seal::Lenient => lenient(&plain),
+            Seal::Hidden | Seal::Operation | Seal::Checked => plain,
         };
-        let volatility = if is_volatile { Volatility::Volatile } else { Volatility::Immutable };
-        let sealed = Sealed {
+        let outline = SealedOutline {
             seal: self,
             name: format!("{{{}}}", fmt_sql(body.as_ref())),
-            signature: match arguments.len() {
-                0 => Signature::nullary(volatility),
-                count => Signature::any(count, volatility),
-            },
-            body: [body],
+            is_volatile,
             nullable_arguments: arguments.iter().map(|argument| argument.nullable(schema)).collect::<Result<_>>()?,
-            returns,
             is_nullable,
             can_fail,
         };
-        Ok(ScalarUDF::new_from_impl(sealed).call(arguments))
+        let parts = SealedParts { outline, columns: Arc::clone(columns.inner()), body, returns };
+        Ok(parts.into_function().call(arguments))
     }
 
     /// True for a call that this seal has made.
     pub(crate) fn is_on(self, expr: &Expr) -> bool {
         let Expr::ScalarFunction(call) = expr else { return false };
-        call.func.inner().downcast_ref::<Sealed>().is_some_and(|sealed| sealed.seal == self)
+        call.func.inner().downcast_ref::<Sealed>().is_some_and(|sealed| sealed.outline.seal == self)
     }
 
     /// The sealed part, and the arguments that its columns stand for.
@@ -147,7 +190,7 @@ fn schema_of(types: impl IntoIterator<Item = DataType>) -> Schema {
 
 impl ScalarUDFImpl for Sealed {
     fn name(&self) -> &str {
-        &self.name
+        &self.outline.name
     }
 
     fn signature(&self) -> &Signature {
@@ -159,10 +202,10 @@ impl ScalarUDFImpl for Sealed {
     }
 
     fn return_field_from_args(&self, call: ReturnFieldArgs) -> Result<FieldRef> {
-        let mut arguments = call.arg_fields.iter().zip(&self.nullable_arguments);
+        let mut arguments = call.arg_fields.iter().zip(&self.outline.nullable_arguments);
         let is_nullable =
-            self.is_nullable || arguments.any(|(field, was_nullable)| field.is_nullable() && !was_nullable);
-        Ok(Arc::new(Field::new(&self.name, self.returns.clone(), is_nullable)))
+            self.outline.is_nullable || arguments.any(|(field, was_nullable)| field.is_nullable() && !was_nullable);
+        Ok(Arc::new(Field::new(self.name(), self.returns.clone(), is_nullable)))
     }
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {

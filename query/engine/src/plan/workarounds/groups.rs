@@ -41,7 +41,12 @@ pub(super) fn correct_sliding(function: &mut Arc<AggregateUDF>, arguments: &[Exp
     }
 }
 
-pub(super) fn drop_shortcuts(function: &mut Arc<AggregateUDF>) {
+/// The function that [`drop_shortcuts`] was given; `None` for any other.
+pub(crate) fn without_workaround(function: &AggregateUDF) -> Option<&Arc<AggregateUDF>> {
+    function.inner().downcast_ref::<SoundGroups>().map(|sound| &sound.0)
+}
+
+pub(crate) fn drop_shortcuts(function: &mut Arc<AggregateUDF>) {
     *function = Arc::new(AggregateUDF::new_from_impl(SoundGroups(Arc::clone(function))));
 }
 

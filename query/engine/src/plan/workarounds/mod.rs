@@ -5,7 +5,7 @@
 mod calls;
 pub(crate) mod dependencies;
 mod expressions;
-mod groups;
+pub(crate) mod groups;
 mod ignored;
 pub(crate) mod keys;
 pub(crate) mod physical;

@@ -12,6 +12,7 @@ mod piece;
 pub(crate) mod reader;
 pub(crate) mod search;
 pub(crate) mod series;
+pub(crate) mod share;
 
 pub(crate) use batches::{count_pieces, piece_bytes};
 
@@ -139,6 +140,16 @@ impl ObjectScan {
         objects: Vec<Object>,
         reading: Reading,
     ) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(DataSourceExec::from_data_source(ObjectScan::new(options, store, schema, objects, reading)?))
+    }
+
+    fn new(
+        options: &ConfigOptions,
+        store: Arc<QueryStore>,
+        schema: TableSchema,
+        objects: Vec<Object>,
+        reading: Reading,
+    ) -> Result<ObjectScan> {
         let mut global = options.execution.parquet.clone();
         global.pushdown_filters = reading.filters_first;
         let source = ParquetSource::new(schema)
@@ -153,7 +164,7 @@ impl ObjectScan {
         let listed = objects.into();
         let metrics = Arc::default();
         let conditions = Vec::new();
-        Ok(DataSourceExec::from_data_source(ObjectScan {
+        Ok(ObjectScan {
             config,
             conditions,
             reading,
@@ -163,7 +174,7 @@ impl ObjectScan {
             pieces,
             partitions,
             metrics,
-        }))
+        })
     }
 
     /// The scan that a node of a plan is, if any.

@@ -10,6 +10,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
 use metlog_catalog::search::TEXT;
 use metlog_catalog::search::keys::Keys;
+use serde::{Deserialize, Serialize};
 
 /// With more alternatives than this, looking up each costs as much as decoding.
 const ALTERNATIVES_MAX: usize = 32;
@@ -17,7 +18,7 @@ const ALTERNATIVES_MAX: usize = 32;
 const TEXT_KEYS_MAX: usize = 6;
 
 /// Something that a column contains.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Term {
     pub(crate) column: String,
     /// The value, if the term is one of a map: of the column itself, or of the attributes of its events or links.
@@ -26,7 +27,7 @@ pub(crate) struct Term {
 }
 
 /// How the search index finds a term.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Lookup {
     /// A block with the term has all of these keys.
     Keys(Vec<u64>),
@@ -39,7 +40,7 @@ pub(crate) enum Lookup {
 }
 
 /// Some keys of a part of a text.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct TextKeys {
     /// The keys to look up in an index that lies beside its object.
     pub(crate) all: Vec<u64>,

@@ -92,6 +92,17 @@ impl Gaps {
         self.state.lock().has_skipped_objects
     }
 
+    /// Why a scan has gone on without some rows of an object, if one has.
+    pub(crate) fn skipped_object(&self) -> Option<String> {
+        let state = self.state.lock();
+        state.failure.clone().filter(|_| state.has_skipped_objects)
+    }
+
+    /// True if the store has done nothing but fail since some request.
+    pub(crate) fn is_store_failing(&self) -> bool {
+        self.state.lock().failing_since.is_some()
+    }
+
     /// Records that the query makes do with the listing of an earlier one.
     pub(crate) fn note_old_listing(&self) {
         self.state.lock().has_old_listing = true;

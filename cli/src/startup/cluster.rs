@@ -1,0 +1,40 @@
+//! Makes a server take part in distributed queries, if the configuration says so.
+use super::fleet;
+use crate::config::Config;
+use crate::failure::Failure;
+use metlog_cluster::{Relay, Thresholds, build_identity};
+use metlog_daemon::startup::reload::Reloader;
+use metlog_fleet::servers::{Membership, Servers};
+use metlog_store::Store;
+use std::sync::Arc;
+
+/// A server's part in distributed queries.
+pub struct Cluster {
+    /// What the server's pool needs to borrow and lend workers.
+    pub relay: Relay,
+    /// The server's announcement.
+    pub membership: Membership,
+}
+
+/// Binds `fleet.listen`, and announces the server in the warehouse. Returns `None` unless `query.distributed` is set.
+///
+/// # Errors
+/// If the fleet has no token, or its address or certificate is unusable.
+pub async fn join(config: &Config, warehouse: &Store, reloader: &Reloader) -> Result<Option<Cluster>, Failure> {
+    if !config.query.is_distributed {
+        return Ok(None);
+    }
+    let unsigned = || Failure::usage("query.distributed: servers sign their calls, so set fleet.token and fleet.networks");
+    let peers = config.fleet.as_ref().map(|fleet| &fleet.peers).filter(|peers| peers.token.is_some());
+    let servers = Servers::new(peers.ok_or_else(unsigned)?.clone(), warehouse.clone()).map_err(Failure::failed)?;
+    let port = fleet::bind(config).await?.ok_or_else(unsigned)?;
+    fleet::follow_certificate(&port, reloader);
+    let unreadable = |error| Failure::failed(format!("query.distributed: cannot read this program's file: {error}"));
+    let build = build_identity().map_err(unreadable)?;
+    let thresholds = Thresholds::new(config.query.distribute_from_bytes.unwrap_or(Thresholds::DEFAULT_BYTES));
+    let relay = Relay::new(Arc::clone(&servers), thresholds);
+    let name = config.listener.name.clone();
+    let (routes, membership) = servers.join(name, port.address(), build, Arc::new(relay.clone()));
+    port.serve(routes, config.listener.budget.clone());
+    Ok(Some(Cluster { relay, membership }))
+}

@@ -1,0 +1,73 @@
+//! The expressions and functions of physical plans that another process cannot find by a name.
+use crate::functions::short_circuit::{Logic, ShortCircuit};
+use crate::functions::{self, short_circuit::sealed::SealedParts};
+use crate::plan::workarounds::groups;
+use crate::scan::unpartitioned::PartOf;
+use datafusion::common::internal_err;
+use datafusion::error::Result;
+use datafusion::execution::SessionStateDefaults;
+use datafusion::logical_expr::{AggregateUDF, ScalarUDF};
+use datafusion::physical_expr::PhysicalExpr;
+use serde::{Deserialize, Serialize};
+use std::sync::{Arc, LazyLock};
+
+type Expression = Arc<dyn PhysicalExpr>;
+
+/// One of the engine's own expressions, without its operands.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct OwnExpression(Kind);
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Kind {
+    ShortCircuit(Logic),
+    PartOf(usize),
+}
+
+impl OwnExpression {
+    /// `None` for any of DataFusion's expressions.
+    pub fn from_expression(expression: &Expression) -> Option<OwnExpression> {
+        if let Some(circuit) = expression.downcast_ref::<ShortCircuit>() {
+            return Some(OwnExpression(Kind::ShortCircuit(circuit.logic)));
+        }
+        Some(OwnExpression(Kind::PartOf(expression.downcast_ref::<PartOf>()?.part)))
+    }
+
+    /// The expression with these operands.
+    ///
+    /// # Errors
+    /// If their number is wrong.
+    pub fn with_operands(self, operands: &[Expression]) -> Result<Expression> {
+        match (self.0, operands) {
+            (Kind::ShortCircuit(logic), _) => Ok(Arc::new(ShortCircuit { logic, operands: operands.to_vec() })),
+            (Kind::PartOf(part), [time]) => Ok(Arc::new(PartOf { part, time: Arc::clone(time) })),
+            (Kind::PartOf(_), _) => internal_err!("expected one timestamp"),
+        }
+    }
+}
+
+/// Functions that operators and DataFusion's optimiser put into plans, although SQL cannot call them by name, or gets
+/// a guarded version. All processes of one build have them in the same order.
+pub fn unlisted_functions() -> &'static [Arc<ScalarUDF>] {
+    static FUNCTIONS: LazyLock<Vec<Arc<ScalarUDF>>> =
+        LazyLock::new(|| [functions::of_operators(), SessionStateDefaults::default_scalar_functions()].concat());
+    &FUNCTIONS
+}
+
+/// True if two functions are equal, apart from the bodies of sealed expressions.
+pub fn is_same_function(one: &ScalarUDF, other: &ScalarUDF) -> bool {
+    match (SealedParts::from_function(one), SealedParts::from_function(other)) {
+        (Some(one), Some(other)) => one.outline == other.outline && one.columns == other.columns,
+        _ => one == other,
+    }
+}
+
+/// The function that [`sound_groups`] has wrapped; `None` for any other.
+pub fn without_sound_groups(function: &AggregateUDF) -> Option<&Arc<AggregateUDF>> {
+    groups::without_workaround(function)
+}
+
+/// An aggregate function without those of DataFusion's shortcuts that give wrong results.
+pub fn sound_groups(mut function: Arc<AggregateUDF>) -> Arc<AggregateUDF> {
+    groups::drop_shortcuts(&mut function);
+    function
+}

@@ -1,0 +1,94 @@
+//! What the engine offers to the crate that runs one query on several servers, and what it asks of that crate.
+//!
+//! The engine plans every query as if it ran alone. Each attempt at the query then lets a [`Coordinator`] replace parts
+//! of the physical plan by nodes that run elsewhere. A worker that is lent to another server's query gets an
+//! [`Attempt`] of its own, in which it runs the parts that it is sent.
+mod attempt;
+mod expressions;
+
+pub use crate::functions::short_circuit::sealed::{SealedOutline, SealedParts};
+pub use crate::scan::objects::share::{ScanOutline, ScanParts, StoredScan};
+pub use attempt::{Attempt, Terms};
+pub use expressions::{OwnExpression, is_same_function, sound_groups, unlisted_functions, without_sound_groups};
+
+use crate::plan::statistics::Scanned;
+use crate::scan::pass_through::{PassThrough, Through};
+use arrow::array::{RecordBatch, StringArray};
+use datafusion::error::Result;
+use datafusion::execution::session_state::SessionState;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::future::BoxFuture;
+use futures::{StreamExt, stream};
+use serde_json::Value;
+use std::io;
+use std::os::unix::net::UnixStream;
+use std::sync::{Arc, Weak};
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// The `plan_type` of the row in which EXPLAIN says where a query runs.
+const PLACEMENT: &str = "placement";
+
+/// A server's connections to its workers, over which the workers reach other servers.
+pub trait WorkerLinks: Send + Sync {
+    /// The first argument of each new worker's [`JoinCluster`].
+    fn settings(&self) -> Value;
+    /// Serves a new worker's link until the worker closes it.
+    fn attach(&self, link: tokio::net::UnixStream);
+}
+
+/// Sets a worker up for distributed queries, given its settings and its end of the link. Called inside the runtime.
+pub type JoinCluster = fn(Value, UnixStream) -> io::Result<Arc<dyn Cluster>>;
+
+/// The other servers, as a worker sees them.
+pub trait Cluster: Send + Sync {
+    /// The coordinator of one attempt at this worker's own query. Nothing is contacted yet.
+    fn coordinate(&self, attempt: Attempt) -> Arc<dyn Coordinator>;
+    /// Runs parts of another server's query until the loan with this ID ends.
+    fn assist(&self, loan: String, attempt: Attempt) -> BoxFuture<'static, ()>;
+}
+
+/// Spreads one attempt at a query. All remote work ends once the coordinator is dropped.
+pub trait Coordinator: Send + Sync {
+    /// A plan with the same rows and properties, whose large scans run on several servers.
+    fn spread(&self, plan: Plan) -> BoxFuture<'_, Result<Plan>>;
+    /// Where a plan would run, and why, in lines of text.
+    fn explain(&self, plan: Plan) -> BoxFuture<'_, Result<String>>;
+    /// Set if the attempt has failed on another server, or on the way to it.
+    fn failure(&self) -> Option<RemoteFailure>;
+    /// What the spread parts of the plans have read so far, on all servers.
+    fn scanned(&self) -> Scanned;
+}
+
+/// Why the remote part of an attempt has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RemoteFailure {
+    /// One server is at fault, and the next attempt will not be offered that server.
+    Server,
+    /// The query or its objects may be at fault. Only an attempt on one server gives the usual error or partial result.
+    Query,
+}
+
+/// The coordinator of an attempt, among the extensions of the attempt's session. The reference is weak because the
+/// coordinator holds plans, and some of those hold the session.
+pub(crate) struct Distribution(pub(crate) Weak<dyn Coordinator>);
+
+/// Spreads a plan, if its session has a coordinator.
+pub(crate) async fn spread(plan: Plan, state: &SessionState) -> Result<Plan> {
+    match state.config().get_extension::<Distribution>().and_then(|distribution| distribution.0.upgrade()) {
+        Some(coordinator) => coordinator.spread(plan).await,
+        None => Ok(plan),
+    }
+}
+
+/// Adds the row that says where a query runs to the plan of an EXPLAIN.
+pub(crate) fn with_placement(explain: Plan, placement: String) -> Result<Plan> {
+    let columns = [PLACEMENT.to_owned(), placement].map(|text| Arc::new(StringArray::from(vec![text])) as _);
+    let row = RecordBatch::try_new(explain.schema(), columns.to_vec())?;
+    let through: Through = Arc::new(move |rows, _| {
+        let all = rows.chain(stream::iter([Ok(row.clone())]));
+        Box::pin(RecordBatchStreamAdapter::new(row.schema(), all))
+    });
+    Ok(PassThrough::over("Placement", explain, through))
+}

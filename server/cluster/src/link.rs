@@ -1,0 +1,159 @@
+//! The socket between a server and one of its workers, on which both sides make requests.
+//!
+//! This is not the channel that carries the worker's result, so a client that reads slowly holds up no other server.
+use crate::packet::{pack, unpack};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::{SinkExt, StreamExt};
+use metlog_fleet::servers::MESSAGE_BYTES_MAX;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::net::UnixStream;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
+use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
+
+/// What a message on the link may have beyond the message between servers that it carries.
+const HEAD_BYTES_MAX: usize = 64 << 10;
+
+/// The process of a server.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Peer {
+    pub(crate) id: String,
+    pub(crate) name: String,
+}
+
+/// Only [`Request::Deliver`] goes from the server to the worker.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// The reply is a list of [`Peer`]s: this server, and then those that can be given work.
+    Peers,
+    /// Borrows a worker from each of those, on the terms in the body. The reply lists this server and the lenders.
+    Borrow { loan: String },
+    /// Says that this is the worker that the server has lent. The reply comes when the loan ends.
+    Join { loan: String },
+    /// Sends the body to another server's worker. The reply is that worker's.
+    Call { loan: String, server: String },
+    /// The body comes from another server's worker.
+    Deliver { loan: String },
+    /// Reports a server that has failed this worker's query.
+    Avoid { server: String, why: String },
+    /// Ends this worker's part in a loan, and reports what it has read.
+    Leave { loan: String, objects: u64, bytes: u64 },
+}
+
+#[derive(Serialize, Deserialize)]
+enum Head {
+    Request(u64, Request),
+    Reply(u64),
+    Refusal(u64, String),
+}
+
+pub(crate) type Reply = BoxFuture<'static, io::Result<Bytes>>;
+
+/// One end of the socket.
+pub(crate) struct Link {
+    out: mpsc::UnboundedSender<Bytes>,
+    /// `None` once the socket is closed.
+    waiting: Mutex<Option<HashMap<u64, oneshot::Sender<io::Result<Bytes>>>>>,
+    next: AtomicU64,
+}
+
+/// The messages that a link has yet to write. Each belongs to a request that is waited for, which bounds their number.
+pub(crate) struct Outbox(mpsc::UnboundedReceiver<Bytes>);
+
+impl Link {
+    pub(crate) fn new() -> (Arc<Link>, Outbox) {
+        let (out, outbox) = mpsc::unbounded_channel();
+        (Arc::new(Link { out, waiting: Mutex::new(Some(HashMap::new())), next: AtomicU64::new(0) }), Outbox(outbox))
+    }
+
+    /// Sends a request at once, so that requests arrive in the order of these calls. The reply may be ignored.
+    pub(crate) fn request(&self, request: Request, body: &[u8]) -> Reply {
+        let id = self.next.fetch_add(1, Ordering::Relaxed);
+        let (sender, reply) = oneshot::channel();
+        if let Some(waiting) = self.waiting.lock().as_mut() {
+            waiting.insert(id, sender);
+        }
+        let sent = self.send(&Head::Request(id, request), body);
+        if sent.is_err() {
+            self.take_waiting(id);
+        }
+        Box::pin(async move {
+            sent?;
+            reply.await.map_err(|_| closed())?
+        })
+    }
+
+    fn send(&self, head: &Head, body: &[u8]) -> io::Result<()> {
+        if body.len() > MESSAGE_BYTES_MAX {
+            let message = format!("a message between servers may have at most {MESSAGE_BYTES_MAX} bytes");
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
+        }
+        self.out.send(pack(head, body)?).map_err(|_| closed())
+    }
+
+    fn take_waiting(&self, id: u64) -> Option<oneshot::Sender<io::Result<Bytes>>> {
+        self.waiting.lock().as_mut()?.remove(&id)
+    }
+
+    /// Carries messages until the socket closes. `answer` is called in the order of the requests, and the futures that
+    /// it returns run side by side.
+    pub(crate) async fn run(
+        self: Arc<Self>,
+        socket: UnixStream,
+        outbox: Outbox,
+        answer: &(dyn Fn(Request, Bytes) -> Reply + Sync),
+    ) {
+        let (input, output) = socket.into_split();
+        let framing = || LengthDelimitedCodec::builder().max_frame_length(MESSAGE_BYTES_MAX + HEAD_BYTES_MAX).new_codec();
+        let mut tasks = JoinSet::new();
+        tasks.spawn(write_all(outbox, FramedWrite::new(output, framing())));
+        let mut messages = FramedRead::new(input, framing());
+        while let Some(Ok(message)) = messages.next().await {
+            let Ok((head, body)) = unpack(&message.freeze()) else { break };
+            match head {
+                Head::Request(id, request) => drop(tasks.spawn(Arc::clone(&self).reply(id, answer(request, body)))),
+                Head::Reply(id) => self.settle(id, Ok(body)),
+                Head::Refusal(id, why) => self.settle(id, Err(io::Error::other(why))),
+            }
+            while tasks.try_join_next().is_some() {}
+        }
+        *self.waiting.lock() = None;
+    }
+
+    async fn reply(self: Arc<Self>, id: u64, reply: Reply) {
+        if let Err(error) = reply.await.and_then(|body| self.send(&Head::Reply(id), &body)) {
+            // If the socket is closed, nobody is waiting.
+            let _ = self.send(&Head::Refusal(id, error.to_string()), &[]);
+        }
+    }
+
+    fn settle(&self, id: u64, reply: io::Result<Bytes>) {
+        if let Some(waiting) = self.take_waiting(id) {
+            // The request may have been cancelled.
+            let _ = waiting.send(reply);
+        }
+    }
+}
+
+async fn write_all(mut outbox: Outbox, mut output: FramedWrite<tokio::net::unix::OwnedWriteHalf, LengthDelimitedCodec>) {
+    while let Some(message) = outbox.0.recv().await {
+        if output.send(message).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// A reply that needs no waiting.
+pub(crate) fn ready(reply: io::Result<Bytes>) -> Reply {
+    Box::pin(std::future::ready(reply))
+}
+
+fn closed() -> io::Error {
+    io::Error::new(io::ErrorKind::BrokenPipe, "its worker has ended")
+}

@@ -1,0 +1,145 @@
+//! The boundaries between stages: the library's shuffle, and the node that brings all servers' rows to the coordinator.
+use super::{Plan, with_inputs};
+use crate::worker::{Member, Rows};
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{internal_datafusion_err, internal_err};
+use datafusion::error::Result;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::UnKnownColumn;
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning, PlanProperties,
+    ReplaceChildrenOptions, execute_stream,
+};
+use datafusion_distributed::{DistributedExec, NetworkBoundary, NetworkCoalesceExec, NetworkShuffleExec, Stage};
+use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
+use std::fmt;
+use std::sync::Arc;
+
+/// Takes the place of a repartition by hash: each of the servers runs `source`, and gets its part of all their rows.
+pub(super) fn shuffle(member: &Member, repartition: &Plan, source: Plan, servers: usize) -> Result<Plan> {
+    let Partitioning::Hash(keys, partitions) = repartition.output_partitioning().clone() else {
+        return internal_err!("only a repartition by hash can be shuffled");
+    };
+    let for_all = RepartitionExec::try_new(Arc::clone(&source), Partitioning::Hash(keys, partitions * servers))?;
+    let boundary = NetworkShuffleExec::try_new(with_inputs(repartition, vec![source])?, servers)?;
+    with_stage(member, &boundary, Arc::new(for_all))
+}
+
+/// Gives a boundary's stage its plan, and a number that no other stage of the attempt has.
+fn with_stage(member: &Member, boundary: &dyn NetworkBoundary, plan: Plan) -> Result<Plan> {
+    let Stage::Local(mut stage) = boundary.input_stage().clone() else { return internal_err!("a stage was sent early") };
+    stage.num = member.next_stage();
+    stage.plan = plan;
+    Ok(boundary.with_input_stage(Stage::Local(stage))?)
+}
+
+/// The rows that `task` gives on all the servers, in the partitions and the order that the node `like` would have had.
+pub(super) fn gather(member: &Arc<Member>, task: Plan, servers: usize, like: &Plan) -> Result<Plan> {
+    let task: Plan = Arc::new(CoalescePartitionsExec::new(task));
+    let boundary = with_stage(member, &NetworkCoalesceExec::try_new(Arc::clone(&task), servers, 1)?, task)?;
+    let distributed = DistributedExec::new(Arc::new(CoalescePartitionsExec::new(boundary)));
+    let partitions = like.output_partitioning().partition_count();
+    let mut equivalences = like.equivalence_properties().clone();
+    equivalences.clear_orderings();
+    equivalences.clear_per_partition_constants();
+    let properties = PlanProperties::clone(like.properties())
+        .with_eq_properties(equivalences)
+        .with_partitioning(Partitioning::UnknownPartitioning(partitions));
+    let mut plan: Plan = Arc::new(GatherExec {
+        rows: Mutex::new(Some(rows_of(Arc::clone(member), Arc::new(distributed)))),
+        properties: Arc::new(properties),
+    });
+    // The operators above may count on both.
+    if let Partitioning::Hash(keys, _) = like.output_partitioning()
+        && !keys.iter().any(is_unknown)
+    {
+        plan = Arc::new(RepartitionExec::try_new(plan, like.output_partitioning().clone())?);
+    }
+    if let Some(order) = like.output_ordering() {
+        plan = Arc::new(SortExec::new(order.clone(), plan).with_preserve_partitioning(true));
+    }
+    Ok(plan)
+}
+
+/// True for a key of a partitioning whose column has been projected away.
+fn is_unknown(key: &Arc<dyn PhysicalExpr>) -> bool {
+    key.is::<UnKnownColumn>() || key.children().into_iter().any(is_unknown)
+}
+
+/// The tasks are sent only when the first row is wanted. By then, a join above knows the keys that narrow their scans.
+fn rows_of(member: Arc<Member>, distributed: Plan) -> Rows {
+    let started = async move {
+        let rows = execute_stream(distributed, member.coordinator_context()?)?;
+        // The library reports a task that could not be sent only after the last row, which would never come.
+        let next = |(mut rows, member): (SendableRecordBatchStream, Arc<Member>)| async move {
+            let batch = tokio::select! {
+                batch = rows.try_next() => batch?,
+                error = member.until_failure() => return Err(error),
+            };
+            Ok(batch.map(|batch| (batch, (rows, member))))
+        };
+        Result::<_>::Ok(stream::try_unfold((rows, member), next))
+    };
+    stream::once(started).try_flatten().boxed()
+}
+
+/// Returns the rows of all servers in its first partition. Later rewrites of the plan cannot see inside.
+struct GatherExec {
+    rows: Mutex<Option<Rows>>,
+    properties: Arc<PlanProperties>,
+}
+
+impl fmt::Debug for GatherExec {
+    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl DisplayAs for GatherExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for GatherExec {
+    fn name(&self) -> &str {
+        "GatherExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        Vec::new()
+    }
+
+    fn replace_children(self: Arc<Self>, _: Vec<Plan>, _: ReplaceChildrenOptions) -> Result<Plan> {
+        Ok(self)
+    }
+
+    fn with_new_children(self: Arc<Self>, _: Vec<Plan>) -> Result<Plan> {
+        Ok(self)
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn execute(&self, partition: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let rows = match partition {
+            0 => self.rows.lock().take().ok_or_else(|| internal_datafusion_err!("a gather was executed twice"))?,
+            _ => stream::empty().boxed(),
+        };
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
+    }
+}

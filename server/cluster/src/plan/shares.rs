@@ -1,0 +1,79 @@
+//! Which scans are worth spreading, and which server reads which object.
+use super::Plan;
+use crate::link::Peer;
+use metlog_engine::distribution::StoredScan;
+use serde::{Deserialize, Serialize};
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+/// Opening an object costs about as much as reading this many bytes.
+const OPEN_BYTES: u64 = 64 << 10;
+
+/// Groups and joins are shuffled if they read this many times the bytes that make a scan worth spreading.
+const SHUFFLE_FACTOR: u64 = 8;
+
+/// From which sizes on a query is distributed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Thresholds {
+    /// The cost of the smallest scan that is spread, in bytes. At 0, the coordinator reads no object itself.
+    pub(crate) scan_bytes: u64,
+    /// The stored bytes below the smallest final aggregate or join that is shuffled.
+    pub(crate) shuffle_bytes: u64,
+}
+
+impl Thresholds {
+    /// The default of `query.distribute_from`: 512 small objects, or fewer large ones.
+    pub const DEFAULT_BYTES: u64 = 32 << 20;
+
+    /// For scans whose objects have at least this many bytes, counting 64 KiB more for each.
+    pub fn new(scan_bytes: u64) -> Thresholds {
+        Thresholds { scan_bytes, shuffle_bytes: scan_bytes.saturating_mul(SHUFFLE_FACTOR) }
+    }
+
+    /// Why a scan with this limit gains nothing from other servers.
+    pub(super) fn why_local(self, scan: StoredScan<'_>, limit: Option<usize>) -> Option<String> {
+        let cost: u64 = scan.objects().map(|object| object.size + OPEN_BYTES).sum();
+        if cost == 0 || cost < self.scan_bytes {
+            return Some("it is below `query.distribute_from`".to_owned());
+        }
+        if scan.has_chosen_rows() {
+            return Some("an index has already found its rows".to_owned());
+        }
+        limit.filter(|_| !scan.is_filtered()).map(|limit| format!("it stops after {limit} rows"))
+    }
+
+    /// Nothing tells how many groups a query has, but few bytes cannot make many.
+    pub(super) fn is_worth_shuffling(self, plan: &Plan) -> bool {
+        stored_bytes(plan) >= self.shuffle_bytes
+    }
+
+    /// For each server, the places of its objects in the scan.
+    ///
+    /// An object goes to the server with which it has the highest hash. So it finds that server's caches again, whichever
+    /// server coordinates, and only the objects of a server that comes or goes change places.
+    pub(super) fn shares(self, scan: StoredScan<'_>, servers: &[Peer]) -> Vec<Vec<usize>> {
+        let first_reader = usize::from(self.scan_bytes == 0);
+        let mut shares = vec![Vec::new(); servers.len()];
+        for (place, object) in scan.objects().enumerate() {
+            let weight = |server: &usize| {
+                let mut hasher = DefaultHasher::new();
+                (&servers[*server].id, &object.location).hash(&mut hasher);
+                hasher.finish()
+            };
+            shares[(first_reader..servers.len()).max_by_key(weight).unwrap_or(0)].push(place);
+        }
+        shares
+    }
+}
+
+fn stored_bytes(plan: &Plan) -> u64 {
+    match StoredScan::from_plan(plan) {
+        Some(scan) => scan.objects().map(|object| object.size).sum(),
+        None => plan.children().into_iter().map(stored_bytes).sum(),
+    }
+}
+
+/// What EXPLAIN calls a scan.
+pub(super) fn describe(scan: StoredScan<'_>) -> String {
+    let objects = scan.objects().len();
+    format!("a scan of {objects} object{}", if objects == 1 { "" } else { "s" })
+}

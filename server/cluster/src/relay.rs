@@ -1,0 +1,237 @@
+//! The server's part: it borrows and lends workers, and passes their calls on without reading them.
+use crate::link::{Link, Peer, Reply, Request, ready};
+use crate::plan::Thresholds;
+use bytes::Bytes;
+use futures::future::{BoxFuture, join_all};
+use metlog_engine::Pool;
+use metlog_engine::distribution::WorkerLinks;
+use metlog_fleet::servers::{Borrowed, Lender, Server, Servers};
+use metlog_model::fleet::ServerWork;
+use parking_lot::Mutex;
+use serde_json::Value;
+use std::collections::HashMap;
+use std::fs::File;
+use std::io::{self, BufReader};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+use tokio::net::UnixStream;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout};
+
+/// How long a lent worker may take to stop once its loan has ended. Then it is killed.
+const STOP_WAIT: Duration = Duration::from_secs(1);
+
+/// The size of the pieces in which the program's file is read.
+const READ_BYTES: usize = 1 << 20;
+
+/// Connects a server's workers with those of other servers. Clones share state.
+#[derive(Clone)]
+pub struct Relay(Arc<State>);
+
+struct State {
+    servers: Arc<Servers>,
+    thresholds: Thresholds,
+    pool: OnceLock<Weak<Pool>>,
+    /// The loans that a worker of this server takes part in, as the borrower or as a lent worker.
+    loans: Mutex<HashMap<String, Loan>>,
+    work: Mutex<ServerWork>,
+}
+
+struct Loan {
+    /// `None` until a lent worker has joined. Receivers see the loan's end as the end of this sender.
+    worker: watch::Sender<Option<Arc<Link>>>,
+    last_call: Instant,
+    /// The other servers' workers, if this server is the borrower.
+    borrowed: Vec<Borrowed>,
+}
+
+impl Loan {
+    fn new(worker: Option<Arc<Link>>) -> Loan {
+        Loan { worker: watch::Sender::new(worker), last_call: Instant::now(), borrowed: Vec::new() }
+    }
+}
+
+/// Ends a loan of this server's worker when it is dropped.
+struct Lent {
+    state: Arc<State>,
+    loan: String,
+}
+
+impl Drop for Lent {
+    fn drop(&mut self) {
+        self.state.loans.lock().remove(&self.loan);
+    }
+}
+
+impl Relay {
+    /// The relay lends nothing until it [has a pool](Relay::lend_from).
+    pub fn new(servers: Arc<Servers>, thresholds: Thresholds) -> Relay {
+        let pool = OnceLock::new();
+        Relay(Arc::new(State { servers, thresholds, pool, loans: Mutex::default(), work: Mutex::default() }))
+    }
+
+    /// Sets the pool whose workers are lent, which must have been given this relay as its links.
+    pub fn lend_from(&self, pool: &Arc<Pool>) {
+        self.0.pool.get_or_init(|| Arc::downgrade(pool));
+    }
+}
+
+impl WorkerLinks for Relay {
+    fn settings(&self) -> Value {
+        serde_json::to_value(self.0.thresholds).unwrap_or_default()
+    }
+
+    fn attach(&self, socket: UnixStream) {
+        let state = Arc::clone(&self.0);
+        tokio::spawn(async move {
+            let (link, outbox) = Link::new();
+            Arc::clone(&link).run(socket, outbox, &|request, body| state.answer(&link, request, body)).await;
+            // The worker has died, or was killed because its query was cancelled.
+            let is_its_own = |loan: &Loan| loan.worker.borrow().as_ref().is_some_and(|it| Arc::ptr_eq(it, &link));
+            state.loans.lock().retain(|_, loan| !is_its_own(loan));
+        });
+    }
+}
+
+impl Lender for Relay {
+    fn lend(&self, loan: &str, terms: &[u8]) -> io::Result<BoxFuture<'static, ()>> {
+        let state = &self.0;
+        let pool = state.pool.get().and_then(Weak::upgrade).ok_or(io::ErrorKind::ResourceBusy)?;
+        let terms = serde_json::from_slice(terms)?;
+        let mut loans = state.loans.lock();
+        if loans.contains_key(loan) {
+            return Err(io::Error::other("it has already lent a worker to this query"));
+        }
+        let working = pool.lend(loan.to_owned(), terms).ok_or(io::ErrorKind::ResourceBusy)?;
+        let entry = Loan::new(None);
+        let worker = entry.worker.subscribe();
+        loans.insert(loan.to_owned(), entry);
+        drop(loans);
+        state.work.lock().assisted += 1;
+        let lent = || Lent { state: Arc::clone(state), loan: loan.to_owned() };
+        tokio::spawn(supervise(working, worker, lent()));
+        // A borrower that waits for its own reader makes no calls either.
+        let silence_max = pool.config().query.time_max + pool.config().reader_wait;
+        Ok(Box::pin(until_abandoned(lent(), silence_max)))
+    }
+
+    fn call(&self, loan: &str, request: Bytes) -> Reply {
+        let mut loans = self.0.loans.lock();
+        let Some(entry) = loans.get_mut(loan) else { return ready(Err(ended())) };
+        entry.last_call = Instant::now();
+        let mut worker = entry.worker.subscribe();
+        let loan = loan.to_owned();
+        Box::pin(async move {
+            let link = worker.wait_for(Option::is_some).await.ok().and_then(|link| link.clone());
+            link.ok_or_else(ended)?.request(Request::Deliver { loan }, &request).await
+        })
+    }
+
+    fn work(&self) -> ServerWork {
+        *self.0.work.lock()
+    }
+}
+
+/// Ends a loan when its worker ends, and kills a worker that goes on after its loan.
+async fn supervise(mut working: BoxFuture<'static, ()>, worker: watch::Receiver<Option<Arc<Link>>>, _lent: Lent) {
+    tokio::select! {
+        () = &mut working => (),
+        () = end_of(worker) => drop(timeout(STOP_WAIT, working).await),
+    }
+}
+
+async fn end_of(mut worker: watch::Receiver<Option<Arc<Link>>>) {
+    while worker.changed().await.is_ok() {}
+}
+
+/// Keeps a loan for as long as it gets calls. A frozen borrower keeps its connection, and would otherwise keep the worker.
+async fn until_abandoned(lent: Lent, silence_max: Duration) {
+    loop {
+        let last_call = lent.state.loans.lock().get(&lent.loan).map(|loan| loan.last_call);
+        match last_call {
+            Some(at) if at.elapsed() < silence_max => sleep_until(at + silence_max).await,
+            _ => return,
+        }
+    }
+}
+
+impl State {
+    /// Answers a request from one of this server's workers.
+    fn answer(self: &Arc<Self>, link: &Arc<Link>, request: Request, body: Bytes) -> Reply {
+        match request {
+            Request::Peers => ready(self.list(&self.servers.usable())),
+            Request::Borrow { loan } => {
+                self.loans.lock().insert(loan.clone(), Loan::new(Some(Arc::clone(link))));
+                Box::pin(Arc::clone(self).borrow(loan, body))
+            }
+            Request::Join { loan } => {
+                let loans = self.loans.lock();
+                let Some(entry) = loans.get(&loan) else { return ready(Ok(Bytes::new())) };
+                entry.worker.send_replace(Some(Arc::clone(link)));
+                let worker = entry.worker.subscribe();
+                Box::pin(async {
+                    end_of(worker).await;
+                    Ok(Bytes::new())
+                })
+            }
+            Request::Call { loan, server } => match self.servers.find(&server) {
+                Some(server) => Box::pin(async move { server.call(&loan, body).await }),
+                None => ready(Err(io::Error::other("it is not known to all servers yet, or has stopped"))),
+            },
+            Request::Avoid { server, why } => {
+                if let Some(server) = self.servers.find(&server) {
+                    server.avoid(&why);
+                }
+                ready(Ok(Bytes::new()))
+            }
+            Request::Leave { loan, objects, bytes } => {
+                self.loans.lock().remove(&loan);
+                let mut work = self.work.lock();
+                work.objects += objects;
+                work.bytes += bytes;
+                ready(Ok(Bytes::new()))
+            }
+            Request::Deliver { .. } => ready(Err(io::ErrorKind::InvalidInput.into())),
+        }
+    }
+
+    async fn borrow(self: Arc<Self>, loan: String, terms: Bytes) -> io::Result<Bytes> {
+        let asked = self.servers.usable();
+        let replies = join_all(asked.iter().map(|server| Server::borrow(server, &loan, terms.clone()))).await;
+        let mut lenders = Vec::new();
+        let mut loans = self.loans.lock();
+        let entry = loans.get_mut(&loan).ok_or_else(ended)?;
+        for (server, reply) in asked.into_iter().zip(replies) {
+            if let Some(borrowed) = reply {
+                entry.borrowed.push(borrowed);
+                lenders.push(server);
+            }
+        }
+        self.work.lock().coordinated += u64::from(!lenders.is_empty());
+        self.list(&lenders)
+    }
+
+    /// This server, followed by some others.
+    fn list(&self, others: &[Arc<Server>]) -> io::Result<Bytes> {
+        let all = self.servers.own().into_iter().chain(others.iter().map(|server| (server.id(), server.name())));
+        let peers: Vec<Peer> = all.map(|(id, name)| Peer { id: id.to_owned(), name: name.to_owned() }).collect();
+        Ok(serde_json::to_vec(&peers)?.into())
+    }
+}
+
+fn ended() -> io::Error {
+    io::Error::other("its worker has ended")
+}
+
+/// A text that is equal on servers which compute the same rows from the same plan: they run the same program, and have
+/// the same rules for services. Version numbers do not tell builds apart, so this reads the whole program.
+///
+/// # Errors
+/// If the program's file cannot be read.
+pub fn build_identity() -> io::Result<String> {
+    let mut checksum = crc32c::Crc32cWriter::new(io::sink());
+    let mut program = BufReader::with_capacity(READ_BYTES, File::open("/proc/self/exe")?);
+    let bytes = io::copy(&mut program, &mut checksum)?;
+    serde_json::to_writer(&mut checksum, metlog_read::service::rules())?;
+    Ok(format!("{bytes}-{:08x}", checksum.crc32c()))
+}

@@ -1,0 +1,108 @@
+//! The library's calls between workers. A call for this worker's own task stays in the process, so the coordinator's
+//! task is never encoded, and may hold what only the coordinator has.
+use super::outlet::read_chunk;
+use super::protocol::{Call, Task};
+use super::{Member, Rows};
+use async_trait::async_trait;
+use axum::http::HeaderMap;
+use datafusion::common::{exec_datafusion_err, internal_datafusion_err, internal_err, not_impl_err};
+use datafusion::error::Result;
+use datafusion::execution::TaskContext;
+use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
+use datafusion_distributed::{
+    ChannelResolver, CoordinatorToWorkerMsg, ExecuteTaskRequest, GetWorkerInfoRequest, GetWorkerInfoResponse,
+    MaybeEncoded, SetPlanRequest, TaskKey, WorkerChannel, WorkerToCoordinatorMsg,
+};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use std::sync::{Arc, Weak};
+use url::Url;
+
+/// The library knows servers by URLs. These are never connected to.
+pub(super) fn url_of(server: &str) -> Result<Url> {
+    Url::parse(&format!("metlog://{server}")).map_err(|error| internal_datafusion_err!("a server's ID: {error}"))
+}
+
+/// The reference is weak because the member holds the sessions that hold this.
+pub(super) struct Resolver(pub(super) Weak<Member>);
+
+#[async_trait]
+impl ChannelResolver for Resolver {
+    async fn get_worker_client_for_url(&self, url: &Url) -> Result<Box<dyn WorkerChannel>> {
+        let member = self.0.upgrade().ok_or_else(|| exec_datafusion_err!("the query has ended"))?;
+        Ok(Box::new(Channel { member, server: url.host_str().unwrap_or_default().to_owned() }))
+    }
+}
+
+/// The way from this worker to that of one server.
+#[derive(Clone)]
+struct Channel {
+    member: Arc<Member>,
+    server: String,
+}
+
+fn task_of(key: TaskKey) -> Task {
+    Task { stage: key.stage_id, server: key.task_number }
+}
+
+impl Channel {
+    async fn start(&self, request: SetPlanRequest) -> Result<()> {
+        let MaybeEncoded::Decoded(plan) = request.plan else { return internal_err!("a task was encoded early") };
+        let task = task_of(request.task_key);
+        let tasks = request.task_count;
+        if self.member.is_own(task) {
+            return self.member.start(task, tasks, plan).await;
+        }
+        let plan = self.member.codec.encode(plan)?;
+        self.member.call(&self.server, &Call::Start { task, tasks }, &plan).await.map(drop)
+    }
+
+    fn remote_rows(&self, task: Task, partition: usize) -> Rows {
+        let chunks = stream::try_unfold((self.clone(), Some(0)), move |(channel, sequence)| async move {
+            let Some(sequence) = sequence else { return Result::<_>::Ok(None) };
+            let call = Call::Next { task, partition, sequence };
+            let (is_last, bytes) = channel.member.call(&channel.server, &call, &[]).await?;
+            let batches = stream::iter(read_chunk(&bytes)?).map(Ok);
+            Ok(Some((batches, (channel, (!is_last).then_some(sequence + 1)))))
+        });
+        chunks.try_flatten().boxed()
+    }
+}
+
+#[async_trait]
+impl WorkerChannel for Channel {
+    /// Tasks last until their loan ends, and their statistics come with their rows. So nothing more flows either way.
+    async fn coordinator_channel(
+        &mut self,
+        _: HeaderMap,
+        request: SetPlanRequest,
+        _: BoxStream<'static, CoordinatorToWorkerMsg>,
+        _: ExecutionPlanMetricsSet,
+        _: &Arc<TaskContext>,
+    ) -> Result<BoxStream<'static, Result<WorkerToCoordinatorMsg>>> {
+        self.start(request).await.map_err(|error| self.member.fail_with(error))?;
+        Ok(stream::empty().boxed())
+    }
+
+    async fn execute_task(
+        &mut self,
+        _: HeaderMap,
+        request: ExecuteTaskRequest,
+        _: ExecutionPlanMetricsSet,
+        _: &Arc<TaskContext>,
+    ) -> Result<Vec<Rows>> {
+        let task = task_of(request.task_key);
+        let mut partitions = Vec::new();
+        for partition in request.target_partition_start..request.target_partition_end {
+            partitions.push(match self.member.is_own(task) {
+                true => Arc::clone(&self.member).rows(task, partition),
+                false => self.remote_rows(task, partition),
+            });
+        }
+        Ok(partitions)
+    }
+
+    async fn get_worker_info(&mut self, _: GetWorkerInfoRequest) -> Result<GetWorkerInfoResponse> {
+        not_impl_err!("servers compare their builds before they lend workers")
+    }
+}

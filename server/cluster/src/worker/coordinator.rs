@@ -1,0 +1,95 @@
+//! The coordinator of one attempt: it borrows workers when it first meets a large scan, and returns them when dropped.
+use super::{Member, Process};
+use crate::link::{Peer, Request};
+use crate::plan::{Planner, has_large_scan};
+use datafusion::error::Result;
+use datafusion::physical_plan::ExecutionPlan;
+use futures::future::BoxFuture;
+use metlog_engine::Scanned;
+use metlog_engine::distribution::{Attempt, Coordinator, RemoteFailure};
+use std::io;
+use std::sync::{Arc, OnceLock};
+use tokio::sync::OnceCell;
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+pub(super) struct Coordination {
+    process: Arc<Process>,
+    attempt: Arc<Attempt>,
+    /// Small queries never need one.
+    member: OnceLock<Arc<Member>>,
+    /// This server, and those that have lent a worker.
+    servers: OnceCell<Vec<Peer>>,
+}
+
+impl Coordination {
+    pub(super) fn new(process: Arc<Process>, attempt: Attempt) -> Coordination {
+        Coordination { process, attempt: Arc::new(attempt), member: OnceLock::new(), servers: OnceCell::new() }
+    }
+
+    fn member(&self) -> &Arc<Member> {
+        self.member.get_or_init(|| {
+            let loan = format!("{:032x}", rand::random::<u128>());
+            Member::new(Arc::clone(&self.process), loan, Arc::clone(&self.attempt))
+        })
+    }
+
+    async fn ask_for_servers(&self, request: Request, body: &[u8]) -> io::Result<Vec<Peer>> {
+        Ok(serde_json::from_slice(&self.process.link.request(request, body).await?)?)
+    }
+
+    async fn borrow(&self) -> io::Result<Vec<Peer>> {
+        let member = self.member();
+        let terms = serde_json::to_vec(self.attempt.terms())?;
+        let servers = self.ask_for_servers(Request::Borrow { loan: member.loan.clone() }, &terms).await?;
+        Ok(member.servers.get_or_init(|| servers).clone())
+    }
+
+    async fn spread_plan(&self, plan: Plan) -> Result<Plan> {
+        let thresholds = self.process.thresholds;
+        if !has_large_scan(&plan, thresholds) || !self.attempt.has_current_listings() {
+            return Ok(plan);
+        }
+        let servers = self.servers.get_or_try_init(|| self.borrow()).await?;
+        Planner::new(self.member(), servers, thresholds).spread(&plan)
+    }
+
+    async fn explain_plan(&self, plan: Plan) -> Result<String> {
+        if !self.attempt.has_current_listings() {
+            return Ok("on this server: the warehouse cannot be listed".to_owned());
+        }
+        let servers = self.ask_for_servers(Request::Peers, &[]).await?;
+        let mut planner = Planner::new(self.member(), &servers, self.process.thresholds);
+        planner.spread(&plan)?;
+        if planner.notes.is_empty() {
+            return Ok("on this server: the query scans no stored objects".to_owned());
+        }
+        Ok(planner.notes.join("\n"))
+    }
+}
+
+impl Coordinator for Coordination {
+    fn spread(&self, plan: Plan) -> BoxFuture<'_, Result<Plan>> {
+        Box::pin(self.spread_plan(plan))
+    }
+
+    fn explain(&self, plan: Plan) -> BoxFuture<'_, Result<String>> {
+        Box::pin(self.explain_plan(plan))
+    }
+
+    fn failure(&self) -> Option<RemoteFailure> {
+        self.member.get()?.remote_failure()
+    }
+
+    fn scanned(&self) -> Scanned {
+        self.member.get().map(|member| member.scanned_everywhere()).unwrap_or_default()
+    }
+}
+
+impl Drop for Coordination {
+    fn drop(&mut self) {
+        if let Some(member) = self.member.get() {
+            member.leave();
+        }
+    }
+}

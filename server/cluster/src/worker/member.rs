@@ -1,0 +1,311 @@
+//! One worker's part in one attempt: its tasks, its calls to the other workers, and its answers to theirs.
+use super::channel::{Resolver, url_of};
+use super::outlet::{Chunk, Outlet};
+use super::protocol::{Answer, Call, Failure, Task};
+use super::{Process, Rows};
+use crate::encoding::Codec;
+use crate::link::{Peer, Request};
+use crate::packet::{pack, unpack};
+use axum::http::HeaderMap;
+use bytes::Bytes;
+use datafusion::common::{exec_datafusion_err, internal_datafusion_err};
+use datafusion::error::{DataFusionError, Result};
+use datafusion::execution::TaskContext;
+use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::prelude::SessionConfig;
+use datafusion_distributed::{
+    DistributedExt, DistributedTaskContext, ExecuteTaskRequest, MaybeEncoded, ProducerHead, RouteTasksEvent,
+    RouteTasksEventResponse, SetPlanRequest, TaskKey, Worker, WorkerQueryContext,
+};
+use futures::{StreamExt, TryStreamExt, future, stream};
+use metlog_engine::Scanned;
+use metlog_engine::distribution::{Attempt, RemoteFailure};
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinSet;
+use uuid::Uuid;
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+pub(crate) struct Member {
+    pub(crate) codec: Codec,
+    pub(super) loan: String,
+    /// Only the coordinator knows the servers.
+    pub(super) servers: OnceLock<Vec<Peer>>,
+    process: Arc<Process>,
+    attempt: Arc<Attempt>,
+    /// This worker's place among the servers. A lent worker learns it from its first task.
+    place: AtomicUsize,
+    stages: AtomicUsize,
+    /// `None` once the member has left.
+    running: Mutex<Option<Running>>,
+    /// The plans of this worker's tasks, by their stages.
+    plans: watch::Sender<HashMap<usize, Plan>>,
+    /// The first failure of a call or of a task's start. It explains all that follow.
+    failure: watch::Sender<Option<Failure>>,
+    /// What each other server has read so far, by its ID.
+    scanned_by_others: Mutex<HashMap<String, Scanned>>,
+}
+
+/// All that must end with the attempt. Parts of it refer to the member, so it cannot wait for the member to be dropped.
+struct Running {
+    worker: Worker,
+    /// The library keeps a task until the stream that came with it ends, which dropping one of these does.
+    open_tasks: Vec<oneshot::Sender<()>>,
+    /// By stage and partition.
+    outlets: HashMap<(usize, usize), Arc<tokio::sync::Mutex<Outlet>>>,
+    work: JoinSet<()>,
+}
+
+impl Member {
+    pub(super) fn new(process: Arc<Process>, loan: String, attempt: Arc<Attempt>) -> Arc<Member> {
+        Arc::new_cyclic(|member: &Weak<Member>| {
+            process.members.lock().insert(loan.clone(), member.clone());
+            let base = Arc::clone(attempt.context());
+            let member = member.clone();
+            let worker = Worker::from_session_builder(move |task: WorkerQueryContext| {
+                future::ready(Ok(task_session(&base, &member, task)))
+            });
+            let running = Running { worker, open_tasks: Vec::new(), outlets: HashMap::new(), work: JoinSet::new() };
+            Member {
+                codec: Codec::new(Arc::clone(&attempt)),
+                loan,
+                servers: OnceLock::new(),
+                process,
+                attempt,
+                place: AtomicUsize::new(0),
+                stages: AtomicUsize::new(0),
+                running: Mutex::new(Some(running)),
+                plans: watch::Sender::default(),
+                failure: watch::Sender::default(),
+                scanned_by_others: Mutex::default(),
+            }
+        })
+    }
+
+    /// Stops all of this worker's tasks, and ends its part in the loan.
+    pub(super) fn leave(&self) {
+        let Scanned { objects, bytes, .. } = self.scanned_here();
+        self.process.members.lock().remove(&self.loan);
+        let running = self.running.lock().take();
+        drop(running);
+        self.plans.send_replace(HashMap::new());
+        drop(self.process.link.request(Request::Leave { loan: self.loan.clone(), objects, bytes }, &[]));
+    }
+
+    fn with_running<T>(&self, work: impl FnOnce(&mut Running) -> T) -> Result<T> {
+        self.running.lock().as_mut().map(work).ok_or_else(|| exec_datafusion_err!("the query has ended"))
+    }
+
+    pub(crate) fn next_stage(&self) -> usize {
+        self.stages.fetch_add(1, Ordering::Relaxed)
+    }
+
+    pub(super) fn is_own(&self, task: Task) -> bool {
+        task.server == self.place.load(Ordering::SeqCst)
+    }
+
+    /// The context in which the library sends each stage's tasks to the servers, in their order.
+    pub(crate) fn coordinator_context(self: &Arc<Self>) -> Result<Arc<TaskContext>> {
+        let servers = self.servers.get().into_iter().flatten();
+        let urls = servers.map(|server| url_of(&server.id)).collect::<Result<Vec<_>>>()?;
+        let base = self.attempt.context();
+        let mut config = config_with_channels(base, &Arc::downgrade(self));
+        config.set_distributed_route_tasks_handler(move |_: RouteTasksEvent<'_>| {
+            Some(Ok(RouteTasksEventResponse::new(urls.clone())))
+        });
+        Ok(Arc::new(TaskContext::default().with_session_config(config).with_runtime(base.runtime_env())))
+    }
+
+    /// Hands one of this worker's tasks to the library.
+    pub(super) async fn start(&self, task: Task, tasks: usize, plan: Plan) -> Result<()> {
+        self.place.store(task.server, Ordering::SeqCst);
+        let plan = self.attempt.finish(plan)?;
+        let (open, closed) = oneshot::channel();
+        let worker = self.with_running(|running| {
+            running.open_tasks.push(open);
+            running.worker.clone()
+        })?;
+        let request = SetPlanRequest {
+            task_key: key_of(task),
+            task_count: tasks,
+            plan: MaybeEncoded::Decoded(Arc::clone(&plan)),
+            work_unit_feed_declarations: Vec::new(),
+            target_worker_url: url_of("own")?,
+            query_start_time_ns: 0,
+        };
+        let until_closed = stream::once(closed).filter_map(|_| future::ready(None)).boxed();
+        drop(worker.coordinator_channel(HeaderMap::new(), request, until_closed).await?);
+        self.with_running(|_| self.plans.send_modify(|plans| drop(plans.insert(task.stage, plan))))
+    }
+
+    /// One partition of one of this worker's tasks, which may have yet to arrive.
+    pub(super) fn rows(self: Arc<Self>, task: Task, partition: usize) -> Rows {
+        stream::once(async move { self.open(task, partition).await }).try_flatten().boxed()
+    }
+
+    async fn open(&self, task: Task, partition: usize) -> Result<Rows> {
+        let request = ExecuteTaskRequest {
+            task_key: key_of(task),
+            target_partition_start: partition,
+            target_partition_end: partition + 1,
+            producer_head: self.head_of(task.stage).await?,
+        };
+        let worker = self.with_running(|running| running.worker.clone())?;
+        let (mut partitions, _) = worker.execute_task(request).await?;
+        Ok(partitions.pop().ok_or_else(|| internal_datafusion_err!("a task has no partition {partition}"))?.boxed())
+    }
+
+    /// A stage that is shuffled already ends in its repartition, so callers need not describe that.
+    async fn head_of(&self, stage: usize) -> Result<ProducerHead> {
+        let mut plans = self.plans.subscribe();
+        let plans = plans.wait_for(|plans| plans.contains_key(&stage)).await;
+        let plans = plans.map_err(|_| exec_datafusion_err!("the query has ended"))?;
+        Ok(match plans[&stage].downcast_ref::<RepartitionExec>() {
+            Some(last) => ProducerHead::RepartitionExec { partitioning: MaybeEncoded::Decoded(last.partitioning().clone()) },
+            None => ProducerHead::None,
+        })
+    }
+
+    /// Calls another server's worker. Returns whether the rows in the reply are the last, and their bytes.
+    pub(super) async fn call(&self, server: &str, call: &Call, body: &[u8]) -> Result<(bool, Bytes)> {
+        let request = Request::Call { loan: self.loan.clone(), server: server.to_owned() };
+        let reply = self.process.link.request(request, &pack(call, body)?).await;
+        let id = Some(server.to_owned());
+        let (answer, bytes) = match reply.and_then(|reply| unpack::<Answer>(&reply)) {
+            Ok(reply) => reply,
+            // The request itself is too large.
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => return Err(self.fail_with(error.into())),
+            Err(error) => return Err(self.fail(Failure::Server { id, why: error.to_string() })),
+        };
+        let is_last = answer.is_last.map_err(|failure| match failure {
+            Failure::Server { id: None, why } => self.fail(Failure::Server { id, why }),
+            other => self.fail(other),
+        })?;
+        if let Some(cause) = answer.skipped_object {
+            self.attempt.note_skipped_object(&cause);
+        }
+        self.scanned_by_others.lock().insert(server.to_owned(), answer.scanned);
+        Ok((is_last, bytes))
+    }
+
+    /// Answers another worker's call.
+    pub(super) async fn answer(self: Arc<Self>, request: Bytes) -> io::Result<Bytes> {
+        let chunk = match unpack(&request)? {
+            (Call::Start { task, tasks }, plan) => self.start_encoded(task, tasks, plan).await.map(|()| Chunk::default()),
+            (Call::Next { task, partition, sequence }, _) => self.next_chunk(task, partition, sequence).await,
+        };
+        let skipped_object = self.attempt.skipped_object();
+        let outcome = match (chunk, &skipped_object) {
+            // Other servers may well reach the store.
+            (_, Some(why)) if self.attempt.is_store_failing() => Err(store_failure(why)),
+            (Err(error), _) if self.attempt.is_store_failing() => Err(store_failure(error.find_root())),
+            (Err(error), _) => Err(self.failure.borrow().clone().unwrap_or_else(|| Failure::from_error(error))),
+            (Ok(chunk), _) => Ok(chunk),
+        };
+        let is_last = outcome.as_ref().map(|chunk| chunk.is_last).map_err(Failure::clone);
+        pack(&Answer { is_last, scanned: self.scanned_here(), skipped_object }, &outcome.unwrap_or_default().bytes)
+    }
+
+    async fn start_encoded(self: &Arc<Self>, task: Task, tasks: usize, plan: Bytes) -> Result<()> {
+        let member = Arc::clone(self);
+        let started = self.process.runtime.spawn(async move {
+            let plan = member.codec.decode(&plan)?;
+            member.start(task, tasks, plan).await
+        });
+        started.await.map_err(|error| internal_datafusion_err!("a task could not be started: {error}"))?
+    }
+
+    async fn next_chunk(self: &Arc<Self>, task: Task, partition: usize, sequence: u64) -> Result<Chunk> {
+        let outlet = self.with_running(|running| {
+            let outlet = running.outlets.entry((task.stage, partition)).or_insert_with(|| {
+                let (outlet, fill) = Outlet::new(Arc::clone(self).rows(task, partition));
+                running.work.spawn_on(fill, &self.process.runtime);
+                Arc::new(outlet.into())
+            });
+            Arc::clone(outlet)
+        })?;
+        outlet.lock().await.next(sequence).await
+    }
+
+    /// Records a failure, unless there is an earlier one, and returns the error for the first.
+    fn fail(&self, failure: Failure) -> DataFusionError {
+        let mut first = failure.clone();
+        self.failure.send_modify(|known| match known {
+            Some(earlier) => first = earlier.clone(),
+            None => {
+                // Only the coordinator's server chooses the servers of the next attempt.
+                if let (Failure::Server { id: Some(server), why }, Some(_)) = (failure.clone(), self.servers.get()) {
+                    drop(self.process.link.request(Request::Avoid { server, why }, &[]));
+                }
+                *known = Some(failure);
+            }
+        });
+        self.error_for(first)
+    }
+
+    pub(super) fn fail_with(&self, error: DataFusionError) -> DataFusionError {
+        self.fail(Failure::from_error(error))
+    }
+
+    fn error_for(&self, failure: Failure) -> DataFusionError {
+        failure.into_error(&|id| Some(self.servers.get()?.iter().find(|server| server.id == id)?.name.clone()))
+    }
+
+    /// Waits until a call or the start of a task has failed.
+    pub(crate) async fn until_failure(&self) -> DataFusionError {
+        let failure = self.failure.subscribe().wait_for(Option::is_some).await.ok().and_then(|failure| failure.clone());
+        failure.map_or_else(|| exec_datafusion_err!("the query has ended"), |failure| self.error_for(failure))
+    }
+
+    pub(super) fn remote_failure(&self) -> Option<RemoteFailure> {
+        self.failure.borrow().as_ref()?.for_engine()
+    }
+
+    fn scanned_here(&self) -> Scanned {
+        let mut sum = Scanned::default();
+        for plan in self.plans.borrow().values() {
+            sum += Attempt::scanned(plan);
+        }
+        sum
+    }
+
+    /// What this worker has read, and the others as of their last answers.
+    pub(super) fn scanned_everywhere(&self) -> Scanned {
+        let mut sum = self.scanned_here();
+        for scanned in self.scanned_by_others.lock().values() {
+            sum += *scanned;
+        }
+        sum
+    }
+}
+
+/// Each attempt has a library worker of its own, so the query needs no ID there.
+fn key_of(task: Task) -> TaskKey {
+    TaskKey { query_id: Uuid::nil(), stage_id: task.stage, task_number: task.server }
+}
+
+fn store_failure(cause: &dyn std::fmt::Display) -> Failure {
+    Failure::Server { id: None, why: format!("it cannot read the warehouse: {cause}") }
+}
+
+fn config_with_channels(base: &TaskContext, member: &Weak<Member>) -> SessionConfig {
+    let mut config = base.session_config().clone();
+    config.set_distributed_channel_resolver(Resolver(member.clone()));
+    config
+}
+
+/// The session of one task: the attempt's settings and memory, and the task's place in its stage.
+fn task_session(base: &TaskContext, member: &Weak<Member>, mut task: WorkerQueryContext) -> SessionState {
+    let mut config = config_with_channels(base, member);
+    if let Some(place) = task.builder.config().as_ref().and_then(SessionConfig::get_extension::<DistributedTaskContext>) {
+        config.set_extension(place);
+    }
+    SessionStateBuilder::new().with_config(config).with_runtime_env(base.runtime_env()).build()
+}

@@ -1,0 +1,180 @@
+//! Another server: the calling side of the [protocol](super::service), and whether the server can be given work.
+use super::MESSAGE_BYTES_MAX;
+use super::announcement::Announcement;
+use super::service::{BORROW, CALL, DIGEST, STATUS, Status, digest, signed_text};
+use crate::client::{Dialer, describe};
+use crate::peer::no_response;
+use crate::token::Token;
+use crate::trust::{self, Trust};
+use axum::body::{Body, to_bytes};
+use axum::http::{Request, StatusCode, header};
+use bytes::Bytes;
+use metlog_model::fleet::ServerRow;
+use metlog_runtime::boxed;
+use parking_lot::Mutex;
+use std::io;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+use tonic::transport::Channel;
+use tower::ServiceExt;
+
+/// How long a server gets no work after it has failed a query.
+const AVOID_TIME: Duration = Duration::from_secs(30);
+
+/// A worker replies to every call within half a second, but may have to be started first. So a call may take this many
+/// times `fleet.timeout`, and this much longer.
+const CALL_TIMEOUTS: u32 = 2;
+const CALL_MARGIN: Duration = Duration::from_secs(1);
+
+/// The largest status or refusal.
+const TEXT_BYTES_MAX: usize = 16 << 10;
+
+/// Another server.
+pub struct Server {
+    pub(super) announcement: Announcement,
+    /// How it is called, or why it cannot be.
+    route: Result<(Channel, Token), String>,
+    has_other_build: bool,
+    timeout: Duration,
+    history: Mutex<History>,
+}
+
+#[derive(Default)]
+struct History {
+    /// The reply to the last probe that had one.
+    status: Option<Status>,
+    /// Why the last probe failed.
+    silence: Option<String>,
+    /// When it last failed a query, and how.
+    failure: Option<(Instant, String)>,
+}
+
+/// A worker of another server. Dropping this ends the loan, and all that the worker still does for it.
+pub struct Borrowed {
+    _open_response: Body,
+}
+
+impl Server {
+    /// `own` is the announcement of this process, if it is a server too.
+    pub(super) fn new(announcement: Announcement, dialer: &Dialer, own: Option<&Announcement>) -> Server {
+        let address = announcement.address;
+        let trust = trust::judge(&dialer.config, address, announcement.host == *trust::HOST);
+        let route = match (trust, dialer.config.token.clone()) {
+            (Trust::Elsewhere, _) => Err("its fleet.listen is the loopback address of another host".to_owned()),
+            (Trust::WithToken, Some(token)) => Ok((dialer.channel(address), token)),
+            (_, None) => Err("it cannot be called without fleet.token".to_owned()),
+            _ => Err(format!("{} is not in fleet.networks", address.ip())),
+        };
+        let has_other_build = own.is_some_and(|own| own.build != announcement.build);
+        Server { announcement, route, has_other_build, timeout: dialer.config.timeout, history: Mutex::default() }
+    }
+
+    /// The ID of the server's process.
+    pub fn id(&self) -> &str {
+        &self.announcement.id
+    }
+
+    /// The server's configured name.
+    pub fn name(&self) -> &str {
+        &self.announcement.name
+    }
+
+    /// Gives the server no work for a while, because it has failed a query.
+    pub fn avoid(&self, why: &str) {
+        tracing::warn!("the server {:?} has failed a query, and gets no work for {AVOID_TIME:?}: {why}", self.name());
+        self.history.lock().failure = Some((Instant::now(), why.to_owned()));
+    }
+
+    /// Borrows a worker. Returns `None` if the server has none to spare, or fails; it is then [avoided](Server::avoid).
+    #[boxed]
+    pub async fn borrow(&self, loan: &str, terms: Bytes) -> Option<Borrowed> {
+        match within(self.timeout, self.post(&format!("{BORROW}{loan}"), terms)).await {
+            Ok(body) => return Some(Borrowed { _open_response: body }),
+            Err(error) if error.kind() == io::ErrorKind::ResourceBusy => (),
+            Err(error) => self.avoid(&error.to_string()),
+        }
+        None
+    }
+
+    /// Sends a request to the server's worker in a loan, and returns the reply.
+    ///
+    /// # Errors
+    /// If the server or that worker does not reply in time.
+    #[boxed]
+    pub async fn call(&self, loan: &str, request: Bytes) -> io::Result<Bytes> {
+        let limit = self.timeout * CALL_TIMEOUTS + CALL_MARGIN;
+        within(limit, self.exchange(&format!("{CALL}{loan}"), request, MESSAGE_BYTES_MAX)).await
+    }
+
+    pub(super) async fn probe(&self) {
+        let reply = within(self.timeout, self.exchange(STATUS, Bytes::new(), TEXT_BYTES_MAX)).await;
+        let status = reply.and_then(|reply| Ok(serde_json::from_slice(&reply)?));
+        let mut history = self.history.lock();
+        history.silence = status.as_ref().err().map(io::Error::to_string);
+        history.status = status.ok().or(history.status.take());
+    }
+
+    /// True if the server has replied to the last probe.
+    pub(super) fn responds(&self) -> bool {
+        let history = self.history.lock();
+        history.status.is_some() && history.silence.is_none()
+    }
+
+    /// Why the server gets no work now.
+    pub(super) fn problem(&self) -> Option<String> {
+        let history = self.history.lock();
+        if history.silence.is_some() {
+            return history.silence.clone();
+        }
+        if self.has_other_build {
+            return Some("it runs another build of metlog, or has other rules for services".to_owned());
+        }
+        if let Some((at, why)) = &history.failure
+            && at.elapsed() < AVOID_TIME
+        {
+            return Some(format!("it has failed a query: {why}"));
+        }
+        match &history.status {
+            Some(status) => status.problem.clone(),
+            None => Some("it has not responded yet".to_owned()),
+        }
+    }
+
+    pub(super) fn row(&self) -> ServerRow {
+        let mut row = self.announcement.row();
+        row.problem = self.problem();
+        row.work = self.history.lock().status.as_ref().map(|status| status.work).unwrap_or_default();
+        row
+    }
+
+    async fn exchange(&self, path: &str, body: Bytes, bytes_max: usize) -> io::Result<Bytes> {
+        to_bytes(self.post(path, body).await?, bytes_max).await.map_err(one_line)
+    }
+
+    async fn post(&self, path: &str, body: Bytes) -> io::Result<Body> {
+        let (channel, token) = self.route.as_ref().map_err(|why| io::Error::other(why.clone()))?;
+        let digest = digest(&body);
+        let signature = token.sign(self.announcement.address, signed_text(self.id(), path, &digest).as_bytes());
+        let signature = signature.ok_or_else(|| io::Error::other("the call cannot be signed"))?;
+        let request =
+            Request::post(path).header(DIGEST, digest).header(header::AUTHORIZATION, signature.as_encoded_bytes());
+        let request = request.body(tonic::body::Body::new(Body::from(body))).map_err(one_line)?;
+        let response = channel.clone().oneshot(request).await.map_err(one_line)?.map(Body::new);
+        match response.status() {
+            StatusCode::OK => Ok(response.into_body()),
+            StatusCode::TOO_MANY_REQUESTS => Err(io::ErrorKind::ResourceBusy.into()),
+            _ => {
+                let why = to_bytes(response.into_body(), TEXT_BYTES_MAX).await.map_err(one_line)?;
+                Err(one_line(io::Error::other(String::from_utf8_lossy(&why))))
+            }
+        }
+    }
+}
+
+fn one_line(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
+    io::Error::other(describe(&tonic::Status::from_error(Box::new(error))))
+}
+
+async fn within<T>(limit: Duration, request: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    timeout(limit, request).await.map_err(|_| io::Error::other(no_response(limit)))?
+}
