@@ -24,7 +24,8 @@ pub async fn join(config: &Config, warehouse: &Store, reloader: &Reloader) -> Re
     if !config.query.is_distributed {
         return Ok(None);
     }
-    let unsigned = || Failure::usage("query.distributed: servers sign their calls, so set fleet.token and fleet.networks");
+    let unsigned =
+        || Failure::usage("query.distributed: servers sign their calls, so set fleet.token and fleet.networks");
     let peers = config.fleet.as_ref().map(|fleet| &fleet.peers).filter(|peers| peers.token.is_some());
     let servers = Servers::new(peers.ok_or_else(unsigned)?.clone(), warehouse.clone()).map_err(Failure::failed)?;
     let port = fleet::bind(config).await?.ok_or_else(unsigned)?;

@@ -110,7 +110,8 @@ impl Link {
         answer: &(dyn Fn(Request, Bytes) -> Reply + Sync),
     ) {
         let (input, output) = socket.into_split();
-        let framing = || LengthDelimitedCodec::builder().max_frame_length(MESSAGE_BYTES_MAX + HEAD_BYTES_MAX).new_codec();
+        let framing =
+            || LengthDelimitedCodec::builder().max_frame_length(MESSAGE_BYTES_MAX + HEAD_BYTES_MAX).new_codec();
         let mut tasks = JoinSet::new();
         tasks.spawn(write_all(outbox, FramedWrite::new(output, framing())));
         let mut messages = FramedRead::new(input, framing());
@@ -141,7 +142,10 @@ impl Link {
     }
 }
 
-async fn write_all(mut outbox: Outbox, mut output: FramedWrite<tokio::net::unix::OwnedWriteHalf, LengthDelimitedCodec>) {
+async fn write_all(
+    mut outbox: Outbox,
+    mut output: FramedWrite<tokio::net::unix::OwnedWriteHalf, LengthDelimitedCodec>,
+) {
     while let Some(message) = outbox.0.recv().await {
         if output.send(message).await.is_err() {
             return;

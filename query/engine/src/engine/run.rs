@@ -142,7 +142,13 @@ impl Run {
         let mut is_cautious = false;
         loop {
             let store = self.store();
-            let sources = Sources::new(Arc::clone(&store), engine.source.clone(), engine.peers.clone(), permissions, engine.view_number);
+            let sources = Sources::new(
+                Arc::clone(&store),
+                engine.source.clone(),
+                engine.peers.clone(),
+                permissions,
+                engine.view_number,
+            );
             let (mut state, logical) = match statement {
                 Statement::Sql(sql) => self.plan_text(sql, &sources).await?,
                 Statement::Spans(scan) => {

@@ -376,7 +376,9 @@ impl Pool {
 
     async fn start(&self) -> Result<Worker, Error> {
         let start = async {
-            let mut worker = Worker::start(&self.launch, self.store(), self.options.cluster.as_deref()).await.map_err(|error| not_started(&error))?;
+            let mut worker = Worker::start(&self.launch, self.store(), self.options.cluster.as_deref())
+                .await
+                .map_err(|error| not_started(&error))?;
             let setup = Setup::new(&self.config.query, Value::clone(&worker.store), self.hot.is_some(), &self.options);
             let setup = Frame::json(FrameKind::Setup, 0, &setup).map_err(|error| not_started(&error))?;
             worker.send(&setup).await.map_err(|error| not_started(&error))?;

@@ -62,7 +62,11 @@ impl Worker {
     ///
     /// # Errors
     /// If the system lacks the resources for it.
-    pub(crate) async fn start(launch: &Launch, store: Arc<serde_json::Value>, links: Option<&dyn WorkerLinks>) -> io::Result<Worker> {
+    pub(crate) async fn start(
+        launch: &Launch,
+        store: Arc<serde_json::Value>,
+        links: Option<&dyn WorkerLinks>,
+    ) -> io::Result<Worker> {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
         let mut command = Command::new(&launch.program);

@@ -89,12 +89,14 @@ pub fn run_worker_with(
     let engine = opened.and_then(|Opened { store, prefix }| Engine::with_source(config.clone(), store, prefix, source));
     let peers = setup.has_peers.then(|| Arc::new(RemotePeers(Arc::clone(&line))) as _);
     let engine =
-        engine.map(|engine| engine.with_peers(peers).with_cluster(cluster).with_spill(setup.spill)).map(|engine| match setup.directory {
-            Some(directory) => engine.with_directory(directory.into()),
-            None if setup.has_cache => {
-                engine.with_cache(Arc::clone(&line) as _).with_listing_server(Arc::clone(&line) as _)
+        engine.map(|engine| engine.with_peers(peers).with_cluster(cluster).with_spill(setup.spill)).map(|engine| {
+            match setup.directory {
+                Some(directory) => engine.with_directory(directory.into()),
+                None if setup.has_cache => {
+                    engine.with_cache(Arc::clone(&line) as _).with_listing_server(Arc::clone(&line) as _)
+                }
+                None => engine,
             }
-            None => engine,
         });
     let little = confine::cap(config.memory_bytes)?;
     let (queries, received) = mpsc::unbounded_channel();

@@ -159,7 +159,12 @@ impl PhysicalExtensionCodec for Codec {
         Ok(())
     }
 
-    fn try_decode_expr(&self, bytes: &[u8], inputs: &[Expression], _: &PhysicalExprDecodeCtx<'_>) -> Result<Expression> {
+    fn try_decode_expr(
+        &self,
+        bytes: &[u8],
+        inputs: &[Expression],
+        _: &PhysicalExprDecodeCtx<'_>,
+    ) -> Result<Expression> {
         unpack::<OwnExpression>(&Bytes::copy_from_slice(bytes))?.0.with_operands(inputs)
     }
 

@@ -33,7 +33,9 @@ pub(super) fn shuffle(member: &Member, repartition: &Plan, source: Plan, servers
 
 /// Gives a boundary's stage its plan, and a number that no other stage of the attempt has.
 fn with_stage(member: &Member, boundary: &dyn NetworkBoundary, plan: Plan) -> Result<Plan> {
-    let Stage::Local(mut stage) = boundary.input_stage().clone() else { return internal_err!("a stage was sent early") };
+    let Stage::Local(mut stage) = boundary.input_stage().clone() else {
+        return internal_err!("a stage was sent early");
+    };
     stage.num = member.next_stage();
     stage.plan = plan;
     Ok(boundary.with_input_stage(Stage::Local(stage))?)

@@ -154,7 +154,8 @@ impl<'p> Planner<'p> {
         // Each server sends its first rows, among which are the first of all. The servers' sorts keep the filter that
         // they tighten in their scans, so this one is new.
         let candidates = self.gathered(Placed::Everywhere(task), sort.input())?;
-        let again = SortExec::new(sort.expr().clone(), candidates).with_preserve_partitioning(sort.preserve_partitioning());
+        let again =
+            SortExec::new(sort.expr().clone(), candidates).with_preserve_partitioning(sort.preserve_partitioning());
         Ok(Placed::Here(Arc::new(again.with_fetch(sort.fetch()))))
     }
 

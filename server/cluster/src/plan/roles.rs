@@ -68,7 +68,8 @@ fn way_to_repartition(node: &Plan) -> Option<Vec<Plan>> {
     let mut way = vec![Arc::clone(node)];
     if let Some(repartition) = node.downcast_ref::<RepartitionExec>() {
         // A shuffle interleaves the rows of the servers, and so keeps no order.
-        let can_shuffle = matches!(repartition.partitioning(), Partitioning::Hash(..)) && node.output_ordering().is_none();
+        let can_shuffle =
+            matches!(repartition.partitioning(), Partitioning::Hash(..)) && node.output_ordering().is_none();
         return can_shuffle.then_some(way);
     }
     let sorts_partitions = node.downcast_ref::<SortExec>().is_some_and(SortExec::preserve_partitioning);

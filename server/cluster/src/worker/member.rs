@@ -168,7 +168,9 @@ impl Member {
         let plans = plans.wait_for(|plans| plans.contains_key(&stage)).await;
         let plans = plans.map_err(|_| exec_datafusion_err!("the query has ended"))?;
         Ok(match plans[&stage].downcast_ref::<RepartitionExec>() {
-            Some(last) => ProducerHead::RepartitionExec { partitioning: MaybeEncoded::Decoded(last.partitioning().clone()) },
+            Some(last) => {
+                ProducerHead::RepartitionExec { partitioning: MaybeEncoded::Decoded(last.partitioning().clone()) }
+            }
             None => ProducerHead::None,
         })
     }
@@ -198,7 +200,9 @@ impl Member {
     /// Answers another worker's call.
     pub(super) async fn answer(self: Arc<Self>, request: Bytes) -> io::Result<Bytes> {
         let chunk = match unpack(&request)? {
-            (Call::Start { task, tasks }, plan) => self.start_encoded(task, tasks, plan).await.map(|()| Chunk::default()),
+            (Call::Start { task, tasks }, plan) => {
+                self.start_encoded(task, tasks, plan).await.map(|()| Chunk::default())
+            }
             (Call::Next { task, partition, sequence }, _) => self.next_chunk(task, partition, sequence).await,
         };
         let skipped_object = self.attempt.skipped_object();
@@ -304,7 +308,8 @@ fn config_with_channels(base: &TaskContext, member: &Weak<Member>) -> SessionCon
 /// The session of one task: the attempt's settings and memory, and the task's place in its stage.
 fn task_session(base: &TaskContext, member: &Weak<Member>, mut task: WorkerQueryContext) -> SessionState {
     let mut config = config_with_channels(base, member);
-    if let Some(place) = task.builder.config().as_ref().and_then(SessionConfig::get_extension::<DistributedTaskContext>) {
+    if let Some(place) = task.builder.config().as_ref().and_then(SessionConfig::get_extension::<DistributedTaskContext>)
+    {
         config.set_extension(place);
     }
     SessionStateBuilder::new().with_config(config).with_runtime_env(base.runtime_env()).build()

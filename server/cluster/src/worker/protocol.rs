@@ -72,7 +72,8 @@ impl Failure {
         match self {
             Failure::Server { id, why } => {
                 let name = id.as_deref().and_then(name_of).unwrap_or_default();
-                let message = format!("the server {name} failed after the result had begun: {why}; run the query again");
+                let message =
+                    format!("the server {name} failed after the result had begun: {why}; run the query again");
                 Error::new(ErrorKind::Storage, message).into()
             }
             Failure::Memory(message) => DataFusionError::ResourcesExhausted(message),

@@ -164,17 +164,7 @@ impl ObjectScan {
         let listed = objects.into();
         let metrics = Arc::default();
         let conditions = Vec::new();
-        Ok(ObjectScan {
-            config,
-            conditions,
-            reading,
-            store,
-            listed,
-            share,
-            pieces,
-            partitions,
-            metrics,
-        })
+        Ok(ObjectScan { config, conditions, reading, store, listed, share, pieces, partitions, metrics })
     }
 
     /// The scan that a node of a plan is, if any.
