@@ -13,6 +13,7 @@ use metlog_schemas::warehouse_status::WarehouseStatus;
 use metlog_sink::store::Store;
 use metlog_sink::{Batch, Receipt, Sink, SinkError};
 use metlog_warehouse::{Catalog, Compactor, Day, Mode, Object, Report, RowFilter, Settings, TableView};
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -101,4 +102,18 @@ fn is_worth_a_retry(Error { kind, message: _, position: _ }: Error) -> bool {
         ErrorKind::Sql | ErrorKind::ReadOnly | ErrorKind::Forbidden | ErrorKind::Request => false,
         ErrorKind::Limit | ErrorKind::Internal => false,
     }
+}
+
+fn is_unwind_safe<T: UnwindSafe + RefUnwindSafe>() {}
+
+/// A `parking_lot` lock in a field makes a type unusable inside `catch_unwind`, unless the type declares otherwise.
+fn types_with_locks_are_unwind_safe() {
+    is_unwind_safe::<&Catalog>();
+    is_unwind_safe::<&metlog_listener::journal::reserve::Reserve>();
+    is_unwind_safe::<&metlog_listener::sampling::Sampling>();
+    is_unwind_safe::<metlog_listener::config::Config>();
+    is_unwind_safe::<metlog_mesh::agent::Agent>();
+    is_unwind_safe::<metlog_schemas::budget::Reservation>();
+    is_unwind_safe::<metlog_sink::fail::Memory>();
+    is_unwind_safe::<metlog_sink::graphite::Graphite>();
 }

@@ -55,6 +55,9 @@ pub struct Queue {
     pub(super) failed_at: AtomicI64,
 }
 
+// Programs may use the Graphite sink inside `catch_unwind`, which a `parking_lot` lock would otherwise prevent.
+impl std::panic::RefUnwindSafe for Queue {}
+
 impl Queue {
     pub(super) fn open(
         directory: PathBuf,

@@ -54,6 +54,9 @@ pub struct Catalog {
     epochs: Mutex<TableMap<u64>>,
 }
 
+// Programs may use a `Catalog` inside `catch_unwind`, which a `parking_lot` lock would otherwise prevent.
+impl std::panic::RefUnwindSafe for Catalog {}
+
 impl Catalog {
     /// The catalog of the warehouse at `prefix` in its store. If the store is a local `directory`, naming it lets
     /// readers notice unannounced changes at once.
