@@ -121,7 +121,6 @@ fn is_allowed(list: &'static [Listed], name: &str) -> bool {
 /// The functions that operators and comparisons are planned as. SQL cannot call them by name.
 pub(crate) fn of_operators() -> Vec<Arc<ScalarUDF>> {
     let mut functions = growth::Operators::new().into_functions();
-    functions.push(match_all_groups());
     functions.extend(operators::number_order::functions());
     functions
 }
