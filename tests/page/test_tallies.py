@@ -18,7 +18,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from metlog_process import Metlog, free_port
-from web_pages import card, rows, send_otlp
+from web_pages import card, chart, rows, send_otlp
 
 FIXTURE = Path(__file__).parents[1] / "warehouse/fixtures/19ea3aed.tar.xz"
 TEN_O_CLOCK = 1_798_365_600
@@ -149,6 +149,12 @@ def test_pages_are_the_same_with_and_without_tallies(binary, tmp_path):
         subprocess.run([binary, "compact", "--config", metlog.config], check=True, capture_output=True)
         metlog.start()
         assert numbers(metlog) == expected
+        week = "/traces?from=2026-12-21T00:00:00Z&to=2026-12-28T00:00:00Z"
+        requests = END_SECOND * REQUESTS_A_SECOND
+        failed = (END_SECOND - DEPLOY_SECOND) * REQUESTS_A_SECOND // 2
+        assert list(map(sum, chart(card(metlog, week, "matching-spans"))["values"])) == [4 * requests, failed]
+        slow = chart(card(metlog, f"{week}&tracemin=400ms&zone=Asia/Kolkata", "matching-traces"))
+        assert list(map(sum, slow["values"])) == [failed, failed]
         metlog.stop()
 
         with tarfile.open(FIXTURE) as archive:
