@@ -256,7 +256,7 @@ mod tests {
     #[test]
     fn each_hour_is_read_once_and_no_row_is_lost() {
         let windows = Windows::default();
-        for (hour, hours_read) in [(0, 5), (0, 0), (1, 1), (3, 2), (3, 0)] {
+        for (hour, hours_read) in [(0_i64, 5), (0, 0), (1, 1), (3, 2), (3, 0)] {
             let kept = Kept::new(&windows, i64::cast_unsigned(hour));
             let days = [3 * DAY, DAY].map(|day| day + hour * HOUR..day + (hour + 5) * HOUR);
             let (mut expected, _) = windows.buckets(&windows, &days);
