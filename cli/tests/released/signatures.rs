@@ -113,7 +113,9 @@ fn types_with_locks_are_unwind_safe() {
     is_unwind_safe::<&metlog_listener::sampling::Sampling>();
     is_unwind_safe::<metlog_listener::config::Config>();
     is_unwind_safe::<metlog_mesh::agent::Agent>();
+    is_unwind_safe::<metlog_query::ObjectCache>();
     is_unwind_safe::<metlog_schemas::budget::Reservation>();
     is_unwind_safe::<metlog_sink::fail::Memory>();
     is_unwind_safe::<metlog_sink::graphite::Graphite>();
+    is_unwind_safe::<metlog_web::Watch>();
 }

@@ -61,6 +61,10 @@ pub struct Watch {
     merging: OnceLock<Receiver<MergeStatus>>,
 }
 
+// Programs may use a `Watch` inside `catch_unwind`, which a `parking_lot` lock would otherwise prevent.
+impl std::panic::RefUnwindSafe for Watch {}
+impl std::panic::UnwindSafe for Watch {}
+
 impl Watch {
     /// Watches a listener until the last reference to the result is dropped. Needs a runtime.
     pub fn start(live: &Arc<dyn Live>) -> Arc<Watch> {

@@ -95,7 +95,7 @@ impl Default for ManifestCache {
     }
 }
 
-// The lock for large manifests guards no data that a panic could leave half changed.
+// The locks guard only caches, which stay usable after a panic.
 impl std::panic::RefUnwindSafe for ManifestCache {}
 
 impl ManifestCache {

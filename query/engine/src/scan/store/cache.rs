@@ -39,6 +39,10 @@ pub struct ObjectCache {
     disk: Option<Arc<Disk>>,
 }
 
+// Programs may use an `ObjectCache` inside `catch_unwind`, which a `parking_lot` lock would otherwise prevent.
+impl std::panic::RefUnwindSafe for ObjectCache {}
+impl std::panic::UnwindSafe for ObjectCache {}
+
 impl ObjectCache {
     /// Keeps the most recently used `bytes_max` in memory, and charges them to `budget`.
     pub fn in_memory(bytes_max: u64, budget: Budget) -> ObjectCache {
