@@ -253,6 +253,19 @@ async fn first_pass_makes_up_for_an_index_object_that_no_catalog_knows() {
 }
 
 #[tokio::test]
+async fn spans_beside_the_empty_object_of_a_new_warehouse_are_not_indexed_again() {
+    for mode in [Mode::Background, Mode::Complete] {
+        let warehouse = Warehouse::remote();
+        warehouse.store(3, "app", &["first"]).await;
+        warehouse.store_rows(Table::Spans, spans(warehouse.hours_ago(3), &[(1, "pay")])).await;
+        assert_eq!(warehouse.keys("spans").await.len(), 2);
+        let index = warehouse.keys("trace_index").await;
+        warehouse.compact(mode, &Settings::default()).await;
+        assert_eq!(warehouse.keys("trace_index").await, index);
+    }
+}
+
+#[tokio::test]
 async fn repair_indexes_a_trace_that_has_lost_one_of_its_entries_for_an_hour() {
     let warehouse = Warehouse::remote();
     for name in ["cart", "pay"] {

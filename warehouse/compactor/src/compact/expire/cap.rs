@@ -147,18 +147,6 @@ impl CapPlanner<'_> {
         };
         if has_room && obstacle.is_some() {
             let left = self.size(&inventory, floor, Hour::of(TIMESTAMP_END), report).await?;
-            #[cfg(test)]
-            eprintln!(
-                "{left} of {max_bytes} from {floor:?}: {:?} {:?} {:?} {:?}",
-                Vec::from_iter(inventory.hours.iter().map(|(hour, totals)| (
-                    hour.0 - now.0,
-                    totals.objects,
-                    totals.bytes
-                ))),
-                Vec::from_iter(inventory.index.iter().map(|(meta, _)| (meta.location.as_ref(), meta.size))),
-                Vec::from_iter(inventory.unpartitioned.iter().map(|(it, _)| (it.meta.location.as_ref(), it.meta.size))),
-                inventory.idle,
-            );
             obstacle = obstacle.filter(|_| left + inventory.unreadable.values().sum::<u64>() > max_bytes);
         }
         let first = floor.unwrap_or(Hour(0));

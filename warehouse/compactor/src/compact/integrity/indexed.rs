@@ -24,8 +24,10 @@ pub(in crate::compact) const OWN_PREFIX: &str = "metlog.";
 /// would have to be indexed again once the catalog is lost.
 const HISTORY_KEY: &str = "history/trace_index.json";
 
+/// The segments that may have spans in a partition. A new warehouse also has an empty object with the table's columns,
+/// whose segment has no object in the index.
 fn segments_of(state: &HourState) -> Cover {
-    state.covered().union(&state.unmerged)
+    state.covered().union(&state.unmerged).without(&state.rowless())
 }
 
 /// What the last survey of the trace index found.
