@@ -1,11 +1,12 @@
 //! Plans as bytes. DataFusion's protobuf has its own operators and expressions; the [`Codec`] adds metlog's.
 //!
-//! That protobuf drops some details without a word, such as whether arithmetic fails on overflow, and finds functions by
-//! their names alone. So nothing is trusted to survive until it has been [decoded and compared](comparison).
+//! That protobuf drops some details without a word, such as whether arithmetic fails on overflow, and finds functions
+//! by name alone. So nothing is trusted to survive until it has been [decoded and compared](comparison).
 mod comparison;
 mod functions;
 mod scan;
 
+use crate::nodes::{Plan, empty_like, with_inputs};
 use crate::packet::{pack, unpack};
 use arrow::datatypes::Schema;
 use bytes::Bytes;
@@ -16,8 +17,6 @@ use datafusion::logical_expr::{AggregateUDF, HigherOrderUDF, ScalarUDF};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr_common::physical_expr::proto_decode::PhysicalExprDecodeCtx;
 use datafusion::physical_expr_common::physical_expr::proto_encode::PhysicalExprEncodeCtx;
-use datafusion::physical_plan::empty::EmptyExec;
-use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use datafusion_distributed::{DistributedCodec, NetworkBoundaryExt};
 use datafusion_proto::bytes::{
     physical_plan_from_bytes_with_proto_converter, physical_plan_to_bytes_with_proto_converter,
@@ -32,7 +31,6 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
-type Plan = Arc<dyn ExecutionPlan>;
 type Expression = Arc<dyn PhysicalExpr>;
 
 /// Keeps a sort or an aggregate connected to the filter that it tightens in its scan.
@@ -72,7 +70,7 @@ impl Codec {
     fn check(&self, node: &Plan) -> Result<()> {
         let sent = match StoredScan::from_plan(node) {
             Some(scan) => scan.share(&[]),
-            None => crate::plan::with_inputs(node, node.children().into_iter().map(empty_like).collect())?,
+            None => with_inputs(node, node.children().into_iter().map(empty_like).collect())?,
         };
         let received = self.decode(&self.encode(Arc::clone(&sent))?)?;
         // Encoding a scan compares its expressions.
@@ -102,11 +100,6 @@ impl Codec {
         let context = PhysicalPlanDecodeContext::new(&self.context, self);
         converter.proto_to_physical_expr(&decode_message::<PhysicalExprNode>(bytes)?, schema, &context)
     }
-}
-
-/// A node without rows that has the columns and partitions of another.
-pub(crate) fn empty_like(plan: &Plan) -> Plan {
-    Arc::new(EmptyExec::new(plan.schema()).with_partitions(plan.output_partitioning().partition_count()))
 }
 
 fn decode_message<M: Message + Default>(bytes: &[u8]) -> Result<M> {

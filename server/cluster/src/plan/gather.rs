@@ -1,5 +1,5 @@
 //! The boundaries between stages: the library's shuffle, and the node that brings all servers' rows to the coordinator.
-use super::{Plan, with_inputs};
+use crate::nodes::{Plan, with_inputs};
 use crate::worker::{Member, Rows};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{internal_datafusion_err, internal_err};

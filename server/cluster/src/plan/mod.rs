@@ -1,7 +1,7 @@
 //! Decides which parts of a physical plan run on several servers, and cuts the plan into stages there.
 //!
 //! A part begins at a large scan, and grows upwards for as long as its operators give the right rows when each server
-//! runs them on its own share. The rows of all servers are then [gathered](gather), and the rest runs as it was planned:
+//! runs them on its own share. The rows of all servers are then [gathered](gather), and the rest runs as planned:
 //!
 //! ```text
 //! final count                       final count             on the coordinator
@@ -20,28 +20,16 @@ mod shares;
 
 pub use shares::Thresholds;
 
-use crate::encoding::empty_like;
 use crate::link::Peer;
+use crate::nodes::{Plan, empty_like, with_inputs};
 use crate::worker::Member;
 use datafusion::error::Result;
-use datafusion::physical_plan::execution_plan::ChildrenPropertiesMode;
 use datafusion::physical_plan::limit::LocalLimitExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
-use datafusion::physical_plan::{ExecutionPlan, ReplaceChildrenOptions};
 use datafusion_distributed::DistributedLeafExec;
 use metlog_engine::distribution::StoredScan;
 use std::sync::Arc;
-
-type Plan = Arc<dyn ExecutionPlan>;
-
-/// A copy of a node with other inputs.
-pub(crate) fn with_inputs(node: &Plan, inputs: Vec<Plan>) -> Result<Plan> {
-    if node.children().into_iter().zip(&inputs).all(|(old, new)| Arc::ptr_eq(old, new)) {
-        return Ok(Arc::clone(node));
-    }
-    Arc::clone(node).replace_children(inputs, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))
-}
 
 /// True if some scan of a plan is worth borrowing workers for.
 pub(crate) fn has_large_scan(plan: &Plan, thresholds: Thresholds) -> bool {

@@ -1,6 +1,6 @@
 //! Which operators may run on several servers. These are allow-lists, so an operator that is new to DataFusion or to
 //! the engine stays on the coordinator.
-use super::{Plan, with_inputs};
+use crate::nodes::{Plan, with_inputs};
 use datafusion::error::Result;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;

@@ -1,6 +1,6 @@
 //! Which scans are worth spreading, and which server reads which object.
-use super::Plan;
 use crate::link::Peer;
+use crate::nodes::Plan;
 use metlog_engine::distribution::StoredScan;
 use serde::{Deserialize, Serialize};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -48,8 +48,8 @@ impl Thresholds {
 
     /// For each server, the places of its objects in the scan.
     ///
-    /// An object goes to the server with which it has the highest hash. So it finds that server's caches again, whichever
-    /// server coordinates, and only the objects of a server that comes or goes change places.
+    /// An object goes to the server with which it has the highest hash. So it finds that server's caches again,
+    /// whichever server coordinates, and only the objects of a server that comes or goes change places.
     pub(super) fn shares(self, scan: StoredScan<'_>, servers: &[Peer]) -> Vec<Vec<usize>> {
         let first_reader = usize::from(self.scan_bytes == 0);
         let mut shares = vec![Vec::new(); servers.len()];

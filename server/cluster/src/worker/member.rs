@@ -5,6 +5,7 @@ use super::protocol::{Answer, Call, Failure, Task};
 use super::{Process, Rows};
 use crate::encoding::Codec;
 use crate::link::{Peer, Request};
+use crate::nodes::Plan;
 use crate::packet::{pack, unpack};
 use axum::http::HeaderMap;
 use bytes::Bytes;
@@ -12,7 +13,6 @@ use datafusion::common::{exec_datafusion_err, internal_datafusion_err};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
-use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::prelude::SessionConfig;
 use datafusion_distributed::{
@@ -31,13 +31,11 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-type Plan = Arc<dyn ExecutionPlan>;
-
 pub(crate) struct Member {
     pub(crate) codec: Codec,
-    pub(super) loan: String,
+    pub(crate) loan: String,
     /// Only the coordinator knows the servers.
-    pub(super) servers: OnceLock<Vec<Peer>>,
+    pub(crate) servers: OnceLock<Vec<Peer>>,
     process: Arc<Process>,
     attempt: Arc<Attempt>,
     /// This worker's place among the servers. A lent worker learns it from its first task.
@@ -64,7 +62,7 @@ struct Running {
 }
 
 impl Member {
-    pub(super) fn new(process: Arc<Process>, loan: String, attempt: Arc<Attempt>) -> Arc<Member> {
+    pub(crate) fn new(process: Arc<Process>, loan: String, attempt: Arc<Attempt>) -> Arc<Member> {
         Arc::new_cyclic(|member: &Weak<Member>| {
             process.members.lock().insert(loan.clone(), member.clone());
             let base = Arc::clone(attempt.context());
@@ -90,7 +88,7 @@ impl Member {
     }
 
     /// Stops all of this worker's tasks, and ends its part in the loan.
-    pub(super) fn leave(&self) {
+    pub(crate) fn leave(&self) {
         let Scanned { objects, bytes, .. } = self.scanned_here();
         self.process.members.lock().remove(&self.loan);
         let running = self.running.lock().take();
@@ -268,7 +266,7 @@ impl Member {
         failure.map_or_else(|| exec_datafusion_err!("the query has ended"), |failure| self.error_for(failure))
     }
 
-    pub(super) fn remote_failure(&self) -> Option<RemoteFailure> {
+    pub(crate) fn remote_failure(&self) -> Option<RemoteFailure> {
         self.failure.borrow().as_ref()?.for_engine()
     }
 
@@ -281,7 +279,7 @@ impl Member {
     }
 
     /// What this worker has read, and the others as of their last answers.
-    pub(super) fn scanned_everywhere(&self) -> Scanned {
+    pub(crate) fn scanned_everywhere(&self) -> Scanned {
         let mut sum = self.scanned_here();
         for scanned in self.scanned_by_others.lock().values() {
             sum += *scanned;

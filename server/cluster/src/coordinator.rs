@@ -1,20 +1,57 @@
-//! The coordinator of one attempt: it borrows workers when it first meets a large scan, and returns them when dropped.
-use super::{Member, Process};
+//! A worker's two roles, as the engine sees them. As the coordinator of an attempt, it borrows workers when it first
+//! meets a large scan, and returns them when the attempt ends. As a lent worker, it runs tasks until the loan ends.
 use crate::link::{Peer, Request};
-use crate::plan::{Planner, has_large_scan};
+use crate::nodes::Plan;
+use crate::plan::{Planner, Thresholds, has_large_scan};
+use crate::worker::{Member, Process};
 use datafusion::error::Result;
-use datafusion::physical_plan::ExecutionPlan;
 use futures::future::BoxFuture;
 use metlog_engine::Scanned;
-use metlog_engine::distribution::{Attempt, Coordinator, RemoteFailure};
+use metlog_engine::distribution::{Attempt, Cluster, Coordinator, RemoteFailure};
+use serde_json::Value;
 use std::io;
+use std::os::unix::net::UnixStream;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::OnceCell;
 
-type Plan = Arc<dyn ExecutionPlan>;
+/// Sets a worker up for distributed queries. This is a [`metlog_engine::distribution::JoinCluster`].
+///
+/// # Errors
+/// If the settings are not a [`crate::Relay`]'s, or the system lacks the resources for a thread.
+pub fn join(settings: Value, socket: UnixStream) -> io::Result<Arc<dyn Cluster>> {
+    Ok(Arc::new(Joined { thresholds: serde_json::from_value(settings)?, process: Process::start(socket)? }))
+}
 
-pub(super) struct Coordination {
+struct Joined {
     process: Arc<Process>,
+    thresholds: Thresholds,
+}
+
+impl Cluster for Joined {
+    fn coordinate(&self, attempt: Attempt) -> Arc<dyn Coordinator> {
+        Arc::new(Coordination {
+            process: Arc::clone(&self.process),
+            thresholds: self.thresholds,
+            attempt: Arc::new(attempt),
+            member: OnceLock::new(),
+            servers: OnceCell::new(),
+        })
+    }
+
+    fn assist(&self, loan: String, attempt: Attempt) -> BoxFuture<'static, ()> {
+        let member = Member::new(Arc::clone(&self.process), loan.clone(), Arc::new(attempt));
+        let ended = self.process.link.request(Request::Join { loan }, &[]);
+        Box::pin(async move {
+            // A link that closes ends the loan too.
+            let _ = ended.await;
+            member.leave();
+        })
+    }
+}
+
+struct Coordination {
+    process: Arc<Process>,
+    thresholds: Thresholds,
     attempt: Arc<Attempt>,
     /// Small queries never need one.
     member: OnceLock<Arc<Member>>,
@@ -23,10 +60,6 @@ pub(super) struct Coordination {
 }
 
 impl Coordination {
-    pub(super) fn new(process: Arc<Process>, attempt: Attempt) -> Coordination {
-        Coordination { process, attempt: Arc::new(attempt), member: OnceLock::new(), servers: OnceCell::new() }
-    }
-
     fn member(&self) -> &Arc<Member> {
         self.member.get_or_init(|| {
             let loan = format!("{:032x}", rand::random::<u128>());
@@ -46,12 +79,11 @@ impl Coordination {
     }
 
     async fn spread_plan(&self, plan: Plan) -> Result<Plan> {
-        let thresholds = self.process.thresholds;
-        if !has_large_scan(&plan, thresholds) || !self.attempt.has_current_listings() {
+        if !has_large_scan(&plan, self.thresholds) || !self.attempt.has_current_listings() {
             return Ok(plan);
         }
         let servers = self.servers.get_or_try_init(|| self.borrow()).await?;
-        Planner::new(self.member(), servers, thresholds).spread(&plan)
+        Planner::new(self.member(), servers, self.thresholds).spread(&plan)
     }
 
     async fn explain_plan(&self, plan: Plan) -> Result<String> {
@@ -59,7 +91,7 @@ impl Coordination {
             return Ok("on this server: the warehouse cannot be listed".to_owned());
         }
         let servers = self.ask_for_servers(Request::Peers, &[]).await?;
-        let mut planner = Planner::new(self.member(), &servers, self.process.thresholds);
+        let mut planner = Planner::new(self.member(), &servers, self.thresholds);
         planner.spread(&plan)?;
         if planner.notes.is_empty() {
             return Ok("on this server: the query scans no stored objects".to_owned());

@@ -1,0 +1,21 @@
+//! Two small operations on the nodes of physical plans.
+use datafusion::error::Result;
+use datafusion::physical_plan::empty::EmptyExec;
+use datafusion::physical_plan::execution_plan::ChildrenPropertiesMode;
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, ReplaceChildrenOptions};
+use std::sync::Arc;
+
+pub(crate) type Plan = Arc<dyn ExecutionPlan>;
+
+/// A copy of a node with other inputs.
+pub(crate) fn with_inputs(node: &Plan, inputs: Vec<Plan>) -> Result<Plan> {
+    if node.children().into_iter().zip(&inputs).all(|(old, new)| Arc::ptr_eq(old, new)) {
+        return Ok(Arc::clone(node));
+    }
+    Arc::clone(node).replace_children(inputs, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))
+}
+
+/// A node without rows that has the columns and partitions of another.
+pub(crate) fn empty_like(plan: &Plan) -> Plan {
+    Arc::new(EmptyExec::new(plan.schema()).with_partitions(plan.output_partitioning().partition_count()))
+}
