@@ -1,4 +1,5 @@
-//! Builds what only `metlog` has from the configuration: the server with SQL, its part in distributed queries, and the compactor.
+//! Builds what only `metlog` has from the configuration: the server with SQL, its part in distributed queries,
+//! and the compactor.
 pub mod cluster;
 pub mod compactor;
 pub mod server;

@@ -144,7 +144,7 @@ async fn end_of(mut worker: watch::Receiver<Option<Arc<Link>>>) {
     while worker.changed().await.is_ok() {}
 }
 
-/// Keeps a loan for as long as it gets calls. A frozen borrower keeps its connection, and would otherwise keep the worker.
+/// Keeps a loan for as long as it gets calls. A frozen borrower would otherwise keep the worker for ever.
 async fn until_abandoned(lent: Lent, silence_max: Duration) {
     loop {
         let last_call = lent.state.loans.lock().get(&lent.loan).map(|loan| loan.last_call);

@@ -1,8 +1,8 @@
 //! The servers of one warehouse that share their queries: how they find each other, and their signed calls.
 //!
-//! A server announces itself in `servers/<id>.json`, and lists and probes the others in the background, so that no query
-//! waits for that. A query *borrows* a worker from each usable server, and then its workers call each other under the
-//! ID of that loan. What the calls contain is the business of the [`Lender`].
+//! A server announces itself in `servers/<id>.json`, and lists and probes the others in the background, so that no
+//! query waits for that. A query *borrows* a worker from each usable server, and then its workers call each other under
+//! the ID of that loan. What the calls contain is the business of the [`Lender`].
 //!
 //! **Invariants.** Every call is signed, with its body and the process that it is for. Every wait is bounded. Only
 //! servers of the same build work together.
@@ -78,8 +78,8 @@ impl Servers {
         Ok(Arc::new(Servers { store, dialer, own, others: Mutex::default(), store_error: Mutex::default() }))
     }
 
-    /// Makes this process one of the servers, for the rest of its life. The caller serves the returned routes at `address`, over HTTP/2. Servers
-    /// work together only if they have the same `build`.
+    /// Makes this process one of the servers, for the rest of its life. The caller serves the returned routes at
+    /// `address`, over HTTP/2. Servers work together only if they have the same `build`.
     pub fn join(
         self: &Arc<Self>,
         name: String,

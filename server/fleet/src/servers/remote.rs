@@ -33,7 +33,7 @@ const TEXT_BYTES_MAX: usize = 16 << 10;
 pub struct Server {
     pub(super) announcement: Announcement,
     /// How it is called, or why it cannot be.
-    route: Result<(Channel, Token), String>,
+    route: io::Result<(Channel, Token)>,
     has_other_build: bool,
     timeout: Duration,
     history: Mutex<History>,
@@ -60,10 +60,10 @@ impl Server {
         let address = announcement.address;
         let trust = trust::judge(&dialer.config, address, announcement.host == *trust::HOST);
         let route = match (trust, dialer.config.token.clone()) {
-            (Trust::Elsewhere, _) => Err("its fleet.listen is the loopback address of another host".to_owned()),
+            (Trust::Elsewhere, _) => Err(io::Error::other("its fleet.listen is the loopback address of another host")),
             (Trust::WithToken, Some(token)) => Ok((dialer.channel(address), token)),
-            (_, None) => Err("it cannot be called without fleet.token".to_owned()),
-            _ => Err(format!("{} is not in fleet.networks", address.ip())),
+            (_, None) => Err(io::Error::other("it cannot be called without fleet.token")),
+            _ => Err(io::Error::other(format!("{} is not in fleet.networks", address.ip()))),
         };
         let has_other_build = own.is_some_and(|own| own.build != announcement.build);
         Server { announcement, route, has_other_build, timeout: dialer.config.timeout, history: Mutex::default() }
@@ -152,7 +152,7 @@ impl Server {
     }
 
     async fn post(&self, path: &str, body: Bytes) -> io::Result<Body> {
-        let (channel, token) = self.route.as_ref().map_err(|why| io::Error::other(why.clone()))?;
+        let (channel, token) = self.route.as_ref().map_err(|why| io::Error::other(why.to_string()))?;
         let digest = digest(&body);
         let signature = token.sign(self.announcement.address, signed_text(self.id(), path, &digest).as_bytes());
         let signature = signature.ok_or_else(|| io::Error::other("the call cannot be signed"))?;

@@ -58,7 +58,8 @@ enum Step {
 pub(super) struct Times {
     /// The times of the rows that its filters keep.
     pub(super) window: Window,
-    /// For each other comparison of the time with a constant, as in a column or under `or`, the times that make it true.
+    /// For each other comparison of the time with a constant, as in a column or under `or`, the times for which
+    /// it is true.
     pub(super) comparisons: Vec<Window>,
 }
 

@@ -1,7 +1,7 @@
 //! What a search matches in each bucket of its time range: how many, how many of them failed, and how long they took.
 //!
-//! Durations are counted in the bins of `duration_bucket`, so stored tallies answer most searches without reading spans,
-//! and the counts of several passes add up.
+//! Durations are counted in the bins of `duration_bucket`, so stored tallies answer most searches without reading
+//! spans, and the counts of several passes add up.
 use super::search::DURATION;
 use super::{Columns, Search, Traces, span_weight, sql, tags, text};
 use crate::error::Error;

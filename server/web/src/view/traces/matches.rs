@@ -45,7 +45,8 @@ impl Matches {
         counts
     }
 
-    /// The traces of the requested page. A search by their duration reads all that the chart does, so both share a query.
+    /// The traces of the requested page. A search by their duration reads all that the chart does, so both
+    /// share a query.
     pub(super) async fn page(&self) -> Result<Vec<TraceId>, ViewError> {
         if self.search.has_trace_duration() {
             return Ok(self.counts().await?.page.clone());
