@@ -198,5 +198,5 @@ async fn a_plan_is_optimised_once_for_all_ranges_and_sees_new_objects() {
     for (sql, expected) in [(either, [21, 5]), (flagged, [20, 4]), (longer, [23, 7])] {
         assert_eq!([count(sql, 5..25).await, count(sql, 8..12).await], expected, "{sql}");
     }
-    assert_eq!(fixture.cached.plans.count(), 5);
+    assert_eq!(fixture.cached.plans.count(), 4, "the longer range has the plan of the plain one");
 }
