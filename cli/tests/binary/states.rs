@@ -23,7 +23,7 @@ fn empty_notices(address: &str) -> usize {
         "/reports" | "/live" | "/services/deploys" | "/explore/completions" => 0,
         "/messages/row" | "/messages/row/fields" => 0,
         "/services" if address.contains("service=") => 2,
-        "/overview/rejected" | "/overview/volume" | "/messages" | "/messages/patterns" | "/series" | "/traces" => 2,
+        "/overview/rejected" | "/overview/volume" | "/messages" | "/messages/patterns" | "/series" => 2,
         "/overview/pipeline" => 3,
         "/" | "/overview" | "/series/cardinality" | "/traces/services" | "/mesh" => 4,
         "/mesh/pair" => 7,
