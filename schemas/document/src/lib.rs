@@ -86,7 +86,14 @@ impl<'t> Document<'t> {
     pub fn parse(text: &'t str) -> Result<Document<'t>, Problem> {
         let root = DeTable::parse(text).map_err(|error| {
             let at = error.span().map_or(0, |span| span.start);
-            Problem::new(text, at, String::new(), error.message().trim().replace('\n', ", "))
+            let mut problem = Problem::new(text, at, String::new(), error.message().trim().replace('\n', ", "));
+            // Text that is copied from a web page often has these spaces, and an editor does not show them.
+            if text.lines().nth(problem.line - 1).is_some_and(|line| line.contains('\u{a0}')) {
+                problem
+                    .message
+                    .push_str("; the line has a no-break space (U+00A0), which TOML does not take for a space");
+            }
+            problem
         })?;
         Ok(Document { text, root: root.into_inner(), notes: RefCell::default() })
     }

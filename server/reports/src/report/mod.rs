@@ -206,6 +206,7 @@ mod tests {
     #[test]
     fn mistakes_name_line_and_key() {
         assert_eq!(problems("title = 'T'\nsql = "), ["line 2: string values must be quoted, expected literal string"]);
+        assert!(problems("title = 'T'\nsql\u{a0}= 'select 1'")[0].contains("no-break space"));
         assert_eq!(problems("sql = 'select 1'"), ["line 1, title: is required"]);
         assert_eq!(problems("title = 'T'\nsql = 5"), ["line 2, sql: must be a string, not the number 5"]);
         assert_eq!(problems("title = 'T'\nsql = 'select :n'"), ["line 2, sql: `:n` is not declared in [[parameters]]"]);
