@@ -11,8 +11,8 @@ use metlog_store::{ONE_COPY_KEY, Store};
 /// Listeners claim their names here before they store any row.
 const OWNERS: &str = "_owners";
 /// What a warehouse can hold before any listener has claimed a name.
-const EARLY: [&str; 8] =
-    [ONE_COPY_KEY, "catalog", ICEBERG_DIRECTORY, "listeners", "saved", "alerts", "_probe", "lost+found"];
+const EARLY: [&str; 9] =
+    [ONE_COPY_KEY, "catalog", ICEBERG_DIRECTORY, "listeners", "servers", "saved", "alerts", "_probe", "lost+found"];
 
 /// What a directory or prefix holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
