@@ -292,6 +292,10 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     let web = web::read(&mut root, &context.folder);
     let mesh = mesh::read(&mut root, &context.hostname, context.addresses.listen_offset);
     let fleet = fleet::read(&mut root);
+    if query.is_distributed && fleet.as_ref().is_none_or(|fleet| fleet.peers.token.is_none()) {
+        let message = "servers sign their calls, so enable the fleet, and set fleet.token and fleet.networks";
+        document.conflict(&["query.distributed"], message);
+    }
     check_addresses(document, &listener, &query, &mesh, fleet.as_ref());
     let (access, groups) = access::read(&mut root);
     access::check(document, &access, &groups, &query);
