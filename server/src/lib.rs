@@ -10,6 +10,7 @@ mod live;
 mod openapi;
 mod routes;
 mod server;
+mod servers;
 
 pub use compat::*;
 pub use live::live_state;

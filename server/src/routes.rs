@@ -39,6 +39,7 @@ pub fn router(
             .merge(metlog_traces::router(Arc::clone(pool)))
             .merge(metlog_graphite::router(Arc::clone(pool), graphite));
         api = api.merge(crate::incidents::routes(Arc::clone(pool), site.alerts.clone()));
+        api = api.merge(crate::servers::routes(Arc::clone(pool)));
         api = api.merge(metlog_promql::router(Arc::clone(pool)));
         api = api.layer(axum::middleware::from_fn(allow_on_request));
     }

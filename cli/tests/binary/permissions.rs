@@ -63,6 +63,7 @@ const OWN: &[Line] = &[
     ("GET /api/ledger", Refused, "/api/ledger"),
     ("GET /api/fleet", Refused, "/api/fleet"),
     ("GET /api/fleet/overwriting", Refused, "/api/fleet/overwriting"),
+    ("GET /api/fleet/servers", Refused, "/api/fleet/servers"),
     ("GET /api/senders", Rows, "/api/senders"),
     ("GET /api/rejected", Refused, "/api/rejected"),
     ("GET /api/addresses", Nothing, "/api/addresses"),

@@ -1,4 +1,5 @@
-//! The listeners of a warehouse, as `/api/fleet`, the table `listeners` and the overview show them.
+//! The listeners of a warehouse, as `/api/fleet`, the table `listeners` and the overview show them, and its servers, as
+//! `/api/fleet/servers` does.
 //!
 //! The field names are a stable API. A missing field reads as its default, so that versions can be mixed.
 use crate::status::Ledger;
@@ -159,6 +160,47 @@ pub struct ServerRow {
     /// The server's latest known counts.
     #[serde(flatten)]
     pub work: ServerWork,
+}
+
+impl ServerRow {
+    /// One word that says whether the server can be given work.
+    pub const fn state(&self) -> &'static str {
+        if self.problem.is_none() { "ready" } else { "unusable" }
+    }
+}
+
+/// The servers that take part in distributed queries.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ServersStatus {
+    /// The servers, sorted by name and address.
+    pub servers: Vec<ServerRow>,
+    /// Why the list may be incomplete.
+    pub error: Option<String>,
+}
+
+impl ServersStatus {
+    /// Sorts the servers.
+    pub fn new(mut servers: Vec<ServerRow>, error: Option<String>) -> ServersStatus {
+        servers.sort_by(|a, b| (&a.name, &a.address).cmp(&(&b.name, &b.address)));
+        ServersStatus { servers, error }
+    }
+
+    /// A server's percentage of the objects of all listed servers; 0 before the first distributed query.
+    pub fn share(&self, server: &ServerRow) -> f64 {
+        let total: f64 = self.servers.iter().map(|row| row.work.objects as f64).sum();
+        100.0 * server.work.objects as f64 / total.max(1.0)
+    }
+
+    /// The warnings for an operator, which include text that was read from the warehouse.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::from_iter(self.error.clone());
+        for ServerRow { name, address, problem, .. } in &self.servers {
+            warnings.extend(problem.as_ref().map(|problem| format!("{name} at {address} gets no work: {problem}")));
+        }
+        warnings
+    }
 }
 
 /// All listeners.

@@ -6,7 +6,7 @@ use futures::future::{BoxFuture, join_all};
 use metlog_engine::Pool;
 use metlog_engine::distribution::WorkerLinks;
 use metlog_fleet::servers::{Borrowed, Lender, Server, Servers};
-use metlog_model::fleet::ServerWork;
+use metlog_model::fleet::{ServerWork, ServersStatus};
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::HashMap;
@@ -90,6 +90,10 @@ impl WorkerLinks for Relay {
             let is_its_own = |loan: &Loan| loan.worker.borrow().as_ref().is_some_and(|it| Arc::ptr_eq(it, &link));
             state.loans.lock().retain(|_, loan| !is_its_own(loan));
         });
+    }
+
+    fn status(&self) -> BoxFuture<'_, ServersStatus> {
+        Box::pin(self.0.servers.status())
     }
 }
 

@@ -3,9 +3,10 @@ use super::print;
 use crate::arguments::StatusOptions;
 use crate::client::{ApiClient, runtime};
 use crate::failure::Failure;
+use crate::output::fleet;
 use crate::output::plural::grouped;
 use crate::output::warehouse::describe;
-use metlog_model::fleet::FleetStatus;
+use metlog_model::fleet::{FleetStatus, ServersStatus};
 use metlog_model::merge_status::MergeStatus;
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
@@ -115,11 +116,19 @@ async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
         true => wrong(&json!({"ok": true}), &value["total"], &Value::Null),
         false => Some("some listeners need attention".to_owned()),
     };
+    // A process without SQL, or an older one, lacks the route.
+    let servers = optional(server, "/api/fleet/servers").await?.unwrap_or_else(|| json!({}));
+    let servers: ServersStatus = serde_json::from_value(servers).map_err(Failure::failed)?;
+    let wrong = wrong.or_else(|| (!servers.warnings().is_empty()).then(|| "some servers need attention".to_owned()));
+    if !servers.servers.is_empty() {
+        value["servers"] = json!(servers.servers);
+        value["servers_error"] = json!(servers.error);
+    }
     value["ok"] = wrong.is_none().into();
     value["wrong"] = json!(wrong);
     print(&match as_json {
         true => format!("{value}\n"),
-        false => crate::output::fleet::describe(&status, chrono::Utc::now().timestamp_micros()),
+        false => fleet::describe(&status, chrono::Utc::now().timestamp_micros()) + &fleet::describe_servers(&servers),
     })?;
     wrong.map_or(Ok(()), |wrong| Err(Failure::failed(wrong)))
 }

@@ -1,13 +1,16 @@
-//! The listeners of a warehouse, as text.
+//! The listeners and servers of a warehouse, as text.
 use super::plural::grouped;
-use metlog_model::fleet::{FleetStatus, counts};
+use metlog_model::fleet::{FleetStatus, ServersStatus, counts};
 use metlog_model::status::Ledger;
 use metlog_model::time::SECOND;
 use metlog_read::harmless;
 
 const HEADS: [&str; 5] = ["listener", "state", "version", "last_contact", "lag"];
-/// The columns that are aligned left.
+const SERVER_HEADS: [&str; 9] =
+    ["server", "address", "state", "version", "coordinated", "assisted", "objects", "bytes", "share"];
+/// The first columns of each table, which are aligned left.
 const TEXT_COLUMNS: usize = 3;
+const SERVER_TEXT_COLUMNS: usize = 4;
 
 /// A table with the sum in its last line, and what needs attention. `now` is in µs.
 pub fn describe(status: &FleetStatus, now: i64) -> String {
@@ -20,17 +23,36 @@ pub fn describe(status: &FleetStatus, now: i64) -> String {
         lines.push(line([harmless(&row.name), state, harmless(&row.report.version), ago, lag], &row.report.ledger));
     }
     lines.push(line(["total", "", "", "", ""].map(str::to_owned), &status.total));
+    table(&lines, TEXT_COLUMNS, &status.warnings())
+}
+
+/// An empty line and a table, with what needs attention; nothing unless queries are distributed.
+pub fn describe_servers(status: &ServersStatus) -> String {
+    if status.servers.is_empty() {
+        return String::new();
+    }
+    let mut lines = vec![SERVER_HEADS.map(str::to_owned).to_vec()];
+    for row in &status.servers {
+        let mut line = vec![harmless(&row.name), harmless(&row.address), row.state().into(), harmless(&row.version)];
+        line.extend([row.work.coordinated, row.work.assisted, row.work.objects, row.work.bytes].map(grouped));
+        line.push(format!("{:.0}%", status.share(row)));
+        lines.push(line);
+    }
+    format!("\n{}", table(&lines, SERVER_TEXT_COLUMNS, &status.warnings()))
+}
+
+fn table(lines: &[Vec<String>], text_columns: usize, warnings: &[String]) -> String {
     let width = |at: usize| lines.iter().map(|line| line[at].chars().count()).max().unwrap_or_default();
     let widths: Vec<usize> = (0..lines[0].len()).map(width).collect();
     let mut text = String::new();
-    for line in &lines {
-        let cells = line.iter().zip(&widths).enumerate().map(|(at, (cell, width))| match at < TEXT_COLUMNS {
+    for line in lines {
+        let cells = line.iter().zip(&widths).enumerate().map(|(at, (cell, width))| match at < text_columns {
             true => format!("{cell:<width$}"),
             false => format!("{cell:>width$}"),
         });
         text += &(cells.collect::<Vec<_>>().join("  ") + "\n");
     }
-    status.warnings().iter().fold(text, |text, warning| format!("{text}  ! {}\n", harmless(warning)))
+    warnings.iter().fold(text, |text, warning| format!("{text}  ! {}\n", harmless(warning)))
 }
 
 fn line(start: [String; 5], ledger: &Ledger) -> Vec<String> {

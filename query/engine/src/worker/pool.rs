@@ -19,6 +19,7 @@ use crate::scan::store::cache::ObjectCache;
 use crate::scan::store::shared_listings::SharedListings;
 use crate::trace::find::KnownCalls;
 use futures::future::BoxFuture;
+use metlog_model::fleet::ServersStatus;
 use metlog_runtime::budget::{Budget, Reservation, Use};
 use metlog_runtime::exposition::Exposition;
 use parking_lot::Mutex;
@@ -199,6 +200,14 @@ impl Pool {
     /// The other listeners that write to the same warehouse, if the pool was given any.
     pub fn peers(&self) -> Option<&Arc<dyn Peers>> {
         self.options.peers.as_ref()
+    }
+
+    /// The servers that share the pool's queries. Unless queries are distributed, there are none, and nothing is asked.
+    pub async fn servers(&self) -> ServersStatus {
+        match &self.options.cluster {
+            Some(cluster) => cluster.status().await,
+            None => ServersStatus::default(),
+        }
     }
 
     /// The counts in Prometheus text format.

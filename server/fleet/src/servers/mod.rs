@@ -22,7 +22,7 @@ use announcement::{Announcement, DIRECTORY};
 use axum::Router;
 use futures::TryStreamExt;
 use futures::future::join_all;
-use metlog_model::fleet::ServerRow;
+use metlog_model::fleet::ServersStatus;
 use metlog_runtime::boxed;
 use metlog_store::Store;
 use object_store::ObjectStoreExt;
@@ -110,9 +110,9 @@ impl Servers {
         self.others.lock().get(id).cloned()
     }
 
-    /// Every server with its current counts, by name, and why there may be others.
+    /// Every server with its current counts.
     #[boxed]
-    pub async fn status(&self) -> (Vec<ServerRow>, Option<String>) {
+    pub async fn status(&self) -> ServersStatus {
         let error = within_store_wait(self.list()).await.err();
         self.probe().await;
         let others: Vec<Arc<Server>> = self.others.lock().values().cloned().collect();
@@ -132,8 +132,7 @@ impl Servers {
                 rows.push(server.row());
             }
         }
-        rows.sort_by(|a, b| (&a.name, &a.address).cmp(&(&b.name, &b.address)));
-        (rows, error.map(|error| format!("the servers of the warehouse cannot be listed: {error}")))
+        ServersStatus::new(rows, error.map(|error| format!("the servers of the warehouse cannot be listed: {error}")))
     }
 
     /// Why this server should be given no work.

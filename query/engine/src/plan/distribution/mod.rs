@@ -20,6 +20,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
+use metlog_model::fleet::ServersStatus;
 use serde_json::Value;
 use std::io;
 use std::os::unix::net::UnixStream;
@@ -36,6 +37,8 @@ pub trait WorkerLinks: Send + Sync {
     fn settings(&self) -> Value;
     /// Serves a new worker's link until the worker closes it.
     fn attach(&self, link: tokio::net::UnixStream);
+    /// Asks every server for its state and its counts.
+    fn status(&self) -> BoxFuture<'_, ServersStatus>;
 }
 
 /// Sets a worker up for distributed queries, given its settings and its end of the link. Called inside the runtime.

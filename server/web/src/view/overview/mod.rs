@@ -2,14 +2,15 @@
 //! message is.
 //!
 //! `state` is the one-word status and its reasons, on both. The overview has cards of other views, and `first` is
-//! what an empty installation shows. Of the pipeline, `ledger` is the flow, `fleet` all listeners, `rates` the incoming
-//! data, and `places` the sinks, journal and senders.
+//! what an empty installation shows. Of the pipeline, `ledger` is the flow, `fleet` all listeners, `servers` those
+//! that share queries, `rates` the incoming data, and `places` the sinks, journal and senders.
 mod first;
 mod fleet;
 mod ledger;
 mod logs;
 mod places;
 mod rates;
+mod servers;
 mod state;
 mod volume;
 mod warehouse;
@@ -174,6 +175,9 @@ fn add_pipeline(page: &mut Page, request: &RequestContext, listeners: fleet::Pen
     }
     if !request.rights.is_restricted() {
         page.when_ready(fleet::card(request.clone(), listeners));
+        if let Some(pool) = request.site.pool.clone() {
+            page.when_ready(async move { servers::card(&pool.servers().await) });
+        }
     }
     if request.site.pool.is_some() {
         rates::cards(page, request);

@@ -1,0 +1,24 @@
+//! `GET /api/fleet/servers`: the servers that share distributed queries.
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Json, Router};
+use metlog_engine::{Permissions, Pool};
+use metlog_http::error::reject_restricted;
+use metlog_runtime::openapi::Description;
+use std::sync::Arc;
+
+/// The description of this file's route.
+pub const OPENAPI: Description = Description::new(include_str!("servers.json"));
+
+/// The route.
+pub fn routes(pool: Arc<Pool>) -> Router {
+    OPENAPI.register(Router::new(), Router::route, [("/api/fleet/servers", get(servers))]).with_state(pool)
+}
+
+async fn servers(permissions: Permissions, State(pool): State<Arc<Pool>>) -> Response {
+    if let Some(response) = reject_restricted(&permissions) {
+        return response;
+    }
+    Json(pool.servers().await).into_response()
+}

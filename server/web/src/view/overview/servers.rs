@@ -1,0 +1,45 @@
+//! The servers that share distributed queries, with their shares of the work.
+use crate::text::visible;
+use maud::{Markup, html};
+use metlog_model::fleet::{ServerRow, ServersStatus};
+use metlog_reports::number::{bytes, grouped};
+
+/// Maximum warnings above the table.
+const WARNINGS_MAX: usize = 10;
+
+/// The card; nothing unless queries are distributed.
+pub(super) fn card(status: &ServersStatus) -> Markup {
+    if status.servers.is_empty() {
+        return html! {};
+    }
+    html! {
+        section.card #servers {
+            div.card-head { h2 { "Servers" } span.note { "Distributed queries since each server started" } }
+            @for warning in status.warnings().iter().take(WARNINGS_MAX) {
+                p { span.badge.warn { "attention" } " " (visible(warning)) }
+            }
+            div.scroll tabindex="0" role="group" aria-label="Servers and their work" { table.data {
+                thead { tr {
+                    @for head in ["server", "address", "state", "version"] { th scope="col" { (head) } }
+                    @for head in ["coordinated", "assisted", "objects", "read", "share"] { th.n scope="col" { (head) } }
+                } }
+                tbody { @for server in &status.servers { (row(server, status.share(server))) } }
+            } }
+        }
+    }
+}
+
+fn row(server: &ServerRow, share: f64) -> Markup {
+    let work = &server.work;
+    html! {
+        tr {
+            td { (visible(&server.name)) }
+            td { (visible(&server.address)) }
+            td { span class=(if server.problem.is_none() { "badge good" } else { "badge bad" }) { (server.state()) } }
+            td { (visible(&server.version)) }
+            @for count in [work.coordinated, work.assisted, work.objects] { td.n { (grouped(count)) } }
+            td.n { (bytes(work.bytes)) }
+            td.n { (format!("{share:.0}%")) }
+        }
+    }
+}
