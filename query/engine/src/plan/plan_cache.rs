@@ -32,12 +32,20 @@ pub(crate) struct PlanCache {
     is_enabled: bool,
     /// Optimised plans, by their templates.
     plans: Mutex<Lru<Arc<LogicalPlan>, Arc<LogicalPlan>>>,
+    /// How often a template was looked for in vain.
+    #[cfg(test)]
+    misses: Mutex<usize>,
 }
 
 impl PlanCache {
     /// An empty cache of about `bytes_max` at most; 0 disables it.
     pub(crate) fn new(bytes_max: usize) -> Arc<PlanCache> {
-        Arc::new(PlanCache { is_enabled: bytes_max > 0, plans: Mutex::new(Lru::new(bytes_max as u64)) })
+        Arc::new(PlanCache {
+            is_enabled: bytes_max > 0,
+            plans: Mutex::new(Lru::new(bytes_max as u64)),
+            #[cfg(test)]
+            misses: Mutex::default(),
+        })
     }
 
     /// Optimises a plan. All callers must have the same rules, and tables that take the same filters.
@@ -53,6 +61,10 @@ impl PlanCache {
         let cached = self.plans.lock().get(&template);
         if let Some(optimized) = cached {
             return arguments.bind(Arc::unwrap_or_clone(optimized));
+        }
+        #[cfg(test)]
+        {
+            *self.misses.lock() += 1;
         }
         // An error, or a column that is named after a placeholder, must not show one to the user.
         let optimized = match state.optimize(&template) {
@@ -223,7 +235,7 @@ fn length_micros(constant: &Expr) -> Option<i64> {
 
 #[cfg(test)]
 impl PlanCache {
-    pub(crate) fn count(&self) -> usize {
-        self.plans.lock().count()
+    pub(crate) fn misses(&self) -> usize {
+        *self.misses.lock()
     }
 }

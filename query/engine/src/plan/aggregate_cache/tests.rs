@@ -189,14 +189,14 @@ async fn a_plan_is_optimised_once_for_all_ranges_and_sees_new_objects() {
     assert_eq!([count(nested, 0..1).await, count(nested, 1..3).await], [134, 266]);
     fixture.put(500..507, 1).await;
     assert_eq!(count(plain, 390..999).await, 17);
-    assert_eq!(fixture.cached.plans.count(), 2);
+    assert_eq!(fixture.cached.plans.misses(), 2);
     assert_eq!(count("select count(*) from messages where RANGE and now() > timestamp '2001-01-01'", 0..4).await, 4);
-    assert_eq!(fixture.cached.plans.count(), 2, "the time of a query is not kept");
+    assert_eq!(fixture.cached.plans.misses(), 2, "the time of a query is not kept");
     let either = "select count(*) from messages where (RANGE) or payload = '500'";
     let flagged = "select count(*) filter (where is_in) from (select RANGE as is_in from messages)";
     let longer = "select count(*) from messages where RANGE + interval '3 seconds'";
     for (sql, expected) in [(either, [21, 5]), (flagged, [20, 4]), (longer, [23, 7])] {
         assert_eq!([count(sql, 5..25).await, count(sql, 8..12).await], expected, "{sql}");
     }
-    assert_eq!(fixture.cached.plans.count(), 4, "the longer range has the plan of the plain one");
+    assert_eq!(fixture.cached.plans.misses(), 4, "the longer range has the plan of the plain one");
 }
