@@ -161,3 +161,77 @@ pub(crate) fn ready(reply: io::Result<Bytes>) -> Reply {
 fn closed() -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, "its worker has ended")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rand::prelude::*;
+    use tokio::task::{JoinHandle, yield_now};
+
+    /// Replies with the reversed body, after as many turns as the body's first byte says. Refuses an empty body.
+    fn reverse(request: Request, body: Bytes) -> Reply {
+        let Request::Deliver { loan } = request else { return Box::pin(std::future::pending()) };
+        Box::pin(async move {
+            let turns = *body.first().ok_or_else(|| io::Error::other(loan))?;
+            for _ in 0..turns {
+                yield_now().await;
+            }
+            Ok(body.iter().rev().copied().collect())
+        })
+    }
+
+    fn start(socket: UnixStream) -> (Arc<Link>, JoinHandle<()>) {
+        let (link, outbox) = Link::new();
+        let running = Arc::clone(&link);
+        (link, tokio::spawn(async move { running.run(socket, outbox, &reverse).await }))
+    }
+
+    fn connected() -> [(Arc<Link>, JoinHandle<()>); 2] {
+        <[UnixStream; 2]>::from(UnixStream::pair().unwrap()).map(start)
+    }
+
+    fn deliver(link: &Link, loan: &str, body: &[u8]) -> Reply {
+        link.request(Request::Deliver { loan: loan.to_owned() }, body)
+    }
+
+    #[tokio::test]
+    async fn requests_in_both_directions_get_their_own_replies() {
+        let ends = connected();
+        let mut random = StdRng::seed_from_u64(0);
+        let mut awaited = Vec::new();
+        for number in 0..200 {
+            // The largest body exceeds the socket's buffer.
+            let length = [0, 1, 100, 100, 300_000][random.random_range(0..5)];
+            let mut body = vec![0; length];
+            random.fill_bytes(&mut body);
+            let loan = format!("loan\n{number}");
+            let reply = deliver(&ends[random.random_range(0..2)].0, &loan, &body);
+            body.reverse();
+            // The other requests are cancelled.
+            if random.random_bool(0.8) {
+                awaited.push((reply, if body.is_empty() { Err(loan) } else { Ok(Bytes::from(body)) }));
+            }
+        }
+        for (reply, expected) in awaited {
+            assert_eq!(reply.await.map_err(|error| error.to_string()), expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_closed_socket_fails_waiting_and_later_requests() {
+        let [(link, _), (_, other_end)] = connected();
+        let unanswered = link.request(Request::Peers, &[]);
+        assert_eq!(deliver(&link, "", &[0, 1]).await.unwrap(), [1, 0][..]);
+        other_end.abort();
+        assert_eq!(unanswered.await.unwrap_err().kind(), io::ErrorKind::BrokenPipe);
+        assert_eq!(deliver(&link, "", &[0]).await.unwrap_err().kind(), io::ErrorKind::BrokenPipe);
+    }
+
+    #[tokio::test]
+    async fn a_message_that_is_too_large_fails_alone() {
+        let [(link, _), _] = connected();
+        let error = deliver(&link, "", &vec![0; MESSAGE_BYTES_MAX + 1]).await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::InvalidInput);
+        assert_eq!(deliver(&link, "", &[0, 1]).await.unwrap(), [1, 0][..]);
+    }
+}

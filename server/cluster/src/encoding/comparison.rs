@@ -52,3 +52,53 @@ pub(super) fn is_same(sent: &Expression, received: &Expression) -> bool {
 fn is_same_call(sent: &ScalarFunctionExpr, received: &ScalarFunctionExpr) -> bool {
     is_same_function(sent.fun(), received.fun()) && sent.return_type() == received.return_type()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use arrow::compute::CastOptions;
+    use arrow::datatypes::{DataType, Schema};
+    use datafusion::config::ConfigOptions;
+    use datafusion::functions::math::{ceil, floor};
+    use datafusion::logical_expr::{Operator, ScalarUDF};
+    use datafusion::physical_expr::expressions::{BinaryExpr, Column, lit};
+
+    fn sum(column: usize, addend: i64, fails_on_overflow: bool) -> Expression {
+        let sum = BinaryExpr::new(Arc::new(Column::new("n", column)), Operator::Plus, lit(addend));
+        Arc::new(sum.with_fail_on_overflow(fails_on_overflow))
+    }
+
+    fn cast(operand: Expression, target: DataType, gives_null: bool) -> Expression {
+        Arc::new(CastExpr::new(operand, target, Some(CastOptions { safe: gives_null, ..CastOptions::default() })))
+    }
+
+    fn call(function: Arc<ScalarUDF>, batch_size: &str) -> Expression {
+        let mut options = ConfigOptions::default();
+        options.set("datafusion.execution.batch_size", batch_size).unwrap();
+        Arc::new(ScalarFunctionExpr::try_new(function, vec![lit(1.5)], &Schema::empty(), options.into()).unwrap())
+    }
+
+    /// Each differs from the first, or from its neighbour, in one detail.
+    fn variants(batch_size: &str) -> [Expression; 9] {
+        [
+            cast(sum(0, 1, true), DataType::Int32, false),
+            cast(sum(1, 1, true), DataType::Int32, false),
+            cast(sum(0, 2, true), DataType::Int32, false),
+            cast(sum(0, 1, false), DataType::Int32, false),
+            cast(sum(0, 1, true), DataType::Int16, false),
+            cast(sum(0, 1, true), DataType::Int32, true),
+            sum(0, 1, true),
+            call(ceil(), batch_size),
+            call(floor(), batch_size),
+        ]
+    }
+
+    #[test]
+    fn every_detail_counts_except_the_options_of_the_session() {
+        for (one, sent) in variants("100").iter().enumerate() {
+            for (other, received) in variants("200").iter().enumerate() {
+                assert_eq!(is_same(sent, received), one == other, "{sent} and {received}");
+            }
+        }
+    }
+}

@@ -2,6 +2,7 @@
 use crate::link::Peer;
 use crate::nodes::Plan;
 use metlog_engine::distribution::StoredScan;
+use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -47,22 +48,26 @@ impl Thresholds {
     }
 
     /// For each server, the places of its objects in the scan.
-    ///
-    /// An object goes to the server with which it has the highest hash. So it finds that server's caches again,
-    /// whichever server coordinates, and only the objects of a server that comes or goes change places.
     pub(super) fn shares(self, scan: StoredScan<'_>, servers: &[Peer]) -> Vec<Vec<usize>> {
         let first_reader = usize::from(self.scan_bytes == 0);
         let mut shares = vec![Vec::new(); servers.len()];
         for (place, object) in scan.objects().enumerate() {
-            let weight = |server: &usize| {
-                let mut hasher = DefaultHasher::new();
-                (&servers[*server].id, &object.location).hash(&mut hasher);
-                hasher.finish()
-            };
-            shares[(first_reader..servers.len()).max_by_key(weight).unwrap_or(0)].push(place);
+            let reader = reader_of(&object.location, &servers[first_reader..]);
+            shares[reader.map_or(0, |reader| first_reader + reader)].push(place);
         }
         shares
     }
+}
+
+/// The place of the server that reads an object: the one with which the object has the highest hash. So the object
+/// finds that server's caches again, whichever server coordinates, and moves only if that server comes or goes.
+fn reader_of(object: &Path, servers: &[Peer]) -> Option<usize> {
+    let weight = |server: &usize| {
+        let mut hasher = DefaultHasher::new();
+        (&servers[*server].id, object).hash(&mut hasher);
+        hasher.finish()
+    };
+    (0..servers.len()).max_by_key(weight)
 }
 
 fn stored_bytes(plan: &Plan) -> u64 {
@@ -76,4 +81,33 @@ fn stored_bytes(plan: &Plan) -> u64 {
 pub(super) fn describe(scan: StoredScan<'_>) -> String {
     let objects = scan.objects().len();
     format!("a scan of {objects} object{}", if objects == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The server of each of 6,000 objects.
+    fn readers(ids: &[u32]) -> Vec<u32> {
+        let servers: Vec<Peer> = ids.iter().map(|id| Peer { id: format!("{id:032x}"), name: "same".into() }).collect();
+        let objects = (0..6_000).map(|segment| Path::from(format!("messages/hour=10/web-{segment}.parquet")));
+        objects.map(|object| ids[reader_of(&object, &servers).unwrap()]).collect()
+    }
+
+    #[test]
+    fn servers_get_similar_shares_whichever_coordinates() {
+        let all = readers(&[1, 2, 3]);
+        assert_eq!(readers(&[3, 1, 2]), all);
+        for id in 1..=3 {
+            let share = all.iter().filter(|reader| **reader == id).count();
+            assert!((1_800..2_200).contains(&share), "{share}");
+        }
+    }
+
+    #[test]
+    fn only_the_objects_of_a_server_that_leaves_move() {
+        for (before, after) in readers(&[1, 2, 3, 4]).into_iter().zip(readers(&[1, 3, 4])) {
+            assert_eq!(before != after, before == 2);
+        }
+    }
 }

@@ -91,3 +91,67 @@ pub(super) fn read_chunk(mut bytes: &[u8]) -> Result<Vec<RecordBatch>> {
     }
     Ok(batches)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use arrow::array::{ArrayRef, Int64Array};
+    use futures::stream;
+    use rand::prelude::*;
+    use std::sync::Arc;
+
+    fn batch(values: std::ops::Range<i64>, is_nullable: bool) -> RecordBatch {
+        let column: ArrayRef = Arc::new(Int64Array::from_iter_values(values));
+        RecordBatch::try_from_iter_with_nullable([("n", column, is_nullable)]).unwrap()
+    }
+
+    fn start(rows: Rows) -> Outlet {
+        let (outlet, fill) = Outlet::new(rows);
+        tokio::spawn(fill);
+        outlet
+    }
+
+    #[tokio::test]
+    async fn chunks_give_back_the_same_batches() {
+        let mut random = StdRng::seed_from_u64(0);
+        let mut sent = Vec::new();
+        for first in 0..40 {
+            let rows = [0, 1, 1_000, 70_000][random.random_range(0..4)];
+            sent.push(batch(first..first + rows, random.random()));
+        }
+        let mut outlet = start(stream::iter(sent.clone()).map(Ok).boxed());
+        let mut received = Vec::new();
+        for sequence in 0.. {
+            let chunk = outlet.next(sequence).await.unwrap();
+            assert!(chunk.bytes.len() < 2 * CHUNK_BYTES);
+            received.extend(read_chunk(&chunk.bytes).unwrap());
+            if chunk.is_last {
+                break;
+            }
+        }
+        assert_eq!(received, sent);
+    }
+
+    #[tokio::test]
+    async fn a_repeated_or_skipped_call_fails() {
+        let mut outlet = start(stream::repeat(batch(0..70_000, false)).map(Ok).boxed());
+        outlet.next(0).await.unwrap();
+        for sequence in [0, 2] {
+            let error = outlet.next(sequence).await.err().unwrap().to_string();
+            assert!(error.contains("in place of call 1"), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_call_gets_an_answer_while_there_are_no_rows() {
+        let chunk = start(stream::pending().boxed()).next(0).await.unwrap();
+        assert!(chunk.bytes.is_empty() && !chunk.is_last);
+    }
+
+    #[tokio::test]
+    async fn a_task_that_is_dropped_does_not_look_finished() {
+        let (mut outlet, fill) = Outlet::new(stream::empty().boxed());
+        drop(fill);
+        assert!(outlet.next(0).await.is_err());
+    }
+}

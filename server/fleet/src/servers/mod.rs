@@ -9,6 +9,8 @@
 mod announcement;
 mod remote;
 mod service;
+#[cfg(test)]
+mod tests;
 
 pub use remote::{Borrowed, Server};
 pub use service::Lender;
