@@ -96,6 +96,17 @@ fn fleet_beyond_loopback_needs_a_token_and_networks() {
 }
 
 #[test]
+fn distributed_queries_need_a_fleet_with_a_token() {
+    let file = "[query]\ndistributed = true\n[fleet]\n";
+    let token = "token = \"0123456789abcdef\"\nnetworks = [\"::1\"]\n";
+    for fleet in [String::new(), format!("{token}enabled = false")] {
+        let found = problems(&format!("{file}{fleet}"));
+        assert!(found.contains("query.distributed: ") && found.contains("fleet.token"), "{found}");
+    }
+    assert!(config(&format!("{file}{token}")).query.is_distributed);
+}
+
+#[test]
 fn defaults_that_are_promises() {
     let config = config("");
     let listener = &config.listener;
