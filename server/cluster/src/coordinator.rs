@@ -8,6 +8,7 @@ use datafusion::error::Result;
 use futures::future::BoxFuture;
 use metlog_engine::Scanned;
 use metlog_engine::distribution::{Attempt, Cluster, Coordinator, RemoteFailure};
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::io;
 use std::os::unix::net::UnixStream;
@@ -35,6 +36,7 @@ impl Cluster for Joined {
             attempt: Arc::new(attempt),
             member: OnceLock::new(),
             servers: OnceCell::new(),
+            notes: Mutex::default(),
         })
     }
 
@@ -57,6 +59,8 @@ struct Coordination {
     member: OnceLock<Arc<Member>>,
     /// This server, and those that have lent a worker.
     servers: OnceCell<Vec<Peer>>,
+    /// The lines for EXPLAIN, of all plans so far.
+    notes: Mutex<Vec<String>>,
 }
 
 impl Coordination {
@@ -93,10 +97,12 @@ impl Coordination {
         let servers = self.ask_for_servers(Request::Peers, &[]).await?;
         let mut planner = Planner::new(self.member(), &servers, self.thresholds);
         planner.spread(&plan)?;
-        if planner.notes.is_empty() {
+        let mut notes = self.notes.lock();
+        notes.append(&mut planner.notes);
+        if notes.is_empty() {
             return Ok("on this server: the query scans no stored objects".to_owned());
         }
-        Ok(planner.notes.join("\n"))
+        Ok(notes.join("\n"))
     }
 }
 

@@ -2,6 +2,7 @@
 pub(crate) mod as_of;
 pub(crate) mod condition;
 mod lent;
+mod placement;
 pub(crate) mod result;
 mod run;
 mod series;

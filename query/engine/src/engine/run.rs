@@ -4,10 +4,10 @@
 //! - DataFusion has failed to optimise it. The second plan is [more cautious](workarounds::after_failed_planning).
 //! - Its rows are too long for the [size of its batches](BatchSize).
 //! - It has run out of memory. The second plan is slower, but [can spill](spilling).
-//! - It has failed on [another server](distribution). The second attempt does without that server, or without any.
+//! - It has failed on [another server](crate::plan::distribution). The second attempt does without that server, or without any.
 //! - A join without an equality cannot hold the side that seemed smaller.
 use super::result::{Bounds, CurrentPlan, ResultRows};
-use super::{Engine, RESTARTS_MAX, Statement};
+use super::{Engine, RESTARTS_MAX, Statement, placement};
 use crate::error::message::root_of;
 use crate::error::{Error, ErrorKind, too_late};
 use crate::memory::batches::BatchSize;
@@ -15,7 +15,7 @@ use crate::memory::pool::QueryMemory;
 use crate::memory::spill::SpillSpace;
 use crate::output::batch_bytes;
 use crate::permissions::Permissions;
-use crate::plan::distribution::{self, Attempt, Distribution, RemoteFailure, Terms};
+use crate::plan::distribution::{Attempt, Distribution, RemoteFailure, Terms};
 use crate::plan::failed_cast::RowSearch;
 use crate::plan::workarounds::physical::joins::HeldSides;
 use crate::plan::{aggregate_cache, buckets, explain, guards, iox, steps, workarounds};
@@ -310,34 +310,13 @@ impl Run {
         let plan = workarounds::physical::joins::without_second_execution(plan)?;
         let plan = workarounds::physical::null_ranges::apply(plan)?;
         let plan = single_stage::large_aggregates(window_memory::count_windows(plan)?)?;
-        let plan = self.place(plan, &optimized, state).await?;
+        let plan = match engine.cluster {
+            Some(_) => placement::place(plan, &optimized, written, state, sources).await?,
+            None => plan,
+        };
         let plan = aggregate_cache::apply(plan, &engine.aggregates, gaps, state.config().target_partitions())?;
         let plan = if self.uses_buckets() { buckets::apply(plan)? } else { plan };
         Ok(window_batches::apply(plan)?)
-    }
-
-    /// Spreads a plan over the servers, or has EXPLAIN say where its query would run.
-    async fn place(
-        &self,
-        plan: Arc<dyn ExecutionPlan>,
-        logical: &LogicalPlan,
-        state: &SessionState,
-    ) -> Result<Arc<dyn ExecutionPlan>, DataFusionError> {
-        match (logical, self.plan.coordinator()) {
-            (LogicalPlan::Explain(explain), Some(coordinator)) => {
-                // EXPLAIN shows a query's failure to be planned as one of its rows.
-                let Ok(query) = state.query_planner().create_physical_plan(&explain.plan, state).await else {
-                    return Ok(plan);
-                };
-                distribution::with_placement(plan, coordinator.explain(query).await?)
-            }
-            (LogicalPlan::Explain(_), None) if self.engine.cluster.is_some() => {
-                distribution::with_placement(plan, "on this server: the reader is restricted to some loggers".into())
-            }
-            // The counts of EXPLAIN ANALYZE come from the operators of this process.
-            (LogicalPlan::Analyze(_), _) => Ok(plan),
-            _ => distribution::spread(plan, state).await,
-        }
     }
 
     fn spilling_state(&self) -> SessionState {
@@ -402,12 +381,23 @@ impl Run {
 
     /// Prepares another attempt, or returns the error for the user.
     fn recover(&mut self, error: DataFusionError) -> Result<(), DataFusionError> {
-        if let Some(failure) = self.plan.coordinator().and_then(|coordinator| coordinator.failure())
-            && !self.has_returned_rows
-        {
-            self.servers_to_lose = if failure == RemoteFailure::Server { self.servers_to_lose - 1 } else { 0 };
-            return Ok(());
+        let remote = self.plan.coordinator().and_then(|coordinator| coordinator.failure());
+        match remote.filter(|_| !self.has_returned_rows) {
+            None => return self.apply_remedy(error),
+            Some(RemoteFailure::Server) => self.servers_to_lose -= 1,
+            Some(RemoteFailure::Query) => self.servers_to_lose = 0,
+            Some(RemoteFailure::Recoverable) => {
+                // Another server may have less memory or another view of the store, so this one has the last word.
+                if self.apply_remedy(error).is_err() {
+                    self.servers_to_lose = 0;
+                }
+            }
         }
+        Ok(())
+    }
+
+    /// Changes what the next attempt does about an error, or returns the error for the user.
+    fn apply_remedy(&mut self, error: DataFusionError) -> Result<(), DataFusionError> {
         let is_exhausted = matches!(root_of(&error), DataFusionError::ResourcesExhausted(_));
         let obstacle = self.space.as_ref().and_then(SpillSpace::obstacle);
         if let Some(obstacle) = obstacle.filter(|_| is_exhausted || self.can_spill) {

@@ -292,7 +292,7 @@ impl Pool {
     ) -> Result<Reply, Failure> {
         let time_max = self.config.query.time_max;
         let template = Template::of(&query.sql);
-        let worker = async { if query.prefers_spilling { self.start().await } else { self.worker(template).await } };
+        let worker = self.worker_for(query, template);
         let mut worker = timeout_at(until, worker).await.map_err(|_| too_late(time_max))??;
         let lease = self.busy.lease(&worker.recent, template);
         worker.spare = None;
@@ -317,13 +317,19 @@ impl Pool {
     }
 
     /// An idle worker, or a new one.
-    async fn worker(&self, template: Template) -> Result<Worker, Error> {
+    async fn worker_for(&self, query: &Query, template: Template) -> Result<Worker, Error> {
+        if query.prefers_spilling {
+            return self.start().await;
+        }
         let idle = || match &self.idle.lock()[..] {
             [] => Idle::None,
             workers if workers.iter().any(|worker| worker.recent.contains(template)) => Idle::Knowing,
             _ => Idle::Other,
         };
-        self.busy.wait(template, idle).await;
+        // The busy worker that knows a loan's query may be waiting for the borrower's server.
+        if query.loan.is_none() {
+            self.busy.wait(template, idle).await;
+        }
         while let Some(worker) = self.pop(template) {
             if !worker.has_ended() {
                 return Ok(worker);

@@ -46,22 +46,23 @@ pub(super) fn gather(member: &Arc<Member>, task: Plan, servers: usize, like: &Pl
     let task: Plan = Arc::new(CoalescePartitionsExec::new(task));
     let boundary = with_stage(member, &NetworkCoalesceExec::try_new(Arc::clone(&task), servers, 1)?, task)?;
     let distributed = DistributedExec::new(Arc::new(CoalescePartitionsExec::new(boundary)));
-    let partitions = like.output_partitioning().partition_count();
     let mut equivalences = like.equivalence_properties().clone();
     equivalences.clear_orderings();
     equivalences.clear_per_partition_constants();
     let properties = PlanProperties::clone(like.properties())
         .with_eq_properties(equivalences)
-        .with_partitioning(Partitioning::UnknownPartitioning(partitions));
+        .with_partitioning(Partitioning::UnknownPartitioning(1));
     let mut plan: Plan = Arc::new(GatherExec {
         rows: Mutex::new(Some(rows_of(Arc::clone(member), Arc::new(distributed)))),
         properties: Arc::new(properties),
     });
-    // The operators above may count on both.
-    if let Partitioning::Hash(keys, _) = like.output_partitioning()
-        && !keys.iter().any(is_unknown)
-    {
-        plan = Arc::new(RepartitionExec::try_new(plan, like.output_partitioning().clone())?);
+    // The operators above may count on the partitions and on the order.
+    let partitioning = match like.output_partitioning() {
+        by_hash @ Partitioning::Hash(keys, _) if !keys.iter().any(is_unknown) => by_hash.clone(),
+        other => Partitioning::RoundRobinBatch(other.partition_count()),
+    };
+    if partitioning.partition_count() > 1 {
+        plan = Arc::new(RepartitionExec::try_new(plan, partitioning)?);
     }
     if let Some(order) = like.output_ordering() {
         plan = Arc::new(SortExec::new(order.clone(), plan).with_preserve_partitioning(true));
@@ -91,7 +92,7 @@ fn rows_of(member: Arc<Member>, distributed: Plan) -> Rows {
     stream::once(started).try_flatten().boxed()
 }
 
-/// Returns the rows of all servers in its first partition. Later rewrites of the plan cannot see inside.
+/// Returns the rows of all servers in one partition. Later rewrites of the plan cannot see inside.
 struct GatherExec {
     rows: Mutex<Option<Rows>>,
     properties: Arc<PlanProperties>,
@@ -137,11 +138,8 @@ impl ExecutionPlan for GatherExec {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    fn execute(&self, partition: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let rows = match partition {
-            0 => self.rows.lock().take().ok_or_else(|| internal_datafusion_err!("a gather was executed twice"))?,
-            _ => stream::empty().boxed(),
-        };
+    fn execute(&self, _: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let rows = self.rows.lock().take().ok_or_else(|| internal_datafusion_err!("a gather was executed twice"))?;
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
     }
 }

@@ -24,6 +24,7 @@ use crate::link::Peer;
 use crate::nodes::{Plan, empty_like, with_inputs};
 use crate::worker::Member;
 use datafusion::error::Result;
+use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::limit::LocalLimitExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
@@ -108,6 +109,9 @@ impl<'p> Planner<'p> {
                 return self.place_on_shares(node, inputs);
             }
             self.notes.push(format!("on this server: {}, which cannot be encoded", node.name()));
+        }
+        if has_spread_part(&inputs) && node.is::<HashJoinExec>() {
+            self.notes.push("on this server: a join, unless it turns out not to fit into memory".to_owned());
         }
         let inputs = inputs.into_iter().zip(node.children()).map(|(placed, input)| self.gathered(placed, input));
         Ok(Placed::Here(with_inputs(node, inputs.collect::<Result<_>>()?)?))

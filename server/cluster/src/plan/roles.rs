@@ -2,6 +2,7 @@
 //! the engine stays on the coordinator.
 use crate::nodes::{Plan, with_inputs};
 use datafusion::error::Result;
+use datafusion::physical_expr::AcrossPartitions;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::coop::CooperativeExec;
@@ -27,6 +28,11 @@ fn aggregate_mode(node: &Plan) -> Option<AggregateMode> {
 
 /// True if each server can run an operator on its own rows. An operator with a limit must then be applied once more.
 pub(super) fn works_on_shares(node: &Plan) -> bool {
+    // An operator above may skip a sort by a column that is constant in each partition, and gathering mixes those.
+    let mut constants = node.equivalence_properties().constants().into_iter();
+    if constants.any(|constant| constant.across_partitions == AcrossPartitions::Heterogeneous) {
+        return false;
+    }
     if node.is::<SortExec>() {
         return node.fetch().is_some();
     }

@@ -267,7 +267,7 @@ impl Member {
     }
 
     pub(crate) fn remote_failure(&self) -> Option<RemoteFailure> {
-        self.failure.borrow().as_ref()?.for_engine()
+        self.failure.borrow().as_ref().map(Failure::for_engine)
     }
 
     fn scanned_here(&self) -> Scanned {

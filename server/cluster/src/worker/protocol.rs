@@ -58,12 +58,11 @@ impl Failure {
         Failure::Query { kind: kind.name().to_owned(), message }
     }
 
-    /// `None` for the failures to which the engine responds as if they were its own.
-    pub(super) fn for_engine(&self) -> Option<RemoteFailure> {
+    pub(super) fn for_engine(&self) -> RemoteFailure {
         match self {
-            Failure::Server { .. } => Some(RemoteFailure::Server),
-            Failure::Query { .. } => Some(RemoteFailure::Query),
-            Failure::Memory(_) | Failure::Gone(_) => None,
+            Failure::Server { .. } => RemoteFailure::Server,
+            Failure::Query { .. } => RemoteFailure::Query,
+            Failure::Memory(_) | Failure::Gone(_) => RemoteFailure::Recoverable,
         }
     }
 

@@ -33,10 +33,17 @@ const TEXT_BYTES_MAX: usize = 16 << 10;
 pub struct Server {
     pub(super) announcement: Announcement,
     /// How it is called, or why it cannot be.
-    route: io::Result<(Channel, Token)>,
+    route: io::Result<Route>,
     has_other_build: bool,
     timeout: Duration,
     history: Mutex<History>,
+}
+
+struct Route {
+    /// Calls for rows wait for them, so they would use up the requests that one connection allows.
+    calls: Channel,
+    others: Channel,
+    token: Token,
 }
 
 #[derive(Default)]
@@ -61,7 +68,9 @@ impl Server {
         let trust = trust::judge(&dialer.config, address, announcement.host == *trust::HOST);
         let route = match (trust, dialer.config.token.clone()) {
             (Trust::Elsewhere, _) => Err(io::Error::other("its fleet.listen is the loopback address of another host")),
-            (Trust::WithToken, Some(token)) => Ok((dialer.channel(address), token)),
+            (Trust::WithToken, Some(token)) => {
+                Ok(Route { calls: dialer.channel(address), others: dialer.channel(address), token })
+            }
             (_, None) => Err(io::Error::other("it cannot be called without fleet.token")),
             _ => Err(io::Error::other(format!("{} is not in fleet.networks", address.ip()))),
         };
@@ -152,13 +161,14 @@ impl Server {
     }
 
     async fn post(&self, path: &str, body: Bytes) -> io::Result<Body> {
-        let (channel, token) = self.route.as_ref().map_err(|why| io::Error::other(why.to_string()))?;
+        let Route { calls, others, token } = self.route.as_ref().map_err(|why| io::Error::other(why.to_string()))?;
         let digest = digest(&body);
         let signature = token.sign(self.announcement.address, signed_text(self.id(), path, &digest).as_bytes());
         let signature = signature.ok_or_else(|| io::Error::other("the call cannot be signed"))?;
         let request =
             Request::post(path).header(DIGEST, digest).header(header::AUTHORIZATION, signature.as_encoded_bytes());
         let request = request.body(tonic::body::Body::new(Body::from(body))).map_err(one_line)?;
+        let channel = if path.starts_with(CALL) { calls } else { others };
         let response = channel.clone().oneshot(request).await.map_err(one_line)?.map(Body::new);
         match response.status() {
             StatusCode::OK => Ok(response.into_body()),

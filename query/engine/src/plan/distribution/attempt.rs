@@ -76,7 +76,7 @@ impl Attempt {
         self.store.gaps.trusts_caches()
     }
 
-    /// True if the store's last response to this process was a failure of the store itself.
+    /// True if this process seems to be cut off from the store, or to lack the permission to read it.
     pub fn is_store_failing(&self) -> bool {
         self.store.gaps.is_store_failing()
     }

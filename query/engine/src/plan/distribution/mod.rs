@@ -12,14 +12,10 @@ pub use attempt::{Attempt, Terms};
 pub use expressions::{OwnExpression, is_same_function, sound_groups, unlisted_functions, without_sound_groups};
 
 use crate::plan::statistics::Scanned;
-use crate::scan::pass_through::{PassThrough, Through};
-use arrow::array::{RecordBatch, StringArray};
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::future::BoxFuture;
-use futures::{StreamExt, stream};
 use metlog_model::fleet::ServersStatus;
 use serde_json::Value;
 use std::io;
@@ -27,9 +23,6 @@ use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Weak};
 
 type Plan = Arc<dyn ExecutionPlan>;
-
-/// The `plan_type` of the row in which EXPLAIN says where a query runs.
-const PLACEMENT: &str = "placement";
 
 /// A server's connections to its workers, over which the workers reach other servers.
 pub trait WorkerLinks: Send + Sync {
@@ -56,7 +49,7 @@ pub trait Cluster: Send + Sync {
 pub trait Coordinator: Send + Sync {
     /// A plan with the same rows and properties, whose large scans run on several servers.
     fn spread(&self, plan: Plan) -> BoxFuture<'_, Result<Plan>>;
-    /// Where a plan would run, and why, in lines of text.
+    /// Where this plan would run, and why, in lines of text. Those of the plans from earlier calls come first.
     fn explain(&self, plan: Plan) -> BoxFuture<'_, Result<String>>;
     /// Set if the attempt has failed on another server, or on the way to it.
     fn failure(&self) -> Option<RemoteFailure>;
@@ -71,27 +64,23 @@ pub enum RemoteFailure {
     Server,
     /// The query or its objects may be at fault. Only an attempt on one server gives the usual error or partial result.
     Query,
+    /// The error is one that the engine has a remedy for: an object is gone, or memory has run out.
+    Recoverable,
 }
 
 /// The coordinator of an attempt, among the extensions of the attempt's session. The reference is weak because the
 /// coordinator holds plans, and some of those hold the session.
 pub(crate) struct Distribution(pub(crate) Weak<dyn Coordinator>);
 
+/// The coordinator of a session's attempt, if that may be distributed.
+pub(crate) fn coordinator(state: &SessionState) -> Option<Arc<dyn Coordinator>> {
+    state.config().get_extension::<Distribution>()?.0.upgrade()
+}
+
 /// Spreads a plan, if its session has a coordinator.
 pub(crate) async fn spread(plan: Plan, state: &SessionState) -> Result<Plan> {
-    match state.config().get_extension::<Distribution>().and_then(|distribution| distribution.0.upgrade()) {
+    match coordinator(state) {
         Some(coordinator) => coordinator.spread(plan).await,
         None => Ok(plan),
     }
-}
-
-/// Adds the row that says where a query runs to the plan of an EXPLAIN.
-pub(crate) fn with_placement(explain: Plan, placement: String) -> Result<Plan> {
-    let columns = [PLACEMENT.to_owned(), placement].map(|text| Arc::new(StringArray::from(vec![text])) as _);
-    let row = RecordBatch::try_new(explain.schema(), columns.to_vec())?;
-    let through: Through = Arc::new(move |rows, _| {
-        let all = rows.chain(stream::iter([Ok(row.clone())]));
-        Box::pin(RecordBatchStreamAdapter::new(row.schema(), all))
-    });
-    Ok(PassThrough::over("Placement", explain, through))
 }

@@ -33,6 +33,8 @@ struct State {
     cannot_read: bool,
     /// The first failure since the store last answered.
     failing_since: Option<Instant>,
+    has_been_served: bool,
+    has_been_refused: bool,
     has_skipped_objects: bool,
     has_old_listing: bool,
     /// The listeners whose unstored rows are missing, and why.
@@ -98,9 +100,10 @@ impl Gaps {
         state.failure.clone().filter(|_| state.has_skipped_objects)
     }
 
-    /// True if the store has done nothing but fail since some request.
+    /// True if the store has done nothing but fail since some request, or has refused every request.
     pub(crate) fn is_store_failing(&self) -> bool {
-        self.state.lock().failing_since.is_some()
+        let state = self.state.lock();
+        state.failing_since.is_some() || (state.has_been_refused && !state.has_been_served)
     }
 
     /// Records that the query makes do with the listing of an earlier one.
@@ -185,9 +188,11 @@ impl Gaps {
     pub(super) fn note(&self, verb: Verb, error: Option<&Error>, patience: Duration) {
         let mut state = self.state.lock();
         let Some(error) = error.filter(|error| ErrorClass::from(*error) != ErrorClass::Gone) else {
+            state.has_been_served = true;
             return state.failing_since = None;
         };
         state.fail(error);
+        state.has_been_refused |= ErrorClass::from(error) == ErrorClass::Refused;
         state.cannot_list |= verb == Verb::List;
         if ErrorClass::from(error) == ErrorClass::Failing {
             let failing_for = state.failing_since.get_or_insert_with(Instant::now).elapsed();

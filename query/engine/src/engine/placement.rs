@@ -1,0 +1,67 @@
+//! On a server that distributes queries: spreads a finished plan, or has EXPLAIN say where its query would run.
+use crate::plan::distribution::{self, Coordinator};
+use crate::plan::{newest_first, single_stage};
+use crate::scan::pass_through::{PassThrough, Through};
+use crate::scan::snapshot::Sources;
+use arrow::array::{RecordBatch, StringArray};
+use datafusion::error::Result;
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::{StreamExt, stream};
+use std::sync::Arc;
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// The `plan_type` of the row that EXPLAIN gains.
+const PLACEMENT: &str = "placement";
+
+const RESTRICTED: &str = "on this server: the reader is restricted to some loggers";
+const NEWEST_FIRST: &str = "the newest hours are read first, and each run of hours is placed by its own size";
+
+/// `plan` was made from `optimized`, which is the whole statement that was `written`, or one of its shared steps.
+pub(super) async fn place(
+    plan: Plan,
+    optimized: &LogicalPlan,
+    written: &LogicalPlan,
+    state: &SessionState,
+    sources: &Arc<Sources>,
+) -> Result<Plan> {
+    match (written, optimized, distribution::coordinator(state)) {
+        // The counts of EXPLAIN ANALYZE come from the operators of this process.
+        (LogicalPlan::Analyze(_), ..) => Ok(plan),
+        (_, LogicalPlan::Explain(_), None) => with_row(plan, RESTRICTED.to_owned()),
+        (_, LogicalPlan::Explain(explain), Some(coordinator)) => {
+            match describe(&explain.plan, &*coordinator, state, sources).await {
+                Ok(placement) => with_row(plan, placement),
+                // EXPLAIN shows a query's failure to be planned as one of its rows.
+                Err(_) => Ok(plan),
+            }
+        }
+        (LogicalPlan::Explain(_), _, Some(coordinator)) => coordinator.explain(Arc::clone(&plan)).await.map(|_| plan),
+        _ => distribution::spread(plan, state).await,
+    }
+}
+
+async fn describe(
+    query: &LogicalPlan,
+    coordinator: &dyn Coordinator,
+    state: &SessionState,
+    sources: &Arc<Sources>,
+) -> Result<String> {
+    let plan = state.query_planner().create_physical_plan(query, state).await?;
+    let lines = coordinator.explain(single_stage::large_aggregates(plan)?).await?;
+    let is_newest_first = newest_first::apply(query.clone(), state, sources)? != *query;
+    Ok(if is_newest_first { format!("{lines}\n{NEWEST_FIRST}") } else { lines })
+}
+
+fn with_row(explain: Plan, placement: String) -> Result<Plan> {
+    let columns = [PLACEMENT.to_owned(), placement].map(|text| Arc::new(StringArray::from(vec![text])) as _);
+    let row = RecordBatch::try_new(explain.schema(), columns.to_vec())?;
+    let through: Through = Arc::new(move |rows, _| {
+        let all = rows.chain(stream::iter([Ok(row.clone())]));
+        Box::pin(RecordBatchStreamAdapter::new(row.schema(), all))
+    });
+    Ok(PassThrough::over("Placement", explain, through))
+}
