@@ -324,8 +324,8 @@ def test_the_extremes_of_every_column_of_times_are_times(start_metlog):
     metlog = start_metlog()
     send(metlog, [time.time() - 9])
     for field in ["timestamp", "received_at"]:
-        [row] = table_in_file(metlog, result(metlog, measure="max", field=field, by="type", show="top"))
-        *_, latest = row.values()
+        markup = result(metlog, measure="max", field=field, by="type", show="top")
+        [latest] = re.findall(r'<td class="n"><time datetime="([^"]+)"', markup)
         assert abs(datetime.fromisoformat(latest).timestamp() - time.time()) < 3600
 
 
