@@ -38,6 +38,7 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("fleet", PYTHON, "benches/fleet/bench_fleet.py", &[]),
     ("scale", NOTEBOOK, "benches/fleet/bench_scale.py", &[]),
     ("shards", NOTEBOOK, "benches/fleet/bench_shards.py", &[]),
+    ("cluster", NOTEBOOK, "benches/query/bench_cluster.py", &[]),
     ("host", NOTEBOOK, "benches/pipeline/bench_host.py", &[]),
     ("traces", NOTEBOOK, "benches/query/bench_traces.py", &["--binary"]),
     ("logs", PYTHON, "benches/pipeline/bench_logs.py", &[]),

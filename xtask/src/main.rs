@@ -57,6 +57,8 @@ cargo xtask bench [--binary FILE] [--minutes N] [--rate N] [--logs DIR] [--victo
                                              a cluster's logs, searched while they arrive, beside VictoriaLogs; needs faketime
 cargo xtask bench [--binary FILE] aged       queries and merging on a week of five hosts, also on a slow store, beside DuckDB
 cargo xtask bench [--binary FILE] bucket     the requests of a server on a mock of S3
+cargo xtask bench [--binary FILE] [--objects N] [--turns N] cluster
+                                             a search and a chart on a slow mock of S3, on one server and on three
 cargo xtask bench [--binary FILE] large      large sorts, groups and joins, beside DuckDB
 cargo xtask bench [--binary FILE] reports    the shipped reports over 10 million messages, beside DuckDB
 cargo xtask bench [--binary FILE] fresh      how long after a send SQL sees the message, beside 100,000 messages a second

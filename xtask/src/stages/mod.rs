@@ -24,7 +24,7 @@ use crate::tools::Tool::{Conda, Jars, Node, Python, Root};
 use crate::tools::{CHROMIUM, IP, JAVA, NFTABLES, PYTHON, Tool, ZOOKEEPER};
 use crate::workspace::{cargo, cargo_test, example};
 use Lane::{Alone, Source, Static, System};
-use pytest::{FLEET, LOGS, METRICS, QUERIES, VIEWS, WAREHOUSE};
+use pytest::{CLUSTER, FLEET, LOGS, METRICS, QUERIES, VIEWS, WAREHOUSE};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -153,6 +153,7 @@ pub const STAGES: &[Stage] = &[
     ci(WAREHOUSE.stage, System, WAREHOUSE.needs, |it| WAREHOUSE.test(it)),
     ci(QUERIES.stage, System, QUERIES.needs, |it| QUERIES.test(it)),
     ci(METRICS.stage, System, METRICS.needs, |it| METRICS.test(it)),
+    ci(CLUSTER.stage, System, CLUSTER.needs, |it| CLUSTER.test(it)),
     ci("pytest", System, &[PYTEST, crate::tools::NODE], pytest::others),
     ci("manual", System, &[PYTEST, CURL, RSYNC, NGINX, NODE_EXPORTER, JOURNAL_REMOTE, GRAPHITE, page::BROWSER, CHROMIUM], |it| manual(it, "not full")),
     ci("path", System, &[Python("path"), GRAPHITE, SEAWEEDFS, CURL, crate::tools::NODE], path),

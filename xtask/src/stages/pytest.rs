@@ -39,7 +39,8 @@ pub const WAREHOUSE: Area = Area { stage: "warehouse", needs: &[PYTEST, FAKETIME
 pub const QUERIES: Area =
     Area { stage: "queries", needs: &[PYTEST, OPENSSL, super::GRAPHITE, System("/usr/sbin/haproxy", "haproxy")] };
 pub const METRICS: Area = Area { stage: "metrics", needs: &[PYTEST, OPENSSL, Node("otlp")] };
-const AREAS: [Area; 6] = [VIEWS, LOGS, FLEET, WAREHOUSE, QUERIES, METRICS];
+pub const CLUSTER: Area = Area { stage: "cluster", needs: &[PYTEST, super::CURL] };
+const AREAS: [Area; 7] = [VIEWS, LOGS, FLEET, WAREHOUSE, QUERIES, METRICS, CLUSTER];
 
 impl Area {
     fn directories(&self) -> impl Iterator<Item = &'static str> {

@@ -17,6 +17,7 @@ const SUBJECTS: &[(&str, &str, &str)] = &[
     ("warehouse", "tests/warehouse tests/stores", "warehouse sink listener/src query/engine cli/src cli/daemon"),
     ("queries", "tests/query tests/graphite", "query warehouse server/reports sink/src/graphite"),
     ("metrics", "tests/metrics tests/prometheus", "query/promql query/engine listener/src schemas/formats warehouse"),
+    ("cluster", "tests/cluster", "server/cluster server/fleet query/engine cli/src/startup"),
     ("manual", "tests/manual", "README.md docs/start docs/guides docs/reference/deploying.md docker cli server/http"),
     ("openapi", "tests/query/openapi.py", "query server/http server/src server/fleet listener/src"),
     ("engines", "tests/query/engines.py", "warehouse sink/src/parquet cli/src/commands/ddl"),
