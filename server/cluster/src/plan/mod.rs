@@ -83,7 +83,9 @@ impl<'p> Planner<'p> {
             Placed::Here(plan) => {
                 let others = self.servers.iter().skip(1).map(|_| empty_like(&plan));
                 let variants: Vec<Plan> = [Arc::clone(&plan)].into_iter().chain(others).collect();
-                Ok(Arc::new(DistributedLeafExec::try_new(plan, variants)?))
+                // Only the variants run. The library takes the original for a leaf, and would panic on the statistics
+                // of a node with inputs.
+                Ok(Arc::new(DistributedLeafExec::try_new(empty_like(&plan), variants)?))
             }
         }
     }
