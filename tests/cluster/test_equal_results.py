@@ -18,7 +18,7 @@ import random_sql
 import web_pages
 from http_stub import Stub
 from metlog_process import free_port, until
-from query_cluster import PATIENT, UNCACHED, Cluster
+from query_cluster import PATIENT, UNCACHED, Cluster, over_hours
 from random_chains import Chains
 from random_forms import Forms
 from wire import text as length_and_text
@@ -111,6 +111,16 @@ def test_every_row_is_there_once(cluster):
     assert work.assisted == {"sharing": 1, "usual": 1}
 
 
+def test_a_filter_above_computed_hot_rows_can_be_planned(cluster):
+    sql = (
+        "select (timestamp at time zone 'UTC')::date, count(distinct (timestamp at time zone 'UTC')::time) "
+        "from messages where severity <= 3 and (severity <= 6 or fields['n']::int > 5) group by 1 having count(*) > 1"
+    )
+    with cluster.watch(cluster.servers["forced"]) as work:
+        assert sorted(cluster.servers["forced"].rows(sql)) == sorted(cluster.listener.rows(sql))
+    assert_remote(work)
+
+
 def test_an_error_on_another_server_is_the_usual_error(cluster):
     forced = cluster.servers["forced"]
     # Only one row fails, and that row is stored.
@@ -168,7 +178,7 @@ CHARTS = {
 def test_a_chart_has_the_numbers_of_one_server(cluster, name):
     def table(server):
         address = dict(web_pages.links(page(server, "/messages/chart", CHARTS[name])))["CSV"]
-        return list(csv.reader(io.StringIO(server.get(address).decode("utf-8-sig"))))
+        return sorted(csv.reader(io.StringIO(server.get(address).decode("utf-8-sig"))))
 
     forced = cluster.servers["forced"]
     expected = table(cluster.listener)
@@ -231,12 +241,13 @@ def test_a_damaged_object_marks_the_result_as_on_one_server(binary, tmp_path):
 @pytest.mark.parametrize("cache", ["cache = false\n", "object_cache = 0\n"], ids=["objects", "aggregates"])
 def test_a_repeated_query_reads_no_object_again(binary, tmp_path, cache):
     with Cluster(binary, tmp_path) as cluster:
-        cluster.store(MESSAGES)
+        # A server keeps no aggregates of fewer than eight small objects.
+        cluster.store(over_hours(MESSAGES, 100))
         servers = [cluster.add_server(name, query=PATIENT + cache) for name in "abc"]
         cluster.wait_until_joined()
         with cluster.watch(servers[0]) as work:
             assert servers[0].rows(BY_LOGGER) == COUNTS
-        assert len(work.reads) > 1
+        assert len(work.reads) == 3
         for server in servers:
             with cluster.watch(server) as work:
                 assert server.rows(BY_LOGGER) == COUNTS
@@ -244,11 +255,11 @@ def test_a_repeated_query_reads_no_object_again(binary, tmp_path, cache):
 
 
 def test_a_large_group_and_a_large_join_are_shuffled_and_spill(binary, tmp_path):
-    messages = random_sql.messages(SEED, 12_000, payload_bytes=2_000)
-    groups = "select payload, max(pid) as pid from messages group by 1"
-    pairs = "messages a join messages b on a.payload = b.payload"
+    messages = random_sql.messages(SEED, 6_000, payload_bytes=1_000)
+    groups = "select repeat(payload, 8) as long, max(pid) as pid from messages group by 1"
+    pairs = "messages a join messages b on repeat(a.payload, 4) = repeat(b.payload, 4)"
     expected = [(len(messages), sum(message["pid"] for message in messages))]
-    statements = [f"select count(payload), sum(pid) from ({groups})", f"select count(*), sum(b.pid) from {pairs}"]
+    statements = [f"select count(long), sum(pid) from ({groups})", f"select count(*), sum(b.pid) from {pairs}"]
     with Cluster(binary, tmp_path) as cluster:
         cluster.store(messages[100:])
         cluster.send(messages[:100])
@@ -269,5 +280,4 @@ def test_a_large_group_and_a_large_join_are_shuffled_and_spill(binary, tmp_path)
             server.start()
         cluster.wait_until_joined()
         for sql in statements:
-            result = forced.ask(sql)
-            print(result)
+            assert "query.memory" in str(forced.ask(sql).error), sql

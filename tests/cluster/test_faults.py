@@ -19,10 +19,10 @@ import pytest
 import random_sql
 from attack import family
 from metlog_process import free_port, until
-from query_cluster import FLEET_TOKEN, PATIENT, UNCACHED, Cluster, Result, result_of
+from query_cluster import FLEET_TOKEN, PATIENT, UNCACHED, Cluster, Result, over_hours, result_of
 
 SEED = int(os.environ.get("METLOG_CLUSTER_SEED", "1"))
-MESSAGES = random_sql.messages(SEED, 600, payload_bytes=16)
+MESSAGES = over_hours(random_sql.messages(SEED, 600, payload_bytes=16), 60)
 COUNT = "select count(*), sum(pid) from messages where payload <> ''"
 NEWEST_FIRST = sorted(MESSAGES, key=lambda message: (message["timestamp"], message["pid"]), reverse=True)
 # Only the last query can return rows before it has read all objects.
@@ -38,10 +38,9 @@ EXACT_COUNT = Result(EXPECTED[COUNT])
 
 @pytest.fixture
 def cluster(binary, tmp_path):
-    """No server runs yet. There are enough objects for each server to have some."""
+    """Stored and hot rows, and no server yet."""
     with Cluster(binary, tmp_path) as cluster:
-        for part in range(3):
-            cluster.store(MESSAGES[50 + part :: 3])
+        cluster.store(MESSAGES[50:])
         cluster.send(MESSAGES[:50])
         yield cluster
 

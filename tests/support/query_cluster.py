@@ -9,10 +9,12 @@ import threading
 import urllib.request
 from collections import Counter
 from dataclasses import dataclass
+from datetime import timedelta
 from pathlib import Path
 
 from http_stub import Request, Response
 from metlog_process import all_stored, free_port, until
+from random_sql import FIRST_TIME
 from stub_store import RemoteMetlog, StubStore
 
 FLEET_TOKEN = "the-token-of-this-test"
@@ -25,6 +27,12 @@ ACCESS = "".join(
     f'[[access.tokens]]\nname = "{name}"\nsha256 = "{hashlib.sha256(name.encode()).hexdigest()}"\n{rights}\n'
     for name, rights in [("root", 'role = "admin"'), ("web", 'loggers = ["web"]')]
 )
+
+
+def over_hours(messages, hours):
+    """The messages with new times. Storing them gives so many objects that each server has several."""
+    times = (FIRST_TIME + timedelta(hours=at % hours, seconds=at // hours) for at in range(len(messages)))
+    return [message | {"timestamp": time.isoformat()} for message, time in zip(messages, times, strict=True)]
 
 
 class Hold:
