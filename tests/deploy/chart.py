@@ -15,6 +15,8 @@ MISTAKES = {
     "listener.config.listener.keys.a=b": "requires signatures", "listener.containerLogs=true": "needs listener.kind=DaemonSet",
     "listener.program=metlog-agent": "needs listener.kind=DaemonSet",
     f"{PER_NODE},listener.program=metlog-agent,kafka.brokers[0]=k": "need listener.program=metlog",
+    "server.distributed=true": "needs the chart's servers",
+    f"{PER_NODE},server.distributed=true": "needs listener.config.fleet.token",
 }
 # Values of a DaemonSet, and whether it runs metlog-agent beside a server.
 PROGRAMS = {

@@ -84,6 +84,17 @@ def test_only_a_server_with_a_replica_leaves_the_service_without_its_store(rende
         assert (("PodDisruptionBudget", "server") in objects) == (replicas > 1)
 
 
+@pytest.mark.parametrize(("fleet", "listen"), [({}, "0.0.0.0:5581"), ({"listen": "0.0.0.0:7000"}, "0.0.0.0:7000")])
+def test_only_distributed_servers_listen_for_each_other(render, tmp_path, fleet, listen):
+    fleet = {"token": "0123456789abcdef", "networks": ["10.244.0.0/16"], **fleet}
+    objects = render(listener=per_node(tmp_path, fleet=fleet), server={"distributed": True})
+    server = tomllib.loads(config_of(objects, "server"))
+    assert server["query"]["distributed"] is True and server["fleet"] == fleet | {"listen": listen}
+    assert "distributed" not in config_of(objects, "listener")
+    server = tomllib.loads(config_of(render(listener=per_node(tmp_path, fleet=fleet)), "server"))
+    assert "distributed" not in server["query"] and server["fleet"] == fleet
+
+
 @pytest.mark.parametrize(
     ("kind", "graphite", "warns"),
     [

@@ -89,6 +89,9 @@ server:
   enabled: true
   # With more than one, they prefer different nodes, and one that cannot read the warehouse leaves the Service.
   replicas: 2
+  # true: the replicas share each large query, and call each other on TCP port 5581, unless fleet.listen has another.
+  # Needs listener.config.fleet with `token`, and the pods' network in `networks`. See docs/guides/distributed-queries.md.
+  distributed: false
   # Added to the listeners' configuration.
   config: {}
   resources:

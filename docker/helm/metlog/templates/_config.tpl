@@ -127,6 +127,12 @@
 
 {{- define "metlog.server.config" -}}
 {{- $config := mergeOverwrite (include "metlog.sharedConfig" . | fromJson) (deepCopy .Values.server.config) -}}
+{{- if .Values.server.distributed -}}
+  {{- if not (and (dig "fleet" "token" "" $config) (dig "fleet" "networks" "" $config)) -}}
+    {{- fail "server.distributed needs listener.config.fleet.token and listener.config.fleet.networks" -}}
+  {{- end -}}
+  {{- $config = mergeOverwrite (dict "query" (dict "distributed" true) "fleet" (dict "listen" "0.0.0.0:5581")) $config -}}
+{{- end -}}
 {{- include "metlog.withQuery" (dict "root" . "config" $config) -}}
 {{- end -}}
 

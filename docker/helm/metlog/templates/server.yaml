@@ -53,4 +53,6 @@ spec:
     - {name: {{ .name }}, port: {{ int .port }}, protocol: TCP}
     {{- end }}
 {{- end }}
+{{- else if (.Values.server | default dict).distributed }}
+{{- fail "server.distributed needs the chart's servers: listener.kind=DaemonSet, listener.program=metlog-agent and no gateways" }}
 {{- end }}
