@@ -103,7 +103,7 @@ pub struct StatusOptions {
     /// Write one JSON object instead of text.
     #[arg(long)]
     pub json: bool,
-    /// Show every listener of the warehouse, and the sum of their ledgers.
+    /// Show every listener of the warehouse, the sum of their ledgers, and the servers that share queries.
     #[arg(long)]
     pub fleet: bool,
     /// Do not exit with 1 for losses in the ledger from before the server's last start.
