@@ -61,6 +61,7 @@ def test_getting_started(binary, node_modules, tmp_path):
         "guides/fluent-bit-and-vector.md",
         "guides/opentelemetry-collector.md",
         "guides/grafana.md",
+        "guides/distributed-queries.md",
     ],
 )
 def test_commands_that_need_only_metlog(binary, tmp_path, page):

@@ -2,7 +2,8 @@
 
 - A code block that begins with `# NAME.EXTENSION` is saved as that file.
 - An `sh` block is run by bash, unless `<!-- not run: … -->` precedes it. `metlog up`, `metlog open` and
-  `metlog-agent --config` keep running, until the next one.
+  `metlog-agent --config` keep running, until the next one. A block that ends in `&` stops that one too, and its
+  processes keep running to the end of the page.
 - A `text` block right after it is its output, in which `…` stands for any text or any lines. The commands are repeated
   until that appears.
 - A link to the web UI is opened.
@@ -42,6 +43,7 @@ case "$1 $* " in
   open\\ * | query\\ *\\ --warehouse\\ * | query\\ *\\ --from-files\\ *) moved=();;
   query\\ * | status\\ * | health\\ *) moved=("${{server[@]}}");;
   send\\ * | replay\\ *) moved=("${{server[@]}}" --to 127.0.0.1:{udp});;
+  serve\\ *\\ --http\\ *) moved=();;
   check\\ * | compact\\ * | ddl\\ * | token\\ * | verify\\ *) moved=();;
   *) echo "the test cannot move the ports of: metlog $1" >&2; exit 2;;
 esac
@@ -138,6 +140,9 @@ class Reader:
             output = self.start(commands)
             assert shown is None or matches(shown, output), output
             return
+        if commands.endswith("&\n"):
+            self.start_in_background(commands)
+            return
         # With the default configuration, storing a row takes a minute.
         deadline = time.monotonic() + 150
         while True:
@@ -166,6 +171,13 @@ class Reader:
         until("metlog starts", lambda: self.server.poll() is not None or (self.own / "stdout").read_text(), 60)
         assert self.server.poll() is None, (self.own / "stderr").read_text()
         return (self.own / "stdout").read_text()
+
+    def start_in_background(self, commands):
+        self.stop()
+        script = f"trap 'kill $(jobs -p); wait' TERM\n{commands}wait"
+        shell = subprocess.Popen(["bash", "-c", script], cwd=self.directory, env=self.environment)
+        self.reserved.callback(shell.wait, 60)
+        self.reserved.callback(shell.terminate)
 
     def stop(self):
         """Ctrl+C, after which all that was sent must be stored."""
