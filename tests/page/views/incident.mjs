@@ -94,9 +94,9 @@ async function messages(browser, server) {
 
 async function trace(browser, page) {
   check((await page.locator(".trace-head").textContent()).includes("2 spans · 1 service ·"), "one service");
-  const lines = async (span) => (await page.locator(`#span-${span} .lines .text`).allInnerTexts()).map((line) => line.split("\n")[0]);
+  const lines = (span) => page.locator(`#span-${span} .lines .text`).allInnerTexts();
   same(await lines(QUERY), ["connection pool exhausted", "RuntimeError: Database Timeout after 30s"], "a span's message and exception");
-  same(await lines(ROOT), ["Exception on /notes", "HTTP 500"], "a message without a span is at the root");
+  same(await lines(ROOT), ["Exception on /notes RuntimeError: Database Timeout after 30s", "HTTP 500"], "a message without a span is at the root");
   await page.locator(`#span-${QUERY} .lines > li > details > summary`).last().click();
   check((await page.locator(`#span-${QUERY} .lines`).innerText()).includes("layer39.py"), "an exception opens its stack trace");
   await browser.judge(page, "incident-trace");
