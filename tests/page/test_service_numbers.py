@@ -42,7 +42,7 @@ def test_histograms_are_times_only_in_one_unit_of_time(metlog):
     timers = card(metlog, "/services?service=shop", "timers")
     assert " ms<" not in row(timers, "shop.request.size") + row(timers, "shop.mixed")
     (_, in_metrics), _, _, (p95, in_explore) = links(row(timers, "shop.duration"))
-    assert float(p95.removesuffix(" ms")) == pytest.approx(2000, rel=0.02)
+    assert float(p95.removesuffix(" ms").replace(",", "")) == pytest.approx(2000, rel=0.02)
     [behind] = export(metlog, in_explore)
     assert [behind["p95_ms"], behind["max_ms"]] == pytest.approx([2000, 2000], rel=0.02)
     assert chart(metlog.get(in_metrics).decode())["unit"] == "s"
