@@ -379,7 +379,8 @@ def test_every_type_of_chart_has_the_numbers_of_a_scraped_metric(start_metlog):
         assert big_numbers(saved(gauge, "number", summary)) == [f"{expected:,} B"]
 
 
-def test_titles_name_severities_and_shares_in_words(metlog):
+def test_titles_name_severities_and_shares_in_words(start_metlog):
+    metlog = start_metlog()
     page = get(metlog, "/messages/chart", measure2="count", only2="severity<=error", divide="2/1", by="service")
     assert "Share of messages with severity error or worse by service" in text(page)
     assert "Messages: severity=warning" in text(get(metlog, "/messages/chart", filter="severity=warning"))
