@@ -211,6 +211,7 @@ fn list_finds_loggers_span_services_tags_and_prefixes() {
     let long = quantile(9_000);
     assert!((short - 100.0).abs() <= 1.0 && (long - 9_000.0).abs() <= 90.0);
     let short = metlog_web::number::rounded(short);
+    let long = metlog_web::number::grouped(long.round() as u64);
     let (services, prefixes) = card(&list, "all-services").split_once("These metrics name no service").unwrap();
     assert_eq!(
         rows(services),
@@ -220,7 +221,7 @@ fn list_finds_loggers_span_services_tags_and_prefixes() {
             "sync.db||100 %||30 ms||0.001 /s new|0 ±0 %|1 new|1 new|1 span".to_owned(),
             format!("syncer||–||{short} ms||0.001 /s new|1 new|1 new|1 new|timer http.time"),
             format!("{ODD}||–||–||–|1 new|1 new|–"),
-            format!("other||–||{long:.0} ms||0.001 /s new|–|–|1 new|timer http.time"),
+            format!("other||–||{long} ms||0.001 /s new|–|–|1 new|timer http.time"),
         ]
     );
     let batch = format!("batch||–||{short} ms||0.02 /s new|–|–|20 new|timer batch.request");
