@@ -379,6 +379,16 @@ def test_every_type_of_chart_has_the_numbers_of_a_scraped_metric(start_metlog):
         assert big_numbers(saved(gauge, "number", summary)) == [f"{expected:,} B"]
 
 
+def test_file_of_a_top_list_has_times_as_times(start_metlog):
+    metlog = start_metlog()
+    now = int(time.time())
+    for user, times in [("ann", [now - 600, now - 60]), ("bob", [now - 300])]:
+        send(metlog, times, fields={"user": user})
+    page = get(metlog, "/messages/chart", measure="max", field="timestamp", by="user", show="top")
+    file = [(it["user"], datetime.fromisoformat(it["maximum of timestamp"])) for it in in_file(metlog, page)]
+    assert [(user, at.timestamp()) for user, at in file] == [("ann", now - 60), ("bob", now - 300)]
+
+
 def test_titles_name_severities_and_shares_in_words(start_metlog):
     metlog = start_metlog()
     page = get(metlog, "/messages/chart", measure2="count", only2="severity<=error", divide="2/1", by="service")

@@ -20,7 +20,7 @@ use crate::part::table::Table;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use maud::Markup;
-use metlog_reports::chart::{Description, Kind};
+use metlog_reports::chart::{Description, Grouped, Kind};
 use metlog_reports::statement::Prepared;
 
 const ONLY_STORED: &str = "Only stored spans count, not those that sampling dropped.";
@@ -54,7 +54,7 @@ pub(crate) async fn numbers(request: &RequestContext, chart: &Description) -> Re
     let shift = request.shift();
     let request = &with_its_range(request, chart);
     let table = match &chart.kind {
-        Kind::Grouped(chart) if chart.by.is_empty() || chart.has_previous => {
+        Kind::Grouped(chart) if chart.by.is_empty() || chart.has_previous || has_times(chart) => {
             groups::Reader { request, chart, shift }.all().await?
         }
         Kind::Metric(metric) => metric::all(request, metric, shift).await?,
@@ -68,6 +68,11 @@ pub(crate) async fn numbers(request: &RequestContext, chart: &Description) -> Re
         _ => return Ok(Numbers::Query(prepared(request, chart).into())),
     };
     table.to_rows().map(Numbers::Read)
+}
+
+/// True if a measure is a time. The chart's query gives its microseconds, and only the table makes a time of them.
+fn has_times(chart: &Grouped) -> bool {
+    chart.columns().iter().any(|column| column.is_time)
 }
 
 /// The [`numbers`] of a chart, in memory.
