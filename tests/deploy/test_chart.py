@@ -90,7 +90,7 @@ def test_only_distributed_servers_listen_for_each_other(render, tmp_path, fleet,
     objects = render(listener=per_node(tmp_path, fleet=fleet), server={"distributed": True})
     server = tomllib.loads(config_of(objects, "server"))
     assert server["query"]["distributed"] is True and server["fleet"] == fleet | {"listen": listen}
-    assert "distributed" not in config_of(objects, "listener")
+    assert "distributed" not in tomllib.loads(config_of(objects, "listener"))["query"]
     server = tomllib.loads(config_of(render(listener=per_node(tmp_path, fleet=fleet)), "server"))
     assert "distributed" not in server["query"] and server["fleet"] == fleet
 
