@@ -41,7 +41,7 @@ def servers(server):
 
 
 def card(server):
-    found = re.search(r'id="servers".*?</section>', server.get("/overview/pipeline"), re.DOTALL)
+    found = re.search(r'id="servers".*?</section>', server.get("/overview/pipeline").decode(), re.DOTALL)
     return found and found[0]
 
 
