@@ -28,6 +28,10 @@ fn aggregate_mode(node: &Plan) -> Option<AggregateMode> {
 
 /// True if each server can run an operator on its own rows. An operator with a limit must then be applied once more.
 pub(super) fn works_on_shares(node: &Plan) -> bool {
+    if let Some(aggregate) = node.downcast_ref::<AggregateExec>() {
+        let needs_order = aggregate.aggr_expr().iter().any(|function| !function.order_bys().is_empty());
+        return *aggregate.mode() == AggregateMode::Partial && !needs_order;
+    }
     // An operator above may skip a sort by a column that is constant in each partition, and gathering mixes those.
     let mut constants = node.equivalence_properties().constants().into_iter();
     if constants.any(|constant| constant.across_partitions == AcrossPartitions::Heterogeneous) {
@@ -42,10 +46,6 @@ pub(super) fn works_on_shares(node: &Plan) -> bool {
     }
     if let Some(repartition) = node.downcast_ref::<RepartitionExec>() {
         return matches!(repartition.partitioning(), Partitioning::RoundRobinBatch(_));
-    }
-    if let Some(aggregate) = node.downcast_ref::<AggregateExec>() {
-        let needs_order = aggregate.aggr_expr().iter().any(|function| !function.order_bys().is_empty());
-        return *aggregate.mode() == AggregateMode::Partial && !needs_order;
     }
     is_row_by_row(node) || node.is::<UnionExec>() || node.is::<LocalLimitExec>() || node.is::<CoalescePartitionsExec>()
 }
