@@ -20,6 +20,7 @@ const ID_DIGITS: usize = 64;
 /// The length of an ID as `docker ps` shows it.
 const SHORT_ID_DIGITS: usize = 12;
 
+/// The parts of [`CONFIG_FILE`] that are read.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Document {
@@ -43,6 +44,7 @@ struct Labels {
     service: Option<String>,
 }
 
+/// The part of [`HOST_CONFIG_FILE`] that is read.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct HostConfig {
@@ -61,11 +63,20 @@ pub enum Unread {
     OtherDriver(String),
 }
 
+/// The metadata that shows whether a configuration file has changed. Docker replaces the file on updates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Stamp {
+    inode: u64,
+    bytes: u64,
+    /// The change time, in seconds and nanoseconds.
+    changed_at: (i64, i64),
+}
+
 /// What is known about a container.
 #[derive(Debug, Default)]
 struct Container {
-    /// The inode, size and change time of the configuration file when it was read. Docker replaces the file on updates.
-    stamp: Option<(u64, u64, i64, i64)>,
+    /// The stamp of the configuration file when it was last read, or `None` if it has never been read.
+    stamp: Option<Stamp>,
     fields: Fields,
     /// Why the container's name is not known.
     problem: Option<String>,
@@ -82,7 +93,8 @@ impl Containers {
         let (directory, id) = container_of(log)?;
         let container = self.0.entry(directory.to_owned()).or_default();
         let path = directory.join(CONFIG_FILE);
-        if let Err(error) = container.refresh(&path, id)
+        let refreshed = container.refresh(&path, id);
+        if let Err(error) = refreshed
             && container.stamp.is_none()
         {
             container.fields = fields(id, id, Config::default());
@@ -102,6 +114,7 @@ impl Containers {
             let known = self.0.get(directory);
             let is_new = known.is_none();
             if known.is_none_or(|container| container.stamp.is_none()) {
+                // Asking for the fields reads and caches the configuration.
                 self.fields(log);
             }
             if is_new {
@@ -121,7 +134,8 @@ impl Container {
     /// Reads the configuration file at `path` again, if it has changed.
     fn refresh(&mut self, path: &Path, id: &str) -> io::Result<()> {
         let metadata = fs::metadata(path)?;
-        let stamp = Some((metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec()));
+        let changed_at = (metadata.ctime(), metadata.ctime_nsec());
+        let stamp = Some(Stamp { inode: metadata.ino(), bytes: metadata.len(), changed_at });
         if stamp == self.stamp {
             return Ok(());
         }
@@ -156,12 +170,14 @@ fn container_of(log: &Path) -> Option<(&Path, &str)> {
 
 /// The expected log path of each container, if the pattern is meant for Docker's logs.
 pub fn expected_logs(pattern: &str) -> impl Iterator<Item = PathBuf> {
-    let is_dockers =
-        |(directories, name): &(&str, &str)| name.contains(LOG_SUFFIX) || directories.ends_with("containers/*");
-    let directories =
-        pattern.rsplit_once('/').filter(is_dockers).and_then(|(directories, _)| glob::glob(directories).ok());
+    let directories = match pattern.rsplit_once('/') {
+        Some((directories, name)) if name.contains(LOG_SUFFIX) || directories.ends_with("containers/*") => {
+            glob::glob(directories).ok()
+        }
+        _ => None,
+    };
     // Errors are ignored here, because expanding the pattern itself reports directories that cannot be listed.
-    directories.into_iter().flatten().flatten().filter_map(|directory| {
+    directories.into_iter().flatten().filter_map(Result::ok).filter_map(|directory| {
         let log = directory.join(format!("{}{LOG_SUFFIX}", directory.file_name()?.to_str()?));
         container_of(&log).is_some().then_some(log)
     })
@@ -179,6 +195,7 @@ pub fn why_unread(log: &Path) -> Option<Unread> {
     let host_config = File::open(directory.join(HOST_CONFIG_FILE)).ok();
     let host_config = host_config.and_then(|file| serde_json::from_reader::<_, HostConfig>(BufReader::new(file)).ok());
     let driver = host_config.map(|config| config.log_config.driver);
+    // Without a readable configuration, the directory of the `local` driver still reveals that driver.
     let driver = driver.or_else(|| directory.join("local-logs").is_dir().then(|| "local".to_owned()))?;
     if matches!(driver.as_str(), "" | "json-file" | "none") {
         return None;

@@ -5,8 +5,10 @@
 use crate::record::RECORD_BYTES_MAX;
 use std::collections::{BTreeMap, VecDeque};
 
+/// The first bytes of every fragment.
 const MAGIC: [u8; 4] = [0xF5, b'M', b'F', 1];
-/// The header holds the magic, the ID of the whole datagram, this fragment's index and the number of fragments.
+/// The header holds the magic (4 bytes), the ID of the whole datagram (8), this fragment's index (2) and the number of
+/// fragments (2). Numbers are little-endian.
 const HEADER_BYTES: usize = 16;
 /// The size of the content of every fragment but the last.
 const CONTENT_BYTES: usize = 48 << 10;
@@ -42,7 +44,9 @@ impl<'d> Fragment<'d> {
     pub fn decode(datagram: &'d [u8]) -> Option<Fragment<'d>> {
         let (header, content) = datagram.split_first_chunk::<HEADER_BYTES>()?;
         let (id, numbers) = header.strip_prefix(&MAGIC)?.split_first_chunk()?;
-        let [index, count] = [0, 2].map(|at| usize::from(u16::from_le_bytes([numbers[at], numbers[at + 1]])));
+        let (index, count) = numbers.split_first_chunk()?;
+        let index = usize::from(u16::from_le_bytes(*index));
+        let count = usize::from(u16::from_le_bytes(*count.first_chunk()?));
         let is_valid = index < count && count <= FRAGMENTS_MAX && content.len() <= CONTENT_BYTES;
         is_valid.then_some(Fragment { id: u64::from_le_bytes(*id), index, count, content })
     }
@@ -58,6 +62,7 @@ struct Incomplete {
     id: u64,
     count: usize,
     started_at: i64,
+    /// The fragments that have arrived, by index.
     contents: BTreeMap<usize, Vec<u8>>,
 }
 
@@ -65,7 +70,10 @@ impl Reassembly {
     /// Returns the whole datagram if this fragment completes it. `now` is in µs, on any steady clock.
     pub fn add(&mut self, Fragment { id, index, count, content }: Fragment<'_>, now: i64) -> Option<Vec<u8>> {
         let known = self.0.iter().position(|datagram| (datagram.id, datagram.count) == (id, count));
-        let at = known.unwrap_or_else(|| self.begin(id, count, now));
+        let at = match known {
+            Some(at) => at,
+            None => self.begin(id, count, now),
+        };
         self.0[at].contents.insert(index, content.to_vec());
         if self.0[at].contents.len() != count {
             return None;
@@ -76,11 +84,16 @@ impl Reassembly {
 
     /// Makes room for a new datagram of `count` fragments, and returns its index.
     fn begin(&mut self, id: u64, count: usize, now: i64) -> usize {
-        while self.0.iter().map(|datagram| datagram.count).sum::<usize>() + count > HELD_FRAGMENTS_MAX {
+        while self.reserved_fragments() + count > HELD_FRAGMENTS_MAX {
             self.0.pop_front();
         }
         self.0.push_back(Incomplete { id, count, started_at: now, contents: BTreeMap::new() });
         self.0.len() - 1
+    }
+
+    /// How many fragments the incomplete datagrams will have when they are complete.
+    fn reserved_fragments(&self) -> usize {
+        self.0.iter().map(|datagram| datagram.count).sum()
     }
 
     /// Drops the incomplete datagrams that have waited too long.

@@ -19,6 +19,7 @@ const TAR_MAGIC_AT: usize = 257;
 const TAR_HEADER_BYTES: usize = 512;
 /// Where a tar header has the sum of its bytes, in octal digits.
 const TAR_CHECKSUM: Range<usize> = 148..156;
+/// The signatures of the supported kinds of compression.
 const GZIP: &[u8] = &[0x1f, 0x8b];
 const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
 /// Signatures of formats that would be garbage if read as text.
@@ -72,6 +73,7 @@ impl FromStr for Encoding {
 impl Encoding {
     /// The encoding that the first bytes of a text reveal, or else `self`.
     pub(crate) fn detect(self, start: &[u8]) -> Encoding {
+        // Look for a byte order mark, or else for two ASCII characters in UTF-16.
         match start {
             [0xef, 0xbb, 0xbf, ..] => Encoding::Utf8,
             [0xff, 0xfe, ..] | [1..=0x7f, 0, 1..=0x7f, 0, ..] => Encoding::Utf16Le,
@@ -207,6 +209,7 @@ impl Lines {
     pub fn read(&mut self, mut consumed: impl FnMut(&[u8])) -> io::Result<Option<Line>> {
         let mut line = Line::default();
         let mut bytes = Vec::new();
+        // The first byte of an incomplete unit of UTF-16.
         let mut half = None;
         let mut splitter = Splitter::new(self.framing);
         while !line.is_terminated {
@@ -311,6 +314,7 @@ fn peek(mut source: Source, is_enough: impl Fn(&[u8]) -> bool) -> io::Result<(Ve
 
 /// Whether a file that starts with these bytes needs [`decompress`]; an error if its format is not supported.
 pub(crate) fn is_compressed(start: &[u8]) -> io::Result<bool> {
+    // In bzip2, a digit for the block size is followed by the signature of a block or of the end of the stream.
     let is_bzip2 = start.starts_with(b"BZh") && matches!(start.get(4..10), Some(b"1AY&SY" | b"\x17rE8P\x90"));
     let other = UNSUPPORTED.iter().find(|(signature, _)| start.starts_with(signature)).map(|(_, name)| *name);
     match other.or(is_bzip2.then_some("bzip2")) {

@@ -66,6 +66,7 @@ pub struct Packer {
     origin: Origin,
     /// The room for messages in a datagram of the default size, in bytes.
     room: usize,
+    /// The batch that is being filled, and the size of its messages.
     open: Batch,
     open_bytes: usize,
 }
@@ -103,14 +104,15 @@ impl Packer {
     /// which never happens for a batch that a packer made.
     pub fn encode(&mut self, batch: &Batch, sequence: u64, now: i64) -> Option<Vec<Vec<u8>>> {
         self.encoder.clear();
-        if batch.iter().all(|record| self.origin.put(&mut self.encoder, record, now)) {
+        let fits_one_datagram = batch.iter().all(|record| self.origin.put(&mut self.encoder, record, now));
+        if fits_one_datagram {
             return Some(vec![self.encoder.finish(sequence, 0).to_vec()]);
         }
         let bytes: usize = batch.iter().map(|record| record.bytes(NAME_BYTES_MAX)).sum();
-        let mut long = self.origin.encoder(bytes.min(RECORD_BYTES_MAX));
+        let mut long_encoder = self.origin.encoder(bytes.min(RECORD_BYTES_MAX));
         let now = now - now % FRAGMENTED_MICROSECONDS;
-        let fits = batch.iter().all(|record| self.origin.put(&mut long, record, now));
-        fits.then(|| fragment::split(long.finish(sequence, 0), self.origin.sender))
+        let fits = batch.iter().all(|record| self.origin.put(&mut long_encoder, record, now));
+        fits.then(|| fragment::split(long_encoder.finish(sequence, 0), self.origin.sender))
     }
 
     /// Encodes a heartbeat, which tells the server the next sequence number. Without heartbeats, the loss of the last
@@ -127,9 +129,10 @@ pub struct Bulk {
     origin: Origin,
     datagrams: Vec<Vec<u8>>,
     bytes: usize,
+    /// Whether fields that records share are written once per datagram, as a *stream*, instead of in each message.
     has_streams: bool,
     /// The last record's shared fields, and the number of their stream in the open datagram.
-    last: Option<(Arc<Fields>, usize)>,
+    last_stream: Option<(Arc<Fields>, usize)>,
 }
 
 impl Bulk {
@@ -137,7 +140,7 @@ impl Bulk {
     pub fn new(hostname: &str) -> Bulk {
         let origin = Origin { hostname: hostname.to_owned(), ..Origin::default() };
         let writer = Writer::new(origin.encoder(BULK_BYTES));
-        Bulk { writer, origin, datagrams: Vec::new(), bytes: 0, has_streams: false, last: None }
+        Bulk { writer, origin, datagrams: Vec::new(), bytes: 0, has_streams: false, last_stream: None }
     }
 
     /// Like [`Bulk::new`], but writes datagrams in the format of [`metlog_formats::streams`].
@@ -164,9 +167,15 @@ impl Bulk {
         let Some(shared) = record.fields.shared().filter(|_| self.has_streams) else {
             return self.writer.push(&draft, tokens, record.fields.iter(), 0).is_ok();
         };
-        self.last.take_if(|(last, _)| !Arc::ptr_eq(last, shared));
-        let (_, stream) = self.last.get_or_insert_with(|| (Arc::clone(shared), self.writer.stream(shared.iter())));
-        self.writer.push(&draft, tokens, record.fields.own(), *stream).is_ok()
+        let stream = match &self.last_stream {
+            Some((fields, stream)) if Arc::ptr_eq(fields, shared) => *stream,
+            _ => {
+                let stream = self.writer.stream(shared.iter());
+                self.last_stream = Some((Arc::clone(shared), stream));
+                stream
+            }
+        };
+        self.writer.push(&draft, tokens, record.fields.own(), stream).is_ok()
     }
 
     /// Adds a datagram of another format.
@@ -190,7 +199,7 @@ impl Bulk {
     /// Finishes the open datagram, and starts a new one with room for at least `bytes`.
     fn close(&mut self, bytes: usize) {
         self.datagrams.extend(self.writer.finish());
-        self.last = None;
+        self.last_stream = None;
         let bytes = bytes.max(BULK_BYTES);
         if bytes + OVERHEAD_BYTES_MAX != self.writer.buffer_bytes() {
             self.writer = Writer::new(self.origin.encoder(bytes));

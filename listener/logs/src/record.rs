@@ -11,6 +11,14 @@ use std::sync::Arc;
 /// The largest size of a record on the wire. A record can outgrow its line through decoding, and through a pattern's
 /// groups that repeat the line.
 pub const RECORD_BYTES_MAX: usize = 7 << 20;
+/// The room that a record must leave for the fields that are added later, such as its file's path.
+pub(crate) const SOURCE_FIELDS_BYTES: usize = 64 << 10;
+/// The most bytes on the wire for a message's length, flags, timestamp and two counts.
+const FIXED_BYTES: usize = 23;
+/// The most bytes on the wire for a message's own pid and the length of its host name.
+const ORIGIN_BYTES: usize = 11;
+/// The byte with which a colour code begins.
+pub(crate) const ESCAPE: u8 = 0x1b;
 
 /// A message to send.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -83,11 +91,11 @@ impl Record {
 
     /// An upper bound of the record's size on the wire, regardless of when it is sent.
     pub(crate) fn bytes(&self, own_hostname_bytes: usize) -> usize {
-        let origin = self.origin("").map_or(0, |_| 11 + self.hostname.as_ref().map_or(own_hostname_bytes, String::len));
+        let hostname_bytes = self.hostname.as_ref().map_or(own_hostname_bytes, String::len);
+        let origin = if self.origin("").is_some() { ORIGIN_BYTES + hostname_bytes } else { 0 };
         let texts =
             [&self.r#type, &self.logger, &self.payload].into_iter().chain(&self.env_version).chain(&self.tokens);
-        // The 23 bytes are for the length, the flags, the timestamp and two counts.
-        23 + origin + texts.map(|text| text_bytes(text.len())).sum::<usize>() + self.fields.bytes()
+        FIXED_BYTES + origin + texts.map(|text| text_bytes(text.len())).sum::<usize>() + self.fields.bytes()
     }
 }
 
@@ -222,7 +230,9 @@ impl Fields {
         let same = self.iter().position(|(found, _)| found == key);
         let last = self.len();
         self.push(key, value);
-        self.spans.swap(same.unwrap_or(last), last);
+        if let Some(same) = same {
+            self.spans.swap(same, last);
+        }
     }
 
     /// The keys and values, in the order in which they were added, except as `push_preferred` changed it.
@@ -300,7 +310,7 @@ impl Fields {
 
     /// Removes a terminal's colour codes from the values that are not shared.
     pub(crate) fn remove_colours(&mut self) {
-        if memchr::memchr(0x1b, self.text.as_bytes()).is_some() {
+        if memchr::memchr(ESCAPE, self.text.as_bytes()).is_some() {
             let mut plain = Fields::default();
             for (key, value) in self.own() {
                 plain.push(key, &without_colours(value));
@@ -326,7 +336,7 @@ pub(crate) fn append(to: &mut String, text: &str) {
     short::append(unsafe { to.as_mut_vec() }, text.as_bytes());
 }
 
-/// An upper bound of a text's size on the wire.
+/// An upper bound of a text's size on the wire, where a varint of its length precedes the text.
 fn text_bytes(length: usize) -> usize {
     length + if length < 128 { 1 } else { 4 }
 }

@@ -1,5 +1,8 @@
 //! The handles behind the `metrics` crate's `Counter`, `Gauge` and `Histogram`. Each call on a handle sends one statsd
 //! value.
+//!
+//! [`Count`] implements a counter, [`Level`] and [`LabelledLevel`] a gauge, and [`Times`] a histogram. Each of the four
+//! holds a [`Line`], which is the text that all statsd lines of one series have in common.
 use crate::outcome::Outcome;
 use crate::statsd::{Form, Quantity, clean};
 use crate::trace::ClientRef;
@@ -7,24 +10,26 @@ use metrics::{CounterFn, GaugeFn, HistogramFn, Key, Unit};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
-/// A histogram's unit, as the index of the factor that converts its values to milliseconds.
+/// A histogram's unit. The unit is coded in one byte, so that the histograms with one name can share it in an atomic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Scale(u8);
 
 impl Scale {
     pub const SECONDS: Scale = Scale(0);
-    const FACTORS: [f64; 4] = [1e3, 1.0, 1e-3, 1e-6];
-    /// The code of a unit that is not a time. Such values are sent unchanged.
-    const PLAIN: u8 = 4;
+    const MILLISECONDS: Scale = Scale(1);
+    const MICROSECONDS: Scale = Scale(2);
+    const NANOSECONDS: Scale = Scale(3);
+    /// Any unit that is not a time. Such values are sent unchanged.
+    const NOT_A_TIME: Scale = Scale(4);
 
     pub fn from_unit(unit: Unit) -> Scale {
-        Scale(match unit {
-            Unit::Seconds => 0,
-            Unit::Milliseconds => 1,
-            Unit::Microseconds => 2,
-            Unit::Nanoseconds => 3,
-            _ => Scale::PLAIN,
-        })
+        match unit {
+            Unit::Seconds => Scale::SECONDS,
+            Unit::Milliseconds => Scale::MILLISECONDS,
+            Unit::Microseconds => Scale::MICROSECONDS,
+            Unit::Nanoseconds => Scale::NANOSECONDS,
+            _ => Scale::NOT_A_TIME,
+        }
     }
 
     pub fn code(self) -> u8 {
@@ -33,7 +38,14 @@ impl Scale {
 
     /// Converts to milliseconds, rounded to the nanosecond. `None` if the unit is not a time.
     fn millis(code: u8, value: f64) -> Option<f64> {
-        let millis = value * Scale::FACTORS.get(usize::from(code))?;
+        let millis_per_unit = match Scale(code) {
+            Scale::SECONDS => 1e3,
+            Scale::MILLISECONDS => 1.0,
+            Scale::MICROSECONDS => 1e-3,
+            Scale::NANOSECONDS => 1e-6,
+            _ => return None,
+        };
+        let millis = value * millis_per_unit;
         let rounded = (millis * 1e6).round() / 1e6;
         Some(if rounded.is_finite() { rounded } else { millis })
     }
@@ -111,8 +123,12 @@ impl CounterFn for Count {
             return;
         }
         let before = self.total.fetch_max(value, Ordering::Relaxed);
-        let Some(increase) = value.checked_sub(before).filter(|&increase| increase > 0) else { return };
-        if self.line.send(Quantity::Unsigned(increase), Form::Count) != Outcome::Queued {
+        if value <= before {
+            return;
+        }
+        let increase = value - before;
+        let outcome = self.line.send(Quantity::Unsigned(increase), Form::Count);
+        if outcome != Outcome::Queued {
             // The increase was not sent, so the next absolute value must include it.
             self.total.fetch_sub(increase, Ordering::Relaxed);
         }
@@ -159,9 +175,11 @@ impl LabelledLevel {
         LabelledLevel { line, value: AtomicU64::new(0.0_f64.to_bits()), is_cached }
     }
 
+    /// Applies `change` to the value, and sends the new value. A result that is not finite is dropped instead.
     fn update(&self, change: impl Fn(f64) -> f64) {
         let changed = |bits| Some(change(f64::from_bits(bits))).filter(|value| value.is_finite()).map(f64::to_bits);
-        if self.value.fetch_update(Ordering::Relaxed, Ordering::Relaxed, changed).is_err() {
+        let updated = self.value.fetch_update(Ordering::Relaxed, Ordering::Relaxed, changed);
+        if updated.is_err() {
             return self.line.count_dropped();
         }
         let Line { client, head, tags } = &self.line;
@@ -192,12 +210,13 @@ impl GaugeFn for LabelledLevel {
     }
 }
 
-/// A histogram.
+/// A histogram. Times are sent as statsd timers in milliseconds, and other values as statsd histograms.
 #[derive(Debug)]
 pub(super) struct Times {
     line: Line,
     /// The name before sanitizing, which is looked up in `disabled_timers`.
     name: String,
+    /// The [`Scale::code`] of the unit, which changes if the program describes the histogram later.
     scale: Arc<AtomicU8>,
 }
 

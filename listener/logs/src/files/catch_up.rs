@@ -39,18 +39,25 @@ impl Follower {
         for (entry, found) in later.files.into_iter().zip(later_matches) {
             let is_read = entry.role == Role::Read;
             // A position in a file that is being read must match in full, and be further than this follower's own.
-            match found.filter(|found| !is_read || found.offset == entry.position.offset) {
-                Some(found) if own_offsets.get(&found.file).is_none_or(|own| is_read && *own < found.offset) => {
-                    adopted.insert(found.file, Entry { serial: 0, ..entry });
+            let Some(found) = found.filter(|found| !is_read || found.offset == entry.position.offset) else {
+                if is_read && entry.is_current {
+                    unmatched.push(entry.log.name);
                 }
-                None if is_read && entry.is_current => unmatched.push(entry.log.name),
-                _ => (),
+                continue;
+            };
+            let is_further = match own_offsets.get(&found.file) {
+                Some(own_offset) => is_read && *own_offset < found.offset,
+                None => true,
+            };
+            if is_further {
+                adopted.insert(found.file, Entry { serial: 0, ..entry });
             }
         }
         // If a log's current file was adopted, the copy has read the log's earlier files to their end. So this
         // follower's entries for such files can be dropped if the files are gone.
         let continued = adopted.values().filter(|entry| entry.is_current).map(|entry| entry.log.name.clone());
         let continued: HashSet<_> = continued.collect();
+        // `own_matches` has one item for each entry, in the order in which `retain` visits the entries.
         let mut own_matches = own_matches.into_iter();
         self.tracked.files.retain(|entry| match own_matches.next().flatten() {
             Some(found) => !adopted.contains_key(&found.file),
@@ -72,7 +79,7 @@ impl Follower {
         }
         // List the files as a scan would if `tracked` were this follower's state.
         let own = std::mem::replace(&mut self.tracked, tracked);
-        let candidates = self.look();
+        let candidates = self.find_files();
         let is_known = self.known_logs();
         let tracked = std::mem::replace(&mut self.tracked, own);
         let identified =

@@ -13,6 +13,7 @@ pub type Change = (u64, String);
 #[derive(Debug, Default)]
 pub struct Changes {
     stored: HashMap<u64, String>,
+    /// The highest key that has been assigned to a file.
     last_serial: u64,
 }
 
@@ -38,6 +39,7 @@ impl Changes {
     pub fn take(&mut self, follower: &mut Follower) -> Vec<Change> {
         let Tracked { logs, files } = &mut follower.tracked;
         let mut changes = Vec::new();
+        // `touched` lists the entries that reading has changed, or is `None` if there was a scan.
         let touched = follower.touched.replace(BTreeSet::new());
         // After a scan, any entry may have changed or gone.
         let is_scanned = touched.is_none();

@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The number of bytes that are compared at the start of a file, and before a position.
 const MARK_BYTES: usize = 1_024;
+const BUFFER_BYTES: usize = 64 << 10;
 
 /// The length and checksum of a short range of bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,6 +127,7 @@ impl Sample {
 /// Reads lines from a position.
 pub struct Reader {
     lines: Lines,
+    /// See [`Reader::fetched_bytes`].
     fetched: Arc<AtomicU64>,
     /// The sample at the end of the last line that was returned.
     sample: Sample,
@@ -272,9 +274,10 @@ pub struct Changed;
 /// Whether the first `limit` bytes of `copy` are a prefix of `original`. Either file may be compressed, and the copy
 /// may be incomplete.
 pub fn is_start_of(copy: &Arc<File>, original: &Arc<File>, limit: u64) -> io::Result<bool> {
-    let mut copy = seek(copy, 0, Arc::default())?.1.take(limit);
-    let mut original = seek(original, 0, Arc::default())?.1;
-    let mut copied = vec![0; 64 << 10];
+    let (_, copy) = seek(copy, 0, Arc::default())?;
+    let mut copy = copy.take(limit);
+    let (_, mut original) = seek(original, 0, Arc::default())?;
+    let mut copied = vec![0; BUFFER_BYTES];
     let mut expected = Vec::new();
     loop {
         let length = match copy.read(&mut copied) {
@@ -315,7 +318,7 @@ fn seek(file: &Arc<File>, offset: u64, fetched: Arc<AtomicU64>) -> io::Result<(S
         Err(error) => return Err(error),
     };
     let mut sample = Sample { is_compressed: true, ..Sample::default() };
-    let mut buffer = vec![0; 64 << 10];
+    let mut buffer = vec![0; BUFFER_BYTES];
     while sample.offset < offset {
         let wanted = (offset - sample.offset).min(buffer.len() as u64) as usize;
         match source.read(&mut buffer[..wanted])? {
@@ -331,6 +334,7 @@ fn seek(file: &Arc<File>, offset: u64, fetched: Arc<AtomicU64>) -> io::Result<(S
 struct Verified {
     file: Arc<File>,
     offset: u64,
+    /// The bytes just before `offset`, which the next read overlaps.
     recent: Vec<u8>,
     fetched: Arc<AtomicU64>,
 }

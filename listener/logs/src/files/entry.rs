@@ -39,6 +39,7 @@ pub(super) struct Entry {
     pub stamp: Stamp,
     /// How far the file has been read. For an ignored file or a copy, the end of the file.
     pub position: Position,
+    /// What the lines before `position` pass on to later lines, such as their time.
     pub previous: Previous,
     /// The header of the table that continues at `position`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -46,6 +47,7 @@ pub(super) struct Entry {
     /// The log's plan at `position`.
     #[serde(default, skip_serializing_if = "Plan::is_empty")]
     pub plan: Plan,
+    /// How far the planning of the file has come.
     #[serde(default)]
     pub progress: Progress,
     /// The plan inherited from the log's previous file, which may be gone before this file has a line. The copy is kept
@@ -63,10 +65,9 @@ pub(super) struct Entry {
     /// The calendar of a backlog that takes several turns to read, and the offset up to which the calendar reaches.
     #[serde(skip)]
     pub calendar: Option<(Calendar, u64)>,
-    /// By how many seconds the lines' times are ahead because they are read in the wrong zone. `Some(None)` if the zone
-    /// was right at the last check, and `None` before the first check.
+    /// The result of the last check of the zone in which the lines' times are read.
     #[serde(skip)]
-    pub zone_error: Option<Option<i32>>,
+    pub zone_check: ZoneCheck,
     /// The file's modification time in seconds when its end was last reached.
     #[serde(skip)]
     pub ended_at: Option<i64>,
@@ -144,6 +145,16 @@ pub(super) struct Entry {
     pub is_unsettled: bool,
 }
 
+/// Whether the times of a file's lines are read in the right zone.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum ZoneCheck {
+    #[default]
+    Unchecked,
+    Right,
+    /// The times are ahead by this many seconds, or behind if the number is negative.
+    Wrong(i32),
+}
+
 /// Tracks the size that a file had a while ago.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PastSize {
@@ -155,11 +166,14 @@ pub(super) struct PastSize {
 impl PastSize {
     /// Advances to a size that the file had at least `age` ago.
     pub fn advance(&mut self, size: u64, now: Instant, age: Duration) {
-        if let Some((bytes, _)) = self.next.take_if(|(_, at)| now.duration_since(*at) >= age) {
+        if let Some((bytes, seen_at)) = self.next
+            && now.duration_since(seen_at) >= age
+        {
             self.bytes = bytes;
+            self.next = None;
         }
-        if self.bytes != size {
-            self.next.get_or_insert((size, now));
+        if self.bytes != size && self.next.is_none() {
+            self.next = Some((size, now));
         }
     }
 }
@@ -185,7 +199,10 @@ impl Entry {
 
     /// Opens the file, or returns `None` if it is missing.
     pub fn open(&self) -> Option<std::io::Result<Arc<File>>> {
-        self.file.clone().map(Ok).or_else(|| Some(self.found.as_ref()?.open()))
+        match &self.file {
+            Some(file) => Some(Ok(Arc::clone(file))),
+            None => self.found.as_ref().map(|found| found.open()),
+        }
     }
 
     pub fn has_unread(&self) -> bool {

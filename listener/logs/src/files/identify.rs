@@ -10,7 +10,8 @@
 //! counts only among a log's rotations, and only once the original is gone, because different logs can be identical.
 //!
 //! A *live* file is one that a log is currently written to. A *named* file is one that a configured path or pattern
-//! leads to.
+//! leads to. A log's *family* is the entries whose files are read for that log. A sample at `u64::MAX` is a sample of
+//! the end of a file.
 use super::content::{Position, Sample, is_start_of};
 use super::entry::{Entry, Role, Tracked};
 use super::listing::{Candidate, FileId, Log, Stamp, are_related};
@@ -37,6 +38,7 @@ pub struct Scope<'l>(HashMap<&'l OsStr, usize>);
 
 impl<'l> Scope<'l> {
     pub fn new(logs: &'l [Log]) -> Scope<'l> {
+        // Go backwards, so that the first of several logs with the same path wins.
         let paths = logs.iter().enumerate().rev().flat_map(|(at, log)| log.paths().map(|path| (path.as_os_str(), at)));
         Scope(paths.collect())
     }
@@ -119,13 +121,13 @@ impl<'s> Identification<'s> {
             compared: HashSet::new(),
             notices: Vec::new(),
         };
-        this.for_unmatched(&[Role::Read, Role::Ignored], Self::match_inode);
+        this.match_entries(&[Role::Read, Role::Ignored], Self::match_inode);
         this.index_unclaimed();
         // A copy takes over from its original once that is truncated, so originals choose first.
-        this.for_unmatched(&[Role::Read], Self::match_content);
-        this.for_unmatched(&[Role::Read], Self::match_shorter_copy);
-        this.for_unmatched(&[Role::Copy], Self::match_inode);
-        this.for_unmatched(&[Role::Ignored, Role::Copy], Self::match_content);
+        this.match_entries(&[Role::Read], Self::match_content);
+        this.match_entries(&[Role::Read], Self::match_shorter_copy);
+        this.match_entries(&[Role::Copy], Self::match_inode);
+        this.match_entries(&[Role::Ignored, Role::Copy], Self::match_content);
         for at in 0..this.tracked.files.len() {
             this.join_family(at);
         }
@@ -171,7 +173,7 @@ impl<'s> Identification<'s> {
     }
 
     /// Calls `find` for each unmatched entry with one of the `roles`, and assigns the file that it returns.
-    fn for_unmatched(&mut self, roles: &[Role], find: fn(&mut Self, &Entry) -> Option<Match>) {
+    fn match_entries(&mut self, roles: &[Role], find: fn(&mut Self, &Entry) -> Option<Match>) {
         for at in 0..self.tracked.files.len() {
             let entry = &self.tracked.files[at];
             if entry.found.is_some() || !roles.contains(&entry.role) {

@@ -75,9 +75,11 @@ pub(super) struct Reason {
 #[derive(Debug, Default)]
 pub(super) struct Watched {
     pub logs: Vec<Log>,
+    /// One reason for each of the `logs`.
     pub reasons: Vec<Reason>,
     /// All patterns, resolved as in [`Reason::pattern`], each with the index of its input.
     pub patterns: Vec<(usize, PathBuf)>,
+    /// The index in `logs` of each [`Log::name`].
     indexes: HashMap<PathBuf, usize>,
 }
 
@@ -197,7 +199,11 @@ pub fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
     let Some(pattern) = as_pattern(path) else { return Ok(vec![path.to_owned()]) };
     let mut failure = None;
     let paths = matches(pattern, |error| failure = Some(error));
-    failure.map_or(Ok(paths.into_iter().filter(|path| !path.is_dir()).collect()), Err)
+    let files = paths.into_iter().filter(|path| !path.is_dir()).collect();
+    match failure {
+        Some(error) => Err(error),
+        None => Ok(files),
+    }
 }
 
 fn has_wildcard(text: &str) -> bool {
@@ -227,8 +233,13 @@ fn matches(pattern: &str, mut problem: impl FnMut(io::Error)) -> Vec<PathBuf> {
     let mut report = |path: &dyn std::fmt::Display, why: &dyn std::fmt::Display| {
         problem(io::Error::other(format!("{path}: {why}")));
     };
-    let all = glob::glob_with(pattern, MATCHING).map_err(|error| report(&pattern, &error));
-    let Ok(all) = all else { return Vec::new() };
+    let all = match glob::glob_with(pattern, MATCHING) {
+        Ok(all) => all,
+        Err(error) => {
+            report(&pattern, &error);
+            return Vec::new();
+        }
+    };
     // Hidden files are filtered here, because the `glob` crate's own option panics on names that are not UTF-8.
     let is_hidden = |path: &Path| path.file_name().is_some_and(|name| name.as_bytes().starts_with(b"."));
     let mut paths = Vec::new();

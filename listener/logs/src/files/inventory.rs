@@ -30,6 +30,7 @@ pub struct Inventory {
     rotations: BTreeMap<String, (FileId, Stamp)>,
 }
 
+/// A file's identity, and the checksum of its first `bytes`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Content {
     id: FileId,
@@ -170,10 +171,17 @@ impl Inventory {
     pub fn extend_to(&mut self, read: &[Lag]) -> bool {
         let by_target = self.files.iter_mut().map(|(name, content)| (Log::resolve(Path::new(name)).target, content));
         let mut by_target: BTreeMap<PathBuf, &mut Content> = by_target.collect();
-        read.iter().all(|Lag { path, bytes, lag_bytes }| match by_target.get_mut(Path::new(path)) {
-            Some(content) if content.bytes >= *bytes => content.bytes == *bytes,
-            Some(content) => File::open(path).and_then(|file| content.extend(&file, *bytes)).is_ok(),
-            None => lag_bytes == bytes,
-        })
+        for Lag { path, bytes, lag_bytes } in read {
+            let is_consistent = match by_target.get_mut(Path::new(path)) {
+                Some(content) if content.bytes >= *bytes => content.bytes == *bytes,
+                Some(content) => File::open(path).and_then(|file| content.extend(&file, *bytes)).is_ok(),
+                // A file that is not in the inventory does no harm if nothing of it was read.
+                None => lag_bytes == bytes,
+            };
+            if !is_consistent {
+                return false;
+            }
+        }
+        true
     }
 }

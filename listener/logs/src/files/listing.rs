@@ -57,7 +57,10 @@ impl Resolver {
         let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         let directory = directory_of(&path);
         let resolved = self.0.entry(directory.into()).or_insert_with(|| directory.canonicalize().ok());
-        resolved.as_ref().zip(path.file_name()).map_or_else(|| path.clone(), |(directory, name)| directory.join(name))
+        match (resolved, path.file_name()) {
+            (Some(directory), Some(name)) => directory.join(name),
+            _ => path.clone(),
+        }
     }
 }
 
@@ -92,6 +95,7 @@ impl FileId {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Stamp {
     pub size: u64,
+    /// The seconds since 1970, and the nanoseconds within that second.
     pub modified: (i64, i64),
 }
 
@@ -172,8 +176,8 @@ pub fn list(
             let path = directory.join(name);
             // `app.log.1.gz` belongs to `app.log`, even if `app.log.1` is watched as a log too.
             let log = originals(&path).iter().find_map(|original| indexes.get(original.as_os_str()).copied());
-            if let Some(log) = log
-                && let Some(candidate) = found.add(&path)
+            let candidate = if log.is_some() { found.add(&path) } else { None };
+            if let (Some(log), Some(candidate)) = (log, candidate)
                 && candidate.named != Some(log)
             {
                 candidate.rotation_of.get_or_insert(log);

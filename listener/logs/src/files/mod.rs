@@ -48,7 +48,7 @@ pub use text::require_text;
 
 use crate::docker;
 use crate::parse::{Keys, Parser};
-use entry::{Entry, Role};
+use entry::{Entry, Role, ZoneCheck};
 use identify::{Cache, Identification, Scope};
 use inputs::{Problems, Watched};
 use listing::{Candidate, Log, directory_of};
@@ -126,8 +126,10 @@ pub struct Follower {
     docker: docker::Containers,
     /// How the messages of the file that is being read are handled.
     treatment: Treatment,
+    /// See [`Follower::has_more`].
     has_more: bool,
     skips_binary_files: bool,
+    /// How long the last scan took.
     scan_time: Duration,
     notices: Vec<String>,
     problems: Problems,
@@ -176,7 +178,7 @@ impl Follower {
         self.reading = None;
         for entry in &mut self.tracked.files {
             entry.input = None;
-            entry.zone_error = None;
+            entry.zone_check = ZoneCheck::Unchecked;
         }
     }
 
@@ -254,6 +256,7 @@ impl Follower {
     fn lag(&self, at: usize, entry: &Entry) -> Lag {
         let bytes = entry.stamp.size;
         let fetched = self.reading.as_ref().map_or(0, |reading| reading.fetched_bytes_of(at));
+        // A compressed file keeps a lag of one byte until its last line has been read.
         let read = if entry.is_compressed { fetched.min(bytes.saturating_sub(1)) } else { entry.position.offset };
         let lag_bytes = if entry.has_unread() { bytes - read } else { 0 };
         Lag { path: entry.path().to_string_lossy().into_owned(), bytes, lag_bytes }
@@ -294,17 +297,18 @@ impl Follower {
         self.writers.expire(now);
         let started = Instant::now();
         for attempt in 1..=SCAN_ATTEMPTS {
-            let before = self.look()?;
-            if self.conclude(&before, attempt == SCAN_ATTEMPTS, now)? {
+            let before = self.find_files()?;
+            let is_done = self.identify_and_enqueue(&before, attempt == SCAN_ATTEMPTS, now)?;
+            if is_done {
                 break;
             }
         }
-        let new = self.docker.keep(self.watched.logs.iter().map(|log| log.name.as_path()));
+        let new_problems = self.docker.keep(self.watched.logs.iter().map(|log| log.name.as_path()));
         // Without `follow`, any problem means that lines are missing, so a missing name is only a notice.
         if self.options.follow {
             self.problems.all.extend(self.docker.problems().cloned());
         } else {
-            self.notices.extend(new);
+            self.notices.extend(new_problems);
         }
         self.note_zone_errors();
         self.scan_time = started.elapsed();
@@ -312,7 +316,7 @@ impl Follower {
     }
 
     /// Finds the logs, and lists their files.
-    fn look(&mut self) -> io::Result<Vec<Candidate>> {
+    fn find_files(&mut self) -> io::Result<Vec<Candidate>> {
         let Options { inputs, excluded, .. } = &self.options;
         self.problems = Problems::default();
         let entries = &self.tracked.files;
@@ -333,7 +337,7 @@ impl Follower {
 
     /// Identifies the files that were listed in `before`, and queues them. If some files have moved since the listing,
     /// does nothing and returns false. On the last attempt, only the moved files are left for the next scan.
-    fn conclude(&mut self, before: &[Candidate], is_last: bool, now: Instant) -> io::Result<bool> {
+    fn identify_and_enqueue(&mut self, before: &[Candidate], is_last: bool, now: Instant) -> io::Result<bool> {
         let logs = &self.watched.logs;
         let is_known = self.known_logs();
         let mut identified =
@@ -407,7 +411,8 @@ impl Follower {
                 let offset = entry.position.offset;
                 self.notices.push(format!("{path}: the file is gone: the data after byte {offset} was not read"));
             }
-            now.duration_since(*entry.missing_since.get_or_insert(now)) < FORGET_AFTER
+            let missing_since = *entry.missing_since.get_or_insert(now);
+            now.duration_since(missing_since) < FORGET_AFTER
         });
     }
 }

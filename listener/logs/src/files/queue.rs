@@ -17,6 +17,7 @@ const KEEP_OPEN: Duration = Duration::from_secs(5);
 /// A file that waits to be read.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Turn {
+    /// The index of the file's entry.
     pub entry: usize,
     /// Whether no more lines are expected beyond the file's current content.
     pub is_final: bool,
@@ -42,7 +43,10 @@ impl Follower {
             }
             if let Some((_, problem)) = entry.failed.as_ref().filter(|(stamp, _)| *stamp == entry.stamp) {
                 self.problems.fail(problem.clone());
-            } else if (entry.has_unread() || (self.options.follow && lacks_description(entry))) && !entry.is_unsettled {
+                continue;
+            }
+            let needs_turn = entry.has_unread() || (self.options.follow && lacks_description(entry));
+            if needs_turn && !entry.is_unsettled {
                 entry.has_had_turn = true;
                 turns.push(Turn { entry: at, is_final: !self.options.follow || idle >= QUIET });
             }
@@ -63,7 +67,8 @@ impl Follower {
         let mut first_logs = HashMap::new();
         let mut series = Vec::new();
         for (log, identity) in self.identities.iter().enumerate() {
-            series.push(*first_logs.entry(identity.series()).or_insert(log));
+            let first_log = *first_logs.entry(identity.series()).or_insert(log);
+            series.push(first_log);
         }
         let files = &mut self.tracked.files;
         read.sort_by_key(|(at, log)| {
@@ -132,6 +137,7 @@ fn advance_clocks(entry: &mut Entry, now: Instant) -> Duration {
     entry.active_at = Some(active_at);
     entry.settled.advance(entry.stamp.size, now, QUIET);
     entry.abandoned.advance(entry.stamp.size, now, ABANDONED_AFTER);
-    entry.is_quiet = now.duration_since(*entry.unchanged_since.get_or_insert(now)) >= ABANDONED_AFTER;
+    let unchanged_since = *entry.unchanged_since.get_or_insert(now);
+    entry.is_quiet = now.duration_since(unchanged_since) >= ABANDONED_AFTER;
     now.duration_since(active_at)
 }

@@ -22,6 +22,7 @@ const CONTINUATION_BYTES: u64 = 4 * LINE_BYTES_MAX as u64;
 
 /// A file being read.
 pub(super) struct Reading {
+    /// The indexes of the file's entry and of its input.
     entry: usize,
     input: usize,
     pub reader: Reader,
@@ -170,11 +171,13 @@ impl Follower {
         } else {
             planner.activate(parser, position.offset, plan, progress);
         }
-        let new = || (extent.calendar(position.offset, &planner, *position, parser, previous, now), extent.end);
         // The calendar of a backlog is kept between turns, because each turn would otherwise read the whole rest of the
         // file.
         let is_backlog = |end: u64| self.options.follow && end != u64::MAX && end > position.offset + TURN_BYTES;
-        let (calendar, end) = calendar.clone().filter(|(_, end)| is_backlog(*end)).unwrap_or_else(new);
+        let (calendar, end) = match calendar {
+            Some((calendar, end)) if is_backlog(*end) => (calendar.clone(), *end),
+            _ => (extent.calendar(position.offset, &planner, *position, parser, previous, now), extent.end),
+        };
         let kept = is_backlog(end).then(|| (calendar.clone(), end));
         planner.joiner.source.calendar = Some(calendar);
         extent.resume(&mut planner, *position, parser, previous, now);
@@ -187,8 +190,9 @@ impl Follower {
         let Some(Reading { entry, input, reader, planner, last_start, .. }) = &mut self.reading else { return false };
         let entry = &mut self.tracked.files[*entry];
         let parser = &mut self.parsers[*input];
-        let due = if entry.is_compressed { u64::MAX } else { entry.stamp.size.saturating_sub(reader.position.offset) };
-        let run = reader.read_run(due.min(bytes as u64) as usize, |run, before| {
+        let unread_bytes =
+            if entry.is_compressed { u64::MAX } else { entry.stamp.size.saturating_sub(reader.position.offset) };
+        let run = reader.read_run(unread_bytes.min(bytes as u64) as usize, |run, before| {
             let tally = parser.tally();
             std::mem::swap(&mut parser.seen, &mut entry.seen);
             run.parse(planner, Position::unmarked, parser, &mut entry.previous, now, each);
@@ -223,7 +227,7 @@ impl Follower {
         let is_due = files[at].is_compressed || start.offset < files[at].stamp.size;
         let mut waits_because = None;
         // A last line without a newline is taken only if no more of it can be expected.
-        let takes = |line: Unterminated| {
+        let takes_unterminated = |line: Unterminated| {
             let entry = &files[at];
             let is_quiet = entry.is_quiet && line.end == entry.stamp.size;
             if entry.is_compressed || !(*is_final || is_quiet) {
@@ -233,7 +237,7 @@ impl Follower {
             waits_because = self.writers.reason_to_wait(entry).or(is_cut.then_some("it is cut off"));
             waits_because.is_none()
         };
-        let next_line = if is_due { reader.read(takes) } else { Ok(None) };
+        let next_line = if is_due { reader.read(takes_unterminated) } else { Ok(None) };
         if !matches!(next_line, Ok(Some(_))) {
             planner.release(&mut parser.output(&mut files[at].previous, now, each));
         }
@@ -343,7 +347,8 @@ impl Follower {
         let problem = format!("{}: the last line waits for its end, because {reason}", entry.path().display());
         if self.options.follow {
             self.problems.note(problem);
-        } else if !std::mem::replace(&mut entry.has_noted_last_line, true) {
+        } else if !entry.has_noted_last_line {
+            entry.has_noted_last_line = true;
             self.notices.push(problem);
         }
     }
@@ -397,11 +402,12 @@ fn finish_partial_lines(
 /// The file of the same log that was written next after the entry `at`.
 fn successor(files: &[Entry], at: usize) -> Option<usize> {
     let own = &files[at];
-    let order = Entry::place_in_log;
+    if own.is_current {
+        return None;
+    }
     let is_later = |entry: &Entry| {
-        entry.input.is_some() && !entry.is_unsettled && order(entry) > order(own) && entry.log.name == own.log.name
+        let is_being_read = entry.input.is_some() && !entry.is_unsettled;
+        is_being_read && entry.place_in_log() > own.place_in_log() && entry.log.name == own.log.name
     };
-    (0..files.len())
-        .filter(|other| !own.is_current && is_later(&files[*other]))
-        .min_by_key(|other| order(&files[*other]))
+    (0..files.len()).filter(|other| is_later(&files[*other])).min_by_key(|other| files[*other].place_in_log())
 }

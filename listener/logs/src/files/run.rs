@@ -18,14 +18,19 @@ impl Run {
 
     /// The offset at which the run's last line starts.
     pub fn last_start(&self) -> u64 {
-        self.start + memchr::memrchr_iter(b'\n', self.text.as_bytes()).nth(1).map_or(0, |at| at as u64 + 1)
+        let second_last_newline = memchr::memrchr_iter(b'\n', self.text.as_bytes()).nth(1);
+        self.start + second_last_newline.map_or(0, |at| at as u64 + 1)
     }
 
     /// The run's lines, as a planner gets them.
     pub fn lines(&self) -> impl Iterator<Item = &str> {
         let mut from = 0;
         let newlines = memchr::memchr_iter(b'\n', self.text.as_bytes());
-        newlines.map(move |newline| trimmed(&self.text[std::mem::replace(&mut from, newline + 1)..newline]))
+        newlines.map(move |newline| {
+            let line = &self.text[from..newline];
+            from = newline + 1;
+            trimmed(line)
+        })
     }
 
     /// Feeds the run's lines to a planner. `position` converts each line's offset to the planner's type of position.

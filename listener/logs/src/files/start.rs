@@ -7,6 +7,7 @@ use super::content::{Position, Sample};
 use super::entry::{Entry, Role};
 use super::identify::Scope;
 use crate::parse::Skip;
+use metlog_model::time::SECOND;
 use std::time::Duration;
 
 /// If all of a file's content is skipped, only this many bytes are read at its start and at its end.
@@ -48,14 +49,15 @@ impl Follower {
             return;
         }
         let scope = Scope::new(&self.watched.logs);
-        for entry in
-            self.tracked.files.iter_mut().filter(|entry| entry.role == Role::Read && entry.position.offset == 0)
-        {
+        for entry in &mut self.tracked.files {
+            if entry.role != Role::Read || entry.position.offset > 0 {
+                continue;
+            }
             let Some(log) = scope.log_of(entry).filter(|log| !is_known[*log]) else { continue };
             let Some(&Some(cutoff)) = self.cutoffs.get(self.watched.reasons[log].input) else { continue };
             // If the file was last written before the cutoff, all its lines are old, even those without a time.
             let (modified_seconds, _) = entry.stamp.modified;
-            let before = if modified_seconds < cutoff / 1_000_000 { i64::MAX } else { cutoff };
+            let before = if modified_seconds < cutoff / SECOND { i64::MAX } else { cutoff };
             let until = if entry.is_compressed { u64::MAX } else { entry.stamp.size };
             entry.previous.skipped = Some(Skip { until, before });
         }
@@ -65,6 +67,7 @@ impl Follower {
 /// If all of a file's existing content is skipped and its start has been read, returns a position near the end of that
 /// content to jump to.
 pub(super) fn shortcut(entry: &Entry) -> Option<Position> {
+    // A `before` of `i64::MAX` means that messages of any time are skipped.
     let skip = entry.previous.skipped.filter(|skip| skip.before == i64::MAX && !entry.is_compressed)?;
     // An even offset does not split a unit of UTF-16.
     let offset = skip.until.checked_sub(MARGIN_BYTES)? & !1;

@@ -20,7 +20,9 @@ const WRITABLE: u32 = 0o200;
 /// A cached list of the files that are open for writing, in the processes that this user may inspect.
 #[derive(Debug, Default)]
 pub struct Writers {
+    /// `None` until the list is needed.
     paths: Option<HashSet<PathBuf>>,
+    /// When the list was last discarded.
     expired_at: Option<Instant>,
 }
 
@@ -34,7 +36,8 @@ impl Writers {
 
     /// The reason to expect more output in the entry's file, or `None` if no more is expected.
     pub fn reason_to_wait(&mut self, entry: &Entry) -> Option<&'static str> {
-        if self.paths.get_or_insert_with(open_for_writing).contains(entry.path()) {
+        let open_paths = self.paths.get_or_insert_with(open_for_writing);
+        if open_paths.contains(entry.path()) {
             return Some("a program still has the file open");
         }
         // Only root sees other users' processes, so also look for signs of buffered output.
@@ -45,6 +48,7 @@ impl Writers {
     }
 }
 
+/// The paths of the files that are open for writing, from the links `/proc/PID/fd/N`. Errors are ignored.
 fn open_for_writing() -> HashSet<PathBuf> {
     let list = |directory: PathBuf| directory.read_dir().into_iter().flatten().flatten();
     let is_writable =

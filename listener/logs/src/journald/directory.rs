@@ -12,8 +12,24 @@ const SIGNATURE: &[u8] = b"LPKSHHRH";
 const HEADER_BYTES: usize = 208;
 /// The known feature flags: three kinds of compression, keyed hashes and compact offsets. With an unknown feature, the
 /// header's counts might not be up to date.
-const KNOWN_FEATURES: u8 = 0x1f;
+const KNOWN_FEATURES: u32 = 0x1f;
+/// The state of a file to which journald writes no more.
 const ARCHIVED: u8 = 2;
+
+/// The offsets of the header's fields, under systemd's names.
+mod offset {
+    pub const INCOMPATIBLE_FLAGS: usize = 12;
+    pub const STATE: usize = 16;
+    pub const FILE_ID: usize = 24;
+    pub const TAIL_ENTRY_BOOT_ID: usize = 56;
+    pub const SEQNUM_ID: usize = 72;
+    pub const N_ENTRIES: usize = 152;
+    pub const TAIL_ENTRY_SEQNUM: usize = 160;
+    pub const HEAD_ENTRY_SEQNUM: usize = 168;
+    pub const HEAD_ENTRY_REALTIME: usize = 184;
+    pub const TAIL_ENTRY_REALTIME: usize = 192;
+    pub const TAIL_ENTRY_MONOTONIC: usize = 200;
+}
 
 /// A file's header, as systemd's `JOURNAL_FILE_FORMAT.md` describes it.
 #[derive(Debug, Clone, Copy)]
@@ -23,11 +39,15 @@ pub struct Header {
     pub is_archived: bool,
     /// The ID of the sequence in which the file's entries are numbered.
     pub sequence: u128,
+    /// How many entries the file has.
     pub entries: u64,
+    /// The sequence numbers of the first and the last entry.
     pub first_number: u64,
     pub last_number: u64,
+    /// The times of the first and the last entry, in µs since 1970 UTC.
     pub first_time: u64,
     pub last_time: u64,
+    /// The ID of the last entry's boot, and that entry's time in µs since the boot.
     pub last_boot: u128,
     pub last_uptime: u64,
 }
@@ -43,30 +63,35 @@ impl Header {
         if !bytes.starts_with(SIGNATURE) {
             return Err(io::Error::new(ErrorKind::InvalidData, "it is damaged, or not a journal file"));
         }
-        if bytes[12] & !KNOWN_FEATURES != 0 || bytes[13..16] != [0; 3] {
+        let features = u32::from_le_bytes(bytes_at(&bytes, offset::INCOMPATIBLE_FLAGS));
+        if features & !KNOWN_FEATURES != 0 {
             return Err(io::Error::new(ErrorKind::Unsupported, "its format is newer than this release of metlog"));
         }
         Ok(Some(Header {
-            id: number_at(&bytes, 24),
-            is_archived: bytes[16] == ARCHIVED,
-            last_boot: id_at(&bytes, 56),
-            sequence: id_at(&bytes, 72),
-            entries: number_at(&bytes, 152),
-            last_number: number_at(&bytes, 160),
-            first_number: number_at(&bytes, 168),
-            first_time: number_at(&bytes, 184),
-            last_time: number_at(&bytes, 192),
-            last_uptime: number_at(&bytes, 200),
+            id: number_at(&bytes, offset::FILE_ID),
+            is_archived: bytes[offset::STATE] == ARCHIVED,
+            last_boot: id_at(&bytes, offset::TAIL_ENTRY_BOOT_ID),
+            sequence: id_at(&bytes, offset::SEQNUM_ID),
+            entries: number_at(&bytes, offset::N_ENTRIES),
+            last_number: number_at(&bytes, offset::TAIL_ENTRY_SEQNUM),
+            first_number: number_at(&bytes, offset::HEAD_ENTRY_SEQNUM),
+            first_time: number_at(&bytes, offset::HEAD_ENTRY_REALTIME),
+            last_time: number_at(&bytes, offset::TAIL_ENTRY_REALTIME),
+            last_uptime: number_at(&bytes, offset::TAIL_ENTRY_MONOTONIC),
         }))
     }
 }
 
+fn bytes_at<const N: usize>(header: &[u8; HEADER_BYTES], offset: usize) -> [u8; N] {
+    std::array::from_fn(|index| header[offset + index])
+}
+
 fn number_at(header: &[u8; HEADER_BYTES], offset: usize) -> u64 {
-    u64::from_le_bytes(std::array::from_fn(|index| header[offset + index]))
+    u64::from_le_bytes(bytes_at(header, offset))
 }
 
 fn id_at(header: &[u8; HEADER_BYTES], offset: usize) -> u128 {
-    u128::from_be_bytes(std::array::from_fn(|index| header[offset + index]))
+    u128::from_be_bytes(bytes_at(header, offset))
 }
 
 /// A file of the journal.

@@ -10,13 +10,16 @@ use crate::record::Fields;
 const FIELDS_MAX: usize = 2_048;
 /// Once an entry has reached [`LINE_BYTES_MAX`], further fields other than its message are truncated to this size.
 const LATE_FIELD_BYTES_MAX: usize = 512;
+/// The size of a binary field's length.
+const LENGTH_BYTES: u32 = 8;
 
 #[derive(Debug, Clone, Copy, Default)]
 enum State {
+    /// In a line of text.
     #[default]
     Line,
-    /// In a binary field's length. Holds the number of bytes read, and their value so far.
-    Length(u32, u64),
+    /// In a binary field's length, which is little-endian. `length` is the value of the `bytes_read` so far.
+    Length { bytes_read: u32, length: u64 },
     /// In a binary field's value. Holds the number of bytes left.
     Value(u64),
 }
@@ -28,6 +31,7 @@ pub struct Export {
     /// The current field, as `NAME=value`.
     field: Vec<u8>,
     entry: Fields,
+    /// The total size of the values in `entry`.
     entry_bytes: usize,
     is_truncated: bool,
 }
@@ -42,10 +46,16 @@ impl Export {
                     self.keep(&bytes[..end]);
                     (self.end_line(&mut each), &bytes[end + 1..])
                 }
-                State::Length(read, length) => {
-                    let length = length | (u64::from(*first) << (8 * read));
-                    (if read == 7 { State::Value(length) } else { State::Length(read + 1, length) }, rest)
+                State::Length { bytes_read, length } => {
+                    let length = length | (u64::from(*first) << (u8::BITS * bytes_read));
+                    let bytes_read = bytes_read + 1;
+                    if bytes_read == LENGTH_BYTES {
+                        (State::Value(length), rest)
+                    } else {
+                        (State::Length { bytes_read, length }, rest)
+                    }
                 }
+                // The value is complete, and `first` is the newline after it.
                 State::Value(0) => (self.end_line(&mut each), rest),
                 State::Value(left) => {
                     let (value, rest) = bytes.split_at(left.min(bytes.len() as u64) as usize);
@@ -75,10 +85,11 @@ impl Export {
         let text = String::from_utf8_lossy(&self.field);
         let Some((name, whole)) = text.split_once('=') else {
             self.field.push(b'=');
-            return State::Length(0, 0);
+            return State::Length { bytes_read: 0, length: 0 };
         };
         let is_late = self.entry_bytes >= LINE_BYTES_MAX && (name != "MESSAGE" || self.entry.get(name).is_some());
-        let value = &whole[..whole.floor_char_boundary(if is_late { LATE_FIELD_BYTES_MAX } else { LINE_BYTES_MAX })];
+        let bytes_max = if is_late { LATE_FIELD_BYTES_MAX } else { LINE_BYTES_MAX };
+        let value = &whole[..whole.floor_char_boundary(bytes_max)];
         self.is_truncated |= value.len() < whole.len() || self.entry.len() == FIELDS_MAX;
         if self.entry.len() < FIELDS_MAX {
             self.entry.push(name, value);

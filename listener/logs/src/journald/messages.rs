@@ -68,15 +68,14 @@ impl Messages {
     pub fn has_unit_of(&self, entry: &Fields) -> bool {
         let units = entry.iter().filter(|(name, _)| UNIT_FIELDS.contains(name));
         let names = units.flat_map(|(_, unit)| [unit, unit.strip_suffix(".service").unwrap_or(unit)]);
-        let is_among =
-            |patterns: &[Pattern]| patterns.iter().any(|pattern| names.clone().any(|name| pattern.matches(name)));
-        (self.selection.units.is_empty() || is_among(&self.selection.units)) && !is_among(&self.selection.exclude_units)
+        let Selection { units: included, exclude_units: excluded, .. } = &self.selection;
+        (included.is_empty() || matches_any(included, &names)) && !matches_any(excluded, &names)
     }
 
     /// Parses a record that [`fill`] has made, and passes its message on. Returns false, and drops the message, if it
     /// is not urgent enough.
     pub fn pass(&mut self, record: &mut Record, kind: Kind, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
-        let is_default = record.severity == Severity::default().number();
+        let has_default_severity = record.severity == Severity::default().number();
         let parsed = if kind == Kind::Call && !record.payload.starts_with('{') {
             if let Cow::Owned(payload) = without_colours(&record.payload) {
                 record.payload = payload;
@@ -84,10 +83,11 @@ impl Messages {
             Parsed::Text(record)
         } else {
             // A stack trace may have been joined to a line that states no severity.
-            if is_default && FRAMES.iter().any(|start| record.payload.contains(start)) {
+            if has_default_severity && FRAMES.iter().any(|start| record.payload.contains(start)) {
                 record.severity = Severity::ERROR.number();
             }
-            self.relay.inside_with(record, is_default || kind == Kind::Container)
+            let is_severity_a_guess = has_default_severity || kind == Kind::Container;
+            self.relay.inside_with(record, is_severity_a_guess)
         };
         let is_urgent = match (parsed, self.selection.priority) {
             (Parsed::Text(record), Some(least)) => record.severity <= least.number(),
@@ -98,6 +98,11 @@ impl Messages {
         }
         is_urgent
     }
+}
+
+/// Whether one of the patterns matches one of the names.
+fn matches_any<'n>(patterns: &[Pattern], names: &(impl Iterator<Item = &'n str> + Clone)) -> bool {
+    patterns.iter().any(|pattern| names.clone().any(|name| pattern.matches(name)))
 }
 
 /// Fills a record from an entry. The same fields become columns as for a file from `journalctl --output=json`.
@@ -112,6 +117,7 @@ pub fn fill(record: &mut Record, entry: &Fields, now: i64) {
     let mut has_message = false;
     record.hostname = None;
     record.pid = None;
+    // A field can occur several times. The first valid value fills the column, and the other values stay fields.
     for (name, value) in entry.iter() {
         match name {
             "__REALTIME_TIMESTAMP" => time = value.parse().ok(),

@@ -21,22 +21,24 @@ pub struct Cursor {
     /// The ID of the boot, in which the entry was written at `uptime`.
     pub boot: u128,
     pub uptime: u64,
+    /// The entry's time, in µs since 1970 UTC.
     pub time: u64,
+    /// The hash of the entry's content.
     pub hash: u64,
 }
 
 impl Cursor {
     /// Parses `s=…;i=…;b=…;m=…;t=…;x=…`, in which all numbers are hexadecimal.
     pub fn parse(text: &str) -> Option<Cursor> {
-        let part = |key: &str| u128::from_str_radix(text.split(';').find_map(|part| part.strip_prefix(key))?, 16).ok();
-        let small = |key: &str| u64::try_from(part(key)?).ok();
+        let part = |key: &str| hex_part(text, key);
+        let part_u64 = |key: &str| u64::try_from(part(key)?).ok();
         Some(Cursor {
             sequence: part("s=")?,
-            number: small("i=")?,
+            number: part_u64("i=")?,
             boot: part("b=")?,
-            uptime: small("m=")?,
-            time: small("t=")?,
-            hash: small("x=")?,
+            uptime: part_u64("m=")?,
+            time: part_u64("t=")?,
+            hash: part_u64("x=")?,
         })
     }
 
@@ -60,6 +62,12 @@ impl Cursor {
     }
 }
 
+/// The number after `key`, such as `i=`, in a cursor.
+fn hex_part(cursor: &str, key: &str) -> Option<u128> {
+    let digits = cursor.split(';').find_map(|part| part.strip_prefix(key))?;
+    u128::from_str_radix(digits, 16).ok()
+}
+
 /// The part of a cursor that identifies its entry: the boot, times and hash. The sequence and number are left out,
 /// because they change when journald moves entries from `/run` to the disk.
 pub fn identity(cursor: &str) -> &str {
@@ -77,6 +85,7 @@ pub type Elsewhere = HashMap<String, Place>;
 pub struct Run {
     /// The [`identity`] of the run's first entry.
     pub first: String,
+    /// The place of the last entry that was read.
     pub last: Place,
 }
 
@@ -165,13 +174,17 @@ impl Position {
         let (last_uptime, same_uptime) = run.last;
         run.last = (entry.uptime, if last_uptime == entry.uptime { same_uptime + 1 } else { 1 });
         let is_copy = run.is_within(elsewhere);
-        self.cutoff.take_if(|cutoff| entry.time >= *cutoff);
-        (!self.is_covered(&entry, identity) && !is_copy && self.cutoff.is_none()).then_some(entry.number)
+        if self.cutoff.is_some_and(|cutoff| entry.time >= cutoff) {
+            self.cutoff = None;
+        }
+        let is_too_old = self.cutoff.is_some();
+        let is_covered = self.check_old_cursor(&entry, identity);
+        if is_covered || is_copy || is_too_old { None } else { Some(entry.number) }
     }
 
     /// Whether an earlier release has read the entry whose identity is `own`. Forgets that release's cursor once the
     /// entries have passed it.
-    fn is_covered(&mut self, entry: &Cursor, own: &str) -> bool {
+    fn check_old_cursor(&mut self, entry: &Cursor, own: &str) -> bool {
         let Some(cursor) = &self.covered_by else { return false };
         let is_last = identity(cursor) == own;
         let is_covered = is_last || Cursor::parse(cursor).is_some_and(|cursor| cursor.covers(entry));

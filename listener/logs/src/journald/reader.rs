@@ -11,7 +11,7 @@
 use super::directory::{self, Header, JournalFile, VOLATILE};
 use super::export::Export;
 use super::messages::{Messages, Selection, fill};
-use super::position::{Cursor, Elsewhere, Position, identity};
+use super::position::{Cursor, Elsewhere, Position, Run, identity};
 use super::writers::Writers;
 use crate::files::{Change, Start};
 use crate::parse::Parsed;
@@ -97,13 +97,14 @@ pub struct Journal {
     /// The keys of the files to read. The next file is at the end.
     queue: Vec<u64>,
     reading: Option<Reading>,
+    /// The paths that the last scan could not read.
     unreadable: Vec<(PathBuf, io::Error)>,
     /// A description of the latest loss of each kind.
     losses: BTreeMap<&'static str, String>,
     /// The keys whose stored positions are to be removed.
     forgotten: Vec<u64>,
-    /// For each file's key, the positions that copies of this reader have reached. The furthest position comes last.
-    later: HashMap<u64, Vec<Position>>,
+    /// For each file's key, the positions that copies of this reader claim to have reached, with the furthest last.
+    claims: HashMap<u64, Vec<Position>>,
 }
 
 impl Journal {
@@ -140,7 +141,7 @@ impl Journal {
             unreadable: Vec::new(),
             losses,
             forgotten: Vec::new(),
-            later: HashMap::new(),
+            claims: HashMap::new(),
         }
     }
 
@@ -158,18 +159,19 @@ impl Journal {
             if let Some(tracked) = self.files.get_mut(&key) {
                 tracked.position.is_finished |= position.is_finished;
             }
-            let later = self.later.entry(key).or_default();
-            later.push(position);
-            later.sort_by_key(Position::progress);
+            let claims = self.claims.entry(key).or_default();
+            claims.push(position);
+            claims.sort_by_key(Position::progress);
         }
     }
 
     /// Takes the furthest position from [`Journal::catch_up`] that has not been verified against the file yet.
     fn next_claimed(&mut self, key: u64, header: &Header) -> Option<Position> {
         let own = self.files.get(&key)?.position.progress();
-        let later = self.later.get_mut(&key)?;
-        later.retain(|position| position.progress() > own && (1..=header.last_number + 1).contains(&position.next));
-        later.pop()
+        let claims = self.claims.get_mut(&key)?;
+        // A claim matters only if it is ahead of this reader, and its last entry can be in the file.
+        claims.retain(|position| position.progress() > own && (1..=header.last_number + 1).contains(&position.next));
+        claims.pop()
     }
 
     /// Looks for new entries.
@@ -185,21 +187,21 @@ impl Journal {
             self.losses.insert("deleted", loss.to_owned());
         }
         // Also keep the files that are already open, because a listing can miss a file that is being renamed.
-        let mut moved = Vec::new();
+        let mut still_open = Vec::new();
         for tracked in self.files.values_mut() {
             let Some(JournalFile { path, open: Some(file), .. }) = tracked.found.take() else { continue };
             if file.metadata().is_ok_and(|metadata| metadata.nlink() > 0) {
-                moved.extend(JournalFile::from_file(path, file).ok().flatten());
+                still_open.extend(JournalFile::from_file(path, file).ok().flatten());
             } else {
-                tracked.was_read =
-                    Header::read(&file).ok().flatten().is_some_and(|header| !tracked.has_unread(&header));
+                let last_header = Header::read(&file).ok().flatten();
+                tracked.was_read = last_header.is_some_and(|header| !tracked.has_unread(&header));
             }
         }
         // Sort so that the longest of several copies of a file comes last, and wins.
         listed.sort_by_key(|found| found.header.entries);
         // Keep the cutoff if nothing could be listed, because a later scan may find the files.
         let cutoff = self.cutoff.take_if(|_| !listed.is_empty() || self.unreadable.is_empty());
-        for found in moved.into_iter().chain(listed) {
+        for found in still_open.into_iter().chain(listed) {
             let header = found.header;
             let tracked = self.files.entry(Journal::FIRST_KEY | header.id).or_default();
             if let Some(cursor) = &old_cursor {
@@ -241,27 +243,44 @@ impl Journal {
             let header = *header;
             // Skip a file that cannot be opened. The next scan reports the reason.
             let Ok(file) = open.as_ref().map_or_else(|| File::open(path), File::try_clone) else { continue };
-            if Header::read(&file).ok().flatten().is_none_or(|now| now.id != header.id) {
+            // Skip the file too if another file has taken its path since the scan.
+            let current_header = Header::read(&file).ok().flatten();
+            if current_header.is_none_or(|current| current.id != header.id) {
                 continue;
             }
             let elsewhere = self.elsewhere(key);
-            // A new file inherits its predecessor's unfinished runs, because journald may have rotated while copying.
-            let positions = self.files.values().map(|tracked| &tracked.position);
-            let before = positions
-                .filter(|position| position.sequence == header.sequence && position.next == header.first_number);
-            let copies = before.flat_map(|position| &position.runs).filter(|(_, run)| run.is_behind(&elsewhere));
-            let copies = copies.map(|(boot, run)| (*boot, run.clone())).collect();
-
+            let inherited_runs = self.inherited_runs(&header, &elsewhere);
             let claimed = self.next_claimed(key, &header);
             let position = &mut self.files.get_mut(&key)?.position;
             if position.count == 0 {
-                position.runs = copies;
+                position.runs = inherited_runs;
             }
-            let number = position.held.first().copied().unwrap_or(position.next).max(header.first_number);
-            let number = claimed.as_ref().map_or(number, |claimed| claimed.next - 1);
+            // The number of the entry to start at.
+            let number = match &claimed {
+                Some(claimed) => claimed.next - 1,
+                None => position.held.first().copied().unwrap_or(position.next).max(header.first_number),
+            };
             self.reading = Some(Reading { key, header, export: Export::default(), elsewhere, claimed });
             return Some(Unread { file, cursor: format!("s={:032x};i={number:x}", header.sequence) });
         }
+    }
+
+    /// The unfinished [`Run`]s of the file that precedes the file with this header. A new file continues these runs,
+    /// because journald may have rotated while it was copying entries.
+    fn inherited_runs(&self, header: &Header, elsewhere: &Elsewhere) -> BTreeMap<u128, Run> {
+        let mut runs = BTreeMap::new();
+        for Tracked { position, .. } in self.files.values() {
+            let is_predecessor = position.sequence == header.sequence && position.next == header.first_number;
+            if !is_predecessor {
+                continue;
+            }
+            for (boot, run) in &position.runs {
+                if run.is_behind(elsewhere) {
+                    runs.insert(*boot, run.clone());
+                }
+            }
+        }
+        runs
     }
 
     /// How far the runs of all files except `key` have been read.
@@ -283,18 +302,24 @@ impl Journal {
         let Some(tracked) = files.get_mut(key) else { return false };
         // Only compare the first entry with the claimed position, and adopt that position if the entry is the same.
         if let Some(claimed) = claimed {
-            let mut first = None;
+            // `None` until the first entry is complete.
+            let mut is_same_entry = None;
             export.feed(bytes, |entry, _| {
-                first.get_or_insert_with(|| entry.get("__CURSOR").map(identity) == Some(&claimed.last_entry));
+                if is_same_entry.is_none() {
+                    is_same_entry = Some(entry.get("__CURSOR").map(identity) == Some(&claimed.last_entry));
+                }
             });
-            if first == Some(true) {
+            if is_same_entry == Some(true) {
                 tracked.position = Position { path: tracked.position.path.clone(), ..claimed.clone() };
             }
-            return first.is_none();
+            return is_same_entry.is_none();
         }
         export.feed(bytes, |entry, is_truncated| {
-            let number = entry.get("__CURSOR").and_then(|cursor| tracked.position.advance(cursor, elsewhere));
-            let Some(number) = number.filter(|_| messages.has_unit_of(entry)) else { return };
+            let Some(cursor) = entry.get("__CURSOR") else { return };
+            let Some(number) = tracked.position.advance(cursor, elsewhere) else { return };
+            if !messages.has_unit_of(entry) {
+                return;
+            }
             if is_truncated {
                 losses.insert("cut", "entries with more than 2 MiB were cut".to_owned());
             }
@@ -322,7 +347,7 @@ impl Journal {
                 }
                 Err(error) => {
                     tracked.failure = Some(Failure { cause: error.to_string(), at: self.scanned_at, wait: RETRY });
-                    self.later.entry(key).or_default().push(claimed);
+                    self.claims.entry(key).or_default().push(claimed);
                 }
             }
             return;
@@ -335,10 +360,14 @@ impl Journal {
             tracked.position.held.clear();
         }
         if tracked.has_unread(&header) {
-            let cause =
-                outcome.err().map_or_else(|| "the rest of the file is damaged".to_owned(), |error| error.to_string());
-            let wait =
-                last_failure.filter(|_| header.is_archived).map_or(RETRY, |failure| RETRY_MAX.min(2 * failure.wait));
+            let cause = match outcome {
+                Ok(()) => "the rest of the file is damaged".to_owned(),
+                Err(error) => error.to_string(),
+            };
+            let wait = match last_failure {
+                Some(failure) if header.is_archived => RETRY_MAX.min(2 * failure.wait),
+                _ => RETRY,
+            };
             tracked.failure = Some(Failure { cause, at: self.scanned_at, wait });
         } else {
             tracked.position.covered_by = None;
@@ -349,12 +378,13 @@ impl Journal {
     /// records which files are gone.
     pub fn conclude(&mut self, each: &mut dyn FnMut(Parsed<'_>)) {
         let now = self.scanned_at;
-        self.writers.pass_quiet(now, &mut |record, kind| {
+        self.writers.flush_quiet(now, &mut |record, kind| {
             self.messages.pass(record, kind, each);
         });
         // While the listing is incomplete, no file is known to be gone.
-        let is_listed = self.unreadable.iter().all(|(_, error)| error.kind() == ErrorKind::InvalidData);
-        let is_missing = |tracked: &Tracked| is_listed && tracked.found.is_none() && !tracked.position.is_finished;
+        let is_listing_complete = self.unreadable.iter().all(|(_, error)| error.kind() == ErrorKind::InvalidData);
+        let is_missing =
+            |tracked: &Tracked| is_listing_complete && tracked.found.is_none() && !tracked.position.is_finished;
         let lost = self.files.iter().find(|(key, tracked)| is_missing(tracked) && !self.is_continued(**key, tracked));
         if let Some((_, Tracked { position, .. })) = lost {
             let loss = format!("{} is gone with its last entries: systemd may have deleted unread ones", position.path);
@@ -368,9 +398,12 @@ impl Journal {
                 tracked.position.is_finished = header.is_archived && !tracked.has_unread(header);
                 return true;
             }
-            tracked.position.is_finished |= is_listed;
-            let is_kept =
-                !is_listed || !has_files || now.duration_since(*tracked.gone_since.get_or_insert(now)) < FORGET_AFTER;
+            tracked.position.is_finished |= is_listing_complete;
+            if !is_listing_complete || !has_files {
+                return true;
+            }
+            let gone_since = *tracked.gone_since.get_or_insert(now);
+            let is_kept = now.duration_since(gone_since) < FORGET_AFTER;
             if !is_kept {
                 self.forgotten.push(*key);
             }
@@ -392,7 +425,7 @@ impl Journal {
 
     /// Passes on the messages that are waiting for more lines, because a volatile journal may be gone by the next run.
     pub fn finish(&mut self, each: &mut dyn FnMut(Parsed<'_>)) {
-        self.writers.pass_all(&mut |record, kind| {
+        self.writers.flush_all(&mut |record, kind| {
             self.messages.pass(record, kind, each);
         });
     }
@@ -403,11 +436,14 @@ impl Journal {
         for (key, number) in self.writers.origins() {
             held.entry(key).or_default().push(number);
         }
+        // An empty value removes the stored position.
         let mut changes = Vec::from_iter(self.forgotten.drain(..).map(|key| (key, String::new())));
         for (key, tracked) in &mut self.files {
             let mut position = tracked.position.clone();
             position.held.extend(held.remove(key).unwrap_or_default());
-            position.is_finished &= position.held.is_empty() || tracked.found.is_none();
+            if !position.held.is_empty() && tracked.found.is_some() {
+                position.is_finished = false;
+            }
             if let Some(value) = serde_json::to_string(&position).ok().filter(|value| *value != tracked.stored) {
                 tracked.stored.clone_from(&value);
                 changes.push((*key, value));
@@ -437,8 +473,9 @@ impl Journal {
     /// The failures of the archived files, or of the active files.
     fn failed_files(&self, is_archived: bool) -> impl Iterator<Item = String> {
         self.files.values().filter_map(move |tracked| {
-            tracked.found.as_ref().filter(|found| found.header.is_archived == is_archived)?;
-            Some(format!("{}: {}", tracked.position.path, tracked.failure.as_ref()?.cause))
+            let found = tracked.found.as_ref()?;
+            let failure = tracked.failure.as_ref()?;
+            (found.header.is_archived == is_archived).then(|| format!("{}: {}", tracked.position.path, failure.cause))
         })
     }
 }

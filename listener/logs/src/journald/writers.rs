@@ -5,7 +5,7 @@
 //! numbers of the held entries instead, so that they are read again after a restart.
 use super::messages::{CONTAINER_FIELDS, Kind};
 use crate::lines::{LINE_BYTES_MAX, Line};
-use crate::parse::{Format, Joiner, Multiline, Options, Output, Parsed, Parser, Previous, Settled};
+use crate::parse::{Format, Joiner, Multiline, Options, Parsed, Parser, Previous, Settled};
 use crate::record::{Fields, Record};
 use std::collections::{HashMap, VecDeque};
 use std::path::Path;
@@ -19,19 +19,30 @@ const HELD_BYTES_MAX: usize = 8 << 20;
 const ENTRY_BYTES: usize = 512;
 /// The fields that tell the processes of services apart.
 const PROCESS_FIELDS: [&str; 5] = ["_BOOT_ID", "_MACHINE_ID", "_STREAM_ID", "_PID", "SYSLOG_IDENTIFIER"];
+/// The `PRIORITY` that Docker and Podman give to the lines of a container's stderr: syslog's `err`.
+const STDERR_PRIORITY: &str = "3";
 
 /// The key of an entry's file, and the entry's number in that file.
 pub type Origin = (u64, u64);
-type Each<'e> = &'e mut dyn FnMut(&mut Record, Kind);
+/// The callback that receives each complete message.
+type Emit<'e> = &'e mut dyn FnMut(&mut Record, Kind);
 
 /// A line that has not been passed on.
 #[derive(Debug)]
 struct Held {
     record: Record,
+    /// The entries that make up the line: more than one if the line came in parts.
     origins: Vec<Origin>,
     /// The line's position, as given to the joiner.
     index: u64,
+    /// The estimated memory of the line.
     bytes: usize,
+}
+
+/// The text and index of a held line, as the joiner takes them.
+struct NextLine {
+    text: String,
+    index: u64,
 }
 
 /// One process, or one container's stdout or stderr, together with its held lines.
@@ -52,6 +63,7 @@ struct Writer {
 pub struct Writers {
     /// A parser that keeps the joined lines verbatim.
     parser: Parser,
+    /// The writers, keyed by the values of the fields that identify a process or container.
     writers: HashMap<String, Writer>,
     /// How many entries have been pushed.
     count: u64,
@@ -66,14 +78,14 @@ impl Writers {
     }
 
     /// Adds an entry and its record, and passes on the messages that are complete as a result.
-    pub fn push(&mut self, entry: &Fields, mut record: Record, origin: Origin, now: Instant, each: Each<'_>) {
+    pub fn push(&mut self, entry: &Fields, mut record: Record, origin: Origin, now: Instant, emit: Emit<'_>) {
         let kind = Kind::from_entry(entry);
         let names: &[&str] = match kind {
-            Kind::Call => return each(&mut record, kind),
+            Kind::Call => return emit(&mut record, kind),
             Kind::Output => &PROCESS_FIELDS,
             Kind::Container => &CONTAINER_FIELDS,
         };
-        let is_stderr = kind == Kind::Container && entry.get("PRIORITY") == Some("3");
+        let is_stderr = kind == Kind::Container && entry.get("PRIORITY") == Some(STDERR_PRIORITY);
         let values = names.iter().flat_map(|name| [entry.get(name).unwrap_or_default(), "\n"]);
         let key: String = values.chain(is_stderr.then_some("stderr")).collect();
         self.count += 1;
@@ -97,20 +109,20 @@ impl Writers {
         if is_partial && line.record.payload.len() < LINE_BYTES_MAX / 2 {
             writer.partial = Some(line);
         } else {
-            writer.push(line, &mut self.parser, each);
+            writer.push(line, &mut self.parser, emit);
         }
         if self.new_bytes >= HELD_BYTES_MAX / 4 {
-            self.make_room(each);
+            self.make_room(emit);
         }
     }
 
     /// Passes on the messages that no line has continued for a while.
-    pub fn pass_quiet(&mut self, now: Instant, each: Each<'_>) {
-        self.pass(|writer| now.duration_since(writer.last_read_at) >= QUIET, each);
+    pub fn flush_quiet(&mut self, now: Instant, emit: Emit<'_>) {
+        self.flush_if(|writer| now.duration_since(writer.last_read_at) >= QUIET, emit);
     }
 
-    pub fn pass_all(&mut self, each: Each<'_>) {
-        self.pass(|_| true, each);
+    pub fn flush_all(&mut self, emit: Emit<'_>) {
+        self.flush_if(|_| true, emit);
     }
 
     /// The entries that have not been passed on.
@@ -119,7 +131,7 @@ impl Writers {
     }
 
     /// Flushes the least recently active writers until the held lines fit into [`HELD_BYTES_MAX`].
-    fn make_room(&mut self, each: Each<'_>) {
+    fn make_room(&mut self, emit: Emit<'_>) {
         self.new_bytes = 0;
         let mut sizes = Vec::from_iter(self.writers.values().map(|writer| (writer.last_index, writer.bytes())));
         sizes.sort_unstable();
@@ -127,21 +139,21 @@ impl Writers {
         for (last_index, bytes) in sizes.into_iter().rev() {
             total += bytes;
             if total > HELD_BYTES_MAX {
-                return self.pass(|writer| writer.last_index <= last_index, each);
+                return self.flush_if(|writer| writer.last_index <= last_index, emit);
             }
         }
     }
 
     /// Passes on all lines of the writers that are complete, least recently active first, and forgets those writers.
-    fn pass(&mut self, is_complete: impl Fn(&Writer) -> bool, each: Each<'_>) {
+    fn flush_if(&mut self, is_complete: impl Fn(&Writer) -> bool, emit: Emit<'_>) {
         let mut complete =
             Vec::from_iter(self.writers.extract_if(|_, writer| is_complete(writer)).map(|(_, writer)| writer));
         complete.sort_unstable_by_key(|writer| writer.last_index);
         for mut writer in complete {
             if let Some(line) = writer.partial.take() {
-                writer.push(line, &mut self.parser, each);
+                writer.push(line, &mut self.parser, emit);
             }
-            writer.join(&mut self.parser, each, |joiner, output| joiner.flush(Settled::ALL, output));
+            writer.join(None, &mut self.parser, emit);
         }
     }
 }
@@ -162,35 +174,44 @@ impl Writer {
     }
 
     /// Gives a complete line to the joiner.
-    fn push(&mut self, mut line: Held, parser: &mut Parser, each: Each<'_>) {
+    fn push(&mut self, mut line: Held, parser: &mut Parser, emit: Emit<'_>) {
         // Podman keeps the newline at the end of a message.
         let payload = &mut line.record.payload;
         payload.truncate(payload.trim_end_matches(['\r', '\n']).len());
-        let text = payload.clone();
-        let index = line.index;
-        let is_json = text.starts_with('{') && text.ends_with('}');
+        let next = NextLine { text: payload.clone(), index: line.index };
         self.lines.push_back(line);
-        self.join(parser, each, |joiner, output| {
-            joiner.push(Line { text, ..Line::default() }, index, index, output);
-            // No stack trace follows a line of JSON, so pass the line on at once.
-            if is_json && joiner.held_from() == Some(index) {
-                joiner.flush(Settled::ALL, output);
-            }
-        });
+        self.join(Some(next), parser, emit);
     }
 
-    /// Runs `act` on the joiner. Each text that the joiner yields is passed on in the record of that text's first line.
-    fn join(&mut self, parser: &mut Parser, each: Each<'_>, act: impl FnOnce(&mut Joiner<u64>, &mut Output<'_>)) {
+    /// Gives the next line to the joiner, or flushes the joiner if there is no next line. Each text that the joiner
+    /// yields is passed on in the record of that text's first line.
+    fn join(&mut self, next: Option<NextLine>, parser: &mut Parser, emit: Emit<'_>) {
         let Writer { kind, joiner, lines, .. } = self;
-        let mut pass = |parsed: Parsed<'_>| {
-            if let Some(mut record) = take_record(lines, parsed) {
-                each(&mut record, *kind);
+        let mut emit_joined = |joined: Parsed<'_>| {
+            if let Some(mut record) = take_record(lines, joined) {
+                emit(&mut record, *kind);
             }
         };
-        act(joiner, &mut parser.output(&mut Previous::default(), 0, &mut pass));
+        let mut previous = Previous::default();
+        let mut output = parser.output(&mut previous, 0, &mut emit_joined);
+        if let Some(NextLine { text, index }) = next {
+            let is_json = text.starts_with('{') && text.ends_with('}');
+            joiner.push(Line { text, ..Line::default() }, index, index, &mut output);
+            // No stack trace follows a line of JSON, so pass the line on at once.
+            if is_json && joiner.held_from() == Some(index) {
+                joiner.flush(Settled::ALL, &mut output);
+            }
+        } else {
+            joiner.flush(Settled::ALL, &mut output);
+        }
         // Drop the lines that the joiner neither holds nor has yielded, such as blank ones.
-        let held_from = joiner.held_from();
-        while lines.pop_front_if(|line| held_from.is_none_or(|index| line.index < index)).is_some() {}
+        match joiner.held_from() {
+            Some(first_held) => {
+                let skipped = lines.iter().take_while(|line| line.index < first_held).count();
+                lines.drain(..skipped);
+            }
+            None => lines.clear(),
+        }
     }
 }
 
@@ -201,17 +222,23 @@ fn take_record(lines: &mut VecDeque<Held>, joined: Parsed<'_>) -> Option<Record>
         Parsed::Text(record) => record.payload.as_str(),
         Parsed::Json(_, text) | Parsed::Statistic(text) => text,
     };
-    // The joiner drops the blank lines after a message.
-    let is_dropped = |line: &str| line.trim_ascii().is_empty() && line.lines().next() != text.lines().next();
-    let mut records = std::iter::from_fn(|| lines.pop_front()).map(|line| line.record);
-    let mut first = records.find(|record| !is_dropped(&record.payload))?;
-    let mut length = first.payload.len();
-    while length < text.len()
-        && let Some(next) = records.next()
-    {
-        length += 1 + next.payload.len();
-        first.severity = first.severity.min(next.severity);
+    let mut first = lines.pop_front()?.record;
+    while is_skipped_blank(&first.payload, text) {
+        first = lines.pop_front()?.record;
+    }
+    // The joiner does not say how many lines it has joined, so remove lines until their lengths add up to the text's.
+    let mut removed_bytes = first.payload.len();
+    while removed_bytes < text.len() {
+        let Some(Held { record, .. }) = lines.pop_front() else { break };
+        removed_bytes += "\n".len() + record.payload.len();
+        first.severity = first.severity.min(record.severity);
     }
     text.clone_into(&mut first.payload);
     Some(first)
+}
+
+/// Whether `line` is blank and is not the start of the `joined` text. The joiner skips the blank lines after a message,
+/// so such lines can still be held when the next message is complete.
+fn is_skipped_blank(line: &str, joined: &str) -> bool {
+    line.trim_ascii().is_empty() && line.lines().next() != joined.lines().next()
 }

@@ -35,6 +35,9 @@ pub enum Column {
 pub const COLUMNS: usize = Column::SpanId as usize + 1;
 /// The rank of keys that applications also use for other things. An unreadable value there is not counted as an error.
 const AMBIGUOUS: u8 = 9;
+/// The index that marks a column which no field has supplied.
+pub const NO_FIELD: usize = usize::MAX;
+/// The keys of OpenTelemetry's numeric severity.
 const SEVERITY_NUMBERS: [&str; 3] = ["severity_number", "severityNumber", "SeverityNumber"];
 /// The plausible times of a line, relative to when a shipper or runtime passed the line on. A value outside the range
 /// is something else, such as the time of a booking or a duration. The day ahead allows for any time zone.
@@ -289,7 +292,7 @@ pub struct ColumnValues {
     pub severity: Option<u8>,
     pub has_message: bool,
     pub number: Option<Numbered>,
-    /// For each column, the original index of the field that supplied it, or `usize::MAX`.
+    /// For each column, the original index of the field that supplied it, or [`NO_FIELD`].
     pub taken: [usize; COLUMNS],
 }
 
@@ -307,7 +310,7 @@ pub fn extract(
     let mut found = ColumnValues::default();
     // For each column: the rank and index of the best readable field so far, and whether any key promised a value.
     let mut ranks = [u8::MAX; COLUMNS];
-    let mut taken = [usize::MAX; COLUMNS];
+    let mut taken = [NO_FIELD; COLUMNS];
     let mut is_expected = [false; COLUMNS];
     for at in 0..record.fields.len() {
         let Some((column, rank)) = column_of(at, &record.fields) else { continue };
@@ -373,14 +376,15 @@ pub fn extract(
     let message_rank = ranks[Column::Message as usize];
     let is_rendered = message_rank >= AMBIGUOUS && template::render(record);
     if is_rendered {
-        taken[Column::Message as usize] = usize::MAX;
+        taken[Column::Message as usize] = NO_FIELD;
     }
     found.has_message = is_rendered || message_rank <= AMBIGUOUS + 1;
 
     // IDs have no column in a record. They stay fields, under one key and in lower case.
     for (key, column) in [("trace_id", Column::TraceId), ("span_id", Column::SpanId)] {
-        if taken[column as usize] != usize::MAX {
-            record.fields.at(taken[column as usize]).1.clone_into(scratch);
+        if taken[column as usize] != NO_FIELD {
+            let (_, id) = record.fields.at(taken[column as usize]);
+            id.clone_into(scratch);
             scratch.make_ascii_lowercase();
             record.fields.push(key, scratch);
         }
@@ -470,6 +474,7 @@ pub fn id(text: &str) -> Option<String> {
 
 fn is_id(text: &str) -> bool {
     // Branch-free, because digits and letters alternate at random and half of the branches would be mispredicted.
+    // `| 0x20` turns a capital into its small letter.
     let is_hex = |byte: u8| (byte.wrapping_sub(b'0') < 10) | ((byte | 0x20).wrapping_sub(b'a') < 6);
     matches!(text.len(), 16 | 32) && text.bytes().fold(true, |all, byte| all & is_hex(byte))
 }

@@ -69,15 +69,24 @@ impl Prefix {
 fn is_container_name(name: &str, padded: &str, rest: &str, evidence: Evidence) -> bool {
     let is_lower_case = name.starts_with(|c: char| c.is_ascii_lowercase());
     let has_number = without_number(name).is_some();
-    match evidence {
-        _ if is_lower_case && (has_number || evidence == Evidence::Shown) => true,
-        _ if severity::read(name).is_some() => false,
-        Evidence::Shown => true,
-        _ if rest.starts_with("{\"") => true,
-        // The log separates all its columns with `|`.
-        _ if rest.contains(" | ") => false,
-        Evidence::Likely => has_number || has_clock(rest) || (is_lower_case && padded.ends_with("  ")),
-        Evidence::None => has_clock(rest) && (has_number || padded.ends_with("  ")),
+    if is_lower_case && (has_number || evidence == Evidence::Shown) {
+        return true;
+    }
+    if severity::read(name).is_some() {
+        return false;
+    }
+    if evidence == Evidence::Shown || rest.starts_with("{\"") {
+        return true;
+    }
+    // The log separates all its columns with `|`.
+    if rest.contains(" | ") {
+        return false;
+    }
+    let is_padded = padded.ends_with("  ");
+    if evidence == Evidence::Likely {
+        has_number || has_clock(rest) || (is_lower_case && is_padded)
+    } else {
+        has_clock(rest) && (has_number || is_padded)
     }
 }
 

@@ -13,6 +13,7 @@ use regex::Regex;
 use std::path::Path;
 use std::sync::LazyLock;
 
+/// The names of a container's output streams.
 pub const STREAMS: [&str; 2] = ["stdout", "stderr"];
 /// The start of each line in Docker's `json-file` logs.
 pub const DOCKER_START: &str = r#"{"log":""#;
@@ -54,24 +55,32 @@ pub fn unwrap(line: &mut Line, format: Format, path: &mut String, fields: &mut F
             json::flatten(&line.text, path, fields)?;
             docker(line, fields)
         }
+        // A line of CRI begins with a year and a hyphen.
         b'1'..=b'9' if format.allows(Format::Cri) && line.text.as_bytes().get(4) == Some(&b'-') => cri(line),
         _ => None,
     }
 }
 
+/// Unwraps a line of Docker, whose JSON has been flattened into `fields`.
 fn docker(line: &mut Line, fields: &Fields) -> Option<Envelope> {
     let mut envelope = envelope(fields.get("time")?, fields.get("stream")?)?;
     let log = fields.get("log")?;
     for (key, value) in fields.iter().filter(|(key, _)| !matches!(*key, "log" | "stream" | "time")) {
         // Any other key shows that a log forwarder wrote the line, not Docker.
-        envelope.attributes.push(key.starts_with("attrs").then_some(key)?, value);
+        if !key.starts_with("attrs") {
+            return None;
+        }
+        envelope.attributes.push(key, value);
     }
     let whole = log.strip_suffix('\n').map(|text| text.strip_suffix('\r').unwrap_or(text));
     envelope.is_partial = whole.is_none();
     let is_full = log.len() >= DOCKER_PART_BYTES;
     envelope.gap_max = Some(if is_full { AFTER_FULL_PART_MICROSECONDS } else { AFTER_SHORT_PART_MICROSECONDS });
     whole.unwrap_or(log).clone_into(&mut line.text);
-    line.invalid = line.invalid.take().map(|_| Vec::new());
+    // The line stays marked as invalid, but its raw bytes no longer correspond to the decoded text.
+    if line.invalid.is_some() {
+        line.invalid = Some(Vec::new());
+    }
     Some(envelope)
 }
 

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 const REPORT_EVERY: Duration = Duration::from_secs(60);
 const _: () = assert!(LINE_BYTES_MAX == 2 << 20, "a remark names the limit");
 
+/// The verbs of remarks, in the singular and in the plural.
 const HAS: (&str, &str) = ("has", "have");
 const IS: (&str, &str) = ("is", "are");
 const DOES: (&str, &str) = ("does", "do");
@@ -238,6 +239,7 @@ impl Tally {
 impl Seen {
     /// Counts a message. `time` is `None` if the message only has the time at which it was read.
     pub fn add(&mut self, format: &'static str, time: Option<i64>) {
+        // The names are constants, so comparing their addresses usually suffices.
         match self.formats.iter_mut().find(|(name, _)| std::ptr::eq(*name, format) || *name == format) {
             Some((_, messages)) => *messages += 1,
             None => self.formats.push((format, 1)),
@@ -256,10 +258,8 @@ fn remarks<const N: usize>(all: [(u64, (&'static str, &'static str), &'static st
 
 impl std::fmt::Display for Remark {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match *self {
-            Remark { lines: 1, verb, rest } => write!(f, "1 line {} {rest}", verb.0),
-            Remark { lines, verb, rest } => write!(f, "{lines} lines {} {rest}", verb.1),
-        }
+        let Remark { lines, verb: (singular, plural), rest } = *self;
+        if lines == 1 { write!(f, "1 line {singular} {rest}") } else { write!(f, "{lines} lines {plural} {rest}") }
     }
 }
 

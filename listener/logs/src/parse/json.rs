@@ -60,6 +60,8 @@ fn has_escape_or_control(line: &[u8]) -> bool {
     fn has_any(bytes: &[u8]) -> bool {
         bytes.iter().fold(0_u8, |found, byte| found | u8::from(*byte < b' ') | u8::from(*byte == b'\\')) != 0
     }
+    // Check whole steps, and then one last step that may overlap them, so that no slow loop for a remainder is
+    // needed.
     match line.last_chunk::<STEP>() {
         Some(last) => has_any(&line[..line.len() / STEP * STEP]) || has_any(last),
         None => has_any(line),
@@ -86,6 +88,7 @@ fn simple_word(line: &[u8], at: usize) -> Option<Range<usize>> {
     let digits_at = |at: usize| rest[at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
     let length = match digits_at(0) {
         0 => ["true", "false"].into_iter().find(|word| rest.starts_with(word.as_bytes()))?.len(),
+        // JSON forbids leading zeros.
         2.. if rest[0] == b'0' => return None,
         whole if rest.get(whole) == Some(&b'.') && digits_at(whole + 1) > 0 => whole + 1 + digits_at(whole + 1),
         whole => whole,
@@ -146,12 +149,12 @@ impl Reading<'_, '_> {
     /// Adds the current value, flattening `depth` more levels.
     fn value(&mut self, peek: Peek, depth: usize) -> Option<()> {
         let length = self.path.len();
-        let opens = depth > 0 && self.path.len() <= PATH_BYTES_MAX;
+        let flattens = depth > 0 && self.path.len() <= PATH_BYTES_MAX;
         match peek {
             Peek::String => self.fields.push(self.path, self.jiter.known_str().ok()?),
             // A null gives no field, like an empty cell of a table, so that SQL sees null and not the text `null`.
             Peek::Null => self.jiter.known_null().ok()?,
-            Peek::Object if opens => match self.jiter.known_object().ok()? {
+            Peek::Object if flattens => match self.jiter.known_object().ok()? {
                 None => self.fields.push(self.path, "{}"),
                 Some(key) => {
                     self.path.extend([".", key]);
@@ -166,7 +169,7 @@ impl Reading<'_, '_> {
                 let bytes = serde_json::from_str::<Vec<u8>>(array).unwrap_or_else(|_| array.into());
                 self.fields.push(self.path, &String::from_utf8_lossy(&bytes));
             }
-            Peek::Array if opens => {
+            Peek::Array if flattens => {
                 let mut next = self.jiter.known_array().ok()?;
                 let mut index = 0;
                 if next.is_none() {

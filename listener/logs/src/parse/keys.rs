@@ -47,7 +47,11 @@ impl Keys {
             return usual;
         }
         let is_taken = |column: Column| self.named().any(|(key, named)| named == column && fields.get(key).is_some());
-        self.column_of(key).map(|column| (column, 0)).or(usual.filter(|(column, _)| !is_taken(*column)))
+        match self.column_of(key) {
+            // Rank 0 wins over all others.
+            Some(column) => Some((column, 0)),
+            None => usual.filter(|(column, _)| !is_taken(*column)),
+        }
     }
 
     /// A quick check of whether the text may be JSON that has one of the named keys.

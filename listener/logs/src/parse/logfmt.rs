@@ -9,21 +9,20 @@ pub fn read(line: &str, allows_flags: bool, value: &mut String, fields: &mut Fie
     let mut has_pair = false;
     while !rest.is_empty() {
         let (key, after) = rest.split_at(rest.find(['=', ' ', '\t', '"']).unwrap_or(rest.len()));
-        rest = match after.strip_prefix('=') {
-            _ if key.is_empty() || fields.len() >= FIELDS_MAX => return None,
-            Some(after) => {
-                has_pair = true;
-                let after = if after.starts_with('"') { unquote(after, value)? } else { word(after, value) };
-                fields.push(key, value);
-                after
-            }
-            None if allows_flags && has_pair => {
-                fields.push(key, "true");
-                after
-            }
-            None => return None,
+        if key.is_empty() || fields.len() >= FIELDS_MAX {
+            return None;
         }
-        .trim_ascii_start();
+        if let Some(text) = after.strip_prefix('=') {
+            has_pair = true;
+            rest = if text.starts_with('"') { unquote(text, value)? } else { word(text, value) };
+            fields.push(key, value);
+        } else if allows_flags && has_pair {
+            fields.push(key, "true");
+            rest = after;
+        } else {
+            return None;
+        }
+        rest = rest.trim_ascii_start();
     }
     has_pair.then_some(())
 }
@@ -44,18 +43,24 @@ pub fn unquote<'t>(text: &'t str, value: &mut String) -> Option<&'t str> {
         let at = memchr::memchr2(b'"', b'\\', rest.as_bytes())?;
         value.push_str(&rest[..at]);
         let Some(escape) = rest[at..].strip_prefix('\\') else { return Some(&rest[at + 1..]) };
-        let code = |digits: usize| char::from_u32(u32::from_str_radix(escape.get(1..=digits)?, 16).ok()?);
+        let hex_character = |digits: usize| char::from_u32(u32::from_str_radix(escape.get(1..=digits)?, 16).ok()?);
+        // `length` counts the bytes of the escape after its backslash.
         let (character, length) = match escape.bytes().next()? {
             byte @ (b'"' | b'\\') => (Some(char::from(byte)), 1),
             b'n' => (Some('\n'), 1),
             b'r' => (Some('\r'), 1),
             b't' => (Some('\t'), 1),
-            b'x' => (code(2).filter(char::is_ascii), 3),
-            b'u' => (code(4), 5),
-            b'U' => (code(8), 9),
+            b'x' => (hex_character(2).filter(char::is_ascii), 3),
+            b'u' => (hex_character(4), 5),
+            b'U' => (hex_character(8), 9),
             _ => (None, 0),
         };
-        value.push(character.unwrap_or('\\'));
-        rest = &escape[character.map_or(0, |_| length)..];
+        if let Some(character) = character {
+            value.push(character);
+            rest = &escape[length..];
+        } else {
+            value.push('\\');
+            rest = escape;
+        }
     }
 }

@@ -15,7 +15,7 @@ use super::plan::{Choice, Plan};
 use super::time::Order;
 use super::{Parsed, Parser, Previous, Source, Text, container, severity};
 use crate::framing::is_otlp;
-use crate::record::Record;
+use crate::record::{ESCAPE, Record};
 use regex::Regex;
 use std::sync::LazyLock;
 
@@ -40,7 +40,7 @@ pub fn is_lone(line: &str) -> bool {
 /// code or a template. If not, a line that lacks a searched text cannot match.
 pub fn may_change_text(lines: &str) -> bool {
     let has_either = |one: u8, other: u8| memchr::memchr2(one, other, lines.as_bytes()).is_some();
-    has_either(b'\\', 0x1b) || (has_either(b'{', b'}') && COMPOSING_KEYS.is_match(lines))
+    has_either(b'\\', ESCAPE) || (has_either(b'{', b'}') && COMPOSING_KEYS.is_match(lines))
 }
 
 /// The error for a lone line whose message depends on earlier lines.

@@ -66,6 +66,7 @@ const SPARE_BYTES_MAX: usize = 64 << 10;
 /// The state that a line inherits from the earlier lines of its file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Previous {
+    /// The time and the severity of the previous message, which a stack trace inherits.
     timestamp: Option<i64>,
     pub(crate) severity: Option<u8>,
     in_stack_trace: bool,
@@ -226,6 +227,7 @@ struct Text {
     envelope: Option<Envelope>,
     prefix: Option<Prefix>,
     is_truncated: bool,
+    /// Whether invalid bytes were replaced.
     is_lossy: bool,
 }
 

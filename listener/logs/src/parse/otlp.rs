@@ -2,7 +2,7 @@
 //! is decoded by the same code that a listener uses.
 use super::short;
 use super::time::storable;
-use crate::record::{RECORD_BYTES_MAX, Record};
+use crate::record::{RECORD_BYTES_MAX, Record, SOURCE_FIELDS_BYTES};
 use metlog_formats::otlp::{Signal, json};
 use metlog_formats::otlp_logs;
 use metlog_model::wire::limits::NAME_BYTES_MAX;
@@ -10,8 +10,6 @@ use metlog_model::wire::limits::NAME_BYTES_MAX;
 /// The limit on the total size of a line's records. Each record repeats its resource, so a short line could otherwise
 /// expand without bound.
 const RECORDS_BYTES_MAX: usize = 64 << 20;
-/// The room that a record must leave for the fields that are added later, such as its file's path.
-const SOURCE_FIELDS_BYTES: usize = 64 << 10;
 
 /// Decodes the records of a request. A record without a time gets `now`. Returns `None` unless every record is valid.
 pub fn records(text: &str, now: i64) -> Option<Vec<Record>> {

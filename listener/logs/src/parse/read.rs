@@ -53,6 +53,7 @@ impl Parser {
         // `stated` is the time and severity of a line in some format, and `None` for plain text.
         let format = if is_in_container { Format::Auto } else { self.format };
         let table = source.table.as_ref().filter(|_| self.reads_tables());
+        // The counts before this line, which show whether reading the line has raised them.
         let invalid_times = self.counts.without_time;
         let unknown_severities = self.counts.without_severity;
         let matched = self.read_pattern(format, &text.lines, table, container, context);
@@ -87,7 +88,9 @@ impl Parser {
 
         // Whether the time and severity are the line's own. Plain text without a head only inherits them.
         let is_own = stated.is_some() || head.is_some() || paired.is_some() || plan.has_json_after_header;
-        self.record.hostname.take_if(|name| name.is_empty());
+        if self.record.hostname.as_ref().is_some_and(String::is_empty) {
+            self.record.hostname = None;
+        }
         self.count_guesses(time, context);
         if let Some(observed) = self.observed.as_mut().and_then(|all| all.last_mut()) {
             *observed = Observed {

@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 use std::sync::LazyLock;
 
+/// How many bytes of a line are searched for the `%` of a Cisco tag.
+const CISCO_TAG_START_MAX: usize = 80;
+
 /// Names and abbreviations beyond [`Severity::NAMES`].
 const NAMES: [(Severity, &[&str]); 7] = [
     (Severity::EMERGENCY, &["pnc", "emer"]),
@@ -117,18 +120,21 @@ fn from_marked_word(word: &str) -> Option<Severity> {
 /// Reads an ESXi tag such as `Wa(180)`, which is the level followed by syslog's priority.
 pub fn from_esxi_tag(word: &str) -> Option<Severity> {
     let (name, rest) = word.split_at_checked(2)?;
-    rest.strip_prefix('(')?.split_once(')')?.0.parse::<u8>().ok()?;
+    let (priority, _) = rest.strip_prefix('(')?.split_once(')')?;
+    priority.parse::<u8>().ok()?;
+    // The names are in the order of syslog's numbers.
     let number = ["Em", "Al", "Cr", "Er", "Wa", "No", "In", "Db"].into_iter().position(|known| known == name)?;
     Severity::new(number as u8)
 }
 
 /// Reads the number in a tag such as `%LINK-3-UPDOWN:`, which network devices write near the start of a message.
 pub fn from_cisco_tag(line: &str) -> Option<Severity> {
-    let start = memchr::memchr(b'%', &line.as_bytes()[..line.len().min(80)])?;
+    let start = memchr::memchr(b'%', &line.as_bytes()[..line.len().min(CISCO_TAG_START_MAX)])?;
     let (tag, _) = line[start + 1..].split_once(':')?;
     let is_allowed = |byte: u8| byte.is_ascii_uppercase() || byte.is_ascii_digit() || b"_-".contains(&byte);
     let is_tag = tag.starts_with(char::is_alphabetic) && tag.bytes().all(is_allowed);
-    Severity::new(tag.rsplit('-').nth(1).filter(|number| is_tag && number.len() == 1)?.parse().ok()?)
+    let digit = tag.rsplit('-').nth(1)?;
+    if is_tag && digit.len() == 1 { Severity::new(digit.parse().ok()?) } else { None }
 }
 
 /// Reads a syslog priority: the name of a severity, or the facility times eight plus the severity's number.
@@ -196,12 +202,17 @@ impl Scale {
         const RISING: [Severity; 5] =
             [Severity::DEBUG, Severity::INFORMATIONAL, Severity::WARNING, Severity::ERROR, Severity::CRITICAL];
         let Some(steps) = self.steps() else { return Severity::new(u8::try_from(number).ok()?) };
-        RISING.get(steps.iter().rposition(|step| *step <= number)?).copied()
+        // A number above the scale reaches the last step, for which there is no severity.
+        let reached = steps.iter().rposition(|step| *step <= number)?;
+        RISING.get(reached).copied()
     }
 
     pub(super) fn describe(self) -> String {
         let name = Scale::ALL.iter().find(|(_, scale)| *scale == self).map_or("", |(name, _)| name);
-        let (info, error) = self.steps().map_or((6, 3), |[_, info, _, error, ..]| (info, error));
+        let (info, error) = match self.steps() {
+            Some([_, info, _, error, ..]) => (info, error),
+            None => (i32::from(Severity::INFORMATIONAL.number()), i32::from(Severity::ERROR.number())),
+        };
         format!("{name}, where {info} is info and {error} an error")
     }
 }

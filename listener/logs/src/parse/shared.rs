@@ -79,9 +79,12 @@ impl Shared {
     /// Adds the common fields to a line's fields. The cached copy is shared, unless the line has one of the same keys.
     pub fn add(&mut self, given: Given<'_>, fields: &mut Fields) {
         let given = Given { service: given.service.filter(|_| fields.get(SERVICE_FIELD).is_none()), ..given };
-        let last = &mut self.0[given.envelope.map_or(0, |envelope| envelope.stream)];
-        last.take_if(|cached| !cached.matches(given));
-        let shared = &last.get_or_insert_with(|| Cached::new(given)).shared;
+        let stream = given.envelope.map_or(0, |envelope| envelope.stream);
+        let slot = &mut self.0[stream];
+        if slot.as_ref().is_some_and(|cached| !cached.matches(given)) {
+            *slot = None;
+        }
+        let shared = &slot.get_or_insert_with(|| Cached::new(given)).shared;
         if fields.has_a_key_of(shared) {
             given.add_to(fields);
         } else {

@@ -62,6 +62,8 @@ fn shown_by(line: &str, found: &Line<'_>, context: Context<'_>) -> Option<Shown>
     // Applications write milliseconds, and syslog daemons do not.
     let has_daemons_time = is_precise || (is_traditional && fraction.is_none_or(|digits| digits == 6));
     let host = || Shown::Host(crc32c::crc32c(found.hostname.to_ascii_lowercase().as_bytes()));
+    // `Shown::Host` remembers a doubtful line by a checksum of its host.
+    // A second line from that host settles the doubt.
     let shown = match context.shown {
         Shown::Syslog => Shown::Syslog,
         same @ Shown::Host(_) if same == host() => Shown::Syslog,

@@ -12,6 +12,7 @@ use std::borrow::Cow;
 const SEPARATORS: [char; 4] = ['|', ',', ';', '\t'];
 /// The directive that names the columns, as W3C and as Zeek write it.
 const DIRECTIVES: [&str; 2] = ["#Fields:", "#fields\t"];
+/// A longer cell, or one with more words, is not a column's name.
 const NAME_BYTES_MAX: usize = 100;
 const NAME_WORDS_MAX: usize = 6;
 /// A line with at most this many values may be a title, or a note such as `Exported by,Ann`.
@@ -36,6 +37,7 @@ pub struct Table {
 struct KnownColumn {
     at: usize,
     column: Column,
+    /// If several columns of the table fit, the lowest rank wins.
     rank: u8,
 }
 
@@ -147,7 +149,8 @@ impl Table {
         }
         let line = if is_open { Cow::Owned(format!("\"{line}")) } else { Cow::Borrowed(line) };
         let mut cells = Cells::new(&line, self.separator);
-        while cells.next().is_some() {}
+        // Read all cells, only to see whether a quote is left open.
+        cells.by_ref().for_each(drop);
         cells.is_open
     }
 

@@ -58,6 +58,7 @@ pub struct Trace {
     state: State,
     /// How many lines were joined on a guess.
     guesses: u8,
+    /// Whether the record's last line is blank.
     follows_blank: bool,
     /// Whether the record has more than one line.
     is_continued: bool,
@@ -139,8 +140,8 @@ impl Trace {
             let continues = first.head.is_some_and(|own| head.continues(line, own, first.line, self.is_continued));
             return if continues {
                 join_in(self.state)
-            } else if self.takes_bare(first, next) {
-                self.guessed(first)
+            } else if self.joins_bare_severity(first, next) {
+                self.join_on_guess(first)
             } else {
                 None
             };
@@ -157,7 +158,7 @@ impl Trace {
             _ if matches!(line, "}" | "]") || (is_in_trace && untagged(line).is_empty()) => return join_in(self.state),
             _ => (),
         }
-        if let Some(state) = start(line) {
+        if let Some(state) = trace_start(line) {
             return join_in(state);
         }
         if is_script_error(line) {
@@ -186,7 +187,7 @@ impl Trace {
             Guess::Cautiously => false,
             Guess::Always => !self.follows_blank,
         };
-        if is_text && !has_clock(line) { self.guessed(first) } else { None }
+        if is_text && !has_clock(line) { self.join_on_guess(first) } else { None }
     }
 
     /// Whether the record ends with a line such as `Error: …` and some text, and no frames have confirmed the join yet.
@@ -195,7 +196,7 @@ impl Trace {
     }
 
     /// Joins one more line on a guess, unless the limit of guesses has been reached.
-    fn guessed(self, first: Opening<'_>) -> Option<Trace> {
+    fn join_on_guess(self, first: Opening<'_>) -> Option<Trace> {
         let most = if first.head.is_some() { GUESSES_MAX } else { GUESSES_WITHOUT_LAYOUT_MAX };
         (self.guesses < most).then(|| Trace { guesses: self.guesses + 1, follows_blank: false, ..self })
     }
@@ -206,6 +207,7 @@ impl Trace {
         // Some loggers pad the severity at the start of a line, and some programs indent every line.
         let starts_message = match next.head {
             _ if self.state == State::Python => false,
+            // An indentation of one character is only padding.
             Some(_) if next.line.len() == text.len() + 1 => true,
             Some(head) if head.is_placed() => true,
             Some(head) if first.head.is_some_and(|own| head.is_aligned_with(next.line, own, first.line)) => true,
@@ -223,7 +225,7 @@ impl Trace {
     }
 
     /// Whether a line that starts with only a severity, such as `ERROR: no such table`, is more text of this message.
-    fn takes_bare(self, first: Opening<'_>, next: Opening<'_>) -> bool {
+    fn joins_bare_severity(self, first: Opening<'_>, next: Opening<'_>) -> bool {
         let is_quoted = match self.state {
             // `java.util.logging` starts its second line with the severity.
             State::None => return next.head.is_some_and(Head::is_bare) && self.guesses == 0 && is_java_logging(first),
@@ -238,7 +240,8 @@ impl Trace {
 
 /// Whether the line is the header of `java.util.logging`, such as `Mar 04, 2025 5:06:07 AM shop.Cart pay`.
 fn is_java_logging(first: Opening<'_>) -> bool {
-    first.head.is_some_and(|head| head.has_time() && head.severity.is_none()) && first.line.get(6..8) == Some(", ")
+    let has_comma_after_day = first.line.get("Mar 04".len().."Mar 04, ".len()) == Some(", ");
+    first.head.is_some_and(|head| head.has_time() && head.severity.is_none()) && has_comma_after_day
 }
 
 /// Whether a record without a layout reports a failure. `first` is the record's first line, and `more` is the rest.
@@ -252,7 +255,7 @@ pub fn has_stack_trace(lines: &str) -> bool {
     lines.lines().any(|line| {
         let is_frame = is_indented(line) && line.trim_ascii_start().starts_with("at ");
         let has_place = || line.contains('(') || line.trim_end_matches([' ', '{']).ends_with(char::is_numeric);
-        (is_frame && has_place()) || matches!(start(line), Some(State::Python | State::Go))
+        (is_frame && has_place()) || matches!(trace_start(line), Some(State::Python | State::Go))
     })
 }
 
@@ -282,7 +285,10 @@ pub fn is_uncaught(lines: &str) -> bool {
 
 /// The state after a record's first line, if that line has no head.
 fn first_state(line: &str) -> State {
-    crash(line).or_else(|| start(line)).or_else(|| is_script_error(line).then_some(State::Named)).unwrap_or_default()
+    crash(line)
+        .or_else(|| trace_start(line))
+        .or_else(|| is_script_error(line).then_some(State::Named))
+        .unwrap_or_default()
 }
 
 /// The state after a line that reports a program's crash. Such a line always starts a new message.
@@ -301,7 +307,7 @@ fn crash(line: &str) -> Option<State> {
 }
 
 /// The state after a line that begins or continues a stack trace.
-fn start(line: &str) -> Option<State> {
+fn trace_start(line: &str) -> Option<State> {
     let name = first_word(line);
     if starts_traceback(line) {
         Some(State::Python)

@@ -138,6 +138,7 @@ impl StreamLabels {
                 remaining.push(key, value);
             }
         }
+        // If the cache is full, the new subset replaces the last one.
         self.variants.truncate(VARIANTS_MAX - 1);
         self.variants.push((self.omitted.clone(), Arc::new(remaining)));
         &self.variants[self.variants.len() - 1].1
@@ -158,14 +159,16 @@ pub fn adopt<'l>(
     stream.omitted.clear();
     for (from_line, from_stream) in best_candidates(labels.clone()).into_iter().zip(stream.candidates) {
         if let Some(Candidate { column, index, .. }) = from_stream.filter(|candidate| candidate.outranks(from_line)) {
-            if stream.fill_column(record, column, stream.labels.at(index), keeps_severity) {
+            let is_redundant = stream.fill_column(record, column, stream.labels.at(index), keeps_severity);
+            if is_redundant {
                 stream.omitted.push(index);
             }
-        } else if let Some(Candidate { column, index, .. }) = from_line
-            && let Some(label) = labels.clone().nth(index)
-            && stream.fill_column(record, column, label, keeps_severity)
-        {
-            redundant[column as usize] = Some(index);
+        } else if let Some(Candidate { column, index, .. }) = from_line {
+            let Some(label) = labels.clone().nth(index) else { continue };
+            let is_redundant = stream.fill_column(record, column, label, keeps_severity);
+            if is_redundant {
+                redundant[column as usize] = Some(index);
+            }
         }
     }
     for (index, (key, value)) in labels.enumerate() {

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 const HOUR_MICROSECONDS: i64 = 3_600_000_000;
 /// The differences from the shipper's time which show that a line's local time was not UTC. The range allows half an
-/// hour for the line to reach its shipper.
+/// hour for the line to reach its shipper, on either side of the offsets from 1 to 14 hours.
 const ZONE_OFFSETS: RangeInclusive<i64> = HOUR_MICROSECONDS / 2..=29 * HOUR_MICROSECONDS / 2;
 /// Keys that Filebeat, Logstash and Vector put beside the `message` in which they wrap a line.
 const SHIPPERS_KEYS: [&str; 5] = ["agent.type", "log.offset", "log.file.path", "@version", "source_type"];
@@ -35,8 +35,9 @@ pub struct Relay {
     /// The parser of lines. Like `documents`, it is created when it is first needed.
     lines: Option<Single>,
     documents: Option<Single>,
-    /// The message that is returned, and the shipper's object in which that message's line was wrapped.
+    /// The message that is returned.
     record: Record,
+    /// The shipper's object in which that message's line was wrapped.
     wrapper: Record,
     /// A cache of the `_index` field that was last added to a document.
     index: Arc<Fields>,
@@ -122,7 +123,8 @@ impl Relay {
             serde_json::from_str::<IgnoredAny>(text).ok()?;
         }
         if self.is_wrapper(text, read) {
-            read = self.read_wrapped(self.record.timestamp != now);
+            let has_own_time = self.record.timestamp != now;
+            read = self.read_wrapped(has_own_time);
         }
         let record = &mut self.record;
         if read.is_statistic {
@@ -188,8 +190,8 @@ impl Relay {
         let line = &whole[..whole.floor_char_boundary(LINE_BYTES_MAX)];
         self.truncated += u64::from(line.len() < whole.len());
         let Relay { options, keys, lines, record, .. } = self;
-        let read =
-            lines.get_or_insert_with(|| Single::new(options.clone(), keys.clone())).read(line, time, is_dated, record);
+        let parser = lines.get_or_insert_with(|| Single::new(options.clone(), keys.clone()));
+        let read = parser.read(line, time, is_dated, record);
         if is_dated && read.is_local && ZONE_OFFSETS.contains(&(record.timestamp - time).abs()) {
             record.timestamp = time;
         }

@@ -73,9 +73,12 @@ pub struct Shipper {
     /// The sender's details, with the sender ID from the state file.
     pub origin: Origin,
     packer: Packer,
+    /// The path of the state file.
     path: PathBuf,
     file: StateFile,
+    /// The window that the server has not confirmed yet.
     window: Window,
+    /// The unconfirmed datagrams of a state file of version 1, until they are rebuilt as a window.
     parts_v1: Vec<(PartV1, PathBuf)>,
 }
 
@@ -106,18 +109,18 @@ impl Shipper {
         }
         if self.window.batches.is_empty() {
             self.window.is_resumed = false;
-            self.gather(now.wall);
+            self.fill_window(now.wall);
         }
         while self.window.batches.is_empty() {
             self.follower.scan(now.monotonic).map_err(Error::Scan)?;
-            self.gather(now.wall);
+            self.fill_window(now.wall);
             if !self.follower.has_more() {
                 break;
             }
         }
         let saved = self.file.save(self.origin.sender, &self.window, self.follower.tracked());
         saved.map_err(|error| Error::State { path: self.path.clone(), error })?;
-        Ok(Some(&self.window).filter(|window| !window.batches.is_empty()))
+        Ok(if self.window.batches.is_empty() { None } else { Some(&self.window) })
     }
 
     /// Records that the server has received the whole window.
@@ -131,18 +134,18 @@ impl Shipper {
     }
 
     /// Reads lines into the window until the window is full, or all lines of the last scan have been read.
-    fn gather(&mut self, now: i64) {
+    fn fill_window(&mut self, now: i64) {
         let window = &mut self.window;
         let mut bytes = 0;
         // Advance the time by 1 µs per line, so that lines without a timestamp keep their order.
         for now in now.. {
             let has_more = self.follower.step(now, &mut |parsed| {
-                let Some(record) = record(parsed, &mut window.unnumbered) else { return };
+                let Some(record) = record_or_statistic(parsed, &mut window.unnumbered) else { return };
                 bytes += record.bytes(0);
                 window.batches.extend(self.packer.push(record));
             });
-            if !has_more || bytes >= WINDOW_BYTES || window.batches.len() + window.unnumbered.len() >= WINDOW_DATAGRAMS
-            {
+            let datagrams = window.batches.len() + window.unnumbered.len();
+            if !has_more || bytes >= WINDOW_BYTES || datagrams >= WINDOW_DATAGRAMS {
                 break;
             }
         }
@@ -162,18 +165,18 @@ impl Shipper {
         for (part, path) in std::mem::take(&mut self.parts_v1) {
             let mut batch = Batch::new();
             let mut bytes = 0;
-            let is_named = self.follower.read_imported(part.file, part.end, now.wall, &mut |parsed| {
-                let Some(record) = record(parsed, &mut window.unnumbered) else { return };
-                let more = record.bytes(NAME_BYTES_MAX);
+            let is_among_paths = self.follower.read_imported(part.file, part.end, now.wall, &mut |parsed| {
+                let Some(record) = record_or_statistic(parsed, &mut window.unnumbered) else { return };
+                let record_bytes = record.bytes(NAME_BYTES_MAX);
                 // Version 1 skipped records that were too large for a datagram, so they are sent after its batches.
-                if bytes + more > BATCH_BYTES_MAX {
+                if bytes + record_bytes > BATCH_BYTES_MAX {
                     never_sent.push(vec![record]);
                 } else {
-                    bytes += more;
+                    bytes += record_bytes;
                     batch.push(record);
                 }
             });
-            if !is_named {
+            if !is_among_paths {
                 return Err(Error::PartlySent(path));
             }
             window.batches.push(batch);
@@ -184,7 +187,7 @@ impl Shipper {
 }
 
 /// Returns the record of a message. A counter or timer is added to `unnumbered` instead.
-fn record(parsed: Parsed<'_>, unnumbered: &mut Vec<String>) -> Option<Record> {
+fn record_or_statistic(parsed: Parsed<'_>, unnumbered: &mut Vec<String>) -> Option<Record> {
     match parsed {
         Parsed::Text(record) | Parsed::Json(record, _) => Some(record.clone()),
         Parsed::Statistic(text) => {

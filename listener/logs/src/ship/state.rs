@@ -9,8 +9,10 @@ use std::fs::{File, TryLockError};
 use std::io::{self, Error, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+/// The version of the format that is written. Version 1 is still read.
 const VERSION: u32 = 2;
 
+/// The JSON of a state file.
 #[derive(Serialize, Deserialize)]
 struct Stored<'s> {
     version: u32,
@@ -20,11 +22,13 @@ struct Stored<'s> {
     tracked: Cow<'s, Tracked>,
 }
 
+/// The JSON of a state file of version 1.
 #[derive(Deserialize)]
 struct StoredV1 {
     sender: String,
     sequence: u64,
     files: Vec<FileV1>,
+    /// The datagrams that were sent but not confirmed.
     sent: Vec<PartV1>,
 }
 
@@ -32,6 +36,7 @@ struct StoredV1 {
 /// previous part, up to `end`.
 #[derive(Debug, Deserialize)]
 pub struct PartV1 {
+    /// An index into the state's list of files.
     pub file: usize,
     pub end: u64,
 }
@@ -51,6 +56,7 @@ pub struct State {
 #[derive(Debug)]
 pub struct StateFile {
     path: PathBuf,
+    /// The file's current content.
     saved: Vec<u8>,
     /// The lock is released when this process exits.
     _lock: File,

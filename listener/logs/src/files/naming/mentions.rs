@@ -33,11 +33,14 @@ fn as_regex(operator: &str, value: &str) -> Option<Regex> {
     if operator.contains('~') {
         return Regex::new(&value.replace(r"\\", r"\")).ok();
     }
+    // Of the operators in `COMPARISON`, only `like` and its variants end with this letter.
     let is_like = operator.ends_with(['e', 'E']);
     let pattern = if is_like {
         regex::escape(value).replace('%', ".*").replace('_', ".")
+    } else if value.contains('*') {
+        regex::escape(value).replace(r"\*", ".*")
     } else {
-        value.contains('*').then(|| regex::escape(value).replace(r"\*", ".*"))?
+        return None;
     };
     Regex::new(&format!("^{pattern}$")).ok()
 }

@@ -6,7 +6,7 @@
 //! 2025-03-04 00:06:07 ERROR refused     written at 05:06:07 UTC, so the log's zone is -05:00
 //! ```
 use crate::files::Follower;
-use crate::files::entry::Entry;
+use crate::files::entry::{Entry, ZoneCheck};
 use metlog_model::time::SECOND;
 use std::ops::RangeInclusive;
 
@@ -27,9 +27,13 @@ impl Follower {
     pub(in crate::files) fn check_zone(&mut self, at: usize, is_holding: bool) {
         let entry = &mut self.tracked.files[at];
         let (changed_at, _) = entry.stamp.modified;
-        let is_busy = entry.ended_at.replace(changed_at).is_some_and(|before| changed_at - before <= BUSY_SECONDS);
-        let is_last = entry.is_current && !entry.is_compressed && (is_busy || !is_holding);
-        let Some((time, input)) = entry.seen.last_time.filter(|_| is_last).zip(entry.input) else { return };
+        let is_busy = entry.ended_at.is_some_and(|before| changed_at - before <= BUSY_SECONDS);
+        entry.ended_at = Some(changed_at);
+        let is_comparable = entry.is_current && !entry.is_compressed && (is_busy || !is_holding);
+        if !is_comparable {
+            return;
+        }
+        let (Some(time), Some(input)) = (entry.seen.last_time, entry.input) else { return };
         let east = i64::from(self.parsers[input].zone().east_at(time.micros));
         let ahead = time.micros.div_euclid(SECOND) - changed_at;
         // Round the difference to a possible offset. What remains must be a plausible delay in writing the line.
@@ -42,8 +46,9 @@ impl Follower {
             error += DAY_SECONDS;
         }
         let is_wrong = time.is_local && error.abs() > ZONE_STEP && OFFSETS.contains(&(east + error));
-        let zone_error = is_wrong.then_some(error as i32);
-        let is_changed = entry.zone_error.replace(zone_error).flatten() != zone_error;
+        let check = if is_wrong { ZoneCheck::Wrong(error as i32) } else { ZoneCheck::Right };
+        let is_changed = entry.zone_check != check;
+        entry.zone_check = check;
         if is_changed && let Some(problem) = self.describe_zone_error(&self.tracked.files[at]) {
             self.problems.note(problem);
         }
@@ -51,18 +56,22 @@ impl Follower {
 
     /// Adds a problem for each log whose zone was wrong at the last comparison.
     pub(in crate::files) fn note_zone_errors(&mut self) {
-        if self.tracked.files.iter().all(|entry| entry.zone_error.flatten().is_none()) {
+        if !self.tracked.files.iter().any(|entry| matches!(entry.zone_check, ZoneCheck::Wrong(_))) {
             return;
         }
-        let logs = self.entries_by_log().into_values();
-        let compared = logs.filter_map(|entries| entries.into_iter().rfind(|entry| entry.zone_error.is_some()));
-        for problem in Vec::from_iter(compared.filter_map(|entry| self.describe_zone_error(entry))) {
+        let mut problems = Vec::new();
+        for entries in self.entries_by_log().into_values() {
+            let last_checked = entries.into_iter().rfind(|entry| entry.zone_check != ZoneCheck::Unchecked);
+            problems.extend(last_checked.and_then(|entry| self.describe_zone_error(entry)));
+        }
+        for problem in problems {
             self.problems.note(problem);
         }
     }
 
+    /// The message for the user, if the last check found the entry's zone wrong.
     fn describe_zone_error(&self, entry: &Entry) -> Option<String> {
-        let error = entry.zone_error??;
+        let ZoneCheck::Wrong(error) = entry.zone_check else { return None };
         let east = self.parsers[entry.input?].zone().east_at(entry.stamp.modified.0.saturating_mul(SECOND)) + error;
         let hours = f64::from(error.abs()) / 3_600.0;
         let direction = if error < 0 { "before" } else { "after" };

@@ -21,6 +21,7 @@ const MISSES_MAX: usize = 16;
 /// A block for a worker.
 struct Job {
     block: Arc<Block>,
+    /// The state at some earlier point in the file, from which the worker guesses the block's start state.
     earlier: State,
     reply: Sender<Guess>,
 }
@@ -44,6 +45,7 @@ pub struct Batches {
     files: Arc<Files>,
     selection: Arc<Selection>,
     block_bytes: usize,
+    /// The entries of the files that are still to be read.
     unopened: std::vec::IntoIter<usize>,
     /// The file that is being cut, and the latest parser state in that file that is known to be right.
     open: Option<(Cutter, State)>,
@@ -54,9 +56,10 @@ pub struct Batches {
     workers: Vec<Sender<Job>>,
     workers_max: usize,
     blocks_cut: usize,
+    /// The blocks that have been cut but not returned, in file order.
     pending: VecDeque<(Arc<Block>, Progress)>,
     /// How many blocks may be pending. The limit starts low, because a query may want only the first rows.
-    window: usize,
+    pending_max: usize,
     /// How many blocks in a row were not guessed right.
     misses: usize,
     /// The parser state after the last block that was returned.
@@ -65,6 +68,7 @@ pub struct Batches {
     counted: Counted,
     /// The `received_at` of the next message.
     received_at: i64,
+    /// Reusable buffers for the blocks that this thread parses.
     rows: MessageRows,
 }
 
@@ -81,7 +85,7 @@ impl Batches {
             workers_max: std::thread::available_parallelism().map_or(1, usize::from).min(WORKERS_MAX),
             blocks_cut: 0,
             pending: VecDeque::new(),
-            window: 1,
+            pending_max: 1,
             misses: 0,
             state: None,
             counted: Counted::default(),
@@ -91,10 +95,11 @@ impl Batches {
         }
     }
 
-    /// Cuts the next block and adds it to `pending`. Returns `None` if there is no block for now.
-    fn cut(&mut self) -> Option<()> {
+    /// Cuts the next block and adds it to `pending`. Returns false if there is no block for now.
+    fn cut_block(&mut self) -> bool {
         let is_first = self.open.is_none();
-        let (mut cutter, mut latest) = self.open.take().or_else(|| self.open_next())?;
+        let opened = if is_first { self.open_next() } else { self.open.take() };
+        let Some((mut cutter, mut latest)) = opened else { return false };
         let bytes = if is_first { RUN_BYTES.min(self.block_bytes) } else { self.block_bytes };
         let mut block = cutter.cut(&self.files, bytes, &mut self.now);
         // If all earlier blocks are parsed, `latest` is exactly this block's start state, and no lead-in is needed.
@@ -119,7 +124,7 @@ impl Batches {
             self.open = Some((cutter, latest));
         }
         self.pending.push_back((block, progress));
-        Some(())
+        true
     }
 
     /// Opens the next file. Returns `None` if there is none, or if its plan depends on blocks that are still pending.
@@ -173,8 +178,13 @@ impl Iterator for Batches {
     type Item = Result<RecordBatch, ArrowError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        while self.pending.len() < self.window && self.cut().is_some() {}
-        self.window = (self.window + 1).min(self.workers_max * BLOCKS_PER_WORKER);
+        while self.pending.len() < self.pending_max {
+            let has_block = self.cut_block();
+            if !has_block {
+                break;
+            }
+        }
+        self.pending_max = (self.pending_max + 1).min(self.workers_max * BLOCKS_PER_WORKER);
         let Some((block, progress)) = self.pending.pop_front() else {
             self.files.lock().is_complete = true;
             return None;

@@ -1,4 +1,6 @@
 //! Parses one block of a file, from a start state that is known or guessed.
+//!
+//! A *block* is the unit of work of a thread. It consists of *pieces*, each of which one read of the file has returned.
 use super::columns::{Collector, Selection};
 use super::files::{Counted, Files};
 use crate::files::content::Position;

@@ -14,6 +14,7 @@ use regex::Regex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+/// The columns of text, by their names in the table.
 const TEXTS: [(&str, Text); 5] = [
     ("type", Text::Type),
     ("logger", Text::Logger),
@@ -89,7 +90,11 @@ impl<'c> Collector<'c> {
         if self.selection.search.as_ref().is_some_and(|search| !search.is_match(&record.payload)) {
             return;
         }
-        match self.redact.as_mut().map_or(Ok(None), |redact| redact(record)) {
+        let redacted = match &mut self.redact {
+            Some(redact) => redact(record),
+            None => Ok(None),
+        };
+        match redacted {
             Ok(None) => self.push_row(record, &record.payload, &record.tokens, &record.fields),
             Ok(Some(message)) => self.push_row(record, &message.payload, &message.tokens, &message.fields.into()),
             Err(reason) => *self.refused.entry(reason).or_default() += 1,

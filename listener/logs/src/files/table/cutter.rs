@@ -12,14 +12,19 @@ use std::sync::Arc;
 pub const RUN_BYTES: usize = 8 << 10;
 /// The line count at which a block is closed. Short lines take much more memory as rows than they take in the file.
 const BLOCK_LINES: u64 = 8_000;
+/// How much of a file's end is parsed to estimate the file's last time.
+const TAIL_BYTES: u64 = 8 * RUN_BYTES as u64;
 
 /// A file that is being read.
 pub struct Cutter {
+    /// The index of the follower's entry for the file.
     pub entry: usize,
     reader: Reader,
     /// The file's size on disk when the table was created. Lines that begin later are left out.
     size: u64,
+    /// The file's modification time, in µs since 1970 UTC.
     written_at: Option<i64>,
+    /// The next [`Block::lead_in`].
     lead_in: Vec<Arc<Piece>>,
 }
 
@@ -29,7 +34,9 @@ impl Cutter {
     pub fn open(files: &Files, entry: usize) -> Option<(Cutter, State)> {
         let follower = &mut files.lock().follower;
         follower.open(entry, u64::MAX, true, files.started_at);
-        if std::mem::take(&mut follower.has_more) {
+        // Opening sets `has_more` if the file has changed since the follower scanned it.
+        let has_changed = std::mem::take(&mut follower.has_more);
+        if has_changed {
             follower.problems.fail(format!("{}: {Changed}", follower.tracked.files[entry].path().display()));
         }
         let reading = follower.reading.take()?;
@@ -94,11 +101,12 @@ impl Cutter {
         let follower = &files.lock().follower;
         let entry = &follower.tracked.files[self.entry];
         let file = entry.open()?.ok()?;
-        let offset = self.size.saturating_sub(8 * RUN_BYTES as u64);
+        let offset = self.size.saturating_sub(TAIL_BYTES);
         if offset > self.reader.position.offset {
             let position = Sample::take(&file, offset).ok()?.position();
             self.reader =
                 Reader::open(&file, &position, u64::MAX, follower.options.inputs[entry.input?].encoding, false).ok()?;
+            // Discard the rest of the line in which the jump has landed.
             self.reader.read(|_| true).ok()?;
         }
         Some(())

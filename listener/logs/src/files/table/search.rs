@@ -94,7 +94,9 @@ impl Search {
             self.fallback = Some(Batches::new(Arc::clone(&self.files), Arc::clone(&self.selection), self.block_bytes));
             return;
         };
-        self.ready.extend(std::mem::replace(&mut self.waiting, found));
+        // This step has confirmed the rows of the step before.
+        let confirmed = std::mem::replace(&mut self.waiting, found);
+        self.ready.extend(confirmed);
         if is_at_end {
             self.files.lock().has_skipped = true;
         } else {
@@ -107,9 +109,8 @@ impl Iterator for Search {
     type Item = Rows;
 
     fn next(&mut self) -> Option<Rows> {
-        while self.ready.is_empty()
-            && let Some(skipper) = self.skipper.take()
-        {
+        while self.ready.is_empty() {
+            let Some(skipper) = self.skipper.take() else { break };
             self.step(skipper);
         }
         if let Some(rows) = self.ready.pop_front() {
@@ -148,7 +149,8 @@ impl Skipper {
     fn step(&mut self, selection: &Selection) -> Option<Vec<Rows>> {
         let Some((mut cutter, mut parser)) = self.open.take() else {
             let opened = self.unopened.next().and_then(|entry| Cutter::open(&self.files, entry));
-            return opened.map_or(Some(Vec::new()), |(cutter, start)| self.read_head(cutter, start, selection));
+            let Some((cutter, start)) = opened else { return Some(Vec::new()) };
+            return self.read_head(cutter, start, selection);
         };
         let mut rows = MessageRows::default();
         let mut collector = Collector::new(selection, &mut rows);

@@ -69,11 +69,11 @@ impl Journal {
     /// Applies a `change` to the files in the middle of a scan's last attempt, and then reads everything. Takes the
     /// payloads so far, sorted.
     fn disturb(&mut self, change: impl FnOnce(&Journal)) -> Vec<String> {
-        let before = self.run(0, 0).look().unwrap();
+        let before = self.run(0, 0).find_files().unwrap();
         change(self);
         let now = self.now;
-        assert!(!self.read(0).conclude(&before, false, now).unwrap());
-        assert!(self.read(0).conclude(&before, true, now).unwrap());
+        assert!(!self.read(0).identify_and_enqueue(&before, false, now).unwrap());
+        assert!(self.read(0).identify_and_enqueue(&before, true, now).unwrap());
         self.read(usize::MAX);
         self.payloads.sort();
         std::mem::take(&mut self.payloads)

@@ -21,6 +21,7 @@ pub fn read<'l>(line: &'l str, value: &mut String, record: &mut Record) -> Optio
             record.fields.push(key, value);
         }
     };
+    // `who` is the text before the time: the client, ident and user.
     let (who, rest) = split_at(line, b'[')?;
     // The first `[` may open an IPv6 address instead of the timestamp.
     let (who, rest) = who.strip_suffix(' ').map(|who| (who, rest)).or_else(|| line.split_once(" ["))?;
@@ -89,6 +90,7 @@ fn duration_with_unit(word: &str) -> Option<f64> {
     if word.ends_with('s') { milliseconds(word, Unit::Seconds) } else { None }
 }
 
+/// Reads seconds with three to six decimals, such as `0.250`. A longer whole part suggests a timestamp.
 fn bare_duration(word: &str) -> Option<f64> {
     let (whole, fraction) = word.split_once('.')?;
     if whole.len() <= 5 && (3..=6).contains(&fraction.len()) { milliseconds(word, Unit::Seconds) } else { None }
@@ -112,9 +114,8 @@ fn origin(text: &str, add: &mut impl FnMut(&str, &str)) -> Option<()> {
     let addresses = list.split([' ', ',', '(', ')', '"']).filter(|word| !word.is_empty());
     // Apache may log the client's host name instead of its address.
     let is_name = vhost.contains(':') && list.bytes().all(is_allowed);
-    if vhost.ends_with(':')
-        || !(is_name || addresses.clone().all(|word| is_address(word) || word.parse::<SocketAddr>().is_ok()))
-    {
+    let is_client = |word: &str| is_address(word) || word.parse::<SocketAddr>().is_ok();
+    if vhost.ends_with(':') || !(is_name || addresses.clone().all(is_client)) {
         return None;
     }
     add("vhost", vhost);

@@ -143,7 +143,9 @@ pub fn read<'t>(text: &'t str, groups: &mut Groups, fields: &mut Fields) -> Opti
             (name, Some(value)) => fields.push(name, value),
         }
     }
-    add_duration(pattern.durations.iter().map(|name| milliseconds(value(name)?, pattern.unit)).sum(), fields);
+    // The sum is `None` if any of its parts is missing.
+    let duration = pattern.durations.iter().map(|name| milliseconds(value(name)?, pattern.unit)).sum();
+    add_duration(duration, fields);
     let utc = value("utc");
     Some(Matched { name: pattern.name, time: value("time").or(utc), is_utc: utc.is_some(), epoch: value("epoch") })
 }

@@ -20,7 +20,7 @@ use levels::{COMMON, USUAL, bare_level, common_in_any_case, csv_level, in_bracke
 use levels::{level_after_brackets, level_after_namesake, postgres_label, split_letters};
 pub use metlog_model::colours::without_colours;
 use metlog_model::wire::{Severity, short};
-use offsets::with_offset_in_hours;
+use offsets::{OFFSET_BYTES, with_offset_in_hours};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
@@ -244,9 +244,9 @@ impl Head {
         let Span { start, end, .. } = self.time?;
         let text = examined(lines);
         let rest = text.get(end..).filter(|rest| is_like(rest, " +99") || is_like(rest, " -99"))?;
-        let is_word = rest[4..].chars().next().is_none_or(char::is_whitespace);
-        let is_offset = is_word && rest[2..4].parse().is_ok_and(|hours: u8| hours <= OFFSET_HOURS_MAX);
-        is_offset.then(|| text[start..end + 4].to_owned())
+        let is_word = rest[OFFSET_BYTES..].chars().next().is_none_or(char::is_whitespace);
+        let is_offset = is_word && rest[2..OFFSET_BYTES].parse().is_ok_and(|hours: u8| hours <= OFFSET_HOURS_MAX);
+        is_offset.then(|| text[start..end + OFFSET_BYTES].to_owned())
     }
 
     /// Records `time`, a span within `text`, and returns the text after it. `text` begins at offset `at` of the line.
@@ -391,10 +391,14 @@ pub fn is_usual_request(line: &str) -> bool {
     fn after_word(bytes: &[u8]) -> Option<&[u8]> {
         short::find(bytes, |word| short::is_byte(word, b' ')).map(|space| &bytes[space + 1..])
     }
+    // A hyphen after four characters shows a date instead of an address.
     let may_be_address = |bytes: &&[u8]| matches!(bytes, [b'0'..=b'9' | b':', ..]) && bytes.get(4) != Some(&b'-');
     let address = Some(line.as_bytes()).filter(may_be_address);
     let time = address.and_then(|address| after_word(after_word(address)?.strip_prefix(b"- ")?));
-    time.is_some_and(|time| matches!(time, [b'[', _, _, b'/', ..]) && time.get(27..30) == Some(b"] \""))
+    const TIME_BYTES: usize = "[04/Mar/2025:05:06:07 +0000".len();
+    time.is_some_and(|time| {
+        matches!(time, [b'[', _, _, b'/', ..]) && time.get(TIME_BYTES..TIME_BYTES + 3) == Some(b"] \"")
+    })
 }
 
 /// The start of a message, without padding and colours.

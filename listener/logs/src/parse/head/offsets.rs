@@ -11,7 +11,7 @@ use crate::parse::layout::LAYOUTS;
 use crate::parse::time::{OFFSET_HOURS_MAX, Span};
 
 /// The length of an offset with the space before it.
-const OFFSET_BYTES: usize = " -03".len();
+pub const OFFSET_BYTES: usize = " -03".len();
 
 /// Extends the span of a `time` in `text` over its offset in hours, if it has one.
 pub fn with_offset_in_hours(text: &str, time: Span) -> Span {

@@ -139,7 +139,8 @@ pub fn paired_times<'t>(text: &'t str, reader: &'t TimeReader) -> impl Iterator<
     let line = text.lines().next().unwrap_or_default();
     let mut from = 0;
     memchr::memchr_iter(b'=', line.as_bytes()).filter_map(move |at| {
-        let before = &line[std::mem::replace(&mut from, at + 1)..=at];
+        let before = &line[from..=at];
+        from = at + 1;
         let start = at + 1 + usize::from(line[at + 1..].starts_with(['"', '\'']));
         let span = reader.find_at(line, start).filter(|span| span.has_date).or_else(|| whole_number(line, start))?;
         Some((key_at_end(before)?, &line[span.start..span.end]))
@@ -160,7 +161,9 @@ pub fn key_at_end(text: &str) -> Option<&str> {
 fn whole_number(text: &str, start: usize) -> Option<Span> {
     let rest = &text.as_bytes()[start..];
     let word = &rest[..rest.iter().take_while(|byte| byte.is_ascii_alphanumeric()).count()];
-    let is_time = matches!((word, word.len()), ([b'1', b'1'..=b'9', ..], 10 | 13 | 16 | 19) | ([b'2', b'0', ..], 14));
+    let is_epoch = matches!(word.len(), 10 | 13 | 16 | 19) && matches!(word, [b'1', b'1'..=b'9', ..]);
+    let is_compact_date = word.len() == "20250304050607".len() && word.starts_with(b"20");
+    let is_time = is_epoch || is_compact_date;
     (is_time && word.iter().all(u8::is_ascii_digit)).then_some(Span { start, end: start + word.len(), has_date: true })
 }
 

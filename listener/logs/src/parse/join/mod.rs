@@ -43,6 +43,7 @@ impl Settled {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Joiner<P> {
     pub source: Source,
+    /// The channels of stdout and of stderr.
     channels: [Channel<P>; 2],
     /// The first lines of the file, held while they could still be titles above a table's header.
     titles: Vec<Held<P>>,
@@ -291,6 +292,7 @@ impl<P: Copy> Joiner<P> {
         }
         // Flush the channel with the older record first.
         let first_end = |at: usize| self.channels[at].record.as_ref().map(|(held, _)| held.first_end);
+        // `first` is the index of that channel. A channel without a record counts as the older one.
         let first = usize::from(first_end(1) < first_end(0));
         for at in [first, 1 - first] {
             self.channels[at].flush(settled, &self.source, output);
@@ -403,7 +405,9 @@ impl<P> Channel<P> {
         let Some((held, _)) = &mut self.record else { return };
         let uncaught = held.traceback.take().filter(|cut| trace::is_uncaught(&held.text.lines[cut.0..]));
         let mut removed_bytes = 0;
-        for (at, envelope) in uncaught.map_or(std::mem::take(&mut held.doubtful), |cut| vec![*cut]) {
+        let doubtful = std::mem::take(&mut held.doubtful);
+        let cuts = uncaught.map_or(doubtful, |cut| vec![*cut]);
+        for (at, envelope) in cuts {
             let lines = held.text.lines.split_off(at - removed_bytes)[1..].to_owned();
             removed_bytes = at + 1;
             held.trim_blank_lines();

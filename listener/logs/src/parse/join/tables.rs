@@ -38,8 +38,8 @@ impl<P: Copy> Joiner<P> {
         let is_first = output.previous.is_at_start() && self.channels[0].record.is_none();
         if let Some(table) = self.table_of(text, is_first, output) {
             let is_text = |line: &str| !(line.starts_with(SEPARATOR_HINT) || table.ignores(line));
-            output.parser.more.titles +=
-                self.titles.drain(..).filter(|title| is_text(&title.text.lines)).count() as u64;
+            let dropped_titles = self.titles.drain(..).filter(|title| is_text(&title.text.lines)).count();
+            output.parser.more.titles += dropped_titles as u64;
             self.flush(Settled::ALL, output);
             // If the message before the header has stalled, that message and the header will both be pushed again.
             if output.stall.is_some() {

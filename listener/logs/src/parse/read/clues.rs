@@ -21,6 +21,8 @@ const EPOCH_DIGITS: usize = 10;
 
 /// Runs of messages with the same clue are counted up to this length.
 const RUN_MAX: u8 = 16;
+/// The length of a run is mixed into the top byte of a clue.
+const RUN_SHIFT: u32 = 24;
 
 /// What the parser has found in a message.
 #[derive(Debug, Clone, Copy)]
@@ -112,10 +114,13 @@ impl Parser {
 pub fn with_run(clue: Option<u32>, run: &mut Option<(u32, u8)>, is_surveyed: bool) -> Option<u32> {
     let earlier = run.take();
     let clue = clue?;
-    let length = earlier.filter(|(same, _)| *same == clue).map_or(1, |(_, length)| RUN_MAX.min(length + 1));
+    let length = match earlier {
+        Some((earlier_clue, length)) if earlier_clue == clue => RUN_MAX.min(length + 1),
+        _ => 1,
+    };
     *run = Some((clue, length));
     let counted = if is_surveyed { length.min(2) } else { length };
-    Some(clue ^ (counted.ilog2() << 24))
+    Some(clue ^ (counted.ilog2() << RUN_SHIFT))
 }
 
 /// Adds the columns of a text line that may be levels, and whether JSON follows a header.

@@ -152,10 +152,13 @@ impl Parser {
         }
         // The object may span all the lines, or only the first.
         let mut as_json = |text: &str| json::flatten(text, &mut self.scratch, &mut self.record.fields);
-        let rest = as_json(lines).map(|()| "").or_else(|| {
+        let rest = if as_json(lines).is_some() {
+            ""
+        } else {
             let (first, rest) = split_first(lines);
-            as_json(first).map(|()| rest)
-        })?;
+            as_json(first)?;
+            rest
+        };
         let found = self.extract(None, rest, context);
         if !found.has_message {
             lines.clone_into(&mut self.record.payload);

@@ -76,14 +76,14 @@ impl Inner {
         if !is_json && !self.read_logfmt(line, keys) {
             return self.read_text(line, start, outer, times, context, &mut record.fields);
         }
-        let facts =
+        let inner_line =
             columns::Line::new(&self.record.fields, keys.severity_scale, context.plan.scale.map(|scale| scale.value));
         let column_of = |at: usize, fields: &Fields| {
             let (key, _) = fields.at(at);
-            keys.choose(key, fields, facts.column_of(key, fields)).filter(|(column, _)| outer.takes(*column))
+            keys.choose(key, fields, inner_line.column_of(key, fields)).filter(|(column, _)| outer.takes(*column))
         };
         let Inner { record: own, scratch } = self;
-        let found = columns::extract(own, facts, column_of, read_time, scratch, &mut Counts::default());
+        let found = columns::extract(own, inner_line, column_of, read_time, scratch, &mut Counts::default());
         access::complete(&mut own.fields);
         for (key, value) in own.fields.iter() {
             record.fields.push(key, value);

@@ -53,11 +53,13 @@ impl Parser {
         more.keyless += u64::from(keys.names_any() && keys.named().any(|(key, _)| record.fields.get(key).is_none()));
         // A survey needs all fields, including those that are about to become columns.
         let observed = observed.as_mut().and_then(|all| all.last_mut()).map(|last| (last, record.fields.clone()));
+        // The counts before this line, which are restored if a key of the plan supplies what the usual keys lack.
         let invalid_times = counts.without_time;
         let unknown_severities = counts.without_severity;
         let read_time = |text: &str| last_time.read(text, times, moment);
         let mut found = columns::extract(record, line, column_of, read_time, scratch, counts);
-        last_keys.payload_index = Some(found.taken[Column::Message as usize]).filter(|index| *index != usize::MAX);
+        last_keys.payload_index =
+            Some(found.taken[Column::Message as usize]).filter(|index| *index != columns::NO_FIELD);
         if last_keys.has_duration {
             access::complete(&mut record.fields);
         }

@@ -7,7 +7,7 @@ use crate::parse::compose::Prefix;
 use crate::parse::metlog::Kind;
 use crate::parse::shared::Given;
 use crate::parse::{Format, Parsed, Parser, Previous, Progress, Source, Text, short};
-use crate::record::{RECORD_BYTES_MAX, Record};
+use crate::record::{RECORD_BYTES_MAX, Record, SOURCE_FIELDS_BYTES};
 use metlog_model::wire::limits::NAME_BYTES_MAX;
 
 impl Parser {
@@ -70,7 +70,10 @@ impl Parser {
         self.record = record;
         self.counts.texts += 1;
         self.format_name = "OTLP";
-        let named = self.logger.as_deref().or(Some(source.name.as_str()).filter(|_| self.record.logger.is_empty()));
+        let named = match self.logger.as_deref() {
+            None if self.record.logger.is_empty() => Some(source.name.as_str()),
+            configured => configured,
+        };
         if let Some(logger) = named {
             short(logger).clone_into(&mut self.record.logger);
         }
@@ -91,7 +94,7 @@ impl Parser {
         let is_undated = text.runtime_time().is_none() && record.timestamp == now;
         self.more.undated += u64::from(is_undated);
         self.seen.add(self.format_name, (!is_undated).then_some(record.timestamp));
-        if record.bytes(NAME_BYTES_MAX) > RECORD_BYTES_MAX - (64 << 10) {
+        if record.bytes(NAME_BYTES_MAX) > RECORD_BYTES_MAX - SOURCE_FIELDS_BYTES {
             // The record is too large. Keep only the line, which contains everything that the fields do.
             record.fields.clear();
             record.tokens.clear();

@@ -47,7 +47,8 @@ impl Parser {
             None => (pattern.captures(first)?, first, rest),
         };
 
-        let counts = self.counts;
+        // The groups may supply a time or severity that the structured line lacks, and then correct these counts.
+        let counts_before = self.counts;
         let from_row = table.and_then(|table| self.read_row(table, lines, context));
         // The groups are captured from the raw line, which still has its colour codes.
         self.needs_colours_removed = true;
@@ -64,7 +65,8 @@ impl Parser {
         let record = &mut self.record;
         let (mut time, mut severity) = structured.unwrap_or_default();
         let payload = groups.name("payload").map(|found| found.as_str());
-        if let Some(payload) = payload.or(structured.is_none().then_some(line)) {
+        let new_payload = if payload.is_none() && structured.is_none() { Some(line) } else { payload };
+        if let Some(payload) = new_payload {
             if from_row.is_some() {
                 json::write_object(&record.fields, &mut self.scratch);
             }
@@ -88,13 +90,13 @@ impl Parser {
                         self.times.stamp(value, Moment { order, ..moment })
                     };
                     time = self.times.stamp(value, moment).or_else(by_layout).or(time);
-                    self.counts.without_time = counts.without_time + u64::from(time.is_none());
+                    self.counts.without_time = counts_before.without_time + u64::from(time.is_none());
                     self.clock = if time.is_none() { self.times.clock(value) } else { None };
                 }
                 "severity" => {
                     let scaled = || self.keys.severity_scale?.read(value.trim().parse().ok()?);
                     severity = scaled().or_else(|| severity::read(value)).map(Severity::number).or(severity);
-                    self.counts.without_severity = counts.without_severity + u64::from(severity.is_none());
+                    self.counts.without_severity = counts_before.without_severity + u64::from(severity.is_none());
                 }
                 "type" => short(value).clone_into(&mut record.r#type),
                 "logger" => short(value).clone_into(&mut record.logger),

@@ -41,11 +41,13 @@ pub fn decide(plan: &mut Plan, messages: &[Observed], written_at: i64) {
     let mut dates = Vec::from_iter(messages.iter().filter_map(|message| message.time?.unordered));
     let Some(&(last_date, _)) = dates.last() else { return };
     let earlier = plan.order.filter(|order| dates.iter().all(|(date, _)| date.read(order.value).is_some()));
+    // While the order is a guess, the plan keeps the previous sample's last date, which this sample must continue.
     if let Some(date) = plan.last_date {
         dates.insert(0, (date, 0));
     }
     let found = likeliest(&dates, messages, earlier.map(|order| order.value), written_at);
     let is_proved = |order: &Choice<Order>| !order.is_guess;
+    // Prefer a new proof, then an earlier proof, and then the new guess.
     plan.order = found.filter(is_proved).or(earlier.filter(is_proved)).or(found);
     plan.last_date = plan.order.filter(|order| order.is_guess).map(|_| last_date);
 }

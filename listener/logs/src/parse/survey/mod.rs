@@ -223,6 +223,7 @@ fn time_after_banner(messages: &[Observed]) -> Option<i64> {
 /// Whether times are roughly sorted, unlike the times of bookings or birthdays. Either direction counts, because an
 /// export may have its newest line first.
 fn are_in_order(times: &[i64]) -> bool {
+    // Count the jumps of more than an hour in each direction. In the rarer direction, a few are tolerated.
     let jumps = |sign: i64| times.windows(2).filter(|pair| (pair[1] - pair[0]) * sign > HOUR).count();
     jumps(1).min(jumps(-1)) <= 2 + times.len() / 8
 }

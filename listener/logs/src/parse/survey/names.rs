@@ -6,21 +6,27 @@ const TIME: [&str; 8] = ["timestamp", "time", "datetime", "ts", "date", "epoch",
 /// Words that can accompany a word for a time, level or message without changing its meaning, as `log` does in
 /// `log_time`.
 #[rustfmt::skip]
-const OWN: [&str; 32] = [
+const NEUTRAL: [&str; 32] = [
     "log", "logs", "logged", "event", "record", "entry", "message", "msg", "line", "req", "request", "meta", "metadata",
     "header", "attributes", "fields", "occurred", "emitted", "generated", "at", "utc", "gmt", "local", "iso", "unix",
     "sec", "seconds", "ms", "millis", "micros", "ns", "nanos",
 ];
 /// Words that name a time which is often the time of the line.
-const LIKELY: [&str; 9] =
+const LIKELY_TIMES: [&str; 9] =
     ["created", "creation", "published", "when", "start", "started", "received", "detected", "observed"];
 /// Words that name some other time, such as a deadline.
 #[rustfmt::skip]
-const OTHER: [&str; 27] = [
+const OTHER_TIMES: [&str; 27] = [
     "expires", "expired", "expiry", "expiration", "expire", "exp", "until", "since", "due", "deadline", "birth",
     "birthday", "born", "dob", "next", "last", "previous", "scheduled", "valid", "before", "after", "from", "to",
     "build", "built", "duration", "elapsed",
 ];
+/// The words that name a level.
+const LEVEL: [&str; 5] = ["level", "lvl", "lv", "severity", "sev"];
+/// The words that name a line's text.
+const TEXT: [&str; 5] = ["message", "msg", "text", "summary", "description"];
+/// The words that are recognised even without a separator before them, as in `eventtime`.
+const COMPOUND_ENDINGS: [&str; 4] = ["timestamp", "time", "level", "message"];
 
 /// How strongly a name suggests the time of the line itself. The strongest variant comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,34 +52,41 @@ fn words(name: &str) -> Vec<String> {
         follows_lower_case = c.is_lowercase();
         spaced.push(if c.is_alphabetic() { c.to_ascii_lowercase() } else { ' ' });
     }
-    spaced.split(' ').flat_map(split_compound).filter(|word| !word.is_empty()).map(str::to_owned).collect()
+    let mut words = Vec::new();
+    for word in spaced.split_whitespace() {
+        match compound_start(word) {
+            Some(start) => words.extend([start.to_owned(), word[start.len()..].to_owned()]),
+            None => words.push(word.to_owned()),
+        }
+    }
+    words
 }
 
-/// Splits a word such as `eventtime` before its known ending. The first part of any other word is empty.
-fn split_compound(word: &str) -> [&str; 2] {
-    let start = ["timestamp", "time", "level", "message"].iter().find_map(|end| word.strip_suffix(end));
-    word.split_at(start.map_or(0, str::len)).into()
+/// The first part of a compound with a known ending, such as `event` in `eventtime`. Returns `None` for any other word.
+fn compound_start(word: &str) -> Option<&str> {
+    let start = COMPOUND_ENDINGS.iter().find_map(|ending| word.strip_suffix(ending))?;
+    if start.is_empty() { None } else { Some(start) }
 }
 
 fn has_any(words: &[String], among: &[&str]) -> bool {
     words.iter().any(|word| among.contains(&word.as_str()))
 }
 
-/// Whether `words` includes one of `among`, and otherwise only words from [`OWN`].
-fn is_own(words: &[String], among: &[&str]) -> bool {
-    has_any(words, among) && words.iter().all(|word| among.contains(&word.as_str()) || OWN.contains(&word.as_str()))
+/// Whether `words` includes one of `among`, and otherwise only words from [`NEUTRAL`].
+fn names_only(words: &[String], among: &[&str]) -> bool {
+    has_any(words, among) && words.iter().all(|word| among.contains(&word.as_str()) || NEUTRAL.contains(&word.as_str()))
 }
 
 /// Rates a name as the key of the line's time. Returns `None` for the name of another time, such as `expires_at`.
 pub fn fit_for_time(name: &str) -> Option<Fit> {
     let words = words(name);
-    if has_any(&words, &OTHER) || words.last().is_some_and(|last| last == "id") {
+    if has_any(&words, &OTHER_TIMES) || words.last().is_some_and(|last| last == "id") {
         return None;
     }
     // `rt` is the time in CEF, and `devTime` in LEEF.
-    let fit = if matches!(name, "rt" | "devTime") || is_own(&words, &TIME) || is_own(&words, &["at"]) {
+    let fit = if matches!(name, "rt" | "devTime") || names_only(&words, &TIME) || names_only(&words, &["at"]) {
         Fit::Own
-    } else if has_any(&words, &LIKELY) || has_any(&words, &["timestamp"]) {
+    } else if has_any(&words, &LIKELY_TIMES) || has_any(&words, &["timestamp"]) {
         Fit::Likely
     } else if has_any(&words, &TIME) || has_any(&words, &["at"]) {
         Fit::Possible
@@ -85,12 +98,13 @@ pub fn fit_for_time(name: &str) -> Option<Fit> {
 
 /// Whether a name such as `log_level` or `meta.sev` suggests the line's level.
 pub fn is_for_level(name: &str) -> bool {
-    is_own(&words(name.rsplit('.').next().unwrap_or(name)), &["level", "lvl", "lv", "severity", "sev"])
+    let last_part = name.rsplit('.').next().unwrap_or(name);
+    names_only(&words(last_part), &LEVEL)
 }
 
 /// Whether a name such as `event_text` suggests the line's text. The text of a request is something else.
 pub fn is_for_text(name: &str) -> bool {
-    const TEXT: [&str; 5] = ["message", "msg", "text", "summary", "description"];
     let words = words(name);
-    is_own(&words, &TEXT) && has_any(&words[words.len() - 1..], &TEXT) && !has_any(&words, &["req", "request"])
+    let ends_with_text = words.last().is_some_and(|last| TEXT.contains(&last.as_str()));
+    ends_with_text && names_only(&words, &TEXT) && !has_any(&words, &["req", "request"])
 }

@@ -18,6 +18,8 @@ use std::cmp::Reverse;
 const TIME_PLACES_MAX: usize = 6;
 /// Fewer lines than this may be a run of sentences that happen to have a word like `error` in the same place.
 const MANY_LINES: usize = 32;
+/// A header of CEF or LEEF has at least this many `|`.
+const CEF_BARS_MIN: usize = 5;
 /// A time after one of these words is part of a sentence, as in `retry at 05:06:07`.
 const PREPOSITIONS: [&str; 8] = ["at", "on", "for", "of", "by", "is", "was", "in"];
 
@@ -110,7 +112,7 @@ struct Verdict {
 /// Judges a time that is written as `key=TIME`. `prefix` is all text before the time.
 fn judge_key(key: &str, prefix: &str) -> Verdict {
     // After the header of CEF or LEEF, pairs come in any order, and are left to `keys::choose_pair_keys`.
-    let has_place = prefix.matches('|').count() < 5;
+    let has_place = prefix.matches('|').count() < CEF_BARS_MIN;
     Verdict { may_be_own: has_place && names::fit_for_time(key) == Some(names::Fit::Own), follows_words: false }
 }
 
@@ -198,7 +200,8 @@ fn is_level_place(found: &[LevelSighting<'_>], lines: LineCounts, is_undated: bo
         |sighting: &LevelSighting<'_>| sighting.is_new && (is_info(&sighting.level) || sighting.level.place.is_letter);
     let is_proved = new * 10 >= lines.without_level * 9 && (new >= MANY_LINES || found.iter().any(is_telling));
     // In a log without times, a single line is not enough.
-    let fills_gaps = new > usize::from(is_undated) && new * 2 >= lines.without_level;
+    let new_min = if is_undated { 2 } else { 1 };
+    let fills_gaps = new >= new_min && new * 2 >= lines.without_level;
     let is_in_most_lines = found.len() * 10 >= lines.all * 6;
     // In a file that mixes many layouts, any column holds the level of a few lines, so a few are not enough.
     let is_of_second_program = lines.without_level < lines.all && new * 2 > found.len() && found.len() * 5 >= lines.all;
@@ -225,9 +228,12 @@ fn are_levels(levels: &[Level<'_>]) -> bool {
     };
     let is_usual = |level: &Level<'_>| [Severity::ERROR, Severity::WARNING].contains(&level.severity) || is_info(level);
     let kinds = grouped(levels.iter().map(|level| (level.severity, ()))).len();
-    (levels.len() >= 2 && levels.iter().any(is_info))
-        || (levels.len() >= 2 && levels.iter().all(|level| matches!(level.name, "W" | "E") && level.place.column == 0))
-        || (kinds >= 2 && levels.iter().all(is_in_capitals) && levels.iter().any(|level| !"DNF".contains(level.name)))
-        || (kinds >= 2 && levels.iter().all(is_set_apart))
-        || (levels.iter().all(|level| level.is_enclosed) && levels.iter().any(is_usual))
+    let has_info = || levels.iter().any(is_info);
+    let are_leading_letters = || levels.iter().all(|level| matches!(level.name, "W" | "E") && level.place.column == 0);
+    // `D`, `N` and `F` alone may be any flags.
+    let are_capitals = || levels.iter().all(is_in_capitals) && levels.iter().any(|level| !"DNF".contains(level.name));
+    let are_enclosed = || levels.iter().all(|level| level.is_enclosed) && levels.iter().any(is_usual);
+    (levels.len() >= 2 && (has_info() || are_leading_letters()))
+        || (kinds >= 2 && (are_capitals() || levels.iter().all(is_set_apart)))
+        || are_enclosed()
 }

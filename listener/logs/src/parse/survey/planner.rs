@@ -45,6 +45,7 @@ pub struct Planner<P> {
 struct Kept<P> {
     line: Line,
     position: P,
+    /// The offsets at which the line starts and ends.
     start: u64,
     end: u64,
     /// When the line was read.
@@ -94,9 +95,8 @@ impl<P: Copy> Planner<P> {
         now: i64,
     ) {
         let Some(mut start) = self.first_open_sample() else { return };
-        while !self.has_full_samples()
-            && let Some((line, end)) = next()
-        {
+        while !self.has_full_samples() {
+            let Some((line, end)) = next() else { break };
             self.lines.push_back(Kept { line, position, start, end, now });
             start = end;
         }
@@ -207,9 +207,9 @@ impl<P: Copy> Planner<P> {
     fn forget_passed(&mut self, parser: &mut Parser) {
         let held_end = self.joiner.first_held_end().unwrap_or(u64::MAX);
         let sample_start = self.progress.open.first().copied().unwrap_or(u64::MAX);
-        while self.fed > 0
-            && let Some(kept) = self.lines.pop_front_if(|kept| kept.end < held_end && kept.start < sample_start)
-        {
+        let is_needless = |kept: &mut Kept<P>| kept.end < held_end && kept.start < sample_start;
+        while self.fed > 0 {
+            let Some(kept) = self.lines.pop_front_if(is_needless) else { break };
             self.fed -= 1;
             parser.reuse(kept.line.text);
         }
@@ -228,7 +228,9 @@ impl<P: Copy> Planner<P> {
 
     /// Whether enough lines have arrived to fill the newest open sample, and so all of them.
     fn has_full_samples(&self) -> bool {
-        self.progress.open.last().is_none_or(|start| sample_at(&self.lines, *start).1)
+        let Some(&start) = self.progress.open.last() else { return true };
+        let (_, is_full) = sample_at(&self.lines, start);
+        is_full
     }
 
     /// Extends the plan by all open samples, and closes the samples that are full.

@@ -11,7 +11,8 @@ pub fn decide(earlier: Option<Choice<Scale>>, messages: &[Observed]) -> Option<C
     let numbers = Vec::from_iter(undecided.map(|number| number.value));
     let Some(found) = infer(&numbers) else { return earlier };
     let fits = |earlier: &Choice<Scale>| numbers.iter().all(|number| earlier.value.read(*number).is_some());
-    earlier.filter(|earlier| found.is_guess && fits(earlier)).or(Some(found))
+    let keeps_earlier = found.is_guess && earlier.as_ref().is_some_and(fits);
+    if keeps_earlier { earlier } else { Some(found) }
 }
 
 /// The likeliest scale of these numbers. Returns `None` if there are none, or no scale fits.
@@ -24,6 +25,15 @@ fn infer(numbers: &[i32]) -> Option<Choice<Scale>> {
     }
     // The first scale that fits is taken, and is certain if some number is typical of that scale alone. The guesses
     // assume that most lines of a log are informational, and that emergencies are very rare.
+    //
+    //   scale           debug  info  warning  error
+    //   slog              -4     0      4       8
+    //   zap               -1     0      1       2
+    //   syslog             7     6      4       3
+    //   OpenTelemetry      5     9     13      17
+    //   Python            10    20     30      40
+    //   pino              20    30     40      50
+    //   Monolog          100   200    300     400
     let (value, is_certain) = if all(|n| matches!(n, -8 | -4 | 0 | 4 | 8 | 12)) && !all(|n| n == 4) {
         (Scale::Slog, has(-4) || has(8))
     } else if all(|n| (-1..=5).contains(&n)) && (has(-1) || count(0) * 3 >= numbers.len()) {

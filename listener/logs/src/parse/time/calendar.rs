@@ -45,7 +45,7 @@ impl Days {
         self.next_time = None;
         let Some((previous_offset, previous)) = self.last.replace((offset, clock)) else { return };
         let step = clock.micros - previous.micros;
-        let day = self.number_at(u64::MAX);
+        let day = self.last_number();
         let is_end_of_summer_time = (step + HOUR).abs() <= DISORDER_MICROSECONDS;
         if step < -DISORDER_MICROSECONDS && !is_end_of_summer_time {
             self.changes.push((previous_offset, day + 1));
@@ -65,9 +65,14 @@ impl Days {
     pub fn finish(mut self, times: &TimeReader, now: i64) -> Days {
         if let Some((_, clock)) = self.last {
             let written_by = times.last_written(now).min(self.next_time.unwrap_or(i64::MAX));
-            self.first_date = times.latest_date(clock, written_by) - self.number_at(u64::MAX);
+            self.first_date = times.latest_date(clock, written_by) - self.last_number();
         }
         self
+    }
+
+    /// The number of the day of the last message.
+    fn last_number(&self) -> i64 {
+        self.number_at(u64::MAX)
     }
 
     /// The number of the day of the message that ends at `offset`.

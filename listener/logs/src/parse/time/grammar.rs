@@ -19,11 +19,14 @@ const MONTHS: [&str; 12] = [
     "july", "august", "september", "october", "november", "december",
 ];
 const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
+/// The first parts of zone names such as `Europe/Berlin`.
 const AREAS: [&str; 9] = ["Africa", "America", "Asia", "Atlantic", "Australia", "Etc", "Europe", "Indian", "Pacific"];
 /// Zone abbreviations that are more often ordinary names, unless they directly follow a clock.
 const ZONES_LIKE_WORDS: [&str; 5] = ["WEST", "WET", "CAT", "EAT", "AST"];
 /// No time zone is further from UTC.
 pub const OFFSET_HOURS_MAX: u8 = 14;
+/// The offset of every time zone is a multiple of a quarter of an hour.
+const ZONE_STEP_SECONDS: i32 = 900;
 
 /// The parts of a timestamp as they are written, before any missing part is supplied.
 #[derive(Debug, Clone, Copy)]
@@ -80,7 +83,9 @@ pub fn epoch_length(text: &str) -> Option<usize> {
     let whole = scanner.take(u8::is_ascii_digit).len();
     scanner.byte(b'.')?;
     match (whole, scanner.take(u8::is_ascii_digit).len()) {
+        // As in `1741064767.123`.
         (9, 3..=9) => (),
+        // As in `1.741064767e+09`.
         (0, 6..) => scanner.literal("e+09")?,
         _ => return None,
     }
@@ -190,6 +195,7 @@ impl<'t> Scanner<'t> {
                 let day = self.number(1..=2)?;
                 self.literal("日").map(|()| (ordered(Some(first), month, day), Style::Full))
             }
+            // Four digits before a space may instead be a month and a day, such as the `0304` of glog.
             4 if first >= 1400 || self.peek() != Some(b' ') => {
                 let separator = self.one_of(b"-/. _:")?;
                 let is_number = separator != b' ' && self.peek()?.is_ascii_digit();
@@ -429,7 +435,9 @@ impl<'t> Scanner<'t> {
             _ => self.zone()?,
         };
         let is_likely = match zone {
-            WrittenZone::Offset(east) => east % 900 == 0 && east.abs() <= i32::from(OFFSET_HOURS_MAX) * 3_600,
+            WrittenZone::Offset(east) => {
+                east % ZONE_STEP_SECONDS == 0 && east.abs() <= i32::from(OFFSET_HOURS_MAX) * 3_600
+            }
             WrittenZone::Name(name) => !ZONES_LIKE_WORDS.contains(&name) && !name.starts_with(['+', '-']),
         };
         is_likely.then_some(zone)

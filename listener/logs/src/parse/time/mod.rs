@@ -342,6 +342,7 @@ fn is_like_calendar(text: &str) -> bool {
     let digits = &text.as_bytes()[..text.bytes().take_while(u8::is_ascii_digit).count()];
     let (pairs, odd) = digits.as_chunks::<2>();
     let numbers = Vec::from_iter(pairs.iter().map(|[tens, ones]| (tens - b'0') * 10 + (ones - b'0')));
+    // Pairs of digits: the century, which may be missing, and then the year, month, day, hour and minute.
     let has_century =
         matches!(numbers[..], [19 | 20, _, 1..=12, 1..=31, 0..=23] | [19 | 20, _, 1..=12, 1..=31, 0..=23, 0..=59, ..]);
     odd.is_empty() && (has_century || matches!(numbers[..], [_, 1..=12, 1..=31, 0..=23, 0..=59, ..]))
@@ -410,8 +411,9 @@ fn in_zone(local: NaiveDateTime, zone: Zone, previous: Option<i64>) -> Option<i6
         Zone::Fixed(zone) => zone.from_local_datetime(&local).map(|time| time.timestamp_micros()),
         Zone::Named(zone) => zone.from_local_datetime(&local).map(|time| time.timestamp_micros()),
     };
+    let is_past = |time: i64| previous.is_some_and(|previous| previous > time + DISORDER_MICROSECONDS);
     match times {
-        MappedLocalTime::Ambiguous(first, second) if previous > Some(first + DISORDER_MICROSECONDS) => Some(second),
+        MappedLocalTime::Ambiguous(first, second) if is_past(first) => Some(second),
         times => times.earliest(),
     }
 }
@@ -428,6 +430,7 @@ pub fn since_1970(text: &str) -> Option<i64> {
     if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
+    // The arms are for seconds, milliseconds, microseconds and nanoseconds.
     let microsecond_digits = match whole.len() {
         9 | 10 => whole.len() + 6,
         12 | 13 => whole.len() + 3,

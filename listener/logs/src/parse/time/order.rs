@@ -50,6 +50,7 @@ impl Unordered {
         NaiveDate::from_ymd_opt(year.unwrap_or(LEAP_YEAR).cast_signed(), month, day).map(|_| (year, month, day))
     }
 
+    /// The interpretations of the date that are existing days.
     pub fn readings(self) -> impl Iterator<Item = Reading> {
         Order::ALL.into_iter().filter_map(move |order| self.read(order))
     }
@@ -62,7 +63,7 @@ impl Unordered {
 
     /// Whether the date has dots and a four-digit year. Such dates hardly ever begin with the month.
     pub fn is_european(self) -> bool {
-        self.separator == b'.' && self.third >= Some(100)
+        self.separator == b'.' && self.third.is_some_and(|year| year >= 100)
     }
 
     /// The order that most programs use for a date written like this one.
@@ -71,7 +72,7 @@ impl Unordered {
     }
 }
 
-/// The year that two digits stand for.
+/// The year from 1970 to 2069 that two digits stand for.
 pub fn with_century(year: u32) -> u32 {
     year + if year < 70 { 2000 } else { 1900 }
 }

@@ -37,7 +37,9 @@ impl<'t> Scanner<'t> {
     /// Consumes one or more spaces.
     pub fn spaces(&mut self) -> Option<()> {
         self.byte(b' ')?;
-        while self.byte(b' ').is_some() {}
+        while self.peek() == Some(b' ') {
+            self.at += 1;
+        }
         Some(())
     }
 
@@ -56,20 +58,32 @@ impl<'t> Scanner<'t> {
         &self.text[start..self.at]
     }
 
+    /// Consumes exactly this text.
     #[inline]
     pub fn literal(&mut self, expected: &str) -> Option<()> {
-        self.text.as_bytes()[self.at..].starts_with(expected.as_bytes()).then(|| self.at += expected.len())
+        if !self.text.as_bytes()[self.at..].starts_with(expected.as_bytes()) {
+            return None;
+        }
+        self.at += expected.len();
+        Some(())
     }
 
+    /// Consumes and returns the next byte, if it is one of `bytes`.
     #[inline]
     pub fn one_of(&mut self, bytes: &[u8]) -> Option<u8> {
         let next = self.peek()?;
-        bytes.iter().copied().find(|byte| *byte == next).inspect(|_| self.at += 1)
+        let found = bytes.iter().copied().find(|byte| *byte == next)?;
+        self.at += 1;
+        Some(found)
     }
 
     #[inline]
     pub fn byte(&mut self, expected: u8) -> Option<()> {
-        (self.peek() == Some(expected)).then(|| self.at += 1)
+        if self.peek() != Some(expected) {
+            return None;
+        }
+        self.at += 1;
+        Some(())
     }
 
     #[inline]
