@@ -3,6 +3,7 @@
 //! A datagram with a sequence number is kept even if the rules remove all of its rows. Otherwise the listener would see
 //! a gap in the sender's sequence, and count the datagram as lost.
 use crate::metlog_json::{MetlogJson, objects};
+use crate::otlp::fields::{request_field, resource_group_field, scope_group_field, span_field};
 use crate::otlp::proto::{Cursor, Malformed, Value, put_bytes, put_message};
 use crate::otlp::{self, Signal};
 use crate::statsd::Statsd;
@@ -83,10 +84,12 @@ pub fn take_messages(
     let mut keep = |part: &[u8]| values.extend(part.iter().chain(b"\n"));
     match code {
         Statsd::CODE => {
-            let is_message = |at: usize| datagram[at..].starts_with(b"_e{") || datagram[at..].starts_with(b"_sc|");
-            memchr::memchr_iter(b'_', datagram).find(|at| is_message(*at))?;
+            // Most datagrams have only values, and are not split into lines.
+            if !memchr::memchr_iter(b'_', datagram).any(|at| starts_statsd_message(&datagram[at..])) {
+                return None;
+            }
             for line in datagram.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty()) {
-                if line.starts_with(b"_e{") || line.starts_with(b"_sc|") {
+                if starts_statsd_message(line) {
                     Statsd::enter(line, at, scratch, &mut AcceptAll, out)
                 } else {
                     keep(line)
@@ -96,6 +99,7 @@ pub fn take_messages(
         Wire::CODE | streams::CODE => {
             for object in objects(datagram) {
                 MetlogJson::decode(object, at, scratch, out);
+                // A counter or timer gives a sample instead of a row, and stays in the datagram.
                 for _ in out.samples.drain(..) {
                     keep(object);
                 }
@@ -108,6 +112,11 @@ pub fn take_messages(
     let remainder =
         Redacted { datagram: Some(values).filter(|values| !values.is_empty()), moved: Vec::new(), rejected };
     (out.rows.of::<MessageRows>().len() > rows_before).then_some(remainder)
+}
+
+/// True if the bytes start like a DogStatsD event or service check.
+fn starts_statsd_message(bytes: &[u8]) -> bool {
+    bytes.starts_with(b"_e{") || bytes.starts_with(b"_sc|")
 }
 
 /// True if [`edit_spans`] can read the datagram, and the datagram may hold a span.
@@ -139,8 +148,8 @@ pub fn edit_spans(code: u8, datagram: &[u8], judge: Judge<'_>) -> Redacted {
         }
         matches!(fate, Fate::Keep)
     };
-    // The path of field numbers is `resource_spans`, `scope_spans`, `spans`.
-    if let Err(malformed) = retain(datagram, &[1, 2, 2], &mut is_kept, &mut request) {
+    let path = [request_field::RESOURCES, resource_group_field::SCOPES, scope_group_field::ITEMS];
+    if let Err(malformed) = retain(datagram, &path, &mut is_kept, &mut request) {
         return Redacted::refused(malformed.into());
     }
     // In protobuf, two concatenated requests form one request with the spans of both.
@@ -152,7 +161,7 @@ pub fn edit_spans(code: u8, datagram: &[u8], judge: Judge<'_>) -> Redacted {
 fn otlp_span_id(span: &[u8]) -> &[u8] {
     let mut id = &span[..0];
     // A malformed span is no error here, because the decoder will reject and count it.
-    let _ = otlp::each(span, 2, |found| {
+    let _ = otlp::each(span, span_field::SPAN_ID, |found| {
         id = found;
         Ok(())
     });

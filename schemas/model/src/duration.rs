@@ -20,6 +20,7 @@ pub fn millis(text: &str) -> Option<i64> {
 
 /// Parses a duration into milliseconds by PromQL's rules: no spaces, and each unit at most once, the longest first.
 pub fn promql_millis(text: &str) -> Option<i64> {
+    // Each search continues after the previous unit, which enforces the order.
     let mut remaining = UNITS.iter();
     sum(text, |unit| remaining.find(|(names, _)| names[0] == unit).map(|(_, length)| *length))
 }

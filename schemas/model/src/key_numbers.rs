@@ -1,13 +1,16 @@
-//! Numbers byte strings that come again and again in much the same order, as the labels of a sender's series do.
+//! Assigns consecutive numbers to byte strings, such as the labels of a sender's series. Lookups are fastest if the
+//! strings recur in the same order, as they do in a sender's requests.
 use crate::packed::Packed;
 use hashbrown::{DefaultHashBuilder, HashTable};
 use metlog_wire::short::equal;
 use std::hash::BuildHasher;
 
-/// Numbers keys from 0, in the order in which they are added. The keys must take less than 2 GiB together.
+/// Gives keys the numbers from 0 up, in the order in which they are added.
+/// The keys must take less than 2 GiB together.
 #[derive(Debug, Default)]
 pub struct KeyNumbers {
     keys: Packed,
+    /// The keys' numbers, hashed by the keys' bytes.
     by_key: HashTable<u32>,
     hasher: DefaultHashBuilder,
     /// The number after the one that was found last. Its key is compared first, which mostly saves the hashing.
@@ -15,7 +18,7 @@ pub struct KeyNumbers {
 }
 
 impl KeyNumbers {
-    /// The number of a key. An empty key is never found.
+    /// Looks up the number of a key, and expects the following key next. An empty key is never found.
     #[inline]
     pub fn find(&mut self, key: &[u8]) -> Option<u32> {
         if key.is_empty() {

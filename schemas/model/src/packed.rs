@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// The largest capacity, in bytes, that a column reserves for the next batch.
-const ROOM_BYTES_MAX: usize = 4 << 20;
+const RESERVED_BYTES_MAX: usize = 4 << 20;
 
 /// A column of strings or byte strings, stored contiguously. The values `a`, `bc` and `d` are the bytes `abcd` with the
 /// end offsets `[1, 3, 4]`.
@@ -56,13 +56,13 @@ impl Packed {
     /// The value at an index below [`Packed::len`].
     #[inline]
     pub fn get(&self, at: usize) -> &[u8] {
-        self.bytes.get(last(&self.ends[..at])..self.ends[at] as usize).unwrap_or_default()
+        self.bytes.get(last_end(&self.ends[..at])..self.ends[at] as usize).unwrap_or_default()
     }
 
     /// The string at an index, if any.
     #[inline]
     pub fn text(&self, at: usize) -> Option<&str> {
-        (at < self.len()).then(|| utf8(self.get(at)).ok())?
+        if at < self.len() { utf8(self.get(at)).ok() } else { None }
     }
 
     /// The first index in `range` that holds `value`.
@@ -73,7 +73,7 @@ impl Packed {
     #[inline]
     pub fn truncate(&mut self, len: usize) {
         self.ends.truncate(len);
-        self.bytes.truncate(last(&self.ends));
+        self.bytes.truncate(last_end(&self.ends));
     }
 
     /// Appends all values of `other`, repeated `times` times.
@@ -111,7 +111,7 @@ impl Packed {
 
     /// Drains the values into a binary array.
     pub fn binary(&mut self) -> Result<BinaryArray, ArrowError> {
-        let bytes = Buffer::from_vec(filled(&mut self.bytes));
+        let bytes = Buffer::from_vec(take_values(&mut self.bytes));
         BinaryArray::try_new(offsets(&mut self.ends)?, bytes, None)
     }
 }
@@ -159,6 +159,7 @@ impl KeySet {
     /// Appends `key` to `keys`, unless the row already has that key. Returns true if the key is new.
     #[inline(always)]
     pub fn insert(&mut self, keys: &mut Packed, first: usize, key: &[u8]) -> bool {
+        // A cheap hash of the key's length and last byte picks one of the filter's 64 bits.
         let bit = 1 << ((key.len() * 11 + key.last().map_or(0, |byte| usize::from(*byte))) % 64);
         let is_new = if keys.len() - first < Self::FEW {
             self.filter & bit == 0 || keys.find(first..keys.len(), key).is_none()
@@ -202,15 +203,15 @@ impl KeySet {
 
 /// The last end offset, or 0 if there is none.
 #[inline]
-pub fn last(ends: &[i32]) -> usize {
+pub fn last_end(ends: &[i32]) -> usize {
     ends.last().map_or(0, |end| *end as usize)
 }
 
 /// Appends the end offsets `other` to `ends`, `times` times, shifting each copy to follow the previous one. Appending
 /// `[1, 3]` twice to `[5]` gives `[5, 6, 8, 9, 11]`.
 pub fn repeat_ends(ends: &mut Vec<i32>, other: &[i32], times: usize) {
-    let start = last(ends) as i32;
-    let step = last(other) as i32;
+    let start = last_end(ends) as i32;
+    let step = last_end(other) as i32;
     let bases = (0..times as i32).map(|nth| start.wrapping_add(step.wrapping_mul(nth)));
     match other {
         [] => (),
@@ -233,9 +234,10 @@ fn repeat_bytes(bytes: &mut Vec<u8>, other: &[u8], times: usize) {
 ///
 /// A batch stays in memory until it is stored, so a vector with much spare capacity is copied into a smaller one. With
 /// steady traffic, nothing is copied.
-pub fn filled<T: Copy>(column: &mut Vec<T>) -> Vec<T> {
+pub fn take_values<T: Copy>(column: &mut Vec<T>) -> Vec<T> {
     let len = column.len();
-    let content = std::mem::replace(column, Vec::with_capacity((len + len / 8).min(ROOM_BYTES_MAX / size_of::<T>())));
+    let next_capacity = (len + len / 8).min(RESERVED_BYTES_MAX / size_of::<T>());
+    let content = std::mem::replace(column, Vec::with_capacity(next_capacity));
     if content.capacity() <= len + len / 4 { content } else { content.clone() }
 }
 
@@ -244,9 +246,10 @@ pub fn filled<T: Copy>(column: &mut Vec<T>) -> Vec<T> {
 #[allow(unsafe_code, reason = "Arrow would check the order again, without SIMD; see `strings_are_valid`")]
 pub fn offsets(ends: &mut Vec<i32>) -> Result<OffsetBuffer<i32>, ArrowError> {
     let offsets = [&[0], ends.as_slice()].concat();
+    // Unlike `all`, a fold has no early exit, so the compiler can vectorise the check.
     let is_sorted = offsets.iter().zip(&*ends).fold(true, |is_sorted, (start, end)| is_sorted & (start <= end));
     ends.clear();
-    ends.shrink_to((4 * offsets.len()).min(ROOM_BYTES_MAX / size_of::<i32>()));
+    ends.shrink_to((4 * offsets.len()).min(RESERVED_BYTES_MAX / size_of::<i32>()));
     if !is_sorted {
         return Err(ArrowError::OffsetOverflowError(offsets.len()));
     }

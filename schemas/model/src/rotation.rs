@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 /// The field for the path of a log, as OpenTelemetry and ECS name it. Access logs have a `path` of their own.
 pub const PATH_FIELD: &str = "log.file.path";
 
+/// The extensions of compressed files.
 const COMPRESSED: [&str; 7] = ["gz", "zst", "zstd", "xz", "bz2", "lz4", "zip"];
 const FILE_NAME_BYTES_MAX: usize = 255;
 /// The number of digits in a date.
@@ -24,20 +25,14 @@ pub fn uncompressed_name(path: &Path) -> Vec<u8> {
 /// The logs of which a file may be a rotation, shortest name first. A rotation adds a number or date, at the end of the
 /// name or before the extension, and may be compressed: `app.log.2.gz` and `app.1.log` both lead to `app.log`.
 pub fn originals(path: &Path) -> Vec<PathBuf> {
-    let is_suffix = |suffix: &[u8]| match suffix {
-        [b'.' | b'-' | b'_', rest @ ..] if rest.first().is_some_and(u8::is_ascii_digit) => {
-            rest.iter().all(|byte| byte.is_ascii_digit() || b".-_:+TZ".contains(byte))
-        }
-        _ => suffix == b".old",
-    };
     let plain = uncompressed_name(path);
     let mut names = Vec::new();
     let (stem, extension) = plain.split_at(plain.iter().rposition(|byte| *byte == b'.').unwrap_or(0));
     for at in (1..plain.len()).filter(|at| matches!(plain[*at], b'.' | b'-' | b'_')) {
-        if is_suffix(&plain[at..]) {
+        if is_rotation_suffix(&plain[at..]) {
             names.push(plain[..at].to_vec());
         }
-        if stem.get(at..).is_some_and(is_suffix) {
+        if stem.get(at..).is_some_and(is_rotation_suffix) {
             names.push([&stem[..at], extension].concat());
         }
     }
@@ -46,6 +41,16 @@ pub fn originals(path: &Path) -> Vec<PathBuf> {
     }
     names.sort_by_key(Vec::len);
     names.iter().map(|name| path.with_file_name(OsStr::from_bytes(name))).collect()
+}
+
+/// True for a suffix that rotation adds: a separator and a number or date, such as `.1` or `-2025-03-04`, or `.old`.
+fn is_rotation_suffix(suffix: &[u8]) -> bool {
+    match suffix {
+        [b'.' | b'-' | b'_', rest @ ..] if rest.first().is_some_and(u8::is_ascii_digit) => {
+            rest.iter().all(|byte| byte.is_ascii_digit() || b".-_:+TZ".contains(byte))
+        }
+        _ => suffix == b".old",
+    }
 }
 
 /// The names of all logs to which the file with this name may belong, whichever other files exist.

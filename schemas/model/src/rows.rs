@@ -3,7 +3,7 @@
 //! A caller starts a row with `MessageRows::begin`, fills it in any order, and commits it. The values go into the
 //! columns at once. If a row is never committed, its values are removed when the next row begins.
 use crate::column::timestamp_type;
-use crate::packed::{KeySet, Packed, filled, list, map};
+use crate::packed::{KeySet, Packed, list, map, take_values};
 use crate::streams::{StreamColumn, StreamId, with_type_of};
 use arrow::array::{ArrayRef, Int32Array, Int64Array, RecordBatch, TimestampMicrosecondArray};
 use arrow::datatypes::SchemaRef;
@@ -30,7 +30,8 @@ pub enum Text {
 }
 
 const TEXTS: usize = 5;
-/// The index of the column `fields`.
+/// The indexes of the columns `tokens` and `fields`.
+const TOKENS_AT: usize = 7;
 const FIELDS_AT: usize = 9;
 
 /// Builds a [`RecordBatch`] for the `messages` table.
@@ -42,9 +43,11 @@ pub struct MessageRows {
     pid: Vec<i64>,
     texts: [Packed; TEXTS],
     tokens: Packed,
+    /// For each row, the index in `tokens` after its last token.
     tokens_end: Vec<i32>,
     keys: Packed,
     values: Packed,
+    /// For each row, the index in `keys` and `values` after its last field.
     fields_end: Vec<i32>,
     streams: StreamColumn,
     /// True if a row was begun and not committed, so that the columns may hold parts of that row.
@@ -105,7 +108,7 @@ impl MessageRows {
     /// Finds or creates the [stream](crate::streams) with these fields, for [`Row::share`].
     #[doc(hidden)]
     pub fn stream<'f>(&mut self, fields: impl Iterator<Item = (&'f str, &'f str)> + Clone) -> StreamId {
-        self.streams.find(fields)
+        self.streams.find_or_add(fields)
     }
 
     /// Starts a row, discarding any uncommitted one.
@@ -193,17 +196,17 @@ impl MessageRows {
         self.rollback();
         let [r#type, logger, hostname, payload, env_version] = &mut self.texts;
         let time = |values: &mut Vec<i64>| -> ArrayRef {
-            Arc::new(TimestampMicrosecondArray::from(filled(values)).with_data_type(timestamp_type()))
+            Arc::new(TimestampMicrosecondArray::from(take_values(values)).with_data_type(timestamp_type()))
         };
         let columns: Vec<ArrayRef> = vec![
             time(&mut self.timestamp),
             time(&mut self.received_at),
             Arc::new(r#type.texts()?),
             Arc::new(logger.texts()?),
-            Arc::new(Int32Array::from(filled(&mut self.severity))),
+            Arc::new(Int32Array::from(take_values(&mut self.severity))),
             Arc::new(hostname.texts()?),
-            Arc::new(Int64Array::from(filled(&mut self.pid))),
-            list(schema.field(7).data_type(), &mut self.tokens_end, Arc::new(self.tokens.texts()?))?,
+            Arc::new(Int64Array::from(take_values(&mut self.pid))),
+            list(schema.field(TOKENS_AT).data_type(), &mut self.tokens_end, Arc::new(self.tokens.texts()?))?,
             Arc::new(payload.texts()?),
             self.streams.drain(map(&mut self.fields_end, &mut self.keys, &mut self.values)?)?,
             Arc::new(env_version.texts()?),
@@ -272,9 +275,11 @@ impl Row<'_> {
     fn add_stream(&mut self, stream: StreamId) {
         let own_range = self.fields();
         let MessageRows { streams, keys, timestamp, .. } = &mut *self.rows;
-        if streams.share(stream, timestamp.len(), own_range.map(|at| keys.get(at))) {
+        let is_shared = streams.share(stream, timestamp.len(), own_range.map(|at| keys.get(at)));
+        if is_shared {
             return;
         }
+        // The streams are moved out for a moment, so that the row can be changed while they are read.
         let streams = std::mem::take(streams);
         for (key, value, is_constant) in streams.fields(stream) {
             if !is_constant {

@@ -1,5 +1,5 @@
-//! Decodes Jaeger's Thrift `Batch` straight into the columns of `spans`. The numbers in the `match` arms are the field
-//! ids in jaeger-idl, thrift/jaeger.thrift.
+//! Decodes Jaeger's Thrift `Batch` straight into the columns of `spans`.
+use super::fields::{batch_field, log_field, process_field, reference_field, span_field, tag_field, tag_type};
 use super::tags::{self, DerivedColumns};
 use crate::thrift::{Error, FieldType, Protocol, Result};
 use crate::{Decoded, Entry};
@@ -9,6 +9,8 @@ use std::borrow::Cow;
 const NANOS_PER_MICRO: u64 = 1_000;
 /// The bit of Jaeger's span flags that means "sampled". W3C's trace flags use the same bit.
 const FLAG_SAMPLED: i32 = 1;
+/// The `SpanRefType` of [`Reference::FollowsFrom`].
+const FOLLOWS_FROM: i32 = 1;
 
 /// Readers positioned at a batch's process and at its spans, which may come in either order.
 pub(super) struct Parts<P> {
@@ -22,8 +24,8 @@ pub(super) fn parts<'a, P: Protocol<'a>>(reader: &mut P) -> Result<Parts<P>> {
     let mut last_field_id = 0;
     while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
-            (1, FieldType::Struct) => parts.process = Some(reader.clone()),
-            (2, FieldType::List) => {
+            (batch_field::PROCESS, FieldType::Struct) => parts.process = Some(reader.clone()),
+            (batch_field::SPANS, FieldType::List) => {
                 parts.spans = Some(reader.clone());
                 // Once the process is known, nothing after the spans matters here.
                 if parts.process.is_some() {
@@ -98,8 +100,8 @@ fn read_process<'a, P: Protocol<'a>>(mut reader: P, rows: &mut SpanRows) -> Resu
     let mut last_field_id = 0;
     while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
-            (1, FieldType::Bytes) => service = String::from_utf8_lossy(reader.bytes()?),
-            (2, FieldType::List) => {
+            (process_field::SERVICE_NAME, FieldType::Bytes) => service = String::from_utf8_lossy(reader.bytes()?),
+            (process_field::TAGS, FieldType::List) => {
                 tags = Some(reader.clone());
                 reader.skip(kind)?;
             }
@@ -129,27 +131,27 @@ fn read_span<'a, P: Protocol<'a>>(reader: &mut P, row: &mut SpanRow<'_>) -> Resu
     let mut last_field_id = 0;
     while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
-            (1, FieldType::I64) => low = reader.i64()?,
-            (2, FieldType::I64) => high = reader.i64()?,
-            (3, FieldType::I64) => {
+            (span_field::TRACE_ID_LOW, FieldType::I64) => low = reader.i64()?,
+            (span_field::TRACE_ID_HIGH, FieldType::I64) => high = reader.i64()?,
+            (span_field::SPAN_ID, FieldType::I64) => {
                 row.span_id(reader.i64()?.to_be_bytes());
             }
-            (4, FieldType::I64) => parent = reader.i64()?,
-            (5, FieldType::Bytes) => {
+            (span_field::PARENT_SPAN_ID, FieldType::I64) => parent = reader.i64()?,
+            (span_field::OPERATION_NAME, FieldType::Bytes) => {
                 row.name(&String::from_utf8_lossy(reader.bytes()?));
             }
-            (6, FieldType::List) => {
+            (span_field::REFERENCES, FieldType::List) => {
                 references = Some(reader.clone());
                 reader.skip(kind)?;
             }
-            (7, FieldType::I32) => flags = reader.i32()?,
-            (8, FieldType::I64) => start = reader.i64()?,
-            (9, FieldType::I64) => duration = reader.i64()?,
-            (10, FieldType::List) => each_tag(reader, |key, value| {
+            (span_field::FLAGS, FieldType::I32) => flags = reader.i32()?,
+            (span_field::START_TIME, FieldType::I64) => start = reader.i64()?,
+            (span_field::DURATION, FieldType::I64) => duration = reader.i64()?,
+            (span_field::TAGS, FieldType::List) => each_tag(reader, |key, value| {
                 row.attribute(key, value);
                 derived.observe(key, value);
             })?,
-            (11, FieldType::List) => read_logs(reader, row)?,
+            (span_field::LOGS, FieldType::List) => read_logs(reader, row)?,
             _ => reader.skip(kind)?,
         }
     }
@@ -215,6 +217,7 @@ pub(super) enum Reference {
     FollowsFrom,
 }
 
+/// The span id of the first `CHILD_OF` reference in `trace`, or else of the first `FOLLOWS_FROM`, or else 0.
 fn parent_of<'a, P: Protocol<'a>>(reader: &mut P, trace: [u8; 16]) -> Result<i64> {
     let mut child_of = None;
     let mut follows_from = None;
@@ -242,11 +245,15 @@ fn each_reference<'a, P: Protocol<'a>>(reader: &mut P, mut visit: impl FnMut(Ref
         let mut last_field_id = 0;
         while let Some((id, kind)) = reader.field(&mut last_field_id)? {
             match (id, kind) {
-                (1, FieldType::I32) if reader.i32()? == 1 => reference = Reference::FollowsFrom,
-                (1, FieldType::I32) => (),
-                (2, FieldType::I64) => low = reader.i64()?,
-                (3, FieldType::I64) => high = reader.i64()?,
-                (4, FieldType::I64) => span = reader.i64()?,
+                (reference_field::TYPE, FieldType::I32) => {
+                    let reference_type = reader.i32()?;
+                    if reference_type == FOLLOWS_FROM {
+                        reference = Reference::FollowsFrom;
+                    }
+                }
+                (reference_field::TRACE_ID_LOW, FieldType::I64) => low = reader.i64()?,
+                (reference_field::TRACE_ID_HIGH, FieldType::I64) => high = reader.i64()?,
+                (reference_field::SPAN_ID, FieldType::I64) => span = reader.i64()?,
                 _ => reader.skip(kind)?,
             }
         }
@@ -268,8 +275,8 @@ fn read_logs<'a, P: Protocol<'a>>(reader: &mut P, row: &mut SpanRow<'_>) -> Resu
         let mut last_field_id = 0;
         while let Some((id, kind)) = reader.field(&mut last_field_id)? {
             match (id, kind) {
-                (1, FieldType::I64) => timestamp = reader.i64()?,
-                (2, FieldType::List) => {
+                (log_field::TIMESTAMP, FieldType::I64) => timestamp = reader.i64()?,
+                (log_field::FIELDS, FieldType::List) => {
                     fields = Some(reader.clone());
                     reader.skip(kind)?;
                 }
@@ -306,28 +313,33 @@ pub(super) fn each_tag<'a, P: Protocol<'a>>(reader: &mut P, mut visit: impl FnMu
             continue;
         }
         let mut key = &b""[..];
-        let mut r#type = 0;
-        let mut values = [const { None }; 5];
+        let mut r#type = tag_type::STRING;
+        // A tag has a field for each type of value. An omitted value defaults to its type's zero value.
+        let mut string = Value::Str("");
+        let mut double = 0.0;
+        let mut boolean = false;
+        let mut long = 0;
+        let mut binary = &b""[..];
         let mut last_field_id = 0;
         while let Some((id, kind)) = reader.field(&mut last_field_id)? {
             match (id, kind) {
-                (1, FieldType::Bytes) => key = reader.bytes()?,
-                (2, FieldType::I32) => r#type = reader.i32()?,
-                (3, FieldType::Bytes) => values[0] = Some(tags::text(reader.bytes()?)),
-                (4, FieldType::Double) => values[1] = Some(Value::Double(reader.double()?)),
-                (5, FieldType::Bool) => values[2] = Some(Value::Bool(reader.bool()?)),
-                (6, FieldType::I64) => values[3] = Some(Value::Int(reader.i64()?)),
-                (7, FieldType::Bytes) => values[4] = Some(Value::Bytes(reader.bytes()?)),
+                (tag_field::KEY, FieldType::Bytes) => key = reader.bytes()?,
+                (tag_field::TYPE, FieldType::I32) => r#type = reader.i32()?,
+                (tag_field::STRING, FieldType::Bytes) => string = tags::text(reader.bytes()?),
+                (tag_field::DOUBLE, FieldType::Double) => double = reader.double()?,
+                (tag_field::BOOL, FieldType::Bool) => boolean = reader.bool()?,
+                (tag_field::LONG, FieldType::I64) => long = reader.i64()?,
+                (tag_field::BINARY, FieldType::Bytes) => binary = reader.bytes()?,
                 _ => reader.skip(kind)?,
             }
         }
-        let value = usize::try_from(r#type).ok().and_then(|at| values.get(at).copied());
-        // An omitted value defaults to its type's zero value.
-        let empty = [Value::Str(""), Value::Double(0.0), Value::Bool(false), Value::Int(0), Value::Bytes(&[])];
-        let value = match value {
-            Some(Some(value)) => value,
-            Some(None) => empty[r#type as usize],
-            None => Value::Str("<unknown tag type>"),
+        let value = match r#type {
+            tag_type::STRING => string,
+            tag_type::DOUBLE => Value::Double(double),
+            tag_type::BOOL => Value::Bool(boolean),
+            tag_type::LONG => Value::Int(long),
+            tag_type::BINARY => Value::Bytes(binary),
+            _ => Value::Str("<unknown tag type>"),
         };
         match metlog_wire::short::utf8(key) {
             Ok(key) => visit(key, value),

@@ -1,4 +1,5 @@
 //! The [`Format`] implementation for Jaeger, which dispatches on a datagram's first byte.
+use super::fields::call_field;
 use super::{batch, proto, sender};
 use crate::thrift::{Binary, Call, Compact, Error, FieldType, Protocol};
 use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, Transport, zipkin};
@@ -89,7 +90,7 @@ enum Method {
 /// Reads the field header of a call's only argument, which must have the `expected` type.
 fn argument<'a, P: Protocol<'a>>(reader: &mut P, expected: FieldType) -> Result<(), Error> {
     match reader.field(&mut 0)? {
-        Some((1, kind)) if kind == expected => Ok(()),
+        Some((call_field::ARGUMENT, kind)) if kind == expected => Ok(()),
         _ => Err(Error::Malformed),
     }
 }

@@ -4,6 +4,7 @@
 //! Tags, logs and references keep their original order and types, so that metlog's Jaeger API shows a span as Jaeger
 //! would. The columns `kind`, `status` and `sampling_probability` are derived from the tags.
 mod batch;
+mod fields;
 mod format;
 mod proto;
 pub mod request;

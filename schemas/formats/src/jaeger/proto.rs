@@ -7,6 +7,68 @@ use crate::{Decoded, Entry};
 use metlog_model::span::{Refusal, SpanRow, SpanRows, Value};
 use std::borrow::Cow;
 
+/// The fields of `Batch`.
+mod batch_field {
+    pub const SPANS: u32 = 1;
+    pub const PROCESS: u32 = 2;
+}
+
+/// The fields of `Process`.
+mod process_field {
+    pub const SERVICE_NAME: u32 = 1;
+    pub const TAGS: u32 = 2;
+}
+
+/// The fields of `Span`.
+mod span_field {
+    pub const TRACE_ID: u32 = 1;
+    pub const SPAN_ID: u32 = 2;
+    pub const OPERATION_NAME: u32 = 3;
+    pub const REFERENCES: u32 = 4;
+    pub const FLAGS: u32 = 5;
+    pub const START_TIME: u32 = 6;
+    pub const DURATION: u32 = 7;
+    pub const TAGS: u32 = 8;
+    pub const LOGS: u32 = 9;
+    pub const PROCESS: u32 = 10;
+    pub const WARNINGS: u32 = 12;
+}
+
+/// The fields of `Timestamp` and `Duration`.
+mod time_field {
+    pub const SECONDS: u32 = 1;
+    pub const NANOS: u32 = 2;
+}
+
+/// The fields of `SpanRef`.
+mod reference_field {
+    pub const TRACE_ID: u32 = 1;
+    pub const SPAN_ID: u32 = 2;
+    pub const TYPE: u32 = 3;
+}
+
+/// The fields of `Log`.
+mod log_field {
+    pub const TIMESTAMP: u32 = 1;
+    pub const FIELDS: u32 = 2;
+}
+
+/// The fields of `KeyValue`.
+mod tag_field {
+    pub const KEY: u32 = 1;
+    pub const TYPE: u32 = 2;
+    pub const STRING: u32 = 3;
+    pub const BOOL: u32 = 4;
+    pub const INT: u32 = 5;
+    pub const DOUBLE: u32 = 6;
+    pub const BINARY: u32 = 7;
+}
+
+/// The only field of a `PostSpansRequest`.
+pub(super) const BATCH: u32 = 1;
+/// The `SpanRefType` of [`Reference::FollowsFrom`].
+const FOLLOWS_FROM: u64 = 1;
+/// The refusal reason for invalid protobuf.
 const REASON: &str = "jaeger_bad_protobuf";
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
@@ -25,7 +87,7 @@ pub(super) fn each(message: &[u8], field: u32) -> impl Iterator<Item = &[u8]> {
 
 /// The number of spans in the readable part of a request.
 pub(super) fn count(request: &[u8]) -> u64 {
-    each(request, 1).map(|batch| each(batch, 1).count() as u64).sum()
+    each(request, BATCH).map(|batch| each(batch, batch_field::SPANS).count() as u64).sum()
 }
 
 /// Decodes a request. Each span becomes a row or is refused individually; invalid protobuf between spans ends the
@@ -34,7 +96,7 @@ pub(super) fn decode(request: &[u8], at: Entry, out: &mut Decoded) {
     let mut cursor = Cursor::new(request);
     loop {
         match cursor.next() {
-            Ok(Some((1, Field::Bytes(batch)))) => decode_batch(batch, at, out),
+            Ok(Some((BATCH, Field::Bytes(batch)))) => decode_batch(batch, at, out),
             Ok(Some(_)) => (),
             Ok(None) => return,
             Err(Malformed) => return out.reject(at, REASON, 1, request),
@@ -43,26 +105,27 @@ pub(super) fn decode(request: &[u8], at: Entry, out: &mut Decoded) {
 }
 
 fn decode_batch(batch: &[u8], at: Entry, out: &mut Decoded) {
-    let process = each(batch, 2).last().unwrap_or_default();
+    let process = each(batch, batch_field::PROCESS).last().unwrap_or_default();
     let mut cursor = Cursor::new(batch);
+    // True while the rows' current resource is the batch's process, which then need not be read again.
     let mut uses_batch_process = false;
     loop {
         let span = match cursor.next() {
-            Ok(Some((1, Field::Bytes(span)))) => span,
+            Ok(Some((batch_field::SPANS, Field::Bytes(span)))) => span,
             Ok(Some(_)) => continue,
             Ok(None) => return,
             Err(Malformed) => return out.reject(at, REASON, 1, batch),
         };
         // A span may have its own process, which applies only to that span.
-        let span_process = each(span, 10).last();
-        let is_readable = match span_process {
+        let span_process = each(span, span_field::PROCESS).last();
+        let process_result = match span_process {
             Some(span_process) => read_process(span_process, rows(out)),
             None if !uses_batch_process => read_process(process, rows(out)),
             None => Ok(()),
         };
-        uses_batch_process = span_process.is_none() && is_readable.is_ok();
+        uses_batch_process = span_process.is_none() && process_result.is_ok();
         let mut row = rows(out).begin();
-        match is_readable.and_then(|()| read_span(span, &mut row)) {
+        match process_result.and_then(|()| read_span(span, &mut row)) {
             Ok(true) => match row.commit(at.received_at) {
                 Ok(()) => out.counts.fact(),
                 Err(refusal) => out.reject(at, refusal.reason(), 1, span),
@@ -79,10 +142,10 @@ fn text(value: Field<'_>) -> Result<Cow<'_, str>, Malformed> {
 
 /// Reads a `Process` as the resource of the following spans.
 fn read_process(process: &[u8], rows: &mut SpanRows) -> Result<(), Malformed> {
-    let service = each(process, 1).last().unwrap_or_default();
+    let service = each(process, process_field::SERVICE_NAME).last().unwrap_or_default();
     let mut resource = rows.resource("jaeger");
     resource.attribute("service.name", Value::Str(&String::from_utf8_lossy(service)));
-    for tag in each(process, 2) {
+    for tag in each(process, process_field::TAGS) {
         let (key, value) = read_tag(tag)?;
         resource.attribute(&key, value);
     }
@@ -99,23 +162,23 @@ fn read_span(span: &[u8], row: &mut SpanRow<'_>) -> Result<bool, Malformed> {
     let mut cursor = Cursor::new(span);
     while let Some((field, value)) = cursor.next()? {
         match field {
-            1 => trace = id(value)?,
-            2 => {
+            span_field::TRACE_ID => trace = id(value)?,
+            span_field::SPAN_ID => {
                 row.span_id(id(value)?);
             }
-            3 => {
+            span_field::OPERATION_NAME => {
                 row.name(&text(value)?);
             }
-            5 => flags = value.varint()? as u32,
-            6 => start = nanos(value.bytes()?)?,
-            7 => duration = nanos(value.bytes()?)?,
-            8 => {
+            span_field::FLAGS => flags = value.varint()? as u32,
+            span_field::START_TIME => start = nanos(value.bytes()?)?,
+            span_field::DURATION => duration = nanos(value.bytes()?)?,
+            span_field::TAGS => {
                 let (key, value) = read_tag(value.bytes()?)?;
                 row.attribute(&key, value);
                 derived.observe(&key, value);
             }
-            9 => read_log(value.bytes()?, row)?,
-            12 => {
+            span_field::LOGS => read_log(value.bytes()?, row)?,
+            span_field::WARNINGS => {
                 row.extra("jaeger.warning", &text(value)?);
             }
             _ => (),
@@ -146,8 +209,8 @@ fn nanos(message: &[u8]) -> Result<i64, Malformed> {
     let mut cursor = Cursor::new(message);
     while let Some((field, value)) = cursor.next()? {
         match field {
-            1 => seconds = value.varint()?.cast_signed(),
-            2 => nanos = value.varint()?.cast_signed(),
+            time_field::SECONDS => seconds = value.varint()?.cast_signed(),
+            time_field::NANOS => nanos = value.varint()?.cast_signed(),
             _ => (),
         }
     }
@@ -159,7 +222,7 @@ fn nanos(message: &[u8]) -> Result<i64, Malformed> {
 fn read_references(span: &[u8], trace: [u8; 16], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
     let mut child_of = None;
     let mut follows_from = None;
-    for reference in each(span, 4) {
+    for reference in each(span, span_field::REFERENCES) {
         let (kind, other_trace, span) = read_reference(reference)?;
         if other_trace == trace {
             let found = if kind == Reference::ChildOf { &mut child_of } else { &mut follows_from };
@@ -168,7 +231,7 @@ fn read_references(span: &[u8], trace: [u8; 16], row: &mut SpanRow<'_>) -> Resul
     }
     let parent = child_of.or(follows_from);
     row.parent_span_id(parent.unwrap_or_default());
-    for reference in each(span, 4) {
+    for reference in each(span, span_field::REFERENCES) {
         let (kind, other_trace, span) = read_reference(reference)?;
         if !(kind == Reference::ChildOf && other_trace == trace && Some(span) == parent) {
             write_link(kind, &other_trace, &span, row);
@@ -177,6 +240,7 @@ fn read_references(span: &[u8], trace: [u8; 16], row: &mut SpanRow<'_>) -> Resul
     Ok(())
 }
 
+/// Reads a reference's kind, trace id and span id.
 fn read_reference(message: &[u8]) -> Result<(Reference, [u8; 16], [u8; 8]), Malformed> {
     let mut kind = Reference::ChildOf;
     let mut trace_id = [0; 16];
@@ -184,9 +248,9 @@ fn read_reference(message: &[u8]) -> Result<(Reference, [u8; 16], [u8; 8]), Malf
     let mut cursor = Cursor::new(message);
     while let Some((field, value)) = cursor.next()? {
         match field {
-            1 => trace_id = id(value)?,
-            2 => span_id = id(value)?,
-            3 if value.varint()? == 1 => kind = Reference::FollowsFrom,
+            reference_field::TRACE_ID => trace_id = id(value)?,
+            reference_field::SPAN_ID => span_id = id(value)?,
+            reference_field::TYPE if value.varint()? == FOLLOWS_FROM => kind = Reference::FollowsFrom,
             _ => (),
         }
     }
@@ -194,10 +258,10 @@ fn read_reference(message: &[u8]) -> Result<(Reference, [u8; 16], [u8; 8]), Malf
 }
 
 fn read_log(log: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
-    let time = each(log, 1).last().map_or(Ok(0), nanos)?;
+    let time = each(log, log_field::TIMESTAMP).last().map_or(Ok(0), nanos)?;
     // The row needs the event's name before its attributes, but Jaeger sends the name as the field `event`.
     let mut name = "";
-    for field in each(log, 2) {
+    for field in each(log, log_field::FIELDS) {
         if let (key, Value::Str(event)) = read_tag(field)?
             && key == "event"
         {
@@ -206,7 +270,7 @@ fn read_log(log: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
         }
     }
     row.event(u64::try_from(time).unwrap_or(0), name, 0);
-    for field in each(log, 2) {
+    for field in each(log, log_field::FIELDS) {
         let (key, value) = read_tag(field)?;
         row.event_attribute(&key, value);
     }
@@ -216,21 +280,27 @@ fn read_log(log: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
 fn read_tag(tag: &[u8]) -> Result<(Cow<'_, str>, Value<'_>), Malformed> {
     let mut key = Cow::Borrowed("");
     let mut r#type = 0;
-    // Omitted fields default to their zero value.
-    let mut values = [Value::Str(""), Value::Bool(false), Value::Int(0), Value::Double(0.0), Value::Bytes(&[])];
+    // A tag has a field for each type of value. An omitted value defaults to its type's zero value.
+    let mut string = Value::Str("");
+    let mut boolean = Value::Bool(false);
+    let mut int = Value::Int(0);
+    let mut double = Value::Double(0.0);
+    let mut binary = Value::Bytes(&[]);
     let mut cursor = Cursor::new(tag);
     while let Some((field, value)) = cursor.next()? {
         match field {
-            1 => key = text(value)?,
-            2 => r#type = value.varint()?,
-            3 => values[0] = tags::text(value.bytes()?),
-            4 => values[1] = Value::Bool(value.varint()? != 0),
-            5 => values[2] = Value::Int(value.varint()?.cast_signed()),
-            6 => values[3] = Value::Double(value.double()?),
-            7 => values[4] = Value::Bytes(value.bytes()?),
+            tag_field::KEY => key = text(value)?,
+            tag_field::TYPE => r#type = value.varint()?,
+            tag_field::STRING => string = tags::text(value.bytes()?),
+            tag_field::BOOL => boolean = Value::Bool(value.varint()? != 0),
+            tag_field::INT => int = Value::Int(value.varint()?.cast_signed()),
+            tag_field::DOUBLE => double = Value::Double(value.double()?),
+            tag_field::BINARY => binary = Value::Bytes(value.bytes()?),
             _ => (),
         }
     }
+    // The values are in the order of the enum `ValueType`.
+    let values = [string, boolean, int, double, binary];
     let value = usize::try_from(r#type).ok().and_then(|at| values.get(at).copied());
     Ok((key, value.unwrap_or(Value::Str("<unknown tag type>"))))
 }

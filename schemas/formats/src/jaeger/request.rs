@@ -1,5 +1,6 @@
 //! Validates the structure of requests to Jaeger's collector, before any span of a request is accepted.
-use super::proto::each;
+use super::fields::call_field;
+use super::proto::{BATCH, each};
 use crate::otlp::proto::Cursor;
 use crate::thrift::write::{Writer, call, code};
 use crate::thrift::{Binary, Error, FieldType, Protocol, Result};
@@ -16,13 +17,13 @@ pub fn batch(bytes: &[u8]) -> Result<Vec<u8>> {
         return Err(Error::Malformed);
     }
     let mut writer = Writer::default();
-    writer.call(b"emitBatch", call::ONE_WAY, 0, true).field(code::STRUCT, 1).raw(bytes).stop();
+    writer.call(b"emitBatch", call::ONE_WAY, 0, true).field(code::STRUCT, call_field::ARGUMENT).raw(bytes).stop();
     Ok(writer.bytes)
 }
 
 /// True for a `PostSpansRequest` whose outer structure is intact.
 pub fn is_post_spans(bytes: &[u8]) -> bool {
-    is_protobuf(bytes) && each(bytes, 1).all(is_protobuf)
+    is_protobuf(bytes) && each(bytes, BATCH).all(is_protobuf)
 }
 
 /// True if all top-level fields of a protobuf message are complete.

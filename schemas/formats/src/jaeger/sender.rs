@@ -4,6 +4,7 @@
 //! Clients that number their batches have a `client-uuid` process tag. A batch with a repeated number affects the
 //! counts but is not refused, because forked processes share the tag, and every process's spans must be stored.
 use super::batch::each_tag;
+use super::fields::{batch_field, call_field, process_field, stats_field, tag_field, tag_type};
 use crate::thrift::write::{Writer, call, code};
 use crate::thrift::{FieldType, Protocol, Result};
 use crate::{Entry, InOrder};
@@ -16,7 +17,9 @@ struct BatchFields<'a> {
     service: &'a str,
     uuid: &'a str,
     hostname: &'a str,
+    /// The batch's sequence number, from 1.
     number: Option<i64>,
+    /// The number of spans that the client has dropped.
     dropped: u64,
 }
 
@@ -44,57 +47,74 @@ pub(super) fn stub<'a, P: Protocol<'a>>(datagram: &'a [u8]) -> Option<Vec<u8>> {
     let number = fields.number?;
     let tags = [("client-uuid", fields.uuid), ("hostname", fields.hostname)];
     let mut writer = Writer::default();
-    writer.call(b"emitBatch", call::ONE_WAY, 0, true).field(code::STRUCT, 1).field(code::STRUCT, 1);
-    writer.field(code::BYTES, 1).string(fields.service.as_bytes()).field(code::LIST, 2).list(code::STRUCT, tags.len());
+    writer.call(b"emitBatch", call::ONE_WAY, 0, true).field(code::STRUCT, call_field::ARGUMENT);
+    writer.field(code::STRUCT, batch_field::PROCESS);
+    writer.field(code::BYTES, process_field::SERVICE_NAME).string(fields.service.as_bytes());
+    writer.field(code::LIST, process_field::TAGS).list(code::STRUCT, tags.len());
     for (key, value) in tags {
-        writer.field(code::BYTES, 1).string(key.as_bytes()).field(code::I32, 2).i32(0);
-        writer.field(code::BYTES, 3).string(value.as_bytes()).stop();
+        writer.field(code::BYTES, tag_field::KEY).string(key.as_bytes());
+        writer.field(code::I32, tag_field::TYPE).i32(tag_type::STRING);
+        writer.field(code::BYTES, tag_field::STRING).string(value.as_bytes()).stop();
     }
-    writer.stop().field(code::LIST, 2).list(code::STRUCT, 0).field(code::I64, 3).i64(number);
-    writer.field(code::STRUCT, 4).field(code::I64, 1).i64(fields.dropped.cast_signed()).stop().stop().stop();
+    // End the process.
+    writer.stop();
+    writer.field(code::LIST, batch_field::SPANS).list(code::STRUCT, 0);
+    writer.field(code::I64, batch_field::SEQUENCE_NUMBER).i64(number);
+    writer.field(code::STRUCT, batch_field::CLIENT_STATS);
+    writer.field(code::I64, stats_field::FULL_QUEUE_DROPPED_SPANS).i64(fields.dropped.cast_signed());
+    // End the statistics, the batch and the call's arguments.
+    writer.stop().stop().stop();
     Some(writer.bytes)
 }
 
 /// Reads the sender's fields from an `emitBatch` call; `None` for another call, or a process without `client-uuid`.
 fn read_batch_fields<'a, P: Protocol<'a>>(mut reader: P) -> Result<Option<BatchFields<'a>>> {
     let mut fields = BatchFields::default();
-    if reader.call()?.name != b"emitBatch" || !matches!(reader.field(&mut 0)?, Some((1, FieldType::Struct))) {
+    if reader.call()?.name != b"emitBatch"
+        || !matches!(reader.field(&mut 0)?, Some((call_field::ARGUMENT, FieldType::Struct)))
+    {
         return Ok(None);
     }
     let mut last_field_id = 0;
     while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
-            (1, FieldType::Struct) => {
+            (batch_field::PROCESS, FieldType::Struct) => {
                 read_process_fields(&mut reader, &mut fields)?;
                 // Skipping over the spans takes time, and a client without a UUID sends no sequence number after them.
                 if fields.uuid.is_empty() {
                     return Ok(None);
                 }
             }
-            (3, FieldType::I64) => fields.number = Some(reader.i64()?),
-            (4, FieldType::Struct) => {
-                let mut last_field_id = 0;
-                while let Some((_, kind)) = reader.field(&mut last_field_id)? {
-                    match kind {
-                        FieldType::I64 => {
-                            fields.dropped = fields.dropped.saturating_add(u64::try_from(reader.i64()?).unwrap_or(0));
-                        }
-                        _ => reader.skip(kind)?,
-                    }
-                }
-            }
+            (batch_field::SEQUENCE_NUMBER, FieldType::I64) => fields.number = Some(reader.i64()?),
+            (batch_field::CLIENT_STATS, FieldType::Struct) => read_client_stats(&mut reader, &mut fields)?,
             _ => reader.skip(kind)?,
         }
     }
     Ok(Some(fields))
 }
 
+/// Adds up the fields of a `ClientStats`, each of which counts the spans that were dropped for one reason.
+fn read_client_stats<'a, P: Protocol<'a>>(reader: &mut P, fields: &mut BatchFields<'a>) -> Result<()> {
+    let mut last_field_id = 0;
+    while let Some((_, kind)) = reader.field(&mut last_field_id)? {
+        if kind == FieldType::I64 {
+            let dropped = u64::try_from(reader.i64()?).unwrap_or(0);
+            fields.dropped = fields.dropped.saturating_add(dropped);
+        } else {
+            reader.skip(kind)?;
+        }
+    }
+    Ok(())
+}
+
 fn read_process_fields<'a, P: Protocol<'a>>(reader: &mut P, fields: &mut BatchFields<'a>) -> Result<()> {
     let mut last_field_id = 0;
     while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
-            (1, FieldType::Bytes) => fields.service = std::str::from_utf8(reader.bytes()?).unwrap_or_default(),
-            (2, FieldType::List) => each_tag(reader, |key, value| match (key, value) {
+            (process_field::SERVICE_NAME, FieldType::Bytes) => {
+                fields.service = std::str::from_utf8(reader.bytes()?).unwrap_or_default()
+            }
+            (process_field::TAGS, FieldType::List) => each_tag(reader, |key, value| match (key, value) {
                 ("client-uuid", Value::Str(uuid)) => fields.uuid = uuid,
                 ("hostname" | "host.name", Value::Str(name)) => fields.hostname = name,
                 _ => (),
@@ -107,6 +127,8 @@ fn read_process_fields<'a, P: Protocol<'a>>(reader: &mut P, fields: &mut BatchFi
 
 /// A sender's identity: the 64-bit FNV-1a hash of its service name and client UUID.
 fn identity(service: &str, uuid: &str) -> u64 {
+    const OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+    const PRIME: u64 = 0x0100_0000_01b3;
     let bytes = ["jaeger", service, uuid].into_iter().flat_map(|text| text.bytes().chain([0]));
-    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+    bytes.fold(OFFSET_BASIS, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(PRIME))
 }

@@ -138,6 +138,7 @@ impl<'t> Lexer<'t> {
     pub fn known_number_bytes(&mut self, peek: Peek) -> Result<&'t [u8], Invalid> {
         let start = self.position;
         let rest = &self.text.as_bytes()[self.position..];
+        // The fast path takes a short integer without a sign or a leading zero, if a delimiter follows directly.
         let digits = rest.iter().take(18).take_while(|byte| byte.is_ascii_digit()).count();
         match rest.split_at(digits) {
             ([_] | [b'1'..=b'9', ..], [b',' | b'}' | b']', ..]) => self.position += digits,

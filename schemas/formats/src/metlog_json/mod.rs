@@ -201,6 +201,7 @@ pub fn first_array_items(array: &[u8], count: usize) -> Result<Vec<&[u8]>, Strin
 /// Decodes messages, reusing its buffers.
 #[derive(Debug, Default)]
 pub struct Decoder {
+    // These buffers are lent to each `Reading`, whose fields of the same names describe them.
     path: String,
     open: Vec<bool>,
     rest: String,

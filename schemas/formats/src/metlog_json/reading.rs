@@ -88,6 +88,7 @@ impl Reading<'_, '_, '_> {
         }
         self.lexer.finish()?;
         if !self.rest.is_empty() {
+            // The last comma is removed, and the members become one object.
             self.rest.pop();
             self.rest.insert(0, '{');
             self.rest.push('}');
@@ -262,7 +263,7 @@ impl Reading<'_, '_, '_> {
         } else {
             self.flatten(peek, 1)?;
         }
-        if self.is_over_budget() {
+        if self.check_budget() {
             self.row.truncate_fields(fields);
             self.path.truncate(key_bytes);
             let text = self.text.get(start..self.lexer.current_index()).ok_or(Refusal::NotJson)?;
@@ -273,15 +274,15 @@ impl Reading<'_, '_, '_> {
         Ok(())
     }
 
-    /// True if the current member has produced too many bytes or fields.
-    fn is_over_budget(&mut self) -> bool {
+    /// Sets `is_over_budget` if the current member has produced too many bytes or fields, and returns that flag.
+    fn check_budget(&mut self) -> bool {
         self.is_over_budget |= self.row.field_bytes() > self.bytes_max || self.row.field_count() > FIELDS_MAX;
         self.is_over_budget
     }
 
     /// Like [`Reading::flatten`], for a value inside a member. Once the member is too large, the value is only skipped.
     fn inner(&mut self, peek: Peek, depth: usize) -> Result<(), Refusal> {
-        if self.is_over_budget() { self.skip(peek) } else { self.flatten(peek, depth) }
+        if self.check_budget() { self.skip(peek) } else { self.flatten(peek, depth) }
     }
 
     /// Adds the current value, flattened, under the key in `path`. `depth` is the value's nesting depth.
@@ -375,8 +376,10 @@ impl Reading<'_, '_, '_> {
                 None => {
                     let next = match self.open.last() {
                         None => return Ok(()),
-                        Some(true) if self.lexer.next_key()?.is_some() => Some(self.lexer.peek()?),
-                        Some(true) => None,
+                        Some(true) => {
+                            let has_member = self.lexer.next_key()?.is_some();
+                            if has_member { Some(self.lexer.peek()?) } else { None }
+                        }
                         Some(false) => self.lexer.array_step()?,
                     };
                     if next.is_none() {

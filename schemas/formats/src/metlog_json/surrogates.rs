@@ -3,6 +3,14 @@
 //! character.
 use memchr::{memchr, memmem};
 
+/// The length of an escape such as `\ud83d`.
+const ESCAPE_BYTES: usize = 6;
+/// A pair is a high surrogate followed by a low one.
+const HIGH_FIRST: u32 = 0xD800;
+const HIGH_LAST: u32 = 0xDBFF;
+const LOW_FIRST: u32 = 0xDC00;
+const LOW_LAST: u32 = 0xDFFF;
+
 /// Replaces each lone surrogate with `\ufffd`; `None` if there are none, which is nearly always the case.
 pub fn replaced(text: &str) -> Option<String> {
     String::from_utf8(replace_surrogates(text.as_bytes())?).ok()
@@ -16,13 +24,14 @@ pub(crate) fn replace_surrogates(text: &[u8]) -> Option<Vec<u8>> {
     let mut repaired: Option<Vec<u8>> = None;
     let mut at = first;
     while let Some(escape) = memchr(b'\\', &text[at..]).map(|found| at + found) {
-        at = match (unit(text, escape), unit(text, escape + 6)) {
-            (Some(0xD800..=0xDBFF), Some(0xDC00..=0xDFFF)) => escape + 12,
-            (Some(0xD800..=0xDFFF), _) => {
-                repaired.get_or_insert_with(|| text.to_vec())[escape..escape + 6].copy_from_slice(b"\\ufffd");
-                escape + 6
+        at = match (unit(text, escape), unit(text, escape + ESCAPE_BYTES)) {
+            (Some(HIGH_FIRST..=HIGH_LAST), Some(LOW_FIRST..=LOW_LAST)) => escape + 2 * ESCAPE_BYTES,
+            (Some(HIGH_FIRST..=LOW_LAST), _) => {
+                repaired.get_or_insert_with(|| text.to_vec())[escape..escape + ESCAPE_BYTES]
+                    .copy_from_slice(b"\\ufffd");
+                escape + ESCAPE_BYTES
             }
-            (Some(_), _) => escape + 6,
+            (Some(_), _) => escape + ESCAPE_BYTES,
             // This escape is not `\uXXXX`. Skip the backslash and the next byte, which may be a second backslash.
             (None, _) => (escape + 2).min(text.len()),
         };
@@ -32,7 +41,7 @@ pub(crate) fn replace_surrogates(text: &[u8]) -> Option<Vec<u8>> {
 
 /// The code unit of the `\uXXXX` escape at `at`.
 fn unit(text: &[u8], at: usize) -> Option<u32> {
-    let digits = text.get(at..at + 6)?.strip_prefix(b"\\u")?;
+    let digits = text.get(at..at + ESCAPE_BYTES)?.strip_prefix(b"\\u")?;
     digits.iter().try_fold(0, |unit, digit| Some(unit << 4 | char::from(*digit).to_digit(16)?))
 }
 

@@ -17,6 +17,9 @@ pub(crate) fn parse(text: &[u8]) -> Result<i64, Refusal> {
 
 /// Parses a timestamp without checking its range.
 fn parse_unchecked(text: &[u8]) -> Option<i64> {
+    // The first 19 bytes have a fixed layout:
+    // 2012-07-18T21:13:25
+    // 0    5  8  11 14 17
     let (fixed, rest) = text.split_first_chunk::<19>()?;
     let marks = [fixed[4], fixed[7], fixed[13], fixed[16]];
     if marks != [b'-', b'-', b':', b':'] || !matches!(fixed[10], b'T' | b't' | b' ') {

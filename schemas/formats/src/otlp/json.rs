@@ -11,6 +11,7 @@
 //! spoilt part is deliberately written as invalid protobuf, so that the decoder rejects and counts the part's items.
 //! For example, a span with `"traceId": "xyz"` is rejected, and the other spans of the request are stored.
 use super::DEPTH_MAX;
+use super::fields::{any_field, metric_field, number_field};
 use super::messages::{Field, METRIC, Message, ProtoType, RESOURCE, SCOPE};
 use super::proto::{put_bytes, put_fixed32, put_fixed64, put_message, put_number};
 use crate::metlog_json::replace_surrogates;
@@ -20,12 +21,6 @@ use std::ops::RangeInclusive;
 
 /// Bytes that are neither a protobuf message nor UTF-8, written to make the decoder reject a spoilt part.
 const INVALID_BYTES: &[u8] = b"\xff";
-/// The field number of `stringValue`.
-const STRING_FIELD: u32 = 1;
-/// The field number of `doubleValue` and of `asDouble`.
-const DOUBLE_FIELD: u32 = 4;
-/// The field number of a metric's `name`.
-const NAME_FIELD: u32 = 1;
 
 /// An error message for the sender of an invalid request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,7 +44,12 @@ pub fn to_protobuf(message: &'static Message, json: &[u8]) -> Result<Vec<u8>, In
     let mut bytes = Vec::with_capacity(json.len() / 2);
     let read = reader.message(message, 0, &mut bytes);
     let read = read.and_then(|()| reader.json.finish().map_err(|error| reader.error(&error)));
-    match read.err().or(reader.first_error.filter(|_| reader.valid_items == 0)) {
+    let error = match read {
+        Err(error) => Some(error),
+        Ok(()) if reader.valid_items == 0 => reader.first_error,
+        Ok(()) => None,
+    };
+    match error {
         Some(Error { message, index, .. }) => Err(Invalid(format!("{message} at {}", LinePosition::find(text, index)))),
         None => Ok(bytes),
     }
@@ -67,15 +67,18 @@ struct Error {
     is_fatal: bool,
 }
 
+/// The state of transcoding one request.
 struct Reader<'j> {
     text: &'j [u8],
     /// The offset in `text` at which the parser started. The parser is restarted after each skipped value.
     offset: usize,
     json: Jiter<'j>,
+    /// The first invalid value that was skipped, which is reported if no item is valid.
     first_error: Option<Error>,
     /// The number of invalid values found inside the innermost item, metric, scope or resource that is being read. If
     /// the number is above 0 when that part ends, the part is written as spoilt.
     invalid_count: usize,
+    /// The number of spans, log records or data points without an invalid value.
     valid_items: usize,
 }
 
@@ -233,6 +236,7 @@ impl Reader<'_> {
             ProtoType::Unsigned => put_number(number, self.integer(field, peek, 0..=u64::MAX.into())? as u64, to),
             ProtoType::Signed => {
                 let value = self.integer(field, peek, i32::MIN.into()..=i32::MAX.into())? as i32;
+                // A `sint32` is zigzag-encoded.
                 put_number(number, u64::from((value << 1 ^ value >> 31).cast_unsigned()), to);
             }
             ProtoType::Fixed64 => put_fixed64(number, self.integer(field, peek, 0..=u64::MAX.into())? as u64, to),
@@ -277,12 +281,15 @@ impl Reader<'_> {
         match parse_integer(&literal).and_then(|value| i64::try_from(value).ok()) {
             Some(value) if is_attribute => put_number(field.number, value.cast_unsigned(), to),
             Some(value) => put_fixed64(field.number, value.cast_unsigned(), to),
-            None => match double(&literal).ok_or_else(|| self.type_error(field, "a number"))? {
-                _ if is_attribute && literal.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-') => {
-                    put_bytes(STRING_FIELD, literal.as_bytes(), to);
+            None => {
+                let value = double(&literal).ok_or_else(|| self.type_error(field, "a number"))?;
+                if is_attribute && literal.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-') {
+                    put_bytes(any_field::STRING, literal.as_bytes(), to);
+                } else {
+                    let double_field = if is_attribute { any_field::DOUBLE } else { number_field::AS_DOUBLE };
+                    put_fixed64(double_field, value.to_bits(), to);
                 }
-                value => put_fixed64(DOUBLE_FIELD, value.to_bits(), to),
-            },
+            }
         }
         Ok(())
     }
@@ -307,11 +314,12 @@ fn has_points(message: &Message) -> bool {
 /// Marks the metric at `to[start..]` as invalid, so that the decoder rejects its points. If no point could be read, an
 /// empty point is added, so that the loss is counted.
 fn invalidate_metric(start: usize, to: &mut Vec<u8>) {
+    // The tag of `gauge` and the length 2, then the tag of `dataPoints` and the length 0.
     const GAUGE_WITH_EMPTY_POINT: &[u8] = b"\x2a\x02\x0a\x00";
     if super::points(&to[start..]) == Ok(0) {
         to.extend_from_slice(GAUGE_WITH_EMPTY_POINT);
     }
-    put_bytes(NAME_FIELD, INVALID_BYTES, to);
+    put_bytes(metric_field::NAME, INVALID_BYTES, to);
 }
 
 /// The length of the array or object at the start of `json`, found by matching brackets, with no limit on depth.
@@ -341,6 +349,7 @@ fn double(literal: &str) -> Option<f64> {
 
 /// Parses an integer, even if it is written with a fraction or exponent, which JSON allows.
 fn parse_integer(literal: &str) -> Option<i128> {
+    // 2^53, up to which a double holds every integer.
     const EXACT: f64 = 9_007_199_254_740_992.0;
     literal.parse().ok().or_else(|| {
         let value: f64 = literal.parse().ok()?;

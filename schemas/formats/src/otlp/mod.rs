@@ -1,6 +1,7 @@
 //! Code shared by the OTLP formats: protobuf reading and writing without an object tree, the OTLP messages, and JSON.
 //!
 //! Requests are always journaled as protobuf: JSON is transcoded first, so there is only one decoder.
+pub(crate) mod fields;
 pub mod json;
 pub mod messages;
 pub mod proto;
@@ -10,6 +11,7 @@ pub mod value;
 pub(crate) use redact::copy;
 pub use redact::redact;
 
+use fields::{data_field, metric_field, request_field, resource_group_field, scope_group_field};
 use proto::{Cursor, Malformed, Value};
 
 /// Maximum message nesting depth, as in other protobuf readers.
@@ -53,7 +55,7 @@ impl Signal {
 /// If the bytes are not a valid request for this signal.
 pub fn count(signal: Signal, request: &[u8]) -> Result<u64, Malformed> {
     let mut items = 0;
-    each(request, 1, |resource| {
+    each(request, request_field::RESOURCES, |resource| {
         items += count_in(signal, resource)?;
         Ok(())
     })?;
@@ -66,7 +68,7 @@ pub fn count(signal: Signal, request: &[u8]) -> Result<u64, Malformed> {
 /// If the bytes are not a valid resource.
 pub fn count_in(signal: Signal, resource: &[u8]) -> Result<u64, Malformed> {
     let mut items = 0;
-    each(resource, 2, |scope| {
+    each(resource, resource_group_field::SCOPES, |scope| {
         items += count_in_scope(signal, scope)?;
         Ok(())
     })?;
@@ -75,7 +77,7 @@ pub fn count_in(signal: Signal, resource: &[u8]) -> Result<u64, Malformed> {
 
 fn count_in_scope(signal: Signal, scope: &[u8]) -> Result<u64, Malformed> {
     let mut items = 0;
-    each(scope, 2, |item| {
+    each(scope, scope_group_field::ITEMS, |item| {
         items += if signal == Signal::Metrics { points(item)? } else { 1 };
         Ok(())
     })?;
@@ -102,6 +104,18 @@ pub fn each<'a>(
     Ok(())
 }
 
+/// True if the field of a `Metric` with this number holds the metric's points.
+fn is_metric_data(number: u32) -> bool {
+    matches!(
+        number,
+        metric_field::GAUGE
+            | metric_field::SUM
+            | metric_field::HISTOGRAM
+            | metric_field::EXPONENTIAL_HISTOGRAM
+            | metric_field::SUMMARY
+    )
+}
+
 /// Counts the data points in a metric of any kind.
 ///
 /// # Errors
@@ -110,9 +124,10 @@ pub fn points(metric: &[u8]) -> Result<u64, Malformed> {
     let mut points = 0;
     let mut cursor = Cursor::new(metric);
     while let Some((number, value)) = cursor.next()? {
-        // These fields are the gauge, sum, histogram, exponential histogram and summary.
-        if let (5 | 7 | 9 | 10 | 11, Value::Bytes(data)) = (number, value) {
-            each(data, 1, |_| {
+        if let Value::Bytes(data) = value
+            && is_metric_data(number)
+        {
+            each(data, data_field::POINTS, |_| {
                 points += 1;
                 Ok(())
             })?;

@@ -2,6 +2,18 @@
 use metlog_wire::varint;
 pub use metlog_wire::varint::put as put_varint;
 
+/// A field starts with a *tag*, a varint. The tag's low bits are the wire type, and the other bits the field's number.
+pub(super) const WIRE_TYPE_BITS: u32 = 3;
+const WIRE_TYPE_MASK: u64 = (1 << WIRE_TYPE_BITS) - 1;
+
+/// The wire types, which say how a field's value is encoded.
+pub(super) mod wire_type {
+    pub const VARINT: u64 = 0;
+    pub const FIXED64: u64 = 1;
+    pub const BYTES: u64 = 2;
+    pub const FIXED32: u64 = 5;
+}
+
 /// The bytes are not a protobuf message, or not the expected one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Malformed;
@@ -159,20 +171,20 @@ impl<'a> Cursor<'a> {
             return Ok(None);
         }
         let tag = self.varint()?;
-        let number = u32::try_from(tag >> 3).map_err(|_| Malformed)?;
+        let number = u32::try_from(tag >> WIRE_TYPE_BITS).map_err(|_| Malformed)?;
         if number == 0 {
             return Err(Malformed);
         }
-        let value = match tag & 7 {
-            0 => Value::Varint(self.varint()?),
-            1 => Value::Fixed64(u64::from_le_bytes(self.array()?)),
-            2 => {
+        let value = match tag & WIRE_TYPE_MASK {
+            wire_type::VARINT => Value::Varint(self.varint()?),
+            wire_type::FIXED64 => Value::Fixed64(u64::from_le_bytes(self.array()?)),
+            wire_type::BYTES => {
                 let length = usize::try_from(self.varint()?).map_err(|_| Malformed)?;
                 let (bytes, rest) = self.rest.split_at_checked(length).ok_or(Malformed)?;
                 self.rest = rest;
                 Value::Bytes(bytes)
             }
-            5 => Value::Fixed32(u32::from_le_bytes(self.array()?)),
+            wire_type::FIXED32 => Value::Fixed32(u32::from_le_bytes(self.array()?)),
             _ => return Err(Malformed),
         };
         Ok(Some((number, value)))
@@ -195,27 +207,33 @@ impl<'a> Cursor<'a> {
     }
 }
 
+/// The tag of the field with this number.
+#[inline(always)]
+fn tag(field: u32, wire_type: u64) -> u64 {
+    u64::from(field) << WIRE_TYPE_BITS | wire_type
+}
+
 /// Appends a varint field.
 pub fn put_number(field: u32, value: u64, to: &mut Vec<u8>) {
-    put_varint(u64::from(field) << 3, to);
+    put_varint(tag(field, wire_type::VARINT), to);
     put_varint(value, to);
 }
 
 /// Appends an eight-byte field.
 pub fn put_fixed64(field: u32, value: u64, to: &mut Vec<u8>) {
-    put_varint(u64::from(field) << 3 | 1, to);
+    put_varint(tag(field, wire_type::FIXED64), to);
     to.extend_from_slice(&value.to_le_bytes());
 }
 
 /// Appends a four-byte field.
 pub fn put_fixed32(field: u32, value: u32, to: &mut Vec<u8>) {
-    put_varint(u64::from(field) << 3 | 5, to);
+    put_varint(tag(field, wire_type::FIXED32), to);
     to.extend_from_slice(&value.to_le_bytes());
 }
 
 /// Appends a string, bytes or message field.
 pub fn put_bytes(field: u32, bytes: &[u8], to: &mut Vec<u8>) {
-    put_varint(u64::from(field) << 3 | 2, to);
+    put_varint(tag(field, wire_type::BYTES), to);
     put_varint(bytes.len() as u64, to);
     to.extend_from_slice(bytes);
 }
@@ -229,7 +247,7 @@ pub fn put_message<E>(
     to: &mut Vec<u8>,
     content: impl FnOnce(&mut Vec<u8>) -> Result<(), E>,
 ) -> Result<(), E> {
-    put_varint(u64::from(field) << 3 | 2, to);
+    put_varint(tag(field, wire_type::BYTES), to);
     let at = to.len();
     // The length precedes the content, but is not known yet. Most messages are under 128 bytes, so one byte is reserved
     // for the length, and the content is shifted if the length needs more.

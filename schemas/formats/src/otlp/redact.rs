@@ -20,18 +20,19 @@
 //!
 //! An *item* is a span, a log record or a data point. An item that cannot be redacted is left out and counted as
 //! refused, and the rest of the request is kept.
+use super::fields::{
+    any_field, event_field, link_field, log_field, pair_field, resource_field, resource_group_field, span_field,
+};
 use super::messages::{
     ANY_VALUE, EVENT, Field, KEY_VALUE, LOG_RECORD, METRIC, Message as Schema, ProtoType, RESOURCE, RESOURCE_LOGS,
     RESOURCE_METRICS, RESOURCE_SPANS, SCOPE_LOGS, SCOPE_METRICS, SCOPE_SPANS, SPAN, STATUS,
 };
-use super::proto::{
-    Cursor, Malformed, Value, put_bytes, put_fixed32, put_fixed64, put_message, put_number, put_varint,
-};
+use super::proto::{Cursor, Malformed, Value, put_bytes, put_fixed32, put_fixed64, put_message, put_number};
 use super::{Signal, count, count_in, count_in_scope, each, points, value};
 use crate::UNREADABLE;
 use metlog_model::privacy::{Redacted, Redactor};
 use metlog_model::span::copies::Copies;
-use metlog_model::span::redact::together;
+use metlog_model::span::redact::redact_fields;
 use metlog_wire::Message;
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -106,11 +107,11 @@ impl Writer<'_> {
             let Some(known) = schema.fields.iter().find(|field| field.number == number) else { continue };
             match (known.kind, field) {
                 (ProtoType::Message(kind), Value::Bytes(inner)) => {
-                    self.nested(schema, known, kind, inner, context, to)?
+                    self.write_nested(schema, known, kind, inner, context, to)?
                 }
                 (ProtoType::Text, Value::Bytes(text)) if is_free_text(schema, known) => {
                     let text = std::str::from_utf8(text).map_err(|_| UNREADABLE)?;
-                    put_bytes(number, self.payload(&context.copies.replace(text), context)?.as_bytes(), to);
+                    put_bytes(number, self.redact_payload(&context.copies.replace(text), context)?.as_bytes(), to);
                 }
                 (_, field) => copy(number, field, to),
             }
@@ -122,7 +123,7 @@ impl Writer<'_> {
     ///
     /// If redaction fails for an item or a group of items, the nested message is left out, and its items are counted as
     /// refused. A failure in any other message is returned, so that the enclosing item or group is refused.
-    fn nested(
+    fn write_nested(
         &mut self,
         outer: &'static Schema,
         field: &Field,
@@ -133,19 +134,19 @@ impl Writer<'_> {
     ) -> Result<(), Reason> {
         let number = field.number;
         if is(schema, &KEY_VALUE) {
-            return self.attribute(number, bytes, context, to);
+            return self.write_attribute(number, bytes, context, to);
         }
         if is(schema, &ANY_VALUE) && is(outer, &LOG_RECORD) {
-            return self.body(number, bytes, context, to);
+            return self.write_body(number, bytes, context, to);
         }
         let start = to.len();
         let rejected_before = self.rejected.len();
         let written = put_message(number, to, |to| {
             let mut inner_context = context_for(schema, bytes, context)?;
             if is(schema, &LOG_RECORD) {
-                inner_context.redacted = Some(Rc::new(self.record(bytes, &inner_context)?));
+                inner_context.redacted = Some(Rc::new(self.redact_record(bytes, &inner_context)?));
             } else if is(schema, &SPAN) {
-                let redacted = self.span(bytes, &inner_context)?;
+                let redacted = self.redact_span(bytes, &inner_context)?;
                 inner_context.copies = Rc::new(Copies::of(
                     redacted.values().map(|(text, redacted)| (text.as_str(), redacted.as_deref())),
                 )?);
@@ -177,7 +178,7 @@ impl Writer<'_> {
     }
 
     /// Writes a redacted attribute, or nothing if the rules remove the attribute.
-    fn attribute(&self, number: u32, pair: &[u8], context: &Context, to: &mut Vec<u8>) -> Result<(), Reason> {
+    fn write_attribute(&self, number: u32, pair: &[u8], context: &Context, to: &mut Vec<u8>) -> Result<(), Reason> {
         let (key, value) = value::attribute(pair)?;
         if context.is_resource && (key == "service.name" || key == "host.name") {
             put_bytes(number, pair, to);
@@ -194,9 +195,9 @@ impl Writer<'_> {
             return Err(UNREADABLE);
         }
         put_message(number, to, |to| {
-            put_bytes(1, key.as_bytes(), to);
-            put_message(2, to, |any| {
-                put_bytes(1, redacted.as_bytes(), any);
+            put_bytes(pair_field::KEY, key.as_bytes(), to);
+            put_message(pair_field::VALUE, to, |any| {
+                put_bytes(any_field::STRING, redacted.as_bytes(), any);
                 Ok(())
             })
         })
@@ -213,16 +214,20 @@ impl Writer<'_> {
     ) -> Result<(Cow<'c, str>, Option<String>), Reason> {
         if let Some(redacted) = &context.redacted {
             let (text, redacted) = redacted.get(&bytes.as_ptr()).ok_or(UNREADABLE)?;
-            return Ok((text.into(), redacted.as_ref().map(|redacted| self.payload(redacted, context)).transpose()?));
+            let redacted = match redacted {
+                Some(redacted) => Some(self.redact_payload(redacted, context)?),
+                None => None,
+            };
+            return Ok((text.into(), redacted));
         }
         let text = text_of(value)?;
-        let redacted = self.field(key, &text, context)?;
+        let redacted = self.redact_field(key, &text, context)?;
         Ok((text.into(), redacted))
     }
 
     /// Redacts one attribute of a resource, scope or data point; `None` if the rules remove the attribute. Removing a
     /// data point's attribute would merge series, so that is an error.
-    fn field(&self, key: &str, text: &str, context: &Context) -> Result<Option<String>, Reason> {
+    fn redact_field(&self, key: &str, text: &str, context: &Context) -> Result<Option<String>, Reason> {
         if self.signal == Signal::Metrics {
             let mut tags = vec![(key.to_owned(), text.to_owned())];
             self.rules.tags(&mut tags);
@@ -235,61 +240,61 @@ impl Writer<'_> {
         message.fields.push((key.to_owned(), text.to_owned()));
         self.rules.message(&mut message)?;
         let Some((_, redacted)) = message.fields.pop() else { return Ok(None) };
-        self.payload(&redacted, context).map(Some)
+        self.redact_payload(&redacted, context).map(Some)
     }
 
-    /// Redacts a log record's body (protobuf field 5) and attributes (field 6) in one step. The rules must see these
-    /// values together, because one value may be the log line from which the other values were parsed.
-    fn record(&self, bytes: &[u8], context: &Context) -> Result<RedactedTexts, Reason> {
+    /// Redacts a log record's body and attributes in one step. The rules must see these values together,
+    /// because one value may be the log line from which the other values were parsed.
+    fn redact_record(&self, bytes: &[u8], context: &Context) -> Result<RedactedTexts, Reason> {
         let mut fields = Vec::new();
         let mut cursor = Cursor::new(bytes);
         while let Some((number, field)) = cursor.next()? {
             match (number, field) {
-                (5, Value::Bytes(any)) => fields.push((any, (BODY, value::value(any)?))),
-                (6, Value::Bytes(pair)) => fields.push((pair, value::attribute(pair)?)),
+                (log_field::BODY, Value::Bytes(any)) => fields.push((any, (BODY, value::value(any)?))),
+                (log_field::ATTRIBUTES, Value::Bytes(pair)) => fields.push((pair, value::attribute(pair)?)),
                 _ => (),
             }
         }
-        self.together(&fields, context)
+        self.redact_attributes(&fields, context)
     }
 
-    /// Redacts in one step the attributes of a span (protobuf field 9), of its events (11) and of its links (13). The
-    /// rules must see these values together, because one value may be the text from which the others were parsed.
-    fn span(&self, bytes: &[u8], context: &Context) -> Result<RedactedTexts, Reason> {
+    /// Redacts in one step the attributes of a span, of its events and of its links. The rules must see these values
+    /// together, because one value may be the text from which the others were parsed.
+    fn redact_span(&self, bytes: &[u8], context: &Context) -> Result<RedactedTexts, Reason> {
         let mut fields = Vec::new();
         let mut add = |pair| {
             fields.push((pair, value::attribute(pair)?));
             Ok(())
         };
-        each(bytes, 9, &mut add)?;
-        each(bytes, 11, |event| each(event, 3, &mut add))?;
-        each(bytes, 13, |link| each(link, 4, &mut add))?;
-        self.together(&fields, context)
+        each(bytes, span_field::ATTRIBUTES, &mut add)?;
+        each(bytes, span_field::EVENTS, |event| each(event, event_field::ATTRIBUTES, &mut add))?;
+        each(bytes, span_field::LINKS, |link| each(link, link_field::ATTRIBUTES, &mut add))?;
+        self.redact_attributes(&fields, context)
     }
 
     /// Passes several attributes to the rules as the fields of one `Message`. Each attribute is paired with its bytes
     /// in the request, whose address identifies the attribute in the result.
-    fn together(&self, fields: &[(&[u8], Attribute<'_>)], context: &Context) -> Result<RedactedTexts, Reason> {
+    fn redact_attributes(&self, fields: &[(&[u8], Attribute<'_>)], context: &Context) -> Result<RedactedTexts, Reason> {
         let texts = fields.iter().map(|(_, (key, value))| Ok(((*key).to_owned(), text_of(*value)?)));
         let message = Message { fields: texts.collect::<Result<_, Reason>>()?, ..context.message() };
-        let redacted = together(self.rules, message)?.map(|((_, text), redacted)| (text, redacted));
+        let redacted = redact_fields(self.rules, message)?.map(|((_, text), redacted)| (text, redacted));
         Ok(fields.iter().map(|(bytes, _)| bytes.as_ptr()).zip(redacted).collect())
     }
 
     /// Applies the payload rules to a text.
-    fn payload(&self, text: &str, context: &Context) -> Result<String, Reason> {
+    fn redact_payload(&self, text: &str, context: &Context) -> Result<String, Reason> {
         let mut message = Message { payload: text.to_owned(), ..context.message() };
         self.rules.message(&mut message)?;
         Ok(message.payload)
     }
 
     /// Writes a log record's redacted body. A body that the rules remove becomes an empty string.
-    fn body(&self, number: u32, any: &[u8], context: &Context, to: &mut Vec<u8>) -> Result<(), Reason> {
+    fn write_body(&self, number: u32, any: &[u8], context: &Context, to: &mut Vec<u8>) -> Result<(), Reason> {
         let (text, redacted) = self.texts(any, (BODY, value::value(any)?), context)?;
         match redacted {
             Some(redacted) if redacted == text => put_bytes(number, any, to),
             redacted => put_message(number, to, |to| {
-                put_bytes(1, redacted.unwrap_or_default().as_bytes(), to);
+                put_bytes(any_field::STRING, redacted.unwrap_or_default().as_bytes(), to);
                 Ok::<(), Reason>(())
             })?,
         }
@@ -315,19 +320,19 @@ fn is_free_text(schema: &'static Schema, field: &Field) -> bool {
     named || (is(schema, &STATUS) && field.name == "message")
 }
 
-/// Derives the context inside a nested message from the `outer` context. A span's name (protobuf field 5) or a log
-/// record's event name (field 12) becomes the type, and a resource's `service.name` becomes the logger.
+/// Derives the context inside a nested message from the `outer` context. A span's name or a log record's event name
+/// becomes the type, and a resource's `service.name` becomes the logger.
 fn context_for(schema: &'static Schema, bytes: &[u8], outer: &Context) -> Result<Context, Malformed> {
     let mut inner_context = outer.clone();
     inner_context.is_resource = is(schema, &RESOURCE);
     if is(schema, &SPAN) {
-        inner_context.r#type = string_field(bytes, 5)?;
+        inner_context.r#type = string_field(bytes, span_field::NAME)?;
     } else if is(schema, &LOG_RECORD) {
-        inner_context.r#type =
-            Some(string_field(bytes, 12)?).filter(|name| !name.is_empty()).unwrap_or_else(|| LOG.to_owned());
+        let event_name = string_field(bytes, log_field::EVENT_NAME)?;
+        inner_context.r#type = if event_name.is_empty() { LOG.to_owned() } else { event_name };
     } else if is(schema, &RESOURCE_SPANS) || is(schema, &RESOURCE_LOGS) || is(schema, &RESOURCE_METRICS) {
-        each(bytes, 1, |resource| {
-            each(resource, 1, |pair| {
+        each(bytes, resource_group_field::RESOURCE, |resource| {
+            each(resource, resource_field::ATTRIBUTES, |pair| {
                 if let ("service.name", metlog_model::span::Value::Str(name)) = value::attribute(pair)? {
                     name.clone_into(&mut inner_context.logger);
                 }
@@ -356,10 +361,6 @@ pub(crate) fn copy(number: u32, field: Value<'_>, to: &mut Vec<u8>) {
         Value::Varint(value) => put_number(number, value, to),
         Value::Fixed64(value) => put_fixed64(number, value, to),
         Value::Fixed32(value) => put_fixed32(number, value, to),
-        Value::Bytes(bytes) => {
-            put_varint(u64::from(number) << 3 | 2, to);
-            put_varint(bytes.len() as u64, to);
-            to.extend_from_slice(bytes);
-        }
+        Value::Bytes(bytes) => put_bytes(number, bytes, to),
     }
 }

@@ -1,12 +1,18 @@
 //! OTLP attributes and values, borrowed from the request bytes.
-use super::proto::{Cursor, Malformed, Value as Field};
+use super::fields::{any_field, pair_field};
+use super::proto::{Cursor, Malformed, Value as Field, WIRE_TYPE_BITS, wire_type};
 use metlog_model::span::Value;
 
 /// The tags of the two length-delimited fields of a `KeyValue`.
-const KEY_TAG: u8 = 1 << 3 | 2;
-const VALUE_TAG: u8 = 2 << 3 | 2;
+const KEY_TAG: u8 = short_tag(pair_field::KEY);
+const VALUE_TAG: u8 = short_tag(pair_field::VALUE);
 /// The tag of a string in an `AnyValue`.
-const STRING_TAG: u8 = 1 << 3 | 2;
+const STRING_TAG: u8 = short_tag(any_field::STRING);
+
+/// The one-byte tag of a length-delimited field whose number is below 16.
+const fn short_tag(number: u32) -> u8 {
+    (number << WIRE_TYPE_BITS) as u8 | wire_type::BYTES as u8
+}
 
 /// Parses a `KeyValue` into its key and value.
 ///
@@ -14,7 +20,8 @@ const STRING_TAG: u8 = 1 << 3 | 2;
 /// If the bytes are not a valid `KeyValue`.
 #[inline(always)]
 pub fn attribute(pair: &[u8]) -> Result<(&str, Value<'_>), Malformed> {
-    // Fast path: nearly every attribute is a short key and then a short value, each with a one-byte length.
+    // Fast path: nearly every attribute is a short key and then a short value, each with a one-byte length:
+    // `KEY_TAG length key VALUE_TAG length any`. A varint of one byte is below 0x80.
     if let [KEY_TAG, length @ ..0x80, rest @ ..] = pair
         && let Some((key, [VALUE_TAG, length @ ..0x80, any @ ..])) = rest.split_at_checked(usize::from(*length))
         && any.len() == usize::from(*length)
@@ -37,8 +44,8 @@ fn any_attribute(pair: &[u8]) -> Result<(&str, Value<'_>), Malformed> {
     let mut cursor = Cursor::new(pair);
     while let Some((number, field)) = cursor.next()? {
         match number {
-            1 => key = field.text()?,
-            2 => value = self::value(field.bytes()?)?,
+            pair_field::KEY => key = field.text()?,
+            pair_field::VALUE => value = self::value(field.bytes()?)?,
             _ => (),
         }
     }
@@ -55,13 +62,13 @@ pub fn value(any: &[u8]) -> Result<Value<'_>, Malformed> {
     let mut cursor = Cursor::new(any);
     while let Some((number, field)) = cursor.next()? {
         value = match number {
-            1 => Value::Str(field.text()?),
-            2 => Value::Bool(field.varint()? != 0),
-            3 => Value::Int(field.varint()?.cast_signed()),
-            4 => Value::Double(field.double()?),
-            5 | 6 if matches!(field, Field::Bytes(_)) => Value::Nested(any),
-            5 | 6 => return Err(Malformed),
-            7 => Value::Bytes(field.bytes()?),
+            any_field::STRING => Value::Str(field.text()?),
+            any_field::BOOL => Value::Bool(field.varint()? != 0),
+            any_field::INT => Value::Int(field.varint()?.cast_signed()),
+            any_field::DOUBLE => Value::Double(field.double()?),
+            any_field::LIST | any_field::MAP if matches!(field, Field::Bytes(_)) => Value::Nested(any),
+            any_field::LIST | any_field::MAP => return Err(Malformed),
+            any_field::BYTES => Value::Bytes(field.bytes()?),
             _ => value,
         };
     }

@@ -2,6 +2,9 @@
 //!
 //! A request nests resources, scopes and log records. The attributes of a resource and scope apply to all of their
 //! records, so those attributes are parsed once and attached to each row as a *stream* of shared fields.
+use super::super::otlp::fields::{
+    log_field, request_field, resource_field, resource_group_field, scope_field, scope_group_field,
+};
 use super::super::otlp::proto::{Cursor, Malformed, Value as Field};
 use super::super::otlp::{self, each, value};
 use super::super::{Decoded, Entry, decoded, describe as described};
@@ -24,8 +27,8 @@ const NANOS_PER_MICRO: u64 = 1_000;
 /// Appends a row for each log record of a request, and counts the records that are refused.
 pub(super) fn decode(request: &[u8], entry: Entry, out: &mut Decoded) {
     let mut shared_bytes = 0;
-    let walked = each(request, 1, |resource_logs| {
-        if resource(resource_logs, entry, out, &mut shared_bytes).is_err() {
+    let walked = each(request, request_field::RESOURCES, |resource_logs| {
+        if decode_resource(resource_logs, entry, out, &mut shared_bytes).is_err() {
             let records = otlp::count_in(otlp::Signal::Logs, resource_logs).unwrap_or(1);
             out.reject(entry, MALFORMED, records, resource_logs);
         }
@@ -85,10 +88,19 @@ impl Shared {
 }
 
 /// Adds the records of a `ResourceLogs`. `shared_bytes` is the request's running total for [`SHARED_BYTES_MAX`].
-fn resource(resource_logs: &[u8], entry: Entry, out: &mut Decoded, shared_bytes: &mut usize) -> Result<(), Malformed> {
+fn decode_resource(
+    resource_logs: &[u8],
+    entry: Entry,
+    out: &mut Decoded,
+    shared_bytes: &mut usize,
+) -> Result<(), Malformed> {
     let mut shared = Shared::default();
-    each(resource_logs, 1, |resource| shared.add("resource.", resource, 1))?;
-    each(resource_logs, 2, |scope_logs| decode_scope(scope_logs, shared.clone(), entry, out, shared_bytes))
+    each(resource_logs, resource_group_field::RESOURCE, |resource| {
+        shared.add("resource.", resource, resource_field::ATTRIBUTES)
+    })?;
+    each(resource_logs, resource_group_field::SCOPES, |scope_logs| {
+        decode_scope(scope_logs, shared.clone(), entry, out, shared_bytes)
+    })
 }
 
 /// Decodes the records of one scope. `scoped` starts with what the records share from their resource.
@@ -99,9 +111,9 @@ fn decode_scope(
     out: &mut Decoded,
     shared_bytes: &mut usize,
 ) -> Result<(), Malformed> {
-    if scope(scope_logs, &mut scoped).is_err() {
+    if read_scope(scope_logs, &mut scoped).is_err() {
         let mut records = 0;
-        let _ = each(scope_logs, 2, |_| {
+        let _ = each(scope_logs, scope_group_field::ITEMS, |_| {
             records += 1;
             Ok(())
         });
@@ -109,8 +121,9 @@ fn decode_scope(
         return Ok(());
     }
     let scope_bytes = scoped.bytes();
+    // The stream is created for the first record, so that a scope without records adds none.
     let mut stream = None;
-    each(scope_logs, 2, |bytes| {
+    each(scope_logs, scope_group_field::ITEMS, |bytes| {
         *shared_bytes += scope_bytes;
         if *shared_bytes > SHARED_BYTES_MAX {
             out.reject(entry, "resource_too_large", 1, bytes);
@@ -119,7 +132,7 @@ fn decode_scope(
         let rows = out.rows.of::<MessageRows>();
         let fields = scoped.fields.iter().map(|(key, value)| (key.as_str(), value.as_str()));
         let stream = *stream.get_or_insert_with(|| rows.stream(fields));
-        match record(bytes, &scoped, stream, entry.received_at, rows) {
+        match decode_record(bytes, &scoped, stream, entry.received_at, rows) {
             Ok(()) => out.counts.fact(),
             Err(reason) => out.reject(entry, reason, 1, bytes),
         }
@@ -128,13 +141,13 @@ fn decode_scope(
 }
 
 /// Adds a scope's name, version and attributes to `shared`.
-fn scope(scope_logs: &[u8], shared: &mut Shared) -> Result<(), Malformed> {
-    each(scope_logs, 1, |scope| {
+fn read_scope(scope_logs: &[u8], shared: &mut Shared) -> Result<(), Malformed> {
+    each(scope_logs, scope_group_field::SCOPE, |scope| {
         let mut cursor = Cursor::new(scope);
         while let Some((number, field)) = cursor.next()? {
             let name = match number {
-                1 => "scope.name",
-                2 => "scope.version",
+                scope_field::NAME => "scope.name",
+                scope_field::VERSION => "scope.version",
                 _ => continue,
             };
             let value = field.text()?;
@@ -142,12 +155,12 @@ fn scope(scope_logs: &[u8], shared: &mut Shared) -> Result<(), Malformed> {
                 shared.fields.push((name.to_owned(), value.to_owned()));
             }
         }
-        shared.add("scope.", scope, 3)
+        shared.add("scope.", scope, scope_field::ATTRIBUTES)
     })
 }
 
 /// Adds a log record as a row.
-fn record(
+fn decode_record(
     bytes: &[u8],
     shared: &Shared,
     stream: StreamId,
@@ -179,11 +192,11 @@ fn fill(bytes: &[u8], row: &mut Row<'_>) -> Result<(), Malformed> {
     let mut cursor = Cursor::new(bytes);
     while let Some((field_number, field)) = cursor.next()? {
         match field_number {
-            1 => time = field.fixed64()?,
-            2 => severity_number = field.varint()? as i32,
-            3 => severity_text = field.text()?,
-            5 => row.text(Text::Payload, &text(value::value(field.bytes()?)?)?),
-            6 => {
+            log_field::TIME => time = field.fixed64()?,
+            log_field::SEVERITY_NUMBER => severity_number = field.varint()? as i32,
+            log_field::SEVERITY_TEXT => severity_text = field.text()?,
+            log_field::BODY => row.text(Text::Payload, &text(value::value(field.bytes()?)?)?),
+            log_field::ATTRIBUTES => {
                 let (key, value) = value::attribute(field.bytes()?)?;
                 match value {
                     Value::Str(text) if key == "event.name" && name_attribute.is_none() => name_attribute = Some(text),
@@ -195,12 +208,12 @@ fn fill(bytes: &[u8], row: &mut Row<'_>) -> Result<(), Malformed> {
                     value => row.field(key, &text(value)?),
                 }
             }
-            7 => number_field(row, "dropped_attributes", field.varint()?),
-            8 => number_field(row, "trace_flags", u64::from(field.fixed32()?)),
-            9 => id_field(row, "trace_id", field)?,
-            10 => id_field(row, "span_id", field)?,
-            11 => observed = field.fixed64()?,
-            12 => event = field.text()?,
+            log_field::DROPPED_ATTRIBUTES => add_number(row, "dropped_attributes", field.varint()?),
+            log_field::FLAGS => add_number(row, "trace_flags", u64::from(field.fixed32()?)),
+            log_field::TRACE_ID => add_id(row, "trace_id", field)?,
+            log_field::SPAN_ID => add_id(row, "span_id", field)?,
+            log_field::OBSERVED_TIME => observed = field.fixed64()?,
+            log_field::EVENT_NAME => event = field.text()?,
             _ => (),
         }
     }
@@ -227,13 +240,15 @@ fn fill(bytes: &[u8], row: &mut Row<'_>) -> Result<(), Malformed> {
     Ok(())
 }
 
-fn number_field(row: &mut Row<'_>, key: &str, value: u64) {
+/// Adds a number as a field, unless the number is 0.
+fn add_number(row: &mut Row<'_>, key: &str, value: u64) {
     if value != 0 {
         row.field(key, &value.to_string());
     }
 }
 
-fn id_field(row: &mut Row<'_>, key: &str, field: Field<'_>) -> Result<(), Malformed> {
+/// Adds an id as a field in hexadecimal, unless the id is all zeros.
+fn add_id(row: &mut Row<'_>, key: &str, field: Field<'_>) -> Result<(), Malformed> {
     let id = field.bytes()?;
     if id.iter().any(|byte| *byte != 0) {
         row.field(key, &hex(id));
@@ -276,13 +291,15 @@ pub fn for_each_message(
     mut visit: impl FnMut(Result<(Message, Option<i64>), &[u8]>) -> Option<()>,
 ) -> Option<()> {
     let mut rows = MessageRows::default();
-    each(request, 1, |resource_logs| {
+    each(request, request_field::RESOURCES, |resource_logs| {
         let mut shared = Shared::default();
-        each(resource_logs, 1, |resource| shared.add("resource.", resource, 1))?;
-        each(resource_logs, 2, |scope_logs| {
+        each(resource_logs, resource_group_field::RESOURCE, |resource| {
+            shared.add("resource.", resource, resource_field::ATTRIBUTES)
+        })?;
+        each(resource_logs, resource_group_field::SCOPES, |scope_logs| {
             let mut scoped = shared.clone();
-            scope(scope_logs, &mut scoped)?;
-            each(scope_logs, 2, |bytes| {
+            read_scope(scope_logs, &mut scoped)?;
+            each(scope_logs, scope_group_field::ITEMS, |bytes| {
                 let message = to_message(bytes, &scoped, &mut rows).map_err(|Malformed| bytes);
                 visit(message).ok_or(Malformed)
             })

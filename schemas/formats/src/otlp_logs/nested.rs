@@ -1,5 +1,6 @@
 //! Flattens an attribute's maps and lists into fields, with the same keys as for a JSON log line: `a.b`, `list[0]`.
 use super::super::metlog_json::PATH_BYTES_MAX;
+use super::super::otlp::fields::{any_field, list_field};
 use super::super::otlp::proto::Malformed;
 use super::super::otlp::{each, value};
 use metlog_model::span::Value;
@@ -8,39 +9,39 @@ use metlog_model::span::Value;
 /// [`EXPANSION_BYTES`]. Values beyond the limit are only in the attribute's JSON text.
 const EXPANSION_FACTOR: usize = 4;
 const EXPANSION_BYTES: usize = 256;
-/// The field numbers of a list and of a map in an `AnyValue`.
-const LIST: u32 = 5;
-const MAP: u32 = 6;
 
 /// Calls `add` with the key and text of each scalar nested in `any`, which is the `AnyValue` of the attribute `key`.
 pub(super) fn flatten(key: &str, any: &[u8], add: &mut dyn FnMut(&str, &str)) -> Result<(), Malformed> {
     let bytes_left = EXPANSION_FACTOR * (key.len() + any.len()) + EXPANSION_BYTES;
-    Flattener { path: key.to_owned(), bytes_left, add }.open(any)
+    Flattener { path: key.to_owned(), bytes_left, add }.members(any)
 }
 
 struct Flattener<'a> {
+    /// The key of the current value, such as `user.roles[0]`.
     path: String,
+    /// How many more bytes of keys and values may be added.
     bytes_left: usize,
     add: &'a mut dyn FnMut(&str, &str),
 }
 
 impl Flattener<'_> {
     /// Flattens the members of a map or list. The limit on the path's length also bounds the recursion.
-    fn open(&mut self, any: &[u8]) -> Result<(), Malformed> {
+    fn members(&mut self, any: &[u8]) -> Result<(), Malformed> {
         if self.path.len() > PATH_BYTES_MAX {
             return Ok(());
         }
-        each(any, MAP, |map| {
-            each(map, 1, |pair| {
+        each(any, any_field::MAP, |map| {
+            each(map, list_field::VALUES, |pair| {
                 let (key, value) = value::attribute(pair)?;
                 self.member([".", key, ""], value)
             })
         })?;
-        let mut count = 0;
-        each(any, LIST, |list| {
-            each(list, 1, |item| {
-                count += 1;
-                self.member(["[", &(count - 1).to_string(), "]"], value::value(item)?)
+        let mut next_index = 0_usize;
+        each(any, any_field::LIST, |list| {
+            each(list, list_field::VALUES, |item| {
+                let index = next_index.to_string();
+                next_index += 1;
+                self.member(["[", &index, "]"], value::value(item)?)
             })
         })
     }
@@ -50,7 +51,7 @@ impl Flattener<'_> {
         let length = self.path.len();
         self.path.extend(suffix);
         if let Value::Nested(any) = value {
-            self.open(any)?;
+            self.members(any)?;
         } else {
             let text = text(value)?;
             if let Some(remaining) = self.bytes_left.checked_sub(self.path.len() + text.len()) {

@@ -8,6 +8,7 @@
 //! increases in the rows   10    4    1
 //! ```
 use super::super::decoded::in_range;
+use super::super::otlp::fields::{data_field, metric_field, request_field, resource_group_field, scope_group_field};
 use super::super::otlp::proto::{Cursor, Malformed, Value as Field};
 use super::super::otlp::{self, each};
 use super::super::{Decoded, Entry, InOrder, Revision, Total};
@@ -24,6 +25,9 @@ const MALFORMED: &str = "otlp_malformed";
 /// because each point's row gets a copy.
 const SHARED_BYTES_MAX: usize = 64 << 20;
 const NANOS_PER_MICRO: u64 = 1_000;
+/// The values of the protobuf enum `AggregationTemporality`.
+const DELTA: u64 = 1;
+const CUMULATIVE: u64 = 2;
 
 /// OTLP's aggregation temporality: whether a point covers the time since the previous point (`Delta`), or since the
 /// series started (`Cumulative`). `Unsaid` means that the sender specified neither.
@@ -81,12 +85,14 @@ fn walk(
     refuse: &mut dyn FnMut(&'static str, u64, &[u8]),
     point: &mut TakePoint<'_>,
 ) -> Result<(), Malformed> {
-    each(request, 1, |resource_metrics| {
+    each(request, request_field::RESOURCES, |resource_metrics| {
         let Ok(shared) = Shared::from_resource(resource_metrics) else {
             refuse(MALFORMED, otlp::count_in(otlp::Signal::Metrics, resource_metrics)?, resource_metrics);
             return Ok(());
         };
-        each(resource_metrics, 2, |scope_metrics| walk_scope(scope_metrics, shared.clone(), revision, refuse, point))
+        each(resource_metrics, resource_group_field::SCOPES, |scope_metrics| {
+            walk_scope(scope_metrics, shared.clone(), revision, refuse, point)
+        })
     })
 }
 
@@ -102,13 +108,13 @@ fn walk_scope(
     if scope_result.is_ok() && revision != Revision::First {
         scope_result = scoped.add_scope_details(scope_metrics);
     }
-    each(scope_metrics, 2, |bytes| match scope_result.and_then(|()| metric(bytes)) {
+    each(scope_metrics, scope_group_field::ITEMS, |bytes| match scope_result.and_then(|()| metric(bytes)) {
         Err(Malformed) => {
             refuse(MALFORMED, otlp::points(bytes)?, bytes);
             Ok(())
         }
         Ok(None) => Ok(()),
-        Ok(Some((metric, data))) => each(data, 1, |bytes| {
+        Ok(Some((metric, data))) => each(data, data_field::POINTS, |bytes| {
             if let Err(reason) = point(&metric, &scoped, bytes) {
                 refuse(reason, 1, bytes);
             }
@@ -125,33 +131,35 @@ fn metric(bytes: &[u8]) -> Result<Option<(Metric<'_>, &[u8])>, Malformed> {
     let mut cursor = Cursor::new(bytes);
     while let Some((number, field)) = cursor.next()? {
         let kind = match number {
-            1 => {
+            metric_field::NAME => {
                 name = field.text()?;
                 continue;
             }
-            3 => {
+            metric_field::UNIT => {
                 unit = field.text()?;
                 continue;
             }
-            5 => PointKind::Gauge,
-            7 => PointKind::Sum,
-            9 => PointKind::Histogram,
-            10 => PointKind::Exponential,
-            11 => PointKind::Summary,
+            metric_field::GAUGE => PointKind::Gauge,
+            metric_field::SUM => PointKind::Sum,
+            metric_field::HISTOGRAM => PointKind::Histogram,
+            metric_field::EXPONENTIAL_HISTOGRAM => PointKind::Exponential,
+            metric_field::SUMMARY => PointKind::Summary,
             _ => continue,
         };
-        if data.replace((kind, field.bytes()?)).is_some() {
+        // A metric has only one kind of data.
+        if data.is_some() {
             return Err(Malformed);
         }
+        data = Some((kind, field.bytes()?));
     }
     let Some((kind, data)) = data else { return Ok(None) };
     let mut metric = Metric { name, unit, kind, temporality: Temporality::Unsaid, is_monotonic: false };
     let mut cursor = Cursor::new(data);
     while let Some((number, field)) = cursor.next()? {
         match (number, field) {
-            (2, Field::Varint(1)) => metric.temporality = Temporality::Delta,
-            (2, Field::Varint(2)) => metric.temporality = Temporality::Cumulative,
-            (3, Field::Varint(flag)) => metric.is_monotonic = flag != 0,
+            (data_field::TEMPORALITY, Field::Varint(DELTA)) => metric.temporality = Temporality::Delta,
+            (data_field::TEMPORALITY, Field::Varint(CUMULATIVE)) => metric.temporality = Temporality::Cumulative,
+            (data_field::IS_MONOTONIC, Field::Varint(flag)) => metric.is_monotonic = flag != 0,
             _ => (),
         }
     }
@@ -161,6 +169,7 @@ fn metric(bytes: &[u8]) -> Result<Option<(Metric<'_>, &[u8])>, Malformed> {
 /// Appends a row for each data point of a request, and counts the points that are refused.
 pub(super) fn enter(request: &[u8], entry: Entry, revision: Revision, state: &mut impl InOrder, out: &mut Decoded) {
     let mut shared_bytes = 0;
+    // Each refusal's reason, count and input. Refusals wait here while `rows` borrows `out`.
     let mut refused: Vec<(&'static str, u64, Vec<u8>)> = Vec::new();
     let mut accepted = 0;
     let mut keeper = Keeper::default();
@@ -244,6 +253,7 @@ fn convert_total(
     }
     let total = point.total(metric.kind);
     let time = time_of(point, entry);
+    // `adds_up` is true if the previous row's total plus the increase is exactly the new total.
     let (increase, adds_up) = match revision {
         Revision::First => (state.grown(series.id().first_revision, total, entry.received_at)?, false),
         Revision::Second => (state.increase(series.id(), Total { time, ..total }, entry.received_at)?, false),

@@ -1,6 +1,9 @@
 //! Parses and validates OTLP data points, and converts histograms to sketches. A *sketch* is a DDSketch, the mergeable
 //! summary from which queries estimate a timer's percentiles.
 use super::super::decoded::{Buckets, Total};
+use super::super::otlp::fields::{
+    buckets_field, exponential_field, histogram_field, number_field, point_field, quantile_field, summary_field,
+};
 use super::super::otlp::proto::{Cursor, Malformed, Value as Field, zigzag};
 use sketches_ddsketch::{Config, DDSketch};
 
@@ -24,7 +27,9 @@ pub(super) enum PointKind {
 /// A data point.
 #[derive(Debug, Default)]
 pub(super) struct Point<'a> {
+    /// The start of the interval that the point covers, in ns since 1970 UTC; 0 if not given.
     pub start: u64,
+    /// The end of the interval that the point covers, in ns since 1970 UTC; 0 if not given.
     pub time: u64,
     /// The value of a number point.
     pub value: Option<f64>,
@@ -34,12 +39,15 @@ pub(super) struct Point<'a> {
     pub sum: Option<f64>,
     pub min: Option<f64>,
     pub max: Option<f64>,
+    /// The scale of an exponential histogram: a bucket at one scale covers two at the next.
     pub scale: i32,
+    /// The count of an exponential histogram's zero bucket.
     pub zeros: u64,
     /// Bucket counts, keyed by sign and index.
     pub buckets: Buckets,
     /// True if the sender gave bucket counts, even if all are 0.
     pub has_buckets: bool,
+    /// The upper bounds of an explicit histogram's buckets, except the last bucket's.
     pub bounds: Vec<f64>,
     /// The point's attributes, each an encoded `KeyValue`.
     pub attributes: Vec<&'a [u8]>,
@@ -61,113 +69,122 @@ impl<'a> Point<'a> {
         let mut cursor = Cursor::new(bytes);
         while let Some((number, field)) = cursor.next()? {
             match (kind, number) {
-                (_, 2) => point.start = field.fixed64()?,
-                (_, 3) => point.time = field.fixed64()?,
-                (PointKind::Gauge | PointKind::Sum, number) => point.number_field(number, field)?,
-                (PointKind::Histogram, number) => point.histogram_field(number, field)?,
-                (PointKind::Exponential, number) => point.exponential_field(number, field)?,
-                (PointKind::Summary, number) => point.summary_field(number, field)?,
+                (_, point_field::START) => point.start = field.fixed64()?,
+                (_, point_field::TIME) => point.time = field.fixed64()?,
+                (PointKind::Gauge | PointKind::Sum, number) => point.read_number_field(number, field)?,
+                (PointKind::Histogram, number) => point.read_histogram_field(number, field)?,
+                (PointKind::Exponential, number) => point.read_exponential_field(number, field)?,
+                (PointKind::Summary, number) => point.read_summary_field(number, field)?,
             }
         }
         Ok(point)
     }
 
-    fn flags(&mut self, field: Field<'_>) -> Result<(), Malformed> {
+    fn read_flags(&mut self, field: Field<'_>) -> Result<(), Malformed> {
         self.has_value = field.varint()? & NO_VALUE == 0;
         Ok(())
     }
 
-    fn number_field(&mut self, number: u32, field: Field<'a>) -> Result<(), Malformed> {
+    fn read_number_field(&mut self, number: u32, field: Field<'a>) -> Result<(), Malformed> {
         match number {
-            4 => self.value = Some(field.double()?),
-            6 => self.value = Some(field.fixed64()?.cast_signed() as f64),
-            7 => self.attributes.push(field.bytes()?),
-            8 => self.flags(field)?,
+            number_field::AS_DOUBLE => self.value = Some(field.double()?),
+            number_field::AS_INT => self.value = Some(field.fixed64()?.cast_signed() as f64),
+            number_field::ATTRIBUTES => self.attributes.push(field.bytes()?),
+            number_field::FLAGS => self.read_flags(field)?,
             _ => (),
         }
         Ok(())
     }
 
-    fn histogram_field(&mut self, number: u32, field: Field<'a>) -> Result<(), Malformed> {
+    fn read_histogram_field(&mut self, number: u32, field: Field<'a>) -> Result<(), Malformed> {
         match number {
-            4 => self.count = field.fixed64()?,
-            5 => self.sum = Some(field.double()?),
-            6 => {
+            histogram_field::COUNT => self.count = field.fixed64()?,
+            histogram_field::SUM => self.sum = Some(field.double()?),
+            histogram_field::BUCKET_COUNTS => {
                 let mut counts = Vec::new();
                 field.fixed64s(&mut counts)?;
                 let first_index = self.buckets.last().map_or(0, |((_, index), _)| index + 1);
                 let is_negative = false;
                 self.add(is_negative, first_index, &counts)?;
             }
-            7 => {
+            histogram_field::BOUNDS => {
                 let mut bounds = Vec::new();
                 field.fixed64s(&mut bounds)?;
                 self.bounds.extend(bounds.into_iter().map(f64::from_bits));
             }
-            9 => self.attributes.push(field.bytes()?),
-            10 => self.flags(field)?,
-            11 => self.min = Some(field.double()?),
-            12 => self.max = Some(field.double()?),
+            histogram_field::ATTRIBUTES => self.attributes.push(field.bytes()?),
+            histogram_field::FLAGS => self.read_flags(field)?,
+            histogram_field::MIN => self.min = Some(field.double()?),
+            histogram_field::MAX => self.max = Some(field.double()?),
             _ => (),
         }
         Ok(())
     }
 
-    fn exponential_field(&mut self, number: u32, field: Field<'a>) -> Result<(), Malformed> {
+    fn read_exponential_field(&mut self, number: u32, field: Field<'a>) -> Result<(), Malformed> {
         match number {
-            1 => self.attributes.push(field.bytes()?),
-            4 => self.count = field.fixed64()?,
-            5 => self.sum = Some(field.double()?),
-            6 => self.scale = zigzag(field.varint()?),
-            7 => self.zeros = field.fixed64()?,
-            8 | 9 => {
-                let mut offset = 0;
-                let mut counts = Vec::new();
-                let mut cursor = Cursor::new(field.bytes()?);
-                while let Some((number, field)) = cursor.next()? {
-                    match number {
-                        1 => offset = zigzag(field.varint()?),
-                        2 => field.varints(&mut counts)?,
-                        _ => (),
-                    }
-                }
-                let is_negative = number == 9;
-                self.add(is_negative, offset, &counts)?;
+            exponential_field::ATTRIBUTES => self.attributes.push(field.bytes()?),
+            exponential_field::COUNT => self.count = field.fixed64()?,
+            exponential_field::SUM => self.sum = Some(field.double()?),
+            exponential_field::SCALE => self.scale = zigzag(field.varint()?),
+            exponential_field::ZERO_COUNT => self.zeros = field.fixed64()?,
+            exponential_field::POSITIVE | exponential_field::NEGATIVE => {
+                let is_negative = number == exponential_field::NEGATIVE;
+                self.read_buckets(is_negative, field.bytes()?)?;
             }
-            10 => self.flags(field)?,
-            12 => self.min = Some(field.double()?),
-            13 => self.max = Some(field.double()?),
+            exponential_field::FLAGS => self.read_flags(field)?,
+            exponential_field::MIN => self.min = Some(field.double()?),
+            exponential_field::MAX => self.max = Some(field.double()?),
             _ => (),
         }
         Ok(())
     }
 
-    fn summary_field(&mut self, number: u32, field: Field<'a>) -> Result<(), Malformed> {
+    fn read_summary_field(&mut self, number: u32, field: Field<'a>) -> Result<(), Malformed> {
         match number {
-            4 => self.count = field.fixed64()?,
-            5 => self.sum = Some(field.double()?),
-            6 => {
-                let mut quantile = 0.0;
-                let mut value = 0.0;
-                let mut cursor = Cursor::new(field.bytes()?);
-                while let Some((number, field)) = cursor.next()? {
-                    match number {
-                        1 => quantile = field.double()?,
-                        2 => value = field.double()?,
-                        _ => (),
-                    }
-                }
-                if (0.0..=1.0).contains(&quantile) {
-                    self.ranks.push(quantile);
-                    // Prometheus' clients report NaN while they have no recent sample.
-                    if value.is_finite() {
-                        self.quantiles.push((quantile, value));
-                    }
-                }
-            }
-            7 => self.attributes.push(field.bytes()?),
-            8 => self.flags(field)?,
+            summary_field::COUNT => self.count = field.fixed64()?,
+            summary_field::SUM => self.sum = Some(field.double()?),
+            summary_field::QUANTILES => self.read_quantile(field.bytes()?)?,
+            summary_field::ATTRIBUTES => self.attributes.push(field.bytes()?),
+            summary_field::FLAGS => self.read_flags(field)?,
             _ => (),
+        }
+        Ok(())
+    }
+
+    /// Reads the positive or the negative buckets of an exponential histogram.
+    fn read_buckets(&mut self, is_negative: bool, message: &[u8]) -> Result<(), Malformed> {
+        let mut offset = 0;
+        let mut counts = Vec::new();
+        let mut cursor = Cursor::new(message);
+        while let Some((number, field)) = cursor.next()? {
+            match number {
+                buckets_field::OFFSET => offset = zigzag(field.varint()?),
+                buckets_field::COUNTS => field.varints(&mut counts)?,
+                _ => (),
+            }
+        }
+        self.add(is_negative, offset, &counts)
+    }
+
+    /// Reads one quantile of a summary. A quantile whose rank is not between 0 and 1 is ignored.
+    fn read_quantile(&mut self, message: &[u8]) -> Result<(), Malformed> {
+        let mut rank = 0.0;
+        let mut value = 0.0;
+        let mut cursor = Cursor::new(message);
+        while let Some((number, field)) = cursor.next()? {
+            match number {
+                quantile_field::RANK => rank = field.double()?,
+                quantile_field::VALUE => value = field.double()?,
+                _ => (),
+            }
+        }
+        if (0.0..=1.0).contains(&rank) {
+            self.ranks.push(rank);
+            // Prometheus' clients report NaN while they have no recent sample.
+            if value.is_finite() {
+                self.quantiles.push((rank, value));
+            }
         }
         Ok(())
     }
@@ -226,7 +243,8 @@ impl<'a> Point<'a> {
         }
     }
 
-    /// The point as a cumulative total since its start.
+    /// The point as a cumulative total since its start. The total's `numbers` are `[value]` for a number point, and
+    /// `[count, zeros, sum]` for any other.
     pub fn total(&self, kind: PointKind) -> Total {
         let numbers = match kind {
             PointKind::Gauge | PointKind::Sum => vec![self.value.unwrap_or(f64::NAN)],

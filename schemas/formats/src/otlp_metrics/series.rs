@@ -4,12 +4,24 @@
 //! distinguishes more than the tags do: points with `status=200` and with `status="200"` have the same tags, but belong
 //! to different series. Such differences, which no tag shows, are called *details* here.
 use super::super::SeriesId;
+use super::super::otlp::fields::{resource_field, resource_group_field, scope_field, scope_group_field};
 use super::super::otlp::proto::{Malformed, put_bytes};
 use super::super::otlp::{each, value};
 use super::point::{Point, PointKind};
 use metlog_model::sent::{Origin, TagSource};
 use metlog_model::span::Value;
 use std::collections::{HashMap, HashSet};
+
+/// The protobuf fields in which an identity is encoded. A tag's value has the number after its key's.
+mod identity_field {
+    pub const NAME: u32 = 1;
+    pub const KIND: u32 = 2;
+    pub const HOSTNAME: u32 = 3;
+    pub const TAG_KEY: u32 = 4;
+    pub const BOUND: u32 = 6;
+    pub const SCOPE_TAG_KEY: u32 = 7;
+    pub const DETAIL: u32 = 9;
+}
 
 /// The maximum bytes of a schema URL that go into an identity. The limit is needed because every point repeats the URL.
 const SCHEMA_URL_BYTES_MAX: usize = 256;
@@ -54,8 +66,8 @@ impl Shared {
     /// Reads the resource of a `ResourceMetrics`.
     pub fn from_resource(resource_metrics: &[u8]) -> Result<Shared, Malformed> {
         let mut shared = Shared::default();
-        each(resource_metrics, 1, |resource| {
-            each(resource, 1, |pair| {
+        each(resource_metrics, resource_group_field::RESOURCE, |resource| {
+            each(resource, resource_field::ATTRIBUTES, |pair| {
                 match value::attribute(pair)? {
                     ("host.name", Value::Str(name)) if shared.hostname.is_empty() => shared.hostname = name.to_owned(),
                     (key, value) => {
@@ -67,15 +79,15 @@ impl Shared {
                 Ok(())
             })
         })?;
-        shared.add_schema_url(Level::Resource, resource_metrics);
+        shared.add_schema_url(Level::Resource, resource_metrics, resource_group_field::SCHEMA_URL);
         shared.details.sort_unstable();
         Ok(shared)
     }
 
     /// Adds the scope's name from a `ScopeMetrics`.
     pub fn add_scope_name(&mut self, scope_metrics: &[u8]) -> Result<(), Malformed> {
-        each(scope_metrics, 1, |scope| {
-            each(scope, 1, |name| {
+        each(scope_metrics, scope_group_field::SCOPE, |scope| {
+            each(scope, scope_field::NAME, |name| {
                 let tag = self.scope_tag("name", name)?;
                 self.tags.extend(tag);
                 Ok(())
@@ -85,14 +97,14 @@ impl Shared {
 
     /// Adds the scope's schema URL, version and attributes from a `ScopeMetrics`.
     pub fn add_scope_details(&mut self, scope_metrics: &[u8]) -> Result<(), Malformed> {
-        self.add_schema_url(Level::Scope, scope_metrics);
-        each(scope_metrics, 1, |scope| {
-            each(scope, 2, |version| {
+        self.add_schema_url(Level::Scope, scope_metrics, scope_group_field::SCHEMA_URL);
+        each(scope_metrics, scope_group_field::SCOPE, |scope| {
+            each(scope, scope_field::VERSION, |version| {
                 let tag = self.scope_tag("version", version)?;
                 self.scope_tags.extend(tag);
                 Ok(())
             })?;
-            each(scope, 3, |pair| {
+            each(scope, scope_field::ATTRIBUTES, |pair| {
                 let (key, value) = value::attribute(pair)?;
                 self.details.push(detail(Level::Scope, key, value));
                 let tag = self.count_tag_bytes(format!("otel.scope.{key}"), text(value)?);
@@ -121,10 +133,11 @@ impl Shared {
         (key, value)
     }
 
-    fn add_schema_url(&mut self, level: Level, message: &[u8]) {
+    /// Adds the schema URL in `field` of `message` as a detail, with the type letter `u`; see [`detail`].
+    fn add_schema_url(&mut self, level: Level, message: &[u8], field: u32) {
         let mut url: &[u8] = &[];
         // No row shows the URL, so an invalid URL is no reason to reject a point.
-        let _ = each(message, 3, |found| {
+        let _ = each(message, field, |found| {
             url = found;
             Ok(())
         });
@@ -170,16 +183,16 @@ impl Series {
 
         // The listener's saved state holds hashes of these bytes, so the layout must not change.
         let mut identity = Vec::with_capacity(IDENTITY_BYTES_USUAL + 2 * shared.bytes);
-        put_bytes(1, name.as_bytes(), &mut identity);
-        put_bytes(2, &[kind as u8], &mut identity);
-        put_bytes(3, shared.hostname.as_bytes(), &mut identity);
-        put_tags(4, &tags, &mut identity);
+        put_bytes(identity_field::NAME, name.as_bytes(), &mut identity);
+        put_bytes(identity_field::KIND, &[kind as u8], &mut identity);
+        put_bytes(identity_field::HOSTNAME, shared.hostname.as_bytes(), &mut identity);
+        put_tags(identity_field::TAG_KEY, &tags, &mut identity);
         for bound in &point.bounds {
-            put_bytes(6, &bound.to_le_bytes(), &mut identity);
+            put_bytes(identity_field::BOUND, &bound.to_le_bytes(), &mut identity);
         }
         let first_revision_bytes = identity.len();
         if !shared.scope_tags.is_empty() {
-            put_tags(7, &shared.scope_tags, &mut identity);
+            put_tags(identity_field::SCOPE_TAG_KEY, &shared.scope_tags, &mut identity);
             tags.extend_from_slice(&shared.scope_tags);
             number_and_sort(&mut tags);
         }
@@ -187,7 +200,7 @@ impl Series {
         // sorted.
         point_details.sort_unstable();
         for detail in shared.details.iter().chain(&point_details) {
-            put_bytes(9, detail, &mut identity);
+            put_bytes(identity_field::DETAIL, detail, &mut identity);
         }
         let (tags, sources) = tags.into_iter().unzip();
         Ok(Series { tags, sources, identity, first_revision_bytes })

@@ -1,4 +1,11 @@
 //! Decodes the spans of an OTLP request into rows of `spans`.
+//!
+//! A request nests resources, scopes and spans. The setters of a row return the row for chaining, and `_ =` discards
+//! that result.
+use super::super::otlp::fields::{
+    event_field, link_field, request_field, resource_field, resource_group_field, scope_field, scope_group_field,
+    span_field, status_field,
+};
 use super::super::otlp::proto::{Cursor, Malformed, Value as Field};
 use super::super::otlp::{self, each, value};
 use super::super::{Decoded, Entry};
@@ -16,8 +23,8 @@ type Refused = &'static str;
 
 /// Adds the spans of a request.
 pub(super) fn decode(request: &[u8], entry: Entry, out: &mut Decoded) {
-    let walked = each(request, 1, |resource_spans| {
-        if let Err(Malformed) = resource(resource_spans, entry, out) {
+    let walked = each(request, request_field::RESOURCES, |resource_spans| {
+        if let Err(Malformed) = decode_resource(resource_spans, entry, out) {
             // An error means that none of this resource's spans was accepted, so all of them are rejected.
             let spans = otlp::count_in(otlp::Signal::Traces, resource_spans).unwrap_or(1);
             out.reject(entry, MALFORMED, spans, resource_spans);
@@ -30,14 +37,14 @@ pub(super) fn decode(request: &[u8], entry: Entry, out: &mut Decoded) {
 }
 
 /// Adds the spans of a `ResourceSpans`.
-fn resource(resource_spans: &[u8], entry: Entry, out: &mut Decoded) -> Result<(), Malformed> {
+fn decode_resource(resource_spans: &[u8], entry: Entry, out: &mut Decoded) -> Result<(), Malformed> {
     let mut encoded = None;
     let mut schema_url = "";
     let mut cursor = Cursor::new(resource_spans);
     while let Some((number, field)) = cursor.next()? {
         match number {
-            1 => encoded = Some(field.bytes()?),
-            3 => schema_url = field.text()?,
+            resource_group_field::RESOURCE => encoded = Some(field.bytes()?),
+            resource_group_field::SCHEMA_URL => schema_url = field.text()?,
             _ => (),
         }
     }
@@ -48,16 +55,16 @@ fn resource(resource_spans: &[u8], entry: Entry, out: &mut Decoded) -> Result<()
     let mut set = out.rows.of::<SpanRows>().resource(SOURCE);
     set.schema_url(schema_url);
     match encoded {
-        None => drop(set.absent()),
+        None => _ = set.absent(),
         Some(resource) => read_resource(resource, &mut set)?,
     }
     let mut scopes = Cursor::new(resource_spans);
     while let Some((number, field)) = scopes.next()? {
-        if let (2, Field::Bytes(scope_spans)) = (number, field)
-            && let Err(Malformed) = scope(scope_spans, entry, out)
+        if let (resource_group_field::SCOPES, Field::Bytes(scope_spans)) = (number, field)
+            && let Err(Malformed) = decode_scope(scope_spans, entry, out)
         {
             let mut spans = 0;
-            let _ = each(scope_spans, 2, |_| {
+            let _ = each(scope_spans, scope_group_field::ITEMS, |_| {
                 spans += 1;
                 Ok(())
             });
@@ -68,18 +75,18 @@ fn resource(resource_spans: &[u8], entry: Entry, out: &mut Decoded) -> Result<()
 }
 
 fn validate_attributes(resource: &[u8]) -> Result<(), Malformed> {
-    each(resource, 1, |pair| value::attribute(pair).map(drop))
+    each(resource, resource_field::ATTRIBUTES, |pair| value::attribute(pair).map(drop))
 }
 
 fn read_resource(resource: &[u8], set: &mut Set<'_>) -> Result<(), Malformed> {
     let mut cursor = Cursor::new(resource);
     while let Some((number, field)) = cursor.next()? {
         match number {
-            1 => {
+            resource_field::ATTRIBUTES => {
                 let (key, value) = value::attribute(field.bytes()?)?;
                 set.attribute(key, value);
             }
-            2 => drop(set.dropped_attributes(field.varint()? as u32)),
+            resource_field::DROPPED_ATTRIBUTES => _ = set.dropped_attributes(field.varint()? as u32),
             _ => (),
         }
     }
@@ -87,21 +94,21 @@ fn read_resource(resource: &[u8], set: &mut Set<'_>) -> Result<(), Malformed> {
 }
 
 /// Adds the spans of a `ScopeSpans`.
-fn scope(scope_spans: &[u8], entry: Entry, out: &mut Decoded) -> Result<(), Malformed> {
+fn decode_scope(scope_spans: &[u8], entry: Entry, out: &mut Decoded) -> Result<(), Malformed> {
     let mut encoded = None;
     let mut schema_url = "";
     let mut cursor = Cursor::new(scope_spans);
     while let Some((number, field)) = cursor.next()? {
         match number {
-            1 => encoded = Some(field.bytes()?),
-            3 => schema_url = field.text()?,
+            scope_group_field::SCOPE => encoded = Some(field.bytes()?),
+            scope_group_field::SCHEMA_URL => schema_url = field.text()?,
             _ => (),
         }
     }
     let mut set = out.rows.of::<SpanRows>().scope();
     set.schema_url(schema_url);
     match encoded {
-        None => drop(set.absent()),
+        None => _ = set.absent(),
         Some(scope) => read_scope(scope, &mut set)?,
     }
     let mut spans = Cursor::new(scope_spans);
@@ -109,8 +116,8 @@ fn scope(scope_spans: &[u8], entry: Entry, out: &mut Decoded) -> Result<(), Malf
     let rows = out.rows.of::<SpanRows>();
     let mut refused = Vec::new();
     while let Some((number, field)) = spans.next()? {
-        if let (2, Field::Bytes(bytes)) = (number, field) {
-            match span(bytes, entry.received_at, rows) {
+        if let (scope_group_field::ITEMS, Field::Bytes(bytes)) = (number, field) {
+            match decode_span(bytes, entry.received_at, rows) {
                 Ok(()) => accepted += 1,
                 Err(reason) => refused.push((reason, bytes)),
             }
@@ -128,13 +135,13 @@ fn read_scope(scope: &[u8], set: &mut Set<'_>) -> Result<(), Malformed> {
     let mut cursor = Cursor::new(scope);
     while let Some((number, field)) = cursor.next()? {
         match number {
-            1 => drop(set.name(field.text()?)),
-            2 => drop(set.version(field.text()?)),
-            3 => {
+            scope_field::NAME => _ = set.name(field.text()?),
+            scope_field::VERSION => _ = set.version(field.text()?),
+            scope_field::ATTRIBUTES => {
                 let (key, value) = value::attribute(field.bytes()?)?;
                 set.attribute(key, value);
             }
-            4 => drop(set.dropped_attributes(field.varint()? as u32)),
+            scope_field::DROPPED_ATTRIBUTES => _ = set.dropped_attributes(field.varint()? as u32),
             _ => (),
         }
     }
@@ -142,30 +149,30 @@ fn read_scope(scope: &[u8], set: &mut Set<'_>) -> Result<(), Malformed> {
 }
 
 /// Adds a span.
-fn span(bytes: &[u8], received_at: i64, rows: &mut SpanRows) -> Result<(), Refused> {
+fn decode_span(bytes: &[u8], received_at: i64, rows: &mut SpanRows) -> Result<(), Refused> {
     let mut row = rows.begin();
     let mut cursor = Cursor::new(bytes);
     while let Some((number, field)) = cursor.next()? {
         match number {
-            1 => drop(row.trace_id(id(field, "no_trace_id", "bad_trace_id")?)),
-            2 => drop(row.span_id(id(field, "no_span_id", "bad_span_id")?)),
-            3 => drop(row.trace_state(field.text()?)),
-            4 => parent(field, &mut row)?,
-            5 => drop(row.name(field.text()?)),
-            6 => drop(row.kind_number(field.varint()? as i32)),
-            7 => drop(row.start(field.fixed64()?)),
-            8 => drop(row.end(field.fixed64()?)),
-            9 => {
+            span_field::TRACE_ID => _ = row.trace_id(id(field, "no_trace_id", "bad_trace_id")?),
+            span_field::SPAN_ID => _ = row.span_id(id(field, "no_span_id", "bad_span_id")?),
+            span_field::TRACE_STATE => _ = row.trace_state(field.text()?),
+            span_field::PARENT_SPAN_ID => read_parent(field, &mut row)?,
+            span_field::NAME => _ = row.name(field.text()?),
+            span_field::KIND => _ = row.kind_number(field.varint()? as i32),
+            span_field::START => _ = row.start(field.fixed64()?),
+            span_field::END => _ = row.end(field.fixed64()?),
+            span_field::ATTRIBUTES => {
                 let (key, value) = value::attribute(field.bytes()?)?;
                 row.attribute(key, value);
             }
-            10 => drop(row.dropped_attributes(field.varint()? as u32)),
-            11 => event(field.bytes()?, &mut row)?,
-            12 => drop(row.dropped_events(field.varint()? as u32)),
-            13 => link(field.bytes()?, &mut row)?,
-            14 => drop(row.dropped_links(field.varint()? as u32)),
-            15 => status(field.bytes()?, &mut row)?,
-            16 => drop(row.flags(field.fixed32()?)),
+            span_field::DROPPED_ATTRIBUTES => _ = row.dropped_attributes(field.varint()? as u32),
+            span_field::EVENTS => read_event(field.bytes()?, &mut row)?,
+            span_field::DROPPED_EVENTS => _ = row.dropped_events(field.varint()? as u32),
+            span_field::LINKS => read_link(field.bytes()?, &mut row)?,
+            span_field::DROPPED_LINKS => _ = row.dropped_links(field.varint()? as u32),
+            span_field::STATUS => read_status(field.bytes()?, &mut row)?,
+            span_field::FLAGS => _ = row.flags(field.fixed32()?),
             _ => (),
         }
     }
@@ -178,7 +185,7 @@ fn id<const N: usize>(field: Field<'_>, absent: Refused, wrong: Refused) -> Resu
     bytes.try_into().map_err(|_| if bytes.is_empty() { absent } else { wrong })
 }
 
-fn parent(field: Field<'_>, row: &mut SpanRow<'_>) -> Result<(), Refused> {
+fn read_parent(field: Field<'_>, row: &mut SpanRow<'_>) -> Result<(), Refused> {
     let bytes = field.bytes()?;
     if bytes.is_empty() {
         return Ok(());
@@ -191,14 +198,14 @@ fn parent(field: Field<'_>, row: &mut SpanRow<'_>) -> Result<(), Refused> {
     Ok(())
 }
 
-fn status(bytes: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
+fn read_status(bytes: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
     let mut message = "";
     let mut code = 0;
     let mut cursor = Cursor::new(bytes);
     while let Some((number, field)) = cursor.next()? {
         match number {
-            2 => message = field.text()?,
-            3 => code = field.varint()? as i32,
+            status_field::MESSAGE => message = field.text()?,
+            status_field::CODE => code = field.varint()? as i32,
             _ => (),
         }
     }
@@ -207,28 +214,28 @@ fn status(bytes: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
     Ok(())
 }
 
-fn event(bytes: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
+fn read_event(bytes: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
     let mut time = 0;
     let mut name = "";
     let mut dropped = 0;
     let mut cursor = Cursor::new(bytes);
     while let Some((number, field)) = cursor.next()? {
         match number {
-            1 => time = field.fixed64()?,
-            2 => name = field.text()?,
-            4 => dropped = field.varint()? as u32,
+            event_field::TIME => time = field.fixed64()?,
+            event_field::NAME => name = field.text()?,
+            event_field::DROPPED_ATTRIBUTES => dropped = field.varint()? as u32,
             _ => (),
         }
     }
     row.event(time, name, dropped);
-    each(bytes, 3, |pair| {
+    each(bytes, event_field::ATTRIBUTES, |pair| {
         let (key, value) = value::attribute(pair)?;
         row.event_attribute(key, value);
         Ok(())
     })
 }
 
-fn link(bytes: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
+fn read_link(bytes: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
     let mut trace_id = &b""[..];
     let mut span_id = &b""[..];
     let mut state = "";
@@ -237,16 +244,16 @@ fn link(bytes: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
     let mut cursor = Cursor::new(bytes);
     while let Some((number, field)) = cursor.next()? {
         match number {
-            1 => trace_id = field.bytes()?,
-            2 => span_id = field.bytes()?,
-            3 => state = field.text()?,
-            5 => dropped = field.varint()? as u32,
-            6 => flags = field.fixed32()?,
+            link_field::TRACE_ID => trace_id = field.bytes()?,
+            link_field::SPAN_ID => span_id = field.bytes()?,
+            link_field::TRACE_STATE => state = field.text()?,
+            link_field::DROPPED_ATTRIBUTES => dropped = field.varint()? as u32,
+            link_field::FLAGS => flags = field.fixed32()?,
             _ => (),
         }
     }
     row.link(trace_id, span_id, state, flags, dropped);
-    each(bytes, 4, |pair| {
+    each(bytes, link_field::ATTRIBUTES, |pair| {
         let (key, value) = value::attribute(pair)?;
         row.link_attribute(key, value);
         Ok(())

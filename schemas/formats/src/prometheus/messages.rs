@@ -1,7 +1,53 @@
 //! The protobuf messages of remote write: both versions are read, and 1.0 is written.
+//!
+//! In version 1.0, a series contains the texts of its labels. In version 2.0, the request has a table of *symbols*,
+//! and a series has *references* to the table, for names and values in turn:
+//!
+//! ```text
+//! symbols   "", "__name__", "up", "job", "web"
+//! labels    1, 2, 3, 4                           means up{job="web"}
+//! ```
 use crate::otlp::proto::{Cursor, Malformed, Value, put_bytes, put_fixed64, put_message, put_number};
 use metlog_model::time::{TIMESTAMP_END, TIMESTAMP_MIN};
 use std::convert::Infallible;
+
+/// The fields of a `TimeSeries`. Exemplars and histograms have swapped their numbers in version 2.0.
+mod series_field {
+    pub const LABELS: u32 = 1;
+    pub const SAMPLES: u32 = 2;
+    pub const V1_EXEMPLARS: u32 = 3;
+    pub const V1_HISTOGRAMS: u32 = 4;
+    pub const V2_HISTOGRAMS: u32 = 3;
+    pub const V2_EXEMPLARS: u32 = 4;
+    pub const V2_METADATA: u32 = 5;
+}
+
+/// The fields of a `Label`.
+mod label_field {
+    pub const NAME: u32 = 1;
+    pub const VALUE: u32 = 2;
+}
+
+/// The fields of a `Sample`.
+mod sample_field {
+    pub const VALUE: u32 = 1;
+    pub const TIMESTAMP: u32 = 2;
+}
+
+/// The fields of a `MetricMetadata` of version 1.0.
+mod metadata_field {
+    pub const TYPE: u32 = 1;
+    pub const NAME: u32 = 2;
+    pub const HELP: u32 = 4;
+    pub const UNIT: u32 = 5;
+}
+
+/// The fields of a `Metadata` of version 2.0, whose texts are references to symbols.
+mod metadata_v2_field {
+    pub const TYPE: u32 = 1;
+    pub const HELP: u32 = 3;
+    pub const UNIT: u32 = 4;
+}
 
 /// The label with the metric's name.
 pub(crate) const NAME: &str = "__name__";
@@ -29,12 +75,24 @@ pub(crate) struct Series<'a> {
     /// True if the message can be journaled verbatim: it is of version 1.0, has exactly the labels in `labels`, in that
     /// order, and has nothing else but samples.
     pub is_plain: bool,
+    /// The numbers of samples, native histograms and exemplars.
     pub samples: u64,
     pub histograms: u64,
     pub exemplars: u64,
     /// The series' metadata, without a name. Only version 2.0 sends metadata within a series.
     pub metadata: Option<Metadata<'a>>,
+    /// The encoded series, from which the samples are read when they are needed.
     message: &'a [u8],
+}
+
+/// The part of a label that the next reference of version 2.0 stands for.
+#[derive(Clone, Copy)]
+enum LabelPart<'a> {
+    Name,
+    /// The value that belongs to `name`, which is `None` if it cannot be read.
+    Value {
+        name: Option<&'a str>,
+    },
 }
 
 /// A `TimeSeries` of version 1.0 whose labels are not parsed. It has only labels and samples, all with valid times.
@@ -54,6 +112,7 @@ pub(crate) struct Outline<'a> {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Sample {
     pub milliseconds: i64,
+    /// The bits of the value, which distinguish a staleness marker from other NaNs.
     bits: u64,
 }
 
@@ -61,6 +120,7 @@ pub(crate) struct Sample {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Metadata<'a> {
     pub name: &'a str,
+    /// The metric's type, as an index in [`TYPES`].
     kind: u64,
     pub help: &'a str,
     pub unit: &'a str,
@@ -73,39 +133,56 @@ impl<'a> Series<'a> {
         *self = Series { labels: std::mem::take(&mut self.labels), is_readable: true, message, ..Series::default() };
         self.is_plain = symbols.is_none();
         let mut fields = Cursor::new(message);
-        let mut name = None;
+        let mut expected = LabelPart::Name;
         while let Some((number, value)) = fields.next()? {
-            self.is_plain &= number <= 2;
+            self.is_plain &= matches!(number, series_field::LABELS | series_field::SAMPLES);
             match (number, symbols) {
-                (1, None) => self.read_label(value.bytes()?)?,
-                (1, Some(symbols)) => each_reference(value, |reference| {
-                    let text = symbol(symbols, reference);
-                    match name.take() {
-                        Some(name) => self.add_label(name, text),
-                        None => name = Some(text),
-                    }
-                })?,
-                (2, _) => self.samples += 1,
-                (3, None) | (4, Some(_)) => self.exemplars += 1,
-                (4, None) | (3, Some(_)) => self.histograms += 1,
-                (5, Some(symbols)) => self.metadata = Metadata::read_v2(value.bytes()?, symbols)?,
+                (series_field::LABELS, None) => self.read_label(value.bytes()?)?,
+                (series_field::LABELS, Some(symbols)) => {
+                    each_reference(value, |reference| {
+                        expected = self.add_label_part(expected, symbol(symbols, reference))
+                    })?;
+                }
+                (series_field::SAMPLES, _) => self.samples += 1,
+                (series_field::V1_EXEMPLARS, None) | (series_field::V2_EXEMPLARS, Some(_)) => self.exemplars += 1,
+                (series_field::V1_HISTOGRAMS, None) | (series_field::V2_HISTOGRAMS, Some(_)) => self.histograms += 1,
+                (series_field::V2_METADATA, Some(symbols)) => {
+                    self.metadata = Metadata::read_v2(value.bytes()?, symbols)?
+                }
                 _ => (),
             }
         }
-        self.is_readable &= name.is_none();
+        // The references must not end with a name that has no value.
+        self.is_readable &= matches!(expected, LabelPart::Name);
         Ok(())
     }
 
+    /// Takes `text` as the `expected` part of a label of version 2.0, and returns the part that comes next.
+    #[inline]
+    fn add_label_part(&mut self, expected: LabelPart<'a>, text: Option<&'a str>) -> LabelPart<'a> {
+        match expected {
+            LabelPart::Name => LabelPart::Value { name: text },
+            LabelPart::Value { name } => {
+                self.add_label(name, text);
+                LabelPart::Name
+            }
+        }
+    }
+
+    /// Parses and adds a `Label` of version 1.0.
     #[inline]
     fn read_label(&mut self, label: &'a [u8]) -> Result<(), Malformed> {
         let mut fields = Cursor::new(label);
-        let mut texts = [Some(""); 2];
-        while let Some((number, value)) = fields.next()? {
-            if let 1 | 2 = number {
-                texts[number as usize - 1] = metlog_wire::short::utf8(value.bytes()?).ok();
+        let mut name = Some("");
+        let mut value = Some("");
+        while let Some((number, field)) = fields.next()? {
+            match number {
+                label_field::NAME => name = metlog_wire::short::utf8(field.bytes()?).ok(),
+                label_field::VALUE => value = metlog_wire::short::utf8(field.bytes()?).ok(),
+                _ => (),
             }
         }
-        self.add_label(texts[0], texts[1]);
+        self.add_label(name, value);
         Ok(())
     }
 
@@ -154,15 +231,16 @@ impl<'a> Series<'a> {
 }
 
 impl<'a> Outline<'a> {
-    /// `None` for any other series, and for a malformed one.
+    /// Reads the outline of a series; `None` if the series is malformed, has no samples, has a sample with an invalid
+    /// time, or has fields other than labels and samples.
     #[inline]
     pub fn read(message: &'a [u8]) -> Option<Outline<'a>> {
         let mut outline = Outline { labels: &[], samples: 0, ends: false, newest: i64::MIN };
         let mut fields = Cursor::new(message);
         while let Some((number, value)) = fields.next().ok()? {
             match number {
-                1 => outline.labels = &message[..message.len() - fields.remaining()],
-                2 => {
+                series_field::LABELS => outline.labels = &message[..message.len() - fields.remaining()],
+                series_field::SAMPLES => {
                     let sample = value.bytes().and_then(Sample::read).ok()?;
                     outline.samples += 1;
                     outline.ends = sample.value().is_none();
@@ -187,8 +265,8 @@ impl Sample {
         let mut sample = Sample::default();
         while let Some((number, value)) = fields.next()? {
             match number {
-                1 => sample.bits = value.fixed64()?,
-                2 => sample.milliseconds = value.varint()?.cast_signed(),
+                sample_field::VALUE => sample.bits = value.fixed64()?,
+                sample_field::TIMESTAMP => sample.milliseconds = value.varint()?.cast_signed(),
                 _ => (),
             }
         }
@@ -197,9 +275,9 @@ impl Sample {
 
     /// Appends the sample to a `TimeSeries`.
     fn write(self, to: &mut Vec<u8>) {
-        put_infallible(2, to, |to| {
-            put_fixed64(1, self.bits, to);
-            put_number(2, self.milliseconds.cast_unsigned(), to);
+        put_infallible(series_field::SAMPLES, to, |to| {
+            put_fixed64(sample_field::VALUE, self.bits, to);
+            put_number(sample_field::TIMESTAMP, self.milliseconds.cast_unsigned(), to);
         });
     }
 
@@ -225,17 +303,19 @@ impl<'a> Metadata<'a> {
     pub fn read(message: &'a [u8]) -> Result<Option<Metadata<'a>>, Malformed> {
         let mut fields = Cursor::new(message);
         let mut kind = 0;
-        let mut texts = [Some(""); 3];
+        let mut name = Some("");
+        let mut help = Some("");
+        let mut unit = Some("");
         while let Some((number, value)) = fields.next()? {
             match number {
-                1 => kind = value.varint()?,
-                2 => texts[0] = value.text().ok(),
-                4 => texts[1] = value.text().ok(),
-                5 => texts[2] = value.text().ok(),
+                metadata_field::TYPE => kind = value.varint()?,
+                metadata_field::NAME => name = value.text().ok(),
+                metadata_field::HELP => help = value.text().ok(),
+                metadata_field::UNIT => unit = value.text().ok(),
                 _ => (),
             }
         }
-        let [Some(name), Some(help), Some(unit)] = texts else { return Ok(None) };
+        let (Some(name), Some(help), Some(unit)) = (name, help, unit) else { return Ok(None) };
         Ok((!name.is_empty()).then_some(Metadata { name, kind, help, unit }))
     }
 
@@ -243,15 +323,17 @@ impl<'a> Metadata<'a> {
     fn read_v2(message: &[u8], symbols: &[Option<&'a str>]) -> Result<Option<Metadata<'a>>, Malformed> {
         let mut fields = Cursor::new(message);
         let mut kind = 0;
-        let mut texts = [Some(""); 2];
+        let mut help = Some("");
+        let mut unit = Some("");
         while let Some((number, value)) = fields.next()? {
             match number {
-                1 => kind = value.varint()?,
-                3 | 4 => texts[number as usize - 3] = symbol(symbols, value.varint()?),
+                metadata_v2_field::TYPE => kind = value.varint()?,
+                metadata_v2_field::HELP => help = symbol(symbols, value.varint()?),
+                metadata_v2_field::UNIT => unit = symbol(symbols, value.varint()?),
                 _ => (),
             }
         }
-        let [Some(help), Some(unit)] = texts else { return Ok(None) };
+        let (Some(help), Some(unit)) = (help, unit) else { return Ok(None) };
         Ok(Some(Metadata { name: "", kind, help, unit }).filter(|metadata| *metadata != Metadata::default()))
     }
 
@@ -273,8 +355,12 @@ impl<'a> Metadata<'a> {
     /// Appends the metadata to a `WriteRequest`.
     pub fn write(&self, to: &mut Vec<u8>) {
         put_infallible(METADATA, to, |to| {
-            put_number(1, self.kind, to);
-            for (field, text) in [(2, self.name), (4, self.help), (5, self.unit)] {
+            put_number(metadata_field::TYPE, self.kind, to);
+            for (field, text) in [
+                (metadata_field::NAME, self.name),
+                (metadata_field::HELP, self.help),
+                (metadata_field::UNIT, self.unit),
+            ] {
                 put_bytes(field, text.as_bytes(), to);
             }
         });
@@ -284,7 +370,7 @@ impl<'a> Metadata<'a> {
 /// Visits the samples of a `TimeSeries` of either version.
 #[inline]
 pub(crate) fn each_sample(series: &[u8], mut visit: impl FnMut(Sample)) -> Result<(), Malformed> {
-    crate::otlp::each(series, 2, |message| Sample::read(message).map(&mut visit))
+    crate::otlp::each(series, series_field::SAMPLES, |message| Sample::read(message).map(&mut visit))
 }
 
 /// The bytes of a `TimeSeries` of version 1.0 up to the end of its last label. Equal bytes mean equal labels. Senders
@@ -294,7 +380,7 @@ pub(crate) fn encoded_labels(series: &[u8]) -> Result<&[u8], Malformed> {
     let mut fields = Cursor::new(series);
     let mut end = 0;
     while let Some((number, _)) = fields.next()? {
-        if number == 1 {
+        if number == series_field::LABELS {
             end = series.len() - fields.remaining();
         }
     }
@@ -303,9 +389,9 @@ pub(crate) fn encoded_labels(series: &[u8]) -> Result<&[u8], Malformed> {
 
 /// Appends a label to a `TimeSeries`.
 pub(crate) fn put_label(name: &str, value: &str, to: &mut Vec<u8>) {
-    put_infallible(1, to, |to| {
-        put_bytes(1, name.as_bytes(), to);
-        put_bytes(2, value.as_bytes(), to);
+    put_infallible(series_field::LABELS, to, |to| {
+        put_bytes(label_field::NAME, name.as_bytes(), to);
+        put_bytes(label_field::VALUE, value.as_bytes(), to);
     });
 }
 
@@ -317,6 +403,7 @@ pub(crate) fn put_series(labels: &[u8], sample: Sample, to: &mut Vec<u8>) {
     });
 }
 
+/// The symbol that a reference stands for; `None` if there is no such symbol, or the symbol is not UTF-8.
 fn symbol<'a>(symbols: &[Option<&'a str>], reference: u64) -> Option<&'a str> {
     *symbols.get(usize::try_from(reference).ok()?)?
 }
@@ -331,6 +418,7 @@ fn each_reference(value: Value<'_>, mut visit: impl FnMut(u64)) -> Result<(), Ma
     Ok(())
 }
 
+/// Like [`put_message`], for content that cannot fail.
 #[inline]
 fn put_infallible(field: u32, to: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>)) {
     let Ok(()) = put_message::<Infallible>(field, to, |to| {

@@ -23,6 +23,9 @@ pub const LABEL_BYTES_MAX: usize = 16 << 10;
 pub const ROW_BYTES_MAX: usize = 64 << 20;
 /// The bytes that a row takes besides its labels.
 const ROW_BYTES: usize = 32;
+/// The field numbers of a request of version 2.0.
+const V2_SYMBOLS: u32 = 4;
+const V2_SERIES: u32 = 5;
 
 /// The rejection reason for samples of series beyond the limit.
 pub const TOO_MANY_SERIES: &str = "too_many_series";
@@ -127,26 +130,29 @@ impl Prepared {
 pub fn prepare(version: Version, request: &[u8], receiver: &mut impl Receiver) -> Result<Prepared, Invalid> {
     let samples = Vec::with_capacity(request.len());
     let mut reader = Reader { prepared: Prepared { samples, ..Prepared::default() }, seen: HashSet::new(), receiver };
-    let (field, symbols) = match version {
+    let (series_field, symbols) = match version {
         Version::First => (SERIES, None),
-        Version::Second => (5, Some(symbols(request)?)),
+        Version::Second => (V2_SERIES, Some(symbols(request)?)),
     };
     let mut series = Series::default();
     let mut fields = super::otlp::proto::Cursor::new(request);
     while let Some((number, value)) = fields.next()? {
         match (number, version) {
-            _ if number == field => {
+            _ if number == series_field => {
                 let message = value.bytes()?;
                 let outline = if version == Version::First { Outline::read(message) } else { None };
-                if outline.is_some_and(|outline| reader.add_known(outline, message)) {
-                    continue;
+                if let Some(outline) = outline {
+                    let is_added = reader.add_known(outline, message);
+                    if is_added {
+                        continue;
+                    }
                 }
                 series.read(message, symbols.as_deref())?;
                 reader.add_series(&mut series, outline)?;
             }
             (METADATA, Version::First) => reader.add_metadata(Metadata::read(value.bytes()?)?)?,
             // These fields belong to the other version. Such a request would otherwise be accepted as empty.
-            (SERIES, Version::Second) | (4 | 5, Version::First) => return Err(Invalid::Malformed),
+            (SERIES, Version::Second) | (V2_SYMBOLS | V2_SERIES, Version::First) => return Err(Invalid::Malformed),
             _ => (),
         }
     }
@@ -157,7 +163,7 @@ pub fn prepare(version: Version, request: &[u8], receiver: &mut impl Receiver) -
 fn symbols(request: &[u8]) -> Result<Vec<Option<&str>>, Invalid> {
     let mut symbols = Vec::new();
     let mut is_complete = true;
-    each(request, 4, |symbol| {
+    each(request, V2_SYMBOLS, |symbol| {
         is_complete = symbols.len() < ROW_BYTES_MAX / ROW_BYTES;
         if is_complete {
             symbols.push(std::str::from_utf8(symbol).ok());
@@ -167,8 +173,10 @@ fn symbols(request: &[u8]) -> Result<Vec<Option<&str>>, Invalid> {
     if is_complete { Ok(symbols) } else { Err(Invalid::TooLarge) }
 }
 
+/// Collects the parts of one request that are kept.
 struct Reader<'a, 'r, R> {
     prepared: Prepared,
+    /// The request's metadata so far, so that each is written once.
     seen: HashSet<Metadata<'a>>,
     receiver: &'r mut R,
 }
@@ -187,6 +195,7 @@ impl<'a, R: Receiver> Reader<'a, '_, R> {
         true
     }
 
+    /// Validates a parsed series, and keeps its valid samples and its metadata if the receiver accepts the series.
     fn add_series(&mut self, series: &mut Series<'a>, outline: Option<Outline<'_>>) -> Result<(), Invalid> {
         self.spend((series.label_bytes.min(LABEL_BYTES_MAX) + ROW_BYTES) * series.samples.max(1) as usize)?;
         let mut valid = 0;
@@ -195,14 +204,17 @@ impl<'a, R: Receiver> Reader<'a, '_, R> {
         series.each_sample(|sample| {
             valid += u64::from(sample.time().is_some());
             ends = sample.value().is_none();
+            // An invalid time is `None`, which is less than any valid time.
             newest = newest.max(sample.time());
         })?;
         let name = series.label(NAME);
         self.prepared.reject(NATIVE_HISTOGRAM, series.histograms, name);
         self.prepared.reject(EXEMPLAR, series.exemplars, name);
         self.prepared.reject(OUT_OF_RANGE, series.samples - valid, name);
-        let admitted = check_labels(series)
-            .and_then(|()| newest.map_or(Ok(()), |newest| self.receiver.admit_as_of(&series.labels, ends, newest)));
+        let admitted = match (check_labels(series), newest) {
+            (Ok(()), Some(newest)) => self.receiver.admit_as_of(&series.labels, ends, newest),
+            (checked, _) => checked,
+        };
         if let Err(reason) = admitted {
             self.prepared.reject(reason, valid, name);
             return Ok(());

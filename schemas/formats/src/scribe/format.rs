@@ -8,6 +8,12 @@ use metlog_model::span::unbase64;
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
+/// The fields of `LogEntry`.
+mod entry_field {
+    pub const CATEGORY: i16 = 1;
+    pub const MESSAGE: i16 = 2;
+}
+
 /// The format of Scribe's log entries.
 #[derive(Debug)]
 pub struct Scribe;
@@ -22,7 +28,8 @@ pub fn entries<'a>(entries: impl ExactSizeIterator<Item = (&'a [u8], &'a [u8])>)
     let mut writer = Writer::default();
     writer.list(code::STRUCT, entries.len());
     for (category, message) in entries {
-        writer.field(code::BYTES, 1).string(category).field(code::BYTES, 2).string(message).stop();
+        writer.field(code::BYTES, entry_field::CATEGORY).string(category);
+        writer.field(code::BYTES, entry_field::MESSAGE).string(message).stop();
     }
     writer.bytes
 }
@@ -34,8 +41,8 @@ fn read<'a>(reader: &mut Binary<'a>) -> ThriftResult<(&'a [u8], &'a [u8])> {
     let mut last_field_id = 0;
     while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
-            (1, FieldType::Bytes) => category = reader.bytes()?,
-            (2, FieldType::Bytes) => message = reader.bytes()?,
+            (entry_field::CATEGORY, FieldType::Bytes) => category = reader.bytes()?,
+            (entry_field::MESSAGE, FieldType::Bytes) => message = reader.bytes()?,
             _ => reader.skip(kind)?,
         }
     }
@@ -45,6 +52,7 @@ fn read<'a>(reader: &mut Binary<'a>) -> ThriftResult<(&'a [u8], &'a [u8])> {
 /// The entries in a list, up to the first error.
 fn each(list: &[u8]) -> impl Iterator<Item = ThriftResult<(&[u8], &[u8])>> {
     let mut reader = Binary::new(list);
+    // A list with an invalid header yields that error as its only entry.
     let (mut remaining, mut error) = match reader.list() {
         Ok((FieldType::Struct, len)) => (len, None),
         Ok((_, 0)) => (0, None),

@@ -13,9 +13,31 @@ use metlog_model::span::{SpanKind, SpanRow, SpanRows, Value};
 use std::borrow::Cow;
 use std::collections::HashMap;
 
+/// The fields of a span.
+mod span_field {
+    pub const TRACE_ID: i16 = 1;
+    pub const NAME: i16 = 2;
+    pub const ID: i16 = 3;
+    pub const PARENT_ID: i16 = 4;
+    pub const CLIENT_HOST: i16 = 5;
+    pub const SERVER_HOST: i16 = 6;
+    pub const EVENTS: i16 = 7;
+    pub const ANNOTATIONS: i16 = 8;
+    pub const COUNTERS: i16 = 9;
+}
+
+/// The fields of an event.
+mod event_field {
+    pub const TIMESTAMP: i16 = 1;
+    pub const TYPE: i16 = 2;
+    pub const VALUE: i16 = 3;
+}
+
 /// The Scribe category of Milo's log entries.
 pub const CATEGORY: &[u8] = b"Milo-Trace";
+/// The first bytes of a frame.
 const MAGIC: [u8; 4] = [0x8b, 0xad, 0xf0, 0x0d];
+/// The size of a frame's header: [`MAGIC`] and the span's length.
 const HEAD_BYTES: usize = 8;
 const NANOS_PER_MICRO: u64 = 1_000;
 
@@ -97,6 +119,7 @@ fn calls_by_parent(message: &[u8]) -> HashMap<Children, Bounds> {
 const CLIENT_EVENTS: [usize; 2] = [1, 2];
 /// The indexes in [`EVENTS`] of the events that a server records.
 const SERVER_EVENTS: [usize; 2] = [3, 4];
+/// The indexes in [`EVENTS`] of the events that belong to neither side.
 const OTHER_EVENTS: [usize; 2] = [0, CUSTOM_EVENT];
 const CUSTOM_EVENT: usize = 5;
 
@@ -106,6 +129,7 @@ const EVENTS: [&str; 6] = ["UNKNOWN", "CLIENT_SEND", "CLIENT_RECV", "SERVER_SEND
 struct Event<'a> {
     /// µs since 1970 UTC.
     timestamp: u64,
+    /// An index in [`EVENTS`].
     r#type: usize,
     value: Cow<'a, str>,
 }
@@ -132,14 +156,14 @@ fn read_span(mut reader: Binary<'_>) -> Result<Span<'_>> {
     let mut last_field_id = 0;
     while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
-            (1, FieldType::I64) => span.trace_id = reader.i64()?,
-            (2, FieldType::Bytes) => span.name = text(&mut reader)?,
-            (3, FieldType::I64) => span.id = reader.i64()?,
-            (4, FieldType::I64) => span.parent_id = reader.i64()?,
-            (5, FieldType::Bytes) => span.client_host = text(&mut reader)?,
-            (6, FieldType::Bytes) => span.server_host = text(&mut reader)?,
-            (7, FieldType::List) => read_events(&mut reader, &mut span)?,
-            (8, FieldType::Map) => {
+            (span_field::TRACE_ID, FieldType::I64) => span.trace_id = reader.i64()?,
+            (span_field::NAME, FieldType::Bytes) => span.name = text(&mut reader)?,
+            (span_field::ID, FieldType::I64) => span.id = reader.i64()?,
+            (span_field::PARENT_ID, FieldType::I64) => span.parent_id = reader.i64()?,
+            (span_field::CLIENT_HOST, FieldType::Bytes) => span.client_host = text(&mut reader)?,
+            (span_field::SERVER_HOST, FieldType::Bytes) => span.server_host = text(&mut reader)?,
+            (span_field::EVENTS, FieldType::List) => read_events(&mut reader, &mut span)?,
+            (span_field::ANNOTATIONS, FieldType::Map) => {
                 let (key, value, len) = reader.map()?;
                 for _ in 0..len {
                     if (key, value) != (FieldType::Bytes, FieldType::Bytes) {
@@ -150,7 +174,7 @@ fn read_span(mut reader: Binary<'_>) -> Result<Span<'_>> {
                     span.annotations.push((text(&mut reader)?, text(&mut reader)?));
                 }
             }
-            (9, FieldType::Map) => {
+            (span_field::COUNTERS, FieldType::Map) => {
                 let (key, value, len) = reader.map()?;
                 for _ in 0..len {
                     if (key, value) != (FieldType::Bytes, FieldType::I64) {
@@ -178,12 +202,12 @@ fn read_events<'a>(reader: &mut Binary<'a>, span: &mut Span<'a>) -> Result<()> {
         let mut last_field_id = 0;
         while let Some((id, kind)) = reader.field(&mut last_field_id)? {
             match (id, kind) {
-                (1, FieldType::I64) => event.timestamp = u64::try_from(reader.i64()?).unwrap_or(0),
-                (2, FieldType::I32) => {
+                (event_field::TIMESTAMP, FieldType::I64) => event.timestamp = u64::try_from(reader.i64()?).unwrap_or(0),
+                (event_field::TYPE, FieldType::I32) => {
                     event.r#type =
                         usize::try_from(reader.i32()?).ok().filter(|index| *index < EVENTS.len()).unwrap_or(0);
                 }
-                (3, FieldType::Bytes) => event.value = text(reader)?,
+                (event_field::VALUE, FieldType::Bytes) => event.value = text(reader)?,
                 _ => reader.skip(kind)?,
             }
         }

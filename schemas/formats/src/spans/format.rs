@@ -14,6 +14,14 @@ pub struct Spans;
 /// The format's journal record code.
 pub(super) const CODE: u8 = 43;
 
+/// The first byte of a datagram, which is the protobuf tag of the only field of [`Item`].
+const SPANS_TAG: u8 = 0x0a;
+/// The refusal reason for a datagram that redaction cannot have written.
+const MALFORMED: &str = "spans_bad_protobuf";
+/// The keys of the extras which record that the sender gave no start time.
+const NO_START_EXTRAS: [&str; 2] = ["zipkin.timestamp", "milo.timestamp"];
+const NANOS_PER_MICRO: u64 = 1_000;
+
 /// The formats whose spans are converted to this format during redaction, as named in the `source` column.
 const SOURCES: [&str; 3] = ["jaeger", "zipkin", "milo"];
 
@@ -25,7 +33,7 @@ impl Format for Spans {
     const SOCKETS: &'static [Socket] = &[];
 
     fn recognises(datagram: &[u8]) -> bool {
-        datagram.first() == Some(&0x0a)
+        datagram.first() == Some(&SPANS_TAG)
     }
 
     fn count(datagram: &[u8]) -> u64 {
@@ -44,7 +52,7 @@ impl Format for Spans {
     fn enter(_: &[u8], _: Entry, _: &mut crate::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(datagram: &[u8], entry: Entry, _: &mut crate::Scratch, out: &mut Decoded) {
-        let Ok(item) = Item::decode(datagram) else { return out.reject(entry, "spans_bad_protobuf", 1, datagram) };
+        let Ok(item) = Item::decode(datagram) else { return out.reject(entry, MALFORMED, 1, datagram) };
         for span in &item.spans {
             match write(span, entry, out.rows.of::<SpanRows>()) {
                 Ok(()) => out.counts.fact(),
@@ -60,10 +68,12 @@ impl Format for Spans {
 
 /// Appends a journaled span as a row.
 fn write(journaled: &Span, entry: Entry, rows: &mut SpanRows) -> Result<(), &'static str> {
-    let resource_spans =
-        journaled.traces.iter().flat_map(|data| &data.resource_spans).next().ok_or("spans_bad_protobuf")?;
-    let scope_spans = resource_spans.scope_spans.first().ok_or("spans_bad_protobuf")?;
-    let span = scope_spans.spans.first().ok_or("spans_bad_protobuf")?;
+    // A journaled span is OTLP with exactly one resource, one scope and one span.
+    let traces = journaled.traces.as_ref().ok_or(MALFORMED)?;
+    let resource_spans = traces.resource_spans.first().ok_or(MALFORMED)?;
+    let scope_spans = resource_spans.scope_spans.first().ok_or(MALFORMED)?;
+    let span = scope_spans.spans.first().ok_or(MALFORMED)?;
+    // The row builder needs the name as a `&'static str`.
     let source = SOURCES.into_iter().find(|source| *source == journaled.source).unwrap_or_default();
     let mut resource = rows.resource(source);
     for pair in resource_spans.resource.iter().flat_map(|resource| &resource.attributes) {
@@ -73,10 +83,10 @@ fn write(journaled: &Span, entry: Entry, rows: &mut SpanRows) -> Result<(), &'st
     }
     let mut row = rows.begin();
     write_span(span, &mut row);
-    let is_absent = |extra: &super::Extra| matches!(extra.key.as_str(), "zipkin.timestamp" | "milo.timestamp");
-    if journaled.extras.iter().any(is_absent) {
+    let lacks_start = journaled.extras.iter().any(|extra| NO_START_EXTRAS.contains(&extra.key.as_str()));
+    if lacks_start {
         // The sender gave no start time, so the span starts at its arrival time, which was unknown during redaction.
-        row.start(entry.received_at.cast_unsigned().saturating_mul(1_000));
+        row.start(entry.received_at.cast_unsigned().saturating_mul(NANOS_PER_MICRO));
     }
     for extra in &journaled.extras {
         row.extra(&extra.key, &extra.value);

@@ -115,6 +115,7 @@ impl Format for Statsd {
     }
 }
 
+/// Counts a datagram's values, events, service checks and refused lines.
 struct Count(u64);
 
 impl Lines for Count {
@@ -131,6 +132,7 @@ impl Lines for Count {
     }
 }
 
+/// Sends each parsed line to the window or to the rows, as the module documentation describes.
 struct LineSink<'a, S> {
     state: &'a mut S,
     out: &'a mut Decoded,

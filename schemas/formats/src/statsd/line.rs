@@ -67,15 +67,28 @@ fn name_end(line: &[u8], has_bracket_tags: bool) -> Option<usize> {
         if line[at] == b'|' && line.get(at + 1) == Some(&b'#') {
             return None;
         }
-        let open = line[start..at].iter().rposition(|byte| matches!(byte, b'[' | b']')).map(|open| start + open);
-        let is_in_brackets = open.is_some_and(|open| line[open] == b'[' && line[open..at].contains(&b'='));
-        let close = if has_bracket_tags && is_in_brackets { memchr2(b']', b'|', &line[at..]) } else { None };
-        start = match close.map(|close| at + close).filter(|close| line[*close] == b']') {
-            Some(close) => close,
-            None if line[at] == b':' => return Some(at),
-            None => at + 1,
-        };
+        if has_bracket_tags
+            && is_in_bracket_tags(&line[start..at])
+            && let Some(close) = closing_bracket(&line[at..])
+        {
+            start = at + close;
+        } else if line[at] == b':' {
+            return Some(at);
+        } else {
+            start = at + 1;
+        }
     }
+}
+
+/// True if `before` ends inside SignalFx's tags: its last bracket is a `[`, which a `=` follows.
+fn is_in_bracket_tags(before: &[u8]) -> bool {
+    let bracket = before.iter().rposition(|byte| matches!(byte, b'[' | b']'));
+    bracket.is_some_and(|at| before[at] == b'[' && before[at..].contains(&b'='))
+}
+
+/// The offset of the first `]`, unless a `|` comes first.
+fn closing_bracket(text: &[u8]) -> Option<usize> {
+    memchr2(b']', b'|', text).filter(|at| text[*at] == b']')
 }
 
 /// The line's DogStatsD tags: the text of the first section that begins with `#`.
@@ -156,9 +169,11 @@ impl<'a> Line<'a> {
                         let fraction = (seconds.fract() * SECOND as f64).round() as i64;
                         (seconds as i64).saturating_mul(SECOND).saturating_add(fraction)
                     };
+                    // An invalid time becomes `i64::MIN`, which is later refused as out of range.
                     group.timestamp = Some(seconds.map_or(i64::MIN, micros));
                     group.is_dogstatsd = true;
                 }
+                // An empty section most likely means that the line was truncated.
                 [] => group.rate = Err(Reason::BadRate),
                 _ => group.is_dogstatsd |= gauge::is_of_dogstatsd(section),
             }

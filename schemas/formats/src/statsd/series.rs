@@ -65,12 +65,14 @@ pub(super) struct Parts<'a> {
     pub tags: Vec<(&'a str, &'a str)>,
 }
 
+/// Separates a series' bare name from its tags, in any syntax, without sanitising either.
 pub(super) fn parts<'a>(revision: Revision, name: &'a [u8], tags: &'a [u8]) -> Result<Parts<'a>, Reason> {
     let mut rest = utf8(name)?;
     let tags = utf8(tags)?;
     let pair = |tag: &'a str| tag.split_once('=').unwrap_or((tag, ""));
     let mut parts = Parts { name: String::new(), tags: Vec::new() };
-    while let Some((before, inside, after)) = bracket_tags(rest).filter(|_| revision != Revision::First) {
+    let has_bracket_tags = revision != Revision::First;
+    while has_bracket_tags && let Some((before, inside, after)) = bracket_tags(rest) {
         parts.name.push_str(before);
         parts.tags.extend(inside.split(',').map(pair));
         rest = after;
@@ -167,6 +169,7 @@ fn split_name(name: &str) -> (&str, char, &str) {
     }
 }
 
+/// Makes a tag acceptable to carbon; `None` if its key is empty.
 fn tag(key: &str, value: &str) -> Option<(String, String)> {
     let key = carbon_safe(key.trim(), |c| matches!(c, ';' | '!' | '^' | '='));
     let mut value = carbon_safe(value.trim(), |c| c == ';');
@@ -179,6 +182,7 @@ fn tag(key: &str, value: &str) -> Option<(String, String)> {
     (!key.is_empty()).then_some((key, value))
 }
 
+/// Replaces whitespace and forbidden characters with `_`, and removes other control characters.
 fn carbon_safe(text: &str, is_forbidden: impl Fn(char) -> bool) -> String {
     let safe = |c: char| if is_forbidden(c) || c.is_whitespace() || c == '\u{feff}' { '_' } else { c };
     text.chars().filter(|c| c.is_whitespace() || !c.is_control()).map(safe).collect()

@@ -18,6 +18,8 @@ use std::time::Duration;
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 /// The maximum number of digits in a length prefix.
 const DIGITS_MAX: usize = 9;
+/// The maximum number of digits in a priority.
+const PRIORITY_DIGITS_MAX: usize = 3;
 
 /// The next item taken from a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -139,15 +141,22 @@ impl Framer {
     /// The message ends at a NUL, if one comes before the next message with a priority, or else at its first newline.
     /// For a message that is too long, the result is some offset beyond the limit.
     fn end_of_lines(&self, bytes: &[u8], flow: Flow) -> Option<usize> {
-        let found = boundary(bytes);
         let uses_nul = self.ending == Some(Ending::Nul);
-        match found {
-            Ok(at) | Err(at) if at > MESSAGE_BYTES_MAX => uses_nul.then_some(at).or_else(|| end_of_line(bytes, flow)),
-            Ok(at) => memchr(b'\n', &bytes[..at]).filter(|_| bytes[at] != 0).or(Some(at)),
-            Err(_) if flow == Flow::Running => None,
-            Err(_) if !uses_nul => end_of_line(bytes, flow),
-            Err(_) if flow == Flow::Closed => Some(bytes.strip_suffix(b"\n").unwrap_or(bytes).len()),
-            Err(_) => memrchr(b'\n', bytes),
+        match boundary(bytes) {
+            Boundary::At(at) | Boundary::NotBefore(at) if at > MESSAGE_BYTES_MAX => {
+                if uses_nul {
+                    Some(at)
+                } else {
+                    end_of_line(bytes, flow)
+                }
+            }
+            Boundary::At(at) if bytes[at] == 0 => Some(at),
+            Boundary::At(at) => Some(memchr(b'\n', &bytes[..at]).unwrap_or(at)),
+            Boundary::NotBefore(_) if flow == Flow::Running => None,
+            Boundary::NotBefore(_) if !uses_nul => end_of_line(bytes, flow),
+            // The sender ends its messages with NUL but has stopped without one, so all of its lines are one message.
+            Boundary::NotBefore(_) if flow == Flow::Closed => Some(bytes.strip_suffix(b"\n").unwrap_or(bytes).len()),
+            Boundary::NotBefore(_) => memrchr(b'\n', bytes),
         }
     }
 
@@ -159,46 +168,67 @@ impl Framer {
 
     /// How many of the bytes belong to the message that is being skipped; `None` if more bytes are needed to tell.
     fn skip_text(&mut self, bytes: &[u8], flow: Flow) -> Option<usize> {
-        let end = if self.skip == Skip::Lines { boundary(bytes) } else { memchr2(b'\n', 0, bytes).ok_or(bytes.len()) };
+        let end = if self.skip == Skip::Lines {
+            boundary(bytes)
+        } else {
+            memchr2(b'\n', 0, bytes).map_or(Boundary::NotBefore(bytes.len()), Boundary::At)
+        };
         match end {
-            Ok(end) => {
+            Boundary::At(end) => {
                 self.skip = Skip::Nothing;
                 Some(end + 1)
             }
-            Err(_) if flow == Flow::Closed => Some(bytes.len()),
-            Err(length) => Some(length).filter(|length| *length > 0),
+            Boundary::NotBefore(_) if flow == Flow::Closed => Some(bytes.len()),
+            Boundary::NotBefore(0) => None,
+            Boundary::NotBefore(length) => Some(length),
         }
     }
 }
 
 /// Finds the end of the first line. For a line that is too long, the result is some offset beyond the limit.
 fn end_of_line(bytes: &[u8], flow: Flow) -> Option<usize> {
-    memchr2(b'\n', 0, bytes).or((flow == Flow::Closed || bytes.len() > MESSAGE_BYTES_MAX).then_some(bytes.len()))
+    match memchr2(b'\n', 0, bytes) {
+        Some(end) => Some(end),
+        None if flow == Flow::Closed || bytes.len() > MESSAGE_BYTES_MAX => Some(bytes.len()),
+        None => None,
+    }
 }
 
-/// Finds the first certain end of a message: a NUL, or a newline that is followed by a message with a priority. If
-/// there is none yet, `Err` has the number of bytes that are known to contain no such end.
-fn boundary(bytes: &[u8]) -> Result<usize, usize> {
+/// The result of searching for the end of a message.
+#[derive(Debug, Clone, Copy)]
+enum Boundary {
+    /// The message's terminator is at this offset.
+    At(usize),
+    /// No end was found yet, and there is none before this offset.
+    NotBefore(usize),
+}
+
+/// Finds the first certain end of a message: a NUL, or a newline that is followed by a message with a priority.
+fn boundary(bytes: &[u8]) -> Boundary {
     for at in memchr2_iter(b'\n', 0, bytes) {
         let next = &bytes[at + 1..];
-        let start = length_prefix(next).map_or(next, |(start, _)| &next[start..]);
-        if bytes[at] == 0 || has_priority(start) {
-            return Ok(at);
+        let after_length = length_prefix(next).map_or(next, |(start, _)| &next[start..]);
+        if bytes[at] == 0 || has_priority(after_length) {
+            return Boundary::At(at);
         }
         // The bytes after the newline may be an incomplete length or priority, so more input is needed.
-        let length_max = if start.len() == next.len() { DIGITS_MAX } else { 0 };
-        let (digits, digits_max) = start.strip_prefix(b"<").map_or((start, length_max), |digits| (digits, 3));
+        let has_length = after_length.len() < next.len();
+        let (digits, digits_max) = match after_length.strip_prefix(b"<") {
+            Some(digits) => (digits, PRIORITY_DIGITS_MAX),
+            None if has_length => (after_length, 0),
+            None => (after_length, DIGITS_MAX),
+        };
         if digits.len() <= digits_max && digits.iter().all(u8::is_ascii_digit) {
-            return Err(at);
+            return Boundary::NotBefore(at);
         }
     }
-    Err(bytes.len())
+    Boundary::NotBefore(bytes.len())
 }
 
 /// True if the bytes start with a priority, such as `<14>`.
 fn has_priority(bytes: &[u8]) -> bool {
     let Some(rest) = bytes.strip_prefix(b"<") else { return false };
-    let digits = rest.iter().take(3).take_while(|byte| byte.is_ascii_digit()).count();
+    let digits = rest.iter().take(PRIORITY_DIGITS_MAX).take_while(|byte| byte.is_ascii_digit()).count();
     digits > 0 && rest.get(digits) == Some(&b'>')
 }
 

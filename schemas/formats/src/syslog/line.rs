@@ -43,9 +43,11 @@ pub struct Line<'a> {
 
 /// Parses a message, or a line of a file that syslog wrote, which has no priority.
 pub fn parse(message: &str) -> Line<'_> {
-    let (priority, rest) = priority(message).map_or((None, message), |(priority, rest)| (Some(priority), rest));
-    let line = Line { priority, text: rest, ..Line::default() };
-    priority.and_then(|_| rfc5424(line)).unwrap_or_else(|| rfc3164(line))
+    let Some((priority, text)) = priority(message) else {
+        return rfc3164(Line { text: message, ..Line::default() });
+    };
+    let line = Line { priority: Some(priority), text, ..Line::default() };
+    rfc5424(line).unwrap_or_else(|| rfc3164(line))
 }
 
 /// True if the message has a time of its own; any other message gets the time of receipt. Much faster than [`parse`].
@@ -54,7 +56,9 @@ pub fn has_time(message: &[u8]) -> bool {
     let start = message[..message.len().min(TIME_BYTES_MAX)].utf8_chunks().next().map_or("", |chunk| chunk.valid());
     let start = start.trim_end_matches(['\n', '\r', '\0']);
     let text = priority(start).map_or(start, |(_, rest)| rest.trim_start_matches(' '));
-    let after_version = text.strip_prefix("1 ").filter(|_| text.len() < start.len()).unwrap_or(text);
+    let has_priority = text.len() < start.len();
+    // In RFC 5424, the version `1` stands between the priority and the time.
+    let after_version = if has_priority { text.strip_prefix("1 ").unwrap_or(text) } else { text };
     let (timestamp, _) = word(after_version);
     time::rfc3164(text).is_some() || time::rfc3339(timestamp).is_some()
 }
@@ -147,11 +151,18 @@ fn rfc3164(mut line: Line<'_>) -> Line<'_> {
             line.text = rest;
         }
     }
+    if !line.has_header() {
+        return line;
+    }
     let follows_time = !line.timestamp.is_empty();
-    if line.has_header()
-        && let Some(tagged) = tag(line.text, follows_time).or_else(|| any_tag(line.text).filter(|_| follows_time))
-    {
-        (line.application, line.process_id, line.text) = tagged;
+    let tagged = match tag(line.text, follows_time) {
+        None if follows_time => any_tag(line.text),
+        tagged => tagged,
+    };
+    if let Some((application, process_id, text)) = tagged {
+        line.application = application;
+        line.process_id = process_id;
+        line.text = text;
     }
     line
 }

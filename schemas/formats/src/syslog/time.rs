@@ -134,10 +134,10 @@ pub(super) fn rfc3164(text: &str) -> Option<(Time, &str)> {
     let (name, rest) = text.split_at_checked(3)?;
     let month = MONTHS.iter().position(|month| month.eq_ignore_ascii_case(name))? as u32 + 1;
     let (day, rest) = number(rest.strip_prefix(' ')?.trim_start_matches(' '), 1..=2)?;
-    let (year, rest) = year_at(rest).map_or((None, rest), |(year, rest)| (Some(year), rest));
+    let (year, rest) = year_at(rest);
     let (time, rest) = time_of_day(rest.strip_prefix(' ')?)?;
     let (zone, rest) = zone_at(rest);
-    let (year, rest) = year_at(rest).filter(|_| year.is_none()).map_or((year, rest), |(year, rest)| (Some(year), rest));
+    let (year, rest) = if year.is_some() { (year, rest) } else { year_at(rest) };
     let (zone, rest) = if zone.is_some() { (zone, rest) } else { zone_at(rest) };
     let date = NaiveDate::from_ymd_opt(year.unwrap_or(LEAP_YEAR), month, day)?;
     let kind = if year.is_some() { Kind::Local(date.and_time(time)) } else { Kind::WithoutYear { month, day, time } };
@@ -161,10 +161,13 @@ fn ends_word(rest: &str) -> bool {
     rest.is_empty() || rest.starts_with([' ', ':'])
 }
 
-/// Parses a space and a year from 1971 to 2099 at the start of `text`, and returns the year and the remaining text.
-fn year_at(text: &str) -> Option<(i32, &str)> {
-    let (year, rest) = number(text.strip_prefix(' ')?, 4..=4)?;
-    ((1971..2100).contains(&year) && ends_word(rest)).then_some((year as i32, rest))
+/// Parses a space and a year from 1971 to 2099 at the start of `text`. Returns the year, if there is one, and the
+/// remaining text.
+fn year_at(text: &str) -> (Option<i32>, &str) {
+    match text.strip_prefix(' ').and_then(|digits| number(digits, 4..=4)) {
+        Some((year @ 1971..2100, rest)) if ends_word(rest) => (Some(year as i32), rest),
+        _ => (None, text),
+    }
 }
 
 fn time_of_day(text: &str) -> Option<(NaiveTime, &str)> {

@@ -1,6 +1,13 @@
 //! Thrift's binary protocol. Source: thrift/doc/specs/thrift-binary-protocol.md.
 use super::{Call, Error, FieldType, Protocol, Result, array, take};
 
+/// In the strict form of a call header, the high 16 bits of the first number are the version, whose top bit is set.
+pub(super) const VERSION_1: u32 = 0x8001_0000;
+const VERSION_MASK: u32 = 0xffff_0000;
+const STRICT_BIT: u32 = 0x8000_0000;
+/// The low 8 bits of a strict header's first number are the kind of call.
+const KIND_MASK: u32 = 0xff;
+
 /// A reader of Thrift's binary protocol.
 #[derive(Debug, Clone)]
 pub struct Binary<'a> {
@@ -8,6 +15,7 @@ pub struct Binary<'a> {
 }
 
 impl<'a> Binary<'a> {
+    /// The type that a type code stands for. Sets (14) are read like lists (15).
     fn kind(code: u8) -> Result<FieldType> {
         Ok(match code {
             2 => FieldType::Bool,
@@ -63,12 +71,12 @@ impl<'a> Protocol<'a> for Binary<'a> {
         let first = self.i32()?.cast_unsigned();
         // A call header has two forms. The strict form begins with a version, which has the high bit set. The old form
         // begins with the length of the method's name.
-        if first & 0x8000_0000 != 0 {
-            if first & 0xffff_0000 != 0x8001_0000 {
+        if first & STRICT_BIT != 0 {
+            if first & VERSION_MASK != VERSION_1 {
                 return Err(Error::Malformed);
             }
             let name = self.bytes()?;
-            return Ok(Call { name, kind: (first & 0xff) as u8, sequence: self.i32()? });
+            return Ok(Call { name, kind: (first & KIND_MASK) as u8, sequence: self.i32()? });
         }
         let name = take(&mut self.rest, first as usize)?;
         Ok(Call { name, kind: self.u8()?, sequence: self.i32()? })

@@ -4,7 +4,14 @@ use metlog_wire::varint;
 
 /// The first byte of a call.
 pub(super) const PROTOCOL_ID: u8 = 0x82;
+/// The second byte of a call has the version in its low 5 bits, and the kind of call in the others.
 const VERSION: u8 = 1;
+const VERSION_BITS: u32 = 5;
+const VERSION_MASK: u8 = (1 << VERSION_BITS) - 1;
+/// The code of a true `bool`, as a field's type and as a list's element.
+const TRUE: u8 = 1;
+/// The length in a list's header which means that the real length follows as a varint.
+const LONG_LIST: u8 = 15;
 
 /// A reader of Thrift's compact protocol.
 #[derive(Debug, Clone)]
@@ -15,6 +22,7 @@ pub struct Compact<'a> {
 }
 
 impl<'a> Compact<'a> {
+    /// The type that a type code stands for. A `bool` has a code for each value, and sets (10) are read like lists (9).
     fn kind(code: u8) -> Result<FieldType> {
         Ok(match code {
             1 | 2 => FieldType::Bool,
@@ -84,12 +92,12 @@ impl<'a> Protocol<'a> for Compact<'a> {
             return Err(Error::Malformed);
         }
         let head = self.u8()?;
-        if head & 0x1f != VERSION {
+        if head & VERSION_MASK != VERSION {
             return Err(Error::Malformed);
         }
         // The sequence number is a plain varint, and may be a negative 32-bit value.
         let sequence = (self.varint()? as u32).cast_signed();
-        Ok(Call { name: self.bytes()?, kind: head >> 5, sequence })
+        Ok(Call { name: self.bytes()?, kind: head >> VERSION_BITS, sequence })
     }
 
     #[inline(always)]
@@ -98,20 +106,23 @@ impl<'a> Protocol<'a> for Compact<'a> {
         if head == 0 {
             return Ok(None);
         }
+        // The high half of the byte is the distance from the previous field's id, or 0 if the id follows. The low half
+        // is the type.
         let delta = head >> 4;
         let code = head & 0x0f;
         let id = if delta == 0 { self.i16()? } else { last.wrapping_add(i16::from(delta)) };
         *last = id;
-        self.bool = code == 1;
+        self.bool = code == TRUE;
         Ok(Some((id, Compact::kind(code)?)))
     }
 
     #[inline(always)]
     fn list(&mut self) -> Result<(FieldType, usize)> {
         let head = self.u8()?;
+        // The high half of the byte is the length, and the low half the elements' type.
         let len = head >> 4;
         let code = head & 0x0f;
-        let len = if len == 15 { self.varint()? } else { u64::from(len) };
+        let len = if len == LONG_LIST { self.varint()? } else { u64::from(len) };
         if code == 0 && len == 0 {
             return Ok((FieldType::Byte, 0));
         }
@@ -136,7 +147,7 @@ impl<'a> Protocol<'a> for Compact<'a> {
     }
 
     fn bool_element(&mut self) -> Result<bool> {
-        Ok(self.u8()? == 1)
+        Ok(self.u8()? == TRUE)
     }
 
     fn byte(&mut self) -> Result<i8> {

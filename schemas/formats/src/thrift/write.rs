@@ -1,6 +1,7 @@
 //! A writer for Thrift's binary protocol, for server replies and rewritten input.
 //!
 //! Callers must write items in the right order; nothing is validated.
+use super::binary::VERSION_1;
 
 /// Type codes.
 pub mod code {
@@ -48,7 +49,7 @@ impl Writer {
     /// Writes a call header, in the strict or the old form.
     pub fn call(&mut self, name: &[u8], kind: u8, sequence: i32, is_strict: bool) -> &mut Writer {
         if is_strict {
-            self.i32((0x8001_0000 | u32::from(kind)).cast_signed()).string(name).i32(sequence)
+            self.i32((VERSION_1 | u32::from(kind)).cast_signed()).string(name).i32(sequence)
         } else {
             self.string(name).byte(kind).i32(sequence)
         }

@@ -13,9 +13,29 @@ const HEADER_BYTES_MAX: usize = 1 << 10;
 /// called.
 #[derive(Debug, Default)]
 pub struct Splice {
-    /// The encoder for replacement frames, and the length of the header that precedes those frames.
-    encoder: Option<(Encoder, usize)>,
+    replacer: Option<Replacer>,
+    /// True if the current frame is removed or replaced.
     is_cut: bool,
+}
+
+/// Encodes a replacement frame, as a datagram whose header is then left out.
+#[derive(Debug)]
+struct Replacer {
+    encoder: Encoder,
+    header_bytes: usize,
+}
+
+impl Replacer {
+    /// Creates a replacer with room for a frame of `bytes`, and as much again so that later frames fit too.
+    fn new(bytes: usize) -> Replacer {
+        let mut encoder = Encoder::new(2 * bytes + HEADER_BYTES_MAX, 0, 0, "", "", None);
+        let header_bytes = encoder.finish(0, 0).len();
+        Replacer { encoder, header_bytes }
+    }
+
+    fn has_room(&self, bytes: usize) -> bool {
+        self.encoder.buffer_bytes() >= self.header_bytes + bytes
+    }
 }
 
 impl Splice {
@@ -35,14 +55,11 @@ impl Splice {
         push: impl FnOnce(&mut Encoder) -> Result<(), DoesNotFit>,
     ) -> Result<(), DoesNotFit> {
         self.is_cut = true;
-        // An encoder that is too small is replaced.
-        self.encoder.take_if(|(encoder, header)| encoder.buffer_bytes() < *header + bytes);
-        let (encoder, _) = self.encoder.get_or_insert_with(|| {
-            let mut encoder = Encoder::new(2 * bytes + HEADER_BYTES_MAX, 0, 0, "", "", None);
-            let header = encoder.finish(0, 0).len();
-            (encoder, header)
-        });
-        push(encoder)
+        if self.replacer.as_ref().is_some_and(|replacer| !replacer.has_room(bytes)) {
+            self.replacer = None;
+        }
+        let replacer = self.replacer.get_or_insert_with(|| Replacer::new(bytes));
+        push(&mut replacer.encoder)
     }
 }
 
@@ -51,9 +68,11 @@ impl Splice {
 pub fn splice<'a>(bytes: &'a [u8], mut edit: impl FnMut(&Header<'a>, Frame<'a>, &mut Splice)) -> Option<Vec<u8>> {
     let datagram = Datagram::decode(bytes).ok()?;
     let mut frames = datagram.frames();
+    // The offset in `bytes` at which the frames end. A frame's offset is that end minus the unread bytes.
     let frames_end = frames.unread().as_ptr_range().end.addr() - bytes.as_ptr().addr();
     let mut splice = Splice::default();
     let mut edited = Vec::new();
+    // The offset up to which `bytes` has been copied to `edited` or left out; 0 until a frame changes.
     let mut copied = 0;
     loop {
         let start = frames_end - frames.unread().len();
@@ -62,11 +81,12 @@ pub fn splice<'a>(bytes: &'a [u8], mut edit: impl FnMut(&Header<'a>, Frame<'a>, 
             Some(Err(_)) => (),
             None => break,
         }
-        if std::mem::take(&mut splice.is_cut) {
+        if splice.is_cut {
+            splice.is_cut = false;
             edited.reserve(bytes.len() - copied);
             edited.extend_from_slice(&bytes[copied..start]);
-            if let Some((encoder, header)) = &mut splice.encoder {
-                edited.extend_from_slice(&encoder.finish(0, 0)[*header..]);
+            if let Some(Replacer { encoder, header_bytes }) = &mut splice.replacer {
+                edited.extend_from_slice(&encoder.finish(0, 0)[*header_bytes..]);
                 encoder.clear();
             }
             copied = frames_end - frames.unread().len();

@@ -6,12 +6,54 @@ use crate::{Decoded, Entry};
 use metlog_model::span::SpanKind;
 use std::borrow::Cow;
 
+/// The field of `ListOfSpans`.
+mod list_field {
+    pub const SPANS: u32 = 1;
+}
+
+/// The fields of `Span`.
+mod span_field {
+    pub const TRACE_ID: u32 = 1;
+    pub const PARENT_ID: u32 = 2;
+    pub const ID: u32 = 3;
+    pub const KIND: u32 = 4;
+    pub const NAME: u32 = 5;
+    pub const TIMESTAMP: u32 = 6;
+    pub const DURATION: u32 = 7;
+    pub const LOCAL_ENDPOINT: u32 = 8;
+    pub const REMOTE_ENDPOINT: u32 = 9;
+    pub const ANNOTATIONS: u32 = 10;
+    pub const TAGS: u32 = 11;
+    pub const DEBUG: u32 = 12;
+    pub const SHARED: u32 = 13;
+}
+
+/// The fields of `Endpoint`.
+mod endpoint_field {
+    pub const SERVICE_NAME: u32 = 1;
+    pub const IPV4: u32 = 2;
+    pub const IPV6: u32 = 3;
+    pub const PORT: u32 = 4;
+}
+
+/// The fields of `Annotation`.
+mod annotation_field {
+    pub const TIMESTAMP: u32 = 1;
+    pub const VALUE: u32 = 2;
+}
+
+/// The fields of an entry of the map `tags`.
+mod tag_field {
+    pub const KEY: u32 = 1;
+    pub const VALUE: u32 = 2;
+}
+
 const REASON: &str = "zipkin_bad_protobuf";
 
 /// The number of spans in the readable part of a list.
 pub(super) fn count(list: &[u8]) -> usize {
     let mut cursor = Cursor::new(list);
-    std::iter::from_fn(|| cursor.next().ok().flatten()).filter(|(field, _)| *field == 1).count()
+    std::iter::from_fn(|| cursor.next().ok().flatten()).filter(|(field, _)| *field == list_field::SPANS).count()
 }
 
 /// Decodes a `ListOfSpans`. Each span becomes a row or is refused individually; invalid protobuf between spans ends the
@@ -20,7 +62,7 @@ pub(super) fn decode(list: &[u8], entry: Entry, out: &mut Decoded) {
     let mut cursor = Cursor::new(list);
     loop {
         match cursor.next() {
-            Ok(Some((1, Value::Bytes(bytes)))) => match read_span(bytes) {
+            Ok(Some((list_field::SPANS, Value::Bytes(bytes)))) => match read_span(bytes) {
                 Ok(span) => span.write(entry, out, bytes),
                 Err(Malformed) => out.reject(entry, REASON, 1, bytes),
             },
@@ -40,25 +82,26 @@ fn read_span(bytes: &[u8]) -> Result<Span<'_>, Malformed> {
     let mut cursor = Cursor::new(bytes);
     while let Some((field, value)) = cursor.next()? {
         match field {
-            1 => span.trace_id = id_of_bytes(value.bytes()?).ok_or(Malformed)?,
-            2 => span.parent_id = id_of_bytes(value.bytes()?).ok_or(Malformed)?,
-            3 => span.id = id_of_bytes(value.bytes()?).ok_or(Malformed)?,
-            4 => span.kind = kind(value.varint()?),
-            5 => span.name = text(value)?,
-            6 => span.timestamp = value.fixed64()?,
-            7 => span.duration = value.varint()?,
-            8 => span.local = read_endpoint(value.bytes()?)?,
-            9 => span.remote = read_endpoint(value.bytes()?)?,
-            10 => span.annotations.push(read_annotation(value.bytes()?)?),
-            11 => span.tags.push(read_tag(value.bytes()?)?),
-            12 => span.debug = value.varint()? != 0,
-            13 => span.shared = value.varint()? != 0,
+            span_field::TRACE_ID => span.trace_id = id_of_bytes(value.bytes()?).ok_or(Malformed)?,
+            span_field::PARENT_ID => span.parent_id = id_of_bytes(value.bytes()?).ok_or(Malformed)?,
+            span_field::ID => span.id = id_of_bytes(value.bytes()?).ok_or(Malformed)?,
+            span_field::KIND => span.kind = kind(value.varint()?),
+            span_field::NAME => span.name = text(value)?,
+            span_field::TIMESTAMP => span.timestamp = value.fixed64()?,
+            span_field::DURATION => span.duration = value.varint()?,
+            span_field::LOCAL_ENDPOINT => span.local = read_endpoint(value.bytes()?)?,
+            span_field::REMOTE_ENDPOINT => span.remote = read_endpoint(value.bytes()?)?,
+            span_field::ANNOTATIONS => span.annotations.push(read_annotation(value.bytes()?)?),
+            span_field::TAGS => span.tags.push(read_tag(value.bytes()?)?),
+            span_field::DEBUG => span.debug = value.varint()? != 0,
+            span_field::SHARED => span.shared = value.varint()? != 0,
             _ => (),
         }
     }
     Ok(span)
 }
 
+/// Converts a value of the enum `Span.Kind`.
 fn kind(number: u64) -> SpanKind {
     match number {
         1 => SpanKind::Client,
@@ -74,10 +117,10 @@ fn read_endpoint(bytes: &[u8]) -> Result<Endpoint<'_>, Malformed> {
     let mut cursor = Cursor::new(bytes);
     while let Some((field, value)) = cursor.next()? {
         match field {
-            1 => endpoint.service = text(value)?,
-            2 => endpoint.ipv4 = ipv4(value.bytes()?),
-            3 => endpoint.ipv6 = ipv6(value.bytes()?),
-            4 => endpoint.port = u16::try_from(value.varint()?).unwrap_or(0),
+            endpoint_field::SERVICE_NAME => endpoint.service = text(value)?,
+            endpoint_field::IPV4 => endpoint.ipv4 = ipv4(value.bytes()?),
+            endpoint_field::IPV6 => endpoint.ipv6 = ipv6(value.bytes()?),
+            endpoint_field::PORT => endpoint.port = u16::try_from(value.varint()?).unwrap_or(0),
             _ => (),
         }
     }
@@ -90,8 +133,8 @@ fn read_annotation(bytes: &[u8]) -> Result<(u64, Cow<'_, str>), Malformed> {
     let mut cursor = Cursor::new(bytes);
     while let Some((field, value)) = cursor.next()? {
         match field {
-            1 => timestamp = value.fixed64()?,
-            2 => label = text(value)?,
+            annotation_field::TIMESTAMP => timestamp = value.fixed64()?,
+            annotation_field::VALUE => label = text(value)?,
             _ => (),
         }
     }
@@ -104,8 +147,8 @@ fn read_tag(bytes: &[u8]) -> Result<(Cow<'_, str>, Cow<'_, str>), Malformed> {
     let mut cursor = Cursor::new(bytes);
     while let Some((field, value)) = cursor.next()? {
         match field {
-            1 => key = text(value)?,
-            2 => tag_value = text(value)?,
+            tag_field::KEY => key = text(value)?,
+            tag_field::VALUE => tag_value = text(value)?,
             _ => (),
         }
     }

@@ -6,6 +6,53 @@ use crate::{Decoded, Entry};
 use std::borrow::Cow;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+/// The fields of `Span`.
+mod span_field {
+    pub const TRACE_ID_LOW: i16 = 1;
+    pub const NAME: i16 = 3;
+    pub const ID: i16 = 4;
+    pub const PARENT_ID: i16 = 5;
+    pub const ANNOTATIONS: i16 = 6;
+    pub const BINARY_ANNOTATIONS: i16 = 8;
+    pub const DEBUG: i16 = 9;
+    pub const TIMESTAMP: i16 = 10;
+    pub const DURATION: i16 = 11;
+    pub const TRACE_ID_HIGH: i16 = 12;
+}
+
+/// The fields of `Annotation`.
+mod annotation_field {
+    pub const TIMESTAMP: i16 = 1;
+    pub const VALUE: i16 = 2;
+    pub const ENDPOINT: i16 = 3;
+}
+
+/// The fields of `BinaryAnnotation`.
+mod binary_field {
+    pub const KEY: i16 = 1;
+    pub const VALUE: i16 = 2;
+    pub const TYPE: i16 = 3;
+    pub const ENDPOINT: i16 = 4;
+}
+
+/// The fields of `Endpoint`.
+mod endpoint_field {
+    pub const IPV4: i16 = 1;
+    pub const PORT: i16 = 2;
+    pub const SERVICE_NAME: i16 = 3;
+    pub const IPV6: i16 = 4;
+}
+
+/// The values of the enum `AnnotationType`.
+mod value_type {
+    pub const BOOL: i32 = 0;
+    pub const I16: i32 = 2;
+    pub const I32: i32 = 3;
+    pub const I64: i32 = 4;
+    pub const DOUBLE: i32 = 5;
+    pub const STRING: i32 = 6;
+}
+
 /// Decodes a span list into rows. After a Thrift error the rest of the list is unreadable, so the remaining spans are
 /// counted as refused, using the span count that the list claims.
 pub fn decode_list<'a, P: Protocol<'a>>(mut reader: P, entry: Entry, out: &mut Decoded) {
@@ -45,16 +92,18 @@ fn read_span<'a, P: Protocol<'a>>(reader: &mut P) -> Result<V1Span<'a>> {
     let mut last_field_id = 0;
     while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
-            (1, FieldType::I64) => low = reader.i64()?,
-            (3, FieldType::Bytes) => span.name = text(reader)?,
-            (4, FieldType::I64) => span.id = reader.i64()?.to_be_bytes(),
-            (5, FieldType::I64) => span.parent_id = reader.i64()?.to_be_bytes(),
-            (6, FieldType::List) => read_annotations(reader, &mut span)?,
-            (8, FieldType::List) => read_binary(reader, &mut span)?,
-            (9, FieldType::Bool) => span.debug = reader.bool()?,
-            (10, FieldType::I64) => span.timestamp = u64::try_from(reader.i64()?).unwrap_or(u64::MAX),
-            (11, FieldType::I64) => span.duration = u64::try_from(reader.i64()?).unwrap_or(0),
-            (12, FieldType::I64) => high = reader.i64()?,
+            (span_field::TRACE_ID_LOW, FieldType::I64) => low = reader.i64()?,
+            (span_field::NAME, FieldType::Bytes) => span.name = text(reader)?,
+            (span_field::ID, FieldType::I64) => span.id = reader.i64()?.to_be_bytes(),
+            (span_field::PARENT_ID, FieldType::I64) => span.parent_id = reader.i64()?.to_be_bytes(),
+            (span_field::ANNOTATIONS, FieldType::List) => read_annotations(reader, &mut span)?,
+            (span_field::BINARY_ANNOTATIONS, FieldType::List) => read_binary(reader, &mut span)?,
+            (span_field::DEBUG, FieldType::Bool) => span.debug = reader.bool()?,
+            (span_field::TIMESTAMP, FieldType::I64) => {
+                span.timestamp = u64::try_from(reader.i64()?).unwrap_or(u64::MAX)
+            }
+            (span_field::DURATION, FieldType::I64) => span.duration = u64::try_from(reader.i64()?).unwrap_or(0),
+            (span_field::TRACE_ID_HIGH, FieldType::I64) => high = reader.i64()?,
             _ => reader.skip(kind)?,
         }
     }
@@ -75,9 +124,9 @@ fn read_annotations<'a, P: Protocol<'a>>(reader: &mut P, span: &mut V1Span<'a>) 
         let mut last_field_id = 0;
         while let Some((id, kind)) = reader.field(&mut last_field_id)? {
             match (id, kind) {
-                (1, FieldType::I64) => timestamp = u64::try_from(reader.i64()?).unwrap_or(0),
-                (2, FieldType::Bytes) => value = text(reader)?,
-                (3, FieldType::Struct) => endpoint = Some(read_endpoint(reader)?),
+                (annotation_field::TIMESTAMP, FieldType::I64) => timestamp = u64::try_from(reader.i64()?).unwrap_or(0),
+                (annotation_field::VALUE, FieldType::Bytes) => value = text(reader)?,
+                (annotation_field::ENDPOINT, FieldType::Struct) => endpoint = Some(read_endpoint(reader)?),
                 _ => reader.skip(kind)?,
             }
         }
@@ -96,16 +145,15 @@ fn read_binary<'a, P: Protocol<'a>>(reader: &mut P, span: &mut V1Span<'a>) -> Re
         }
         let mut key = Cow::Borrowed("");
         let mut value = &b""[..];
-        // The default type is 6, a string.
-        let mut r#type = 6;
+        let mut r#type = value_type::STRING;
         let mut endpoint = None;
         let mut last_field_id = 0;
         while let Some((id, kind)) = reader.field(&mut last_field_id)? {
             match (id, kind) {
-                (1, FieldType::Bytes) => key = text(reader)?,
-                (2, FieldType::Bytes) => value = reader.bytes()?,
-                (3, FieldType::I32) => r#type = reader.i32()?,
-                (4, FieldType::Struct) => endpoint = Some(read_endpoint(reader)?),
+                (binary_field::KEY, FieldType::Bytes) => key = text(reader)?,
+                (binary_field::VALUE, FieldType::Bytes) => value = reader.bytes()?,
+                (binary_field::TYPE, FieldType::I32) => r#type = reader.i32()?,
+                (binary_field::ENDPOINT, FieldType::Struct) => endpoint = Some(read_endpoint(reader)?),
                 _ => reader.skip(kind)?,
             }
         }
@@ -114,16 +162,15 @@ fn read_binary<'a, P: Protocol<'a>>(reader: &mut P, span: &mut V1Span<'a>) -> Re
     Ok(())
 }
 
-/// A binary annotation's value as text. The types are 0 for a bool, 2 to 4 for big-endian integers, and 5 for a double.
-/// Any other value is taken as text, or as base64 if it is not UTF-8.
+/// A binary annotation's value as text. Numbers are big-endian. A value that is neither a bool nor a number is taken
+/// as text, or as base64 if it is not UTF-8.
 fn value_text(r#type: i32, value: &[u8]) -> Cow<'_, str> {
-    // Zipkin's annotation types are 0 for bool, 2 to 4 for integers of 16, 32 and 64 bits, and 5 for double.
     let number = match (r#type, value.len()) {
-        (0, 1) => Some((value[0] != 0).to_string()),
-        (2, _) => value.try_into().ok().map(|bytes| i16::from_be_bytes(bytes).to_string()),
-        (3, _) => value.try_into().ok().map(|bytes| i32::from_be_bytes(bytes).to_string()),
-        (4, _) => value.try_into().ok().map(|bytes| i64::from_be_bytes(bytes).to_string()),
-        (5, _) => value.try_into().ok().map(|bytes| f64::from_be_bytes(bytes).to_string()),
+        (value_type::BOOL, 1) => Some((value[0] != 0).to_string()),
+        (value_type::I16, _) => value.try_into().ok().map(|bytes| i16::from_be_bytes(bytes).to_string()),
+        (value_type::I32, _) => value.try_into().ok().map(|bytes| i32::from_be_bytes(bytes).to_string()),
+        (value_type::I64, _) => value.try_into().ok().map(|bytes| i64::from_be_bytes(bytes).to_string()),
+        (value_type::DOUBLE, _) => value.try_into().ok().map(|bytes| f64::from_be_bytes(bytes).to_string()),
         _ => None,
     };
     match (number, std::str::from_utf8(value)) {
@@ -138,13 +185,13 @@ fn read_endpoint<'a, P: Protocol<'a>>(reader: &mut P) -> Result<Endpoint<'a>> {
     let mut last_field_id = 0;
     while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
-            (1, FieldType::I32) => match reader.i32()? {
+            (endpoint_field::IPV4, FieldType::I32) => match reader.i32()? {
                 0 => (),
                 address => endpoint.ipv4 = Ipv4Addr::from(address.cast_unsigned()).to_string().into(),
             },
-            (2, FieldType::I16) => endpoint.port = reader.i16()?.cast_unsigned(),
-            (3, FieldType::Bytes) => endpoint.service = text(reader)?,
-            (4, FieldType::Bytes) => endpoint.ipv6 = ipv6(reader.bytes()?),
+            (endpoint_field::PORT, FieldType::I16) => endpoint.port = reader.i16()?.cast_unsigned(),
+            (endpoint_field::SERVICE_NAME, FieldType::Bytes) => endpoint.service = text(reader)?,
+            (endpoint_field::IPV6, FieldType::Bytes) => endpoint.ipv6 = ipv6(reader.bytes()?),
             _ => reader.skip(kind)?,
         }
     }

@@ -38,13 +38,22 @@ pub(super) struct Binary<'a> {
     pub endpoint: Option<Endpoint<'a>>,
 }
 
-/// The *sides* that a v1 span can describe. Each entry has the v2 span kind, the annotations that mark the side's start
-/// and end, and the key of the binary annotation that holds the remote address.
-const SIDES: [(SpanKind, &str, &str, &str); 4] = [
-    (SpanKind::Client, "cs", "cr", "sa"),
-    (SpanKind::Server, "sr", "ss", "ca"),
-    (SpanKind::Producer, "ms", "ws", "ma"),
-    (SpanKind::Consumer, "mr", "wr", "ma"),
+/// One *side* of a call or message, as a v1 span describes it.
+struct Side {
+    kind: SpanKind,
+    /// The text of the annotation that marks the side's start.
+    begin: &'static str,
+    /// The text of the annotation that marks the side's end.
+    end: &'static str,
+    /// The key of the binary annotation that holds the remote address.
+    address: &'static str,
+}
+
+const SIDES: [Side; 4] = [
+    Side { kind: SpanKind::Client, begin: "cs", end: "cr", address: "sa" },
+    Side { kind: SpanKind::Server, begin: "sr", end: "ss", address: "ca" },
+    Side { kind: SpanKind::Producer, begin: "ms", end: "ws", address: "ma" },
+    Side { kind: SpanKind::Consumer, begin: "mr", end: "wr", address: "ma" },
 ];
 
 impl<'a> V1Span<'a> {
@@ -66,7 +75,8 @@ impl<'a> V1Span<'a> {
     ///
     /// The v1 span's own timestamp and duration take precedence over the annotations' times, except for the server of a
     /// span with several sides.
-    fn side(&self, (kind, begin, end, address): (SpanKind, &str, &str, &str), is_only_side: bool) -> Option<Span<'a>> {
+    fn side(&self, side: &Side, is_only_side: bool) -> Option<Span<'a>> {
+        let &Side { kind, begin, end, address } = side;
         let begins = self.first(begin);
         let ends = self.first(end);
         let (_, _, endpoint) = begins.or(ends)?;
@@ -129,12 +139,13 @@ fn is_address(binary: &Binary<'_>) -> bool {
 
 /// Writes the v2 equivalent of a v1 span.
 pub(super) fn write(v1_span: &V1Span<'_>, at: Entry, out: &mut Decoded, bytes: &[u8]) {
-    let sides = SIDES.iter().filter(|(_, begin, end, _)| v1_span.first(begin).or(v1_span.first(end)).is_some()).count();
-    let mut spans: Vec<Span<'_>> = SIDES.iter().filter_map(|side| v1_span.side(*side, sides == 1)).collect();
+    let is_present = |side: &&Side| v1_span.first(side.begin).is_some() || v1_span.first(side.end).is_some();
+    let sides = SIDES.iter().filter(is_present).count();
+    let mut spans: Vec<Span<'_>> = SIDES.iter().filter_map(|side| v1_span.side(side, sides == 1)).collect();
     if spans.is_empty() {
         spans.push(v1_span.without_sides());
     }
-    let is_known = |value: &str| SIDES.iter().any(|(_, begin, end, _)| value == *begin || value == *end);
+    let is_known = |value: &str| SIDES.iter().any(|side| value == side.begin || value == side.end);
     for (timestamp, value, endpoint) in v1_span.annotations.iter().filter(|(_, value, _)| !is_known(value)) {
         let side = side_of(&mut spans, endpoint.as_ref());
         side.annotations.push((*timestamp, value.clone()));

@@ -94,6 +94,7 @@ pub(super) fn pack(buckets: &Buckets) -> Vec<f64> {
         let distance = position(*key) - next;
         if distance != 0 {
             put(JUMP);
+            // The distance may be negative, so it is zigzag-encoded.
             put(((distance << 1) ^ (distance >> 63)).cast_unsigned());
         }
         put(*count);
@@ -120,6 +121,7 @@ pub(super) fn unpack(doubles: &[f64]) -> Buckets {
             let distance = take().unwrap_or_default();
             next = next.wrapping_add((distance >> 1).cast_signed() ^ -(distance & 1).cast_signed());
         } else {
+            // This is the inverse of `position`.
             buckets.push(((next > i64::from(i32::MAX), next as i32), count));
             next = next.wrapping_add(1);
         }

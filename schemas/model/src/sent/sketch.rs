@@ -137,6 +137,7 @@ struct Totals {
     max: f64,
 }
 
+/// The unread bytes of a sketch.
 struct Reader<'s>(&'s [u8]);
 
 impl Reader<'_> {
@@ -154,6 +155,7 @@ impl Reader<'_> {
         }
     }
 
+    /// Reads all blocks of a sketch; `None` if the sketch is damaged or has an unknown block.
     fn blocks(&mut self, Bins { bins, min, max }: &mut Bins) -> Option<()> {
         let mut gamma = None;
         while let Some(flag) = self.byte() {
@@ -172,13 +174,16 @@ impl Reader<'_> {
                     let sign = if flag == POSITIVE { 1.0 } else { -1.0 };
                     let mut bin_index = 0.0_f64;
                     let logarithm = f64::ln(gamma);
+                    // This factor turns a bin's bound, gamma^index, into the value with the least relative error.
                     let middle = sign * 2.0 * gamma / (1.0 + gamma);
                     for _ in 0..self.unsigned()? {
                         let step = self.unsigned()?;
+                        // The step is zigzag-encoded.
                         bin_index += ((step >> 1).cast_signed() ^ -(step & 1).cast_signed()) as f64;
                         // Clamp the bin's value to the exact minimum and maximum. A timer whose values are all equal
                         // then gets exactly that value, and falls into the right histogram bucket.
-                        bins.push((((bin_index * logarithm).exp() * middle).max(*min).min(*max), self.count()?));
+                        let value = ((bin_index * logarithm).exp() * middle).max(*min).min(*max);
+                        bins.push((value, self.count()?));
                     }
                 }
                 _ => return None,
@@ -208,6 +213,7 @@ impl Reader<'_> {
         Some(())
     }
 
+    /// Reads a variable-length integer, whose lowest bits come first.
     fn unsigned(&mut self) -> Option<u64> {
         let mut number = 0;
         self.groups(|index, bits| number |= bits << (7 * index)).map(|()| number)
@@ -217,7 +223,11 @@ impl Reader<'_> {
     /// encoder adds 1.0, subtracts the bit pattern of 1.0, rotates left by 6 bits, and writes the highest bits first.
     fn count(&mut self) -> Option<f64> {
         let mut rotated = 0_u64;
-        self.groups(|index, bits| rotated |= bits << if index + 1 == NUMBER_BYTES_MAX { 0 } else { 57 - 7 * index })?;
+        self.groups(|index, bits| {
+            let is_last = index + 1 == NUMBER_BYTES_MAX;
+            let shift = if is_last { 0 } else { u64::BITS - 7 * (index + 1) };
+            rotated |= bits << shift;
+        })?;
         Some(f64::from_bits(rotated.rotate_right(6).wrapping_add(1.0_f64.to_bits())) - 1.0)
     }
 }

@@ -12,7 +12,7 @@
 //! ```
 use super::{Value, text};
 use crate::column::list_of;
-use crate::packed::{KeySet, Packed, last, list, map, repeat_ends};
+use crate::packed::{KeySet, Packed, last_end, list, map, repeat_ends};
 use crate::streams::StreamColumn;
 use crate::wire::short::append;
 use arrow::array::ArrayRef;
@@ -20,8 +20,10 @@ use arrow::datatypes::DataType;
 use arrow::error::ArrowError;
 use std::sync::Arc;
 
-/// The protobuf tag of a double in an `AnyValue`.
+/// The protobuf tag of a double in an `AnyValue`: field 4, with the wire type 1 for eight bytes.
 const DOUBLE_TAG: u8 = 4 << 3 | 1;
+/// The number in the suffix of the first duplicate of a key, as in `key#2`.
+const FIRST_SUFFIX: usize = 2;
 
 /// `list<binary>`: values that cannot be restored from their text.
 pub(crate) fn nested_type() -> DataType {
@@ -47,11 +49,17 @@ pub(super) mod letter {
 /// set.
 #[derive(Debug, Default)]
 pub(super) struct Attributes {
+    /// The keys of all sets, one set after the other.
     keys: Packed,
+    /// Each key's value, as text.
     values: Packed,
+    /// For each closed set, the index in `keys` and `values` after its last attribute.
     ends: Vec<i32>,
+    /// For each closed set, its string of type letters.
     types: Packed,
+    /// The encoded `AnyValue` of each attribute with the letter [`letter::NESTED`].
     nested: Packed,
+    /// For each closed set, the index in `nested` after its last value.
     nested_ends: Vec<i32>,
     open: Open,
 }
@@ -59,12 +67,14 @@ pub(super) struct Attributes {
 /// The state of the set being written.
 #[derive(Debug, Default)]
 struct Open {
+    /// The type letter of each attribute so far.
     types: Vec<u8>,
     /// True while all attributes are strings with unique keys, so that no types need to be stored.
     is_plain: bool,
+    /// Detects repeated keys.
     keys: KeySet,
     /// The next `#` suffix.
-    number: usize,
+    next_suffix: usize,
 }
 
 impl Open {
@@ -72,7 +82,7 @@ impl Open {
         self.types.clear();
         self.is_plain = true;
         self.keys = KeySet::default();
-        self.number = 2;
+        self.next_suffix = FIRST_SUFFIX;
     }
 }
 
@@ -89,7 +99,7 @@ impl Attributes {
     /// The number of attributes in the open set.
     #[inline]
     pub(super) fn open_len(&self) -> usize {
-        self.keys.len() - last(&self.ends)
+        self.keys.len() - last_end(&self.ends)
     }
 
     /// Bytes of all keys and values.
@@ -115,7 +125,8 @@ impl Attributes {
             _ => self.write_value(value)?,
         };
         self.values.end();
-        let letter = if self.insert_key(key) {
+        let is_new_key = self.insert_key(key);
+        let letter = if is_new_key {
             letter
         } else {
             self.insert_duplicate(key);
@@ -136,6 +147,7 @@ impl Attributes {
             Value::Bool(_) => letter::BOOL,
             Value::Double(number) if text::is_exact(number) => letter::DOUBLE,
             Value::Double(number) => {
+                // The text `NaN` would lose the bits of this NaN, so the number is also stored as an `AnyValue`.
                 self.nested.bytes.push(DOUBLE_TAG);
                 self.nested.push(number.to_le_bytes());
                 letter::NESTED
@@ -150,9 +162,10 @@ impl Attributes {
         })
     }
 
+    /// Appends a key to the open set, unless the set has that key. Returns true if the key is new.
     #[inline(always)]
     fn insert_key(&mut self, key: &str) -> bool {
-        self.open.keys.insert(&mut self.keys, last(&self.ends), key.as_bytes())
+        self.open.keys.insert(&mut self.keys, last_end(&self.ends), key.as_bytes())
     }
 
     /// Inserts a duplicate key with the next unused suffix, such as `key#2`.
@@ -160,16 +173,16 @@ impl Attributes {
     fn insert_duplicate(&mut self, key: &str) {
         // A small set searches from `#2` each time, as message fields do. A large set continues from the last suffix,
         // so that many duplicates do not take quadratic time.
-        let mut number = if self.open_len() > KeySet::FEW { self.open.number } else { 2 };
+        let mut number = if self.open_len() > KeySet::FEW { self.open.next_suffix } else { FIRST_SUFFIX };
         while !self.insert_key(&format!("{key}#{number}")) {
             number += 1;
         }
-        self.open.number = self.open.number.max(number + 1);
+        self.open.next_suffix = self.open.next_suffix.max(number + 1);
     }
 
     /// The text of an attribute in the open set.
     pub(super) fn open_value(&self, key: &str) -> Option<&str> {
-        self.values.text(self.keys.find(last(&self.ends)..self.keys.len(), key.as_bytes())?)
+        self.values.text(self.keys.find(last_end(&self.ends)..self.keys.len(), key.as_bytes())?)
     }
 
     /// The text of an attribute in the first set.
@@ -216,8 +229,8 @@ impl Attributes {
         self.ends.truncate(sets);
         self.nested_ends.truncate(sets);
         self.types.truncate(sets);
-        let keys = last(&self.ends);
-        let nested = last(&self.nested_ends);
+        let keys = last_end(&self.ends);
+        let nested = last_end(&self.nested_ends);
         self.keys.truncate(keys);
         self.values.truncate(keys);
         self.nested.truncate(nested);

@@ -1,7 +1,7 @@
 //! A span's repeated parts other than attributes: events and links.
 use super::attributes::{Attributes, nested_type};
 use crate::column::map_type;
-use crate::packed::{Packed, last, list};
+use crate::packed::{Packed, last_end, list};
 use arrow::array::{ArrayRef, StructArray};
 use arrow::datatypes::DataType::{Int64, Utf8};
 use arrow::datatypes::{DataType, Field, Fields};
@@ -59,7 +59,7 @@ impl Parts {
 
     /// The number of parts of the span being written.
     pub(super) fn open_len(&self) -> usize {
-        self.numbers.len() - last(&self.ends)
+        self.numbers.len() - last_end(&self.ends)
     }
 
     pub(super) fn text_bytes(&self) -> usize {
@@ -69,7 +69,7 @@ impl Parts {
     /// Keeps only the parts of the first `rows` spans.
     pub(super) fn rollback(&mut self, rows: usize) {
         self.ends.truncate(rows);
-        let parts = last(&self.ends);
+        let parts = last_end(&self.ends);
         for texts in &mut self.texts {
             texts.truncate(parts);
         }

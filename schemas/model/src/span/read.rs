@@ -70,9 +70,12 @@ impl Sets {
 pub struct Attributes<'b> {
     keys: &'b StringArray,
     values: &'b StringArray,
+    /// The indexes in `keys` and `values` of the attributes that are not read yet.
     at: Range<usize>,
+    /// The type letters of the unread attributes; empty if all are plain strings.
     types: &'b [u8],
     nested: &'b BinaryArray,
+    /// The indexes in `nested` of the unread nested values.
     nested_at: Range<usize>,
 }
 
@@ -146,7 +149,9 @@ impl Columns<'_> {
 #[derive(Debug)]
 struct Parts {
     list: ListArray,
+    /// An event's name, or a link's trace id, span id and trace state.
     texts: Vec<StringArray>,
+    /// An event's time, or a link's flags.
     numbers: Int64Array,
     dropped: Int64Array,
     sets: Sets,
@@ -238,6 +243,9 @@ const TEXTS: [&str; 14] = [
     "resource_schema_url",
     "scope_schema_url",
 ];
+/// The indexes of `kind` and `status` in [`TEXTS`].
+const KIND_AT: usize = 5;
+const STATUS_AT: usize = 6;
 /// The names of the integer columns. [`Span`]'s methods refer to these columns by index.
 const NUMBERS: [&str; 6] = [
     "flags",
@@ -298,6 +306,7 @@ pub struct Span<'b> {
     row: usize,
 }
 
+/// Defines a getter for each string column, given its index in [`TEXTS`] and its name.
 macro_rules! texts {
     ($($at:literal $name:ident),* $(,)?) => {
         $(#[doc = concat!("`", stringify!($name), "`")] pub fn $name(self) -> &'b str {
@@ -306,6 +315,7 @@ macro_rules! texts {
     };
 }
 
+/// Defines a getter for each integer column, given its index in [`NUMBERS`] and its name.
 macro_rules! counts {
     ($($at:literal $name:ident),* $(,)?) => {
         $(#[doc = concat!("`", stringify!($name), "`")] pub fn $name(self) -> u32 {
@@ -327,12 +337,12 @@ impl<'b> Span<'b> {
 
     /// The span's role in a call, such as client or server.
     pub fn kind(self) -> SpanKind {
-        SpanKind::of_word(self.spans.texts[5].value(self.row)).unwrap_or_default()
+        SpanKind::of_word(self.spans.texts[KIND_AT].value(self.row)).unwrap_or_default()
     }
 
     /// The span's status.
     pub fn status(self) -> Status {
-        Status::of_word(self.spans.texts[6].value(self.row)).unwrap_or_default()
+        Status::of_word(self.spans.texts[STATUS_AT].value(self.row)).unwrap_or_default()
     }
 
     /// The start time in µs since 1970 UTC.

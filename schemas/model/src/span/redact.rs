@@ -8,12 +8,18 @@
 //! Free-form text means the span name, the status message and event names. [Copies](super::copies) of redacted
 //! attribute values are replaced in that text too.
 use super::copies::Copies;
-use super::proto::{AnyValue, KeyValue, TracesData, any_value};
+use super::proto::{AnyValue, KeyValue, Resource, TracesData, any_value};
 use super::{Value, text};
 use crate::privacy::{Redactor, UNREADABLE};
 use crate::wire::Message;
 use prost::Message as _;
 use std::collections::HashMap;
+
+// Programs may use `together` and `Left`, so both stay available as aliases.
+#[doc(hidden)]
+pub use redact_fields as together;
+#[doc(hidden)]
+pub type Left = RedactedValues;
 
 /// The message type under which rules see a span.
 pub const TYPE: &str = "span";
@@ -30,16 +36,14 @@ pub enum Change {
 }
 
 /// Maps a field's key and original value to its redacted value, or to `None` if the rules remove the field.
-#[doc(hidden)]
-pub type Left = HashMap<(String, String), Option<String>>;
+type RedactedValues = HashMap<(String, String), Option<String>>;
 
 /// Applies the rules to all fields of a message at once. Returns each original field in order, with its redacted value,
 /// or `None` if the field was removed.
 ///
 /// # Errors
 /// Why the whole message must be refused.
-#[doc(hidden)]
-pub fn together(
+pub fn redact_fields(
     rules: &dyn Redactor,
     mut message: Message,
 ) -> Result<impl Iterator<Item = ((String, String), Option<String>)> + use<>, &'static str> {
@@ -60,7 +64,8 @@ pub struct SpanRules<'r> {
     /// The template of the messages that the rules see, with only the type and the logger set.
     message: Message,
     /// The redacted values of the current span's attributes.
-    redacted: Left,
+    redacted: RedactedValues,
+    /// Replaces copies of the current span's redacted values in its free-form text.
     copies: Copies,
 }
 
@@ -74,7 +79,7 @@ impl<'r> SpanRules<'r> {
     /// Creates the rules for a service's spans.
     pub fn new(rules: &'r dyn Redactor, service: &str) -> SpanRules<'r> {
         let message = Message { r#type: TYPE.to_owned(), logger: service.to_owned(), ..Message::default() };
-        SpanRules { rules, message, redacted: Left::new(), copies: Copies::default() }
+        SpanRules { rules, message, redacted: RedactedValues::new(), copies: Copies::default() }
     }
 
     /// Starts a span. `attributes` are the span's own attributes, together with those of its events and links.
@@ -90,9 +95,10 @@ impl<'r> SpanRules<'r> {
         self.begin_with(name, fields.collect::<Result<_, &'static str>>()?)
     }
 
+    /// Like [`SpanRules::begin`], for attributes whose values are already text.
     fn begin_with(&mut self, name: &str, fields: Vec<(String, String)>) -> Result<(), &'static str> {
-        self.redacted =
-            together(self.rules, Message { payload: name.to_owned(), fields, ..self.message.clone() })?.collect();
+        let message = Message { payload: name.to_owned(), fields, ..self.message.clone() };
+        self.redacted = redact_fields(self.rules, message)?.collect();
         let values = self.redacted.iter().map(|((_, original), redacted)| (original.as_str(), redacted.as_deref()));
         self.copies = Copies::of(values)?;
         Ok(())
@@ -127,7 +133,7 @@ impl<'r> SpanRules<'r> {
         self.field(key, &text_of(value)?)
     }
 
-    /// Redacts free-form text.
+    /// Returns a redacted copy of free-form text.
     ///
     /// # Errors
     /// Why the whole span must be refused.
@@ -137,25 +143,33 @@ impl<'r> SpanRules<'r> {
         Ok(message.payload)
     }
 
-    /// Rewrites attributes.
+    /// Redacts attributes in place. An attribute on which the rules fail is removed, and the rest are still redacted.
     ///
     /// # Errors
     /// Why the whole span must be refused.
     pub fn attributes(&mut self, attributes: &mut Vec<KeyValue>) -> Result<(), &'static str> {
         let mut refusal = None;
-        attributes.retain_mut(|pair| match text_of_pair(pair).and_then(|text| self.field(&pair.key, &text)) {
-            Ok(Change::Keep) => true,
-            Ok(Change::Drop) => false,
-            Ok(Change::Replace(text)) => {
-                pair.value = Some(AnyValue { value: Some(any_value::Value::StringValue(text)) });
-                true
-            }
+        attributes.retain_mut(|pair| match self.redact_pair(pair) {
+            Ok(is_kept) => is_kept,
             Err(reason) => {
                 refusal = Some(reason);
                 false
             }
         });
         refusal.map_or(Ok(()), Err)
+    }
+
+    /// Redacts one attribute in place. Returns false if the attribute must be removed.
+    fn redact_pair(&mut self, pair: &mut KeyValue) -> Result<bool, &'static str> {
+        let text = text_of_pair(pair)?;
+        match self.field(&pair.key, &text)? {
+            Change::Keep => Ok(true),
+            Change::Drop => Ok(false),
+            Change::Replace(text) => {
+                pair.value = Some(AnyValue { value: Some(any_value::Value::StringValue(text)) });
+                Ok(true)
+            }
+        }
     }
 }
 
@@ -179,16 +193,20 @@ fn text_of_pair(pair: &KeyValue) -> Result<String, &'static str> {
     }
 }
 
+/// A resource's first `service.name` that is a string.
+fn service_name(resource: &Resource) -> Option<&str> {
+    resource.attributes.iter().filter(|pair| pair.key == "service.name").find_map(|pair| match &pair.value {
+        Some(AnyValue { value: Some(any_value::Value::StringValue(text)) }) => Some(text.as_str()),
+        _ => None,
+    })
+}
+
 /// Applies the rules to traces. Refused spans are removed and reported by reason.
 pub fn traces(rules: &dyn Redactor, data: &mut TracesData) -> Vec<(&'static str, u64)> {
     let mut rejected = Vec::new();
     for resource_spans in &mut data.resource_spans {
-        let attributes = resource_spans.resource.iter().flat_map(|resource| &resource.attributes);
-        let service = attributes.filter(|pair| pair.key == "service.name").find_map(|pair| match &pair.value {
-            Some(AnyValue { value: Some(any_value::Value::StringValue(text)) }) => Some(text.clone()),
-            _ => None,
-        });
-        let mut span_rules = SpanRules::new(rules, service.as_deref().unwrap_or_default());
+        let service = resource_spans.resource.as_ref().and_then(service_name);
+        let mut span_rules = SpanRules::new(rules, service.unwrap_or_default());
         let resource_result = match &mut resource_spans.resource {
             Some(resource) => span_rules.attributes(&mut resource.attributes),
             None => Ok(()),
@@ -198,6 +216,7 @@ pub fn traces(rules: &dyn Redactor, data: &mut TracesData) -> Vec<(&'static str,
                 Some(scope) => span_rules.attributes(&mut scope.attributes),
                 None => Ok(()),
             };
+            // If the rules failed on the resource or the scope, all of its spans are refused.
             let shared_result = resource_result.and(scope_result);
             scope_spans.spans.retain_mut(|span| match shared_result.and_then(|()| span_rules.span(span)) {
                 Ok(()) => true,
@@ -216,7 +235,7 @@ pub fn traces(rules: &dyn Redactor, data: &mut TracesData) -> Vec<(&'static str,
 }
 
 impl SpanRules<'_> {
-    /// Rewrites an OTLP span.
+    /// Redacts an OTLP span in place.
     ///
     /// # Errors
     /// Why the span must be refused.

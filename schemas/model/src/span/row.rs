@@ -8,6 +8,8 @@ use super::{
 use super::{presence, probability_of_trace_state};
 
 const NANOS_PER_MICRO: u64 = 1_000;
+/// A span's size is checked each time that this many attributes, events, links and extras were added.
+const PARTS_PER_SIZE_CHECK: usize = 64;
 
 /// An uncommitted span, discarded on drop.
 #[derive(Debug)]
@@ -20,7 +22,7 @@ pub struct SpanRow<'r> {
     probability: Option<f64>,
     presence: i32,
     /// The bytes of text in the builder before this row began. The row's size is the growth since then.
-    own_bytes: usize,
+    bytes_before: usize,
     /// The number of attributes, events, links and extras added so far.
     parts: usize,
     refusal: Option<Refusal>,
@@ -30,7 +32,7 @@ impl<'r> SpanRow<'r> {
     #[inline]
     pub(super) fn new(rows: &'r mut SpanRows) -> SpanRow<'r> {
         SpanRow {
-            own_bytes: rows.own_bytes(),
+            bytes_before: rows.own_bytes(),
             parts: 0,
             rows,
             start: 0,
@@ -219,7 +221,7 @@ impl<'r> SpanRow<'r> {
         })
     }
 
-    /// Adds an attribute to the last event.
+    /// Adds an attribute to the last event. Does nothing if the span has no event.
     pub fn event_attribute(&mut self, key: &str, value: Value<'_>) -> &mut Self {
         self.part(|rows| rows.events.open_len() == 0 || rows.events.attributes.push(key, value).is_ok())
     }
@@ -245,7 +247,7 @@ impl<'r> SpanRow<'r> {
         })
     }
 
-    /// Adds an attribute to the last link.
+    /// Adds an attribute to the last link. Does nothing if the span has no link.
     pub fn link_attribute(&mut self, key: &str, value: Value<'_>) -> &mut Self {
         self.part(|rows| rows.links.open_len() == 0 || rows.links.attributes.push(key, value).is_ok())
     }
@@ -261,7 +263,8 @@ impl<'r> SpanRow<'r> {
             self.refusal = Some(Refusal::Nested);
         }
         // The size is checked periodically, so that an oversized span stops growing.
-        if self.parts.is_multiple_of(64) && self.rows.own_bytes() - self.own_bytes > SPAN_BYTES_MAX {
+        if self.parts.is_multiple_of(PARTS_PER_SIZE_CHECK) && self.rows.own_bytes() - self.bytes_before > SPAN_BYTES_MAX
+        {
             self.refusal = Some(Refusal::TooLarge);
         }
         self
@@ -277,7 +280,7 @@ impl<'r> SpanRow<'r> {
     ///
     /// # Errors
     /// The refusal reason; the row is then discarded.
-    pub fn commit(mut self, received_at: i64) -> Result<(), Refusal> {
+    pub fn commit(self, received_at: i64) -> Result<(), Refusal> {
         if let Some(refusal) = self.fault() {
             self.rows.rollback();
             return Err(refusal);
@@ -285,7 +288,7 @@ impl<'r> SpanRow<'r> {
         let trace_state = self.rows.texts[Text::TraceState as usize].text(self.rows.timestamp.len());
         let probability = self.probability.or_else(|| probability_of_trace_state(trace_state?));
         let rows = self.rows;
-        rows.join();
+        rows.attach_shared();
         let at = rows.timestamp.len();
         // Columns that the span did not set get their default values.
         for column in &mut rows.texts[..OWN_TEXTS] {
@@ -318,23 +321,24 @@ impl<'r> SpanRow<'r> {
     }
 
     /// The reason why the span cannot be committed, if there is one.
-    fn fault(&mut self) -> Option<Refusal> {
-        if self.rows.own_bytes() - self.own_bytes > SPAN_BYTES_MAX {
+    fn fault(&self) -> Option<Refusal> {
+        if self.rows.own_bytes() - self.bytes_before > SPAN_BYTES_MAX {
             return Some(Refusal::TooLarge);
         }
         let timestamp = (self.start / NANOS_PER_MICRO).cast_signed();
-        let shared = self.rows.shared_bytes + self.rows.resource.bytes() + self.rows.scope.bytes();
-        let faults = [
-            (!self.has_trace_id, Refusal::NoTraceId),
-            (!self.has_span_id, Refusal::NoSpanId),
-            (!(crate::time::TIMESTAMP_MIN..crate::time::TIMESTAMP_END).contains(&timestamp), Refusal::Timestamp),
-            (shared > SHARED_RECORD_BYTES_MAX, Refusal::ResourceTooLarge),
-        ];
-        let fault = faults.into_iter().find(|(applies, _)| *applies).map(|(_, refusal)| refusal);
-        let shared = [&self.rows.resource, &self.rows.scope].into_iter().find_map(|shared| match shared.bytes() {
-            bytes if bytes > SHARED_BYTES_MAX => Some(Refusal::ResourceTooLarge),
-            _ => shared.refusal,
-        });
-        self.refusal.or(fault).or(shared)
+        let record_bytes = self.rows.shared_bytes + self.rows.resource.bytes() + self.rows.scope.bytes();
+        if self.refusal.is_some() {
+            self.refusal
+        } else if !self.has_trace_id {
+            Some(Refusal::NoTraceId)
+        } else if !self.has_span_id {
+            Some(Refusal::NoSpanId)
+        } else if !(crate::time::TIMESTAMP_MIN..crate::time::TIMESTAMP_END).contains(&timestamp) {
+            Some(Refusal::Timestamp)
+        } else if record_bytes > SHARED_RECORD_BYTES_MAX {
+            Some(Refusal::ResourceTooLarge)
+        } else {
+            self.rows.resource.fault().or_else(|| self.rows.scope.fault())
+        }
     }
 }

@@ -5,7 +5,7 @@ use super::parts::{Parts, event_fields, link_fields};
 use super::row::SpanRow;
 use super::shared::{Set, Shared};
 use crate::column::timestamp_type;
-use crate::packed::{Packed, filled};
+use crate::packed::{Packed, take_values};
 use crate::streams::{StreamColumn, with_type_of};
 use arrow::array::{ArrayRef, Float64Array, Int32Array, Int64Array, RecordBatch, TimestampMicrosecondArray};
 use arrow::buffer::NullBuffer;
@@ -107,7 +107,7 @@ impl SpanRows {
         self.texts.iter().map(|column| column.bytes.len()).sum::<usize>()
             + sets.into_iter().map(Attributes::text_bytes).sum::<usize>()
             + self.resources.text_bytes()
-            + self.unshared_rows() * (self.resource.bytes() + self.scope.bytes() + self.source.len())
+            + self.unfilled_rows() * (self.resource.bytes() + self.scope.bytes() + self.source.len())
             + self.events.text_bytes()
             + self.links.text_bytes()
     }
@@ -115,7 +115,7 @@ impl SpanRows {
     /// Starts a new resource for the following spans, which have no scope until [`SpanRows::scope`] is called. `source`
     /// names the input format, such as `otlp`.
     pub fn resource(&mut self, source: &'static str) -> Set<'_> {
-        self.share();
+        self.fill_shared_columns();
         self.source = source;
         self.scope.clear();
         self.resource.clear();
@@ -124,7 +124,7 @@ impl SpanRows {
 
     /// Starts a new scope for the following spans, within the same resource.
     pub fn scope(&mut self) -> Set<'_> {
-        self.share();
+        self.fill_shared_columns();
         self.scope.clear();
         Set { shared: &mut self.scope }
     }
@@ -170,12 +170,12 @@ impl SpanRows {
     /// Drains the committed rows into one batch, which is [compact](crate::streams) if a resource has attributes.
     pub(crate) fn drain(&mut self, schema: SchemaRef) -> Result<RecordBatch, ArrowError> {
         self.rollback();
-        self.share();
+        self.fill_shared_columns();
         self.shared_bytes = 0;
         let time = |values: &mut Vec<i64>| -> ArrayRef {
-            Arc::new(TimestampMicrosecondArray::from(filled(values)).with_data_type(timestamp_type()))
+            Arc::new(TimestampMicrosecondArray::from(take_values(values)).with_data_type(timestamp_type()))
         };
-        let ended = NullBuffer::from(filled(&mut self.has_end));
+        let ended = NullBuffer::from(take_values(&mut self.has_end));
         let [attributes, attribute_types, attribute_nested] = self.attributes.finish()?;
         let [empty_maps, resource_types, resource_nested] = self.resource_attributes.finish()?;
         let resource_attributes = self.resources.drain(empty_maps)?;
@@ -188,7 +188,7 @@ impl SpanRows {
             texts.push(Arc::new(column.texts()?) as ArrayRef);
         }
         let text = |column: Text| texts[column as usize].clone();
-        let numbers = self.numbers.each_mut().map(|column| Arc::new(Int64Array::from(filled(column))) as ArrayRef);
+        let numbers = self.numbers.each_mut().map(|column| Arc::new(Int64Array::from(take_values(column))) as ArrayRef);
         let number = |column: Number| numbers[column as usize].clone();
         let columns: Vec<ArrayRef> = vec![
             time(&mut self.timestamp),
@@ -201,8 +201,8 @@ impl SpanRows {
             text(Text::Kind),
             text(Text::Status),
             text(Text::StatusMessage),
-            Arc::new(Int64Array::from(filled(&mut self.start))),
-            Arc::new(Int64Array::try_new(filled(&mut self.duration).into(), Some(ended))?),
+            Arc::new(Int64Array::from(take_values(&mut self.start))),
+            Arc::new(Int64Array::try_new(take_values(&mut self.duration).into(), Some(ended))?),
             attributes,
             resource_attributes,
             scope_attributes,
@@ -226,9 +226,9 @@ impl SpanRows {
             number(Number::ScopeDropped),
             text(Text::ResourceSchemaUrl),
             text(Text::ScopeSchemaUrl),
-            Arc::new(Float64Array::from(filled(&mut self.probability))),
+            Arc::new(Float64Array::from(take_values(&mut self.probability))),
             extras,
-            Arc::new(Int32Array::from(filled(&mut self.presence))),
+            Arc::new(Int32Array::from(take_values(&mut self.presence))),
         ];
         let at = schema.index_of("resource_attributes")?;
         let is_compact = columns[at].data_type() != schema.field(at).data_type();
@@ -240,12 +240,12 @@ impl SpanRows {
         let events = &mut self.events;
         let [attributes, types, nested] = events.attributes.finish()?;
         let columns: Vec<ArrayRef> = vec![
-            Arc::new(Int64Array::from(filled(&mut events.numbers))),
+            Arc::new(Int64Array::from(take_values(&mut events.numbers))),
             Arc::new(events.texts[0].texts()?),
             attributes,
             types,
             nested,
-            Arc::new(Int64Array::from(filled(&mut events.dropped))),
+            Arc::new(Int64Array::from(take_values(&mut events.dropped))),
         ];
         events.finish(list_type, event_fields(), columns)
     }
@@ -258,11 +258,11 @@ impl SpanRows {
             Arc::new(trace_id.texts()?),
             Arc::new(span_id.texts()?),
             Arc::new(trace_state.texts()?),
-            Arc::new(Int64Array::from(filled(&mut links.numbers))),
+            Arc::new(Int64Array::from(take_values(&mut links.numbers))),
             attributes,
             types,
             nested,
-            Arc::new(Int64Array::from(filled(&mut links.dropped))),
+            Arc::new(Int64Array::from(take_values(&mut links.dropped))),
         ];
         links.finish(list_type, link_fields(), columns)
     }
@@ -283,9 +283,9 @@ impl SpanRows {
     }
 
     /// Links the row being committed to the current resource and scope. Sets the row's service if the span named none,
-    /// and counts the bytes that [`SpanRows::share`] will later copy to the row.
-    pub(super) fn join(&mut self) {
-        if self.unshared_rows() == 0 {
+    /// and counts the bytes that [`SpanRows::fill_shared_columns`] will later copy to the row.
+    pub(super) fn attach_shared(&mut self) {
+        if self.unfilled_rows() == 0 {
             self.resource.close(&self.constants);
             self.scope.close(&[]);
             self.resource.attributes.first_value(SERVICE).unwrap_or_default().clone_into(&mut self.service);
@@ -297,14 +297,14 @@ impl SpanRows {
     }
 
     /// The number of committed rows whose resource and scope columns are not filled yet.
-    fn unshared_rows(&self) -> usize {
+    fn unfilled_rows(&self) -> usize {
         self.len() - self.resource_attributes.len()
     }
 
     /// Fills the resource and scope columns of all rows that were committed since the last call.
-    fn share(&mut self) {
+    fn fill_shared_columns(&mut self) {
         let rows = self.len();
-        let times = self.unshared_rows();
+        let times = self.unfilled_rows();
         if times == 0 {
             return;
         }

@@ -31,6 +31,11 @@ impl Shared {
         self.attributes.text_bytes() + self.name.len() + self.version.len() + self.schema_url.len()
     }
 
+    /// The reason why the spans of this resource or scope cannot be committed, if there is one.
+    pub(super) fn fault(&self) -> Option<Refusal> {
+        if self.bytes() > SHARED_BYTES_MAX { Some(Refusal::ResourceTooLarge) } else { self.refusal }
+    }
+
     /// Adds the listener's constant attributes whose keys the set lacks, and closes the attribute set. Does nothing if
     /// the set is already closed.
     pub(super) fn close(&mut self, constants: &[(String, String)]) {

@@ -5,6 +5,28 @@ use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, NO_P
 use base64::{Engine as _, alphabet};
 use std::io::Write as _;
 
+/// The protobuf fields of `AnyValue`.
+mod any_field {
+    pub const STRING: u64 = 1;
+    pub const BOOL: u64 = 2;
+    pub const INT: u64 = 3;
+    pub const DOUBLE: u64 = 4;
+    pub const LIST: u64 = 5;
+    pub const MAP: u64 = 6;
+    pub const BYTES: u64 = 7;
+}
+
+/// The protobuf field of `ArrayValue` and of `KeyValueList`.
+mod list_field {
+    pub const VALUES: u64 = 1;
+}
+
+/// The protobuf fields of `KeyValue`.
+mod pair_field {
+    pub const KEY: u64 = 1;
+    pub const VALUE: u64 = 2;
+}
+
 /// Appends bytes as base64, with padding.
 fn write_base64(bytes: &[u8], to: &mut Vec<u8>) {
     to.extend_from_slice(base64(bytes).as_bytes());
@@ -129,6 +151,7 @@ fn take<'a>(bytes: &mut &'a [u8], count: usize) -> Option<&'a [u8]> {
 /// Takes the next field's number and value off the front. `None` for invalid protobuf.
 fn field<'a>(bytes: &mut &'a [u8]) -> Option<(u64, Field<'a>)> {
     let tag = varint::take(bytes)?;
+    // The tag's low 3 bits are the wire type: varint, 8 bytes, length-delimited or 4 bytes. The rest is the number.
     let field = match tag & 7 {
         0 => Field::Varint(varint::take(bytes)?),
         1 => Field::Fixed64(u64::from_le_bytes(take(bytes, 8)?.try_into().ok()?)),
@@ -157,19 +180,21 @@ pub(super) fn write_any(mut bytes: &[u8], depth: usize, to: &mut Vec<u8>) -> Opt
     to.extend_from_slice(b"null");
     while !bytes.is_empty() {
         let (number, value) = field(&mut bytes)?;
-        if !(1..=7).contains(&number) {
+        if !(any_field::STRING..=any_field::BYTES).contains(&number) {
             continue;
         }
         // If a protobuf `oneof` is set several times, the last value wins.
         to.truncate(start);
         match (number, value) {
-            (1, Field::Bytes(text)) => write_string(std::str::from_utf8(text).ok()?, to),
-            (2, Field::Varint(value)) => to.extend_from_slice(if value == 0 { b"false" } else { b"true" }),
-            (3, Field::Varint(value)) => write_int(value.cast_signed(), to),
-            (4, Field::Fixed64(bits)) => write_json_double(f64::from_bits(bits), to),
-            (5, Field::Bytes(items)) => write_items(items, depth, to)?,
-            (6, Field::Bytes(pairs)) => write_pairs(pairs, depth, to)?,
-            (7, Field::Bytes(bytes)) => {
+            (any_field::STRING, Field::Bytes(text)) => write_string(std::str::from_utf8(text).ok()?, to),
+            (any_field::BOOL, Field::Varint(value)) => {
+                to.extend_from_slice(if value == 0 { b"false" } else { b"true" })
+            }
+            (any_field::INT, Field::Varint(value)) => write_int(value.cast_signed(), to),
+            (any_field::DOUBLE, Field::Fixed64(bits)) => write_json_double(f64::from_bits(bits), to),
+            (any_field::LIST, Field::Bytes(items)) => write_items(items, depth, to)?,
+            (any_field::MAP, Field::Bytes(pairs)) => write_pairs(pairs, depth, to)?,
+            (any_field::BYTES, Field::Bytes(bytes)) => {
                 to.push(b'"');
                 write_base64(bytes, to);
                 to.push(b'"');
@@ -194,7 +219,7 @@ fn write_items(mut items: &[u8], depth: usize, to: &mut Vec<u8>) -> Option<()> {
     to.push(b'[');
     let mut is_first = true;
     while !items.is_empty() {
-        if let (1, Field::Bytes(item)) = field(&mut items)? {
+        if let (list_field::VALUES, Field::Bytes(item)) = field(&mut items)? {
             if !is_first {
                 to.push(b',');
             }
@@ -211,7 +236,7 @@ fn write_pairs(mut pairs: &[u8], depth: usize, to: &mut Vec<u8>) -> Option<()> {
     to.push(b'{');
     let mut is_first = true;
     while !pairs.is_empty() {
-        let (1, Field::Bytes(mut pair)) = field(&mut pairs)? else { continue };
+        let (list_field::VALUES, Field::Bytes(mut pair)) = field(&mut pairs)? else { continue };
         if !is_first {
             to.push(b',');
         }
@@ -220,8 +245,8 @@ fn write_pairs(mut pairs: &[u8], depth: usize, to: &mut Vec<u8>) -> Option<()> {
         let mut value: &[u8] = b"";
         while !pair.is_empty() {
             match field(&mut pair)? {
-                (1, Field::Bytes(bytes)) => key = bytes,
-                (2, Field::Bytes(bytes)) => value = bytes,
+                (pair_field::KEY, Field::Bytes(bytes)) => key = bytes,
+                (pair_field::VALUE, Field::Bytes(bytes)) => value = bytes,
                 _ => (),
             }
         }

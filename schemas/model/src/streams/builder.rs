@@ -1,7 +1,16 @@
 //! Builds the [streams](super) of a batch, and records which stream each row has. A *stream* is a set of fields that
 //! many rows share. *Constants* are fields that the listener is configured to add to every row; they are stored as part
 //! of each stream.
-use crate::packed::{Packed, filled, map};
+//!
+//! The fields of all streams are stored one after the other, and each stream has a range of those *entries*:
+//!
+//! ```text
+//! keys          pod    zone   pod
+//! values        web-1  eu     web-2
+//! streams       1: entries 0..2, 2: entries 2..3
+//! row_streams   1, 1, 0, 2        the third row has no stream
+//! ```
+use crate::packed::{Packed, map, take_values};
 use arrow::array::{Array, ArrayRef, DictionaryArray, StructArray, UInt32Array};
 use arrow::datatypes::Field;
 use arrow::error::ArrowError;
@@ -10,13 +19,16 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+/// The stream index of a row that has no stream.
+const NO_STREAM: u32 = 0;
+
 /// Identifies a stream within the row builder that created it. The id is valid until that builder's next journal record
 /// or batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StreamId {
     index: u32,
     /// The number of fields that the caller gave. The stream's remaining fields are constants.
-    given: u32,
+    given_fields: u32,
 }
 
 /// Facts about a stream that are computed once, so that adding a row need not scan the stream's fields.
@@ -28,11 +40,29 @@ struct Stream {
     by_key: Vec<u32>,
     /// A Bloom filter of the stream's keys.
     filter: u128,
+    /// True if two fields have the same key. Rows get copies of such fields, with suffixes on the keys.
     has_repeated_key: bool,
+    /// The bytes of the stream's keys and values.
     text_bytes: usize,
 }
 
-/// The streams of a batch that is being built, and each row's stream. Stream index 0 means that a row has no stream.
+impl Stream {
+    fn new(keys: &Packed, values: &Packed, entries: Range<usize>) -> Stream {
+        let key = |entry: u32| keys.get(entry as usize);
+        let mut by_key = Vec::from_iter(entries.clone().map(|entry| entry as u32));
+        by_key.sort_unstable_by_key(|entry| key(*entry));
+        let has_repeated_key = by_key.windows(2).any(|pair| key(pair[0]) == key(pair[1]));
+        let mut filter = 0;
+        let mut text_bytes = 0;
+        for entry in entries.clone() {
+            filter |= filter_bit(keys.get(entry));
+            text_bytes += keys.get(entry).len() + values.get(entry).len();
+        }
+        Stream { entries, by_key, filter, has_repeated_key, text_bytes }
+    }
+}
+
+/// The streams of a batch that is being built, and each row's stream.
 #[derive(Debug, Default)]
 pub(crate) struct StreamColumn {
     keys: Packed,
@@ -71,13 +101,13 @@ impl StreamColumn {
     #[inline]
     pub fn constants_stream(&mut self) -> Option<StreamId> {
         if self.constants_stream.is_none() && !self.constants.is_empty() {
-            self.constants_stream = Some(self.find(std::iter::empty()));
+            self.constants_stream = Some(self.find_or_add(std::iter::empty()));
         }
         self.constants_stream
     }
 
     /// Finds or creates the stream that has these fields, followed by the constants whose keys the fields lack.
-    pub fn find<'f>(&mut self, fields: impl Iterator<Item = (&'f str, &'f str)> + Clone) -> StreamId {
+    pub fn find_or_add<'f>(&mut self, fields: impl Iterator<Item = (&'f str, &'f str)> + Clone) -> StreamId {
         self.content.clear();
         for text in fields.clone().flat_map(|(key, value)| [key, value]) {
             self.content.extend_from_slice(&(text.len() as u32).to_le_bytes());
@@ -92,24 +122,16 @@ impl StreamColumn {
             keys.push(key);
             values.push(value);
         }
-        let given = (keys.len() - first) as u32;
+        let given_fields = (keys.len() - first) as u32;
         for (key, value) in constants.iter() {
             if keys.find(first..keys.len(), key.as_bytes()).is_none() {
                 keys.push(key);
                 values.push(value);
             }
         }
-        let entries = first..keys.len();
-        let mut by_key = Vec::from_iter(entries.clone().map(|at| at as u32));
-        by_key.sort_unstable_by_key(|at| keys.get(*at as usize));
-        self.streams.push(Stream {
-            filter: entries.clone().fold(0, |filter, at| filter | bit(keys.get(at))),
-            has_repeated_key: by_key.windows(2).any(|pair| keys.get(pair[0] as usize) == keys.get(pair[1] as usize)),
-            text_bytes: entries.clone().map(|at| keys.get(at).len() + values.get(at).len()).sum(),
-            entries,
-            by_key,
-        });
-        let id = StreamId { index: self.streams.len() as u32, given };
+        let stream = Stream::new(keys, values, first..keys.len());
+        self.streams.push(stream);
+        let id = StreamId { index: self.streams.len() as u32, given_fields };
         self.by_content.insert(self.content.as_slice().into(), id);
         id
     }
@@ -118,18 +140,19 @@ impl StreamColumn {
     /// duplicate key.
     #[inline]
     pub fn share<'k>(&mut self, id: StreamId, row: usize, mut own_keys: impl Iterator<Item = &'k [u8]>) -> bool {
-        let stream = &self.streams[id.index as usize - 1];
+        let stream = self.stream(id.index);
         let has_key = |key: &[u8]| {
-            stream.filter & bit(key) != 0
+            stream.filter & filter_bit(key) != 0
                 && stream.by_key.binary_search_by(|at| self.keys.get(*at as usize).cmp(key)).is_ok()
         };
         if stream.has_repeated_key || own_keys.any(has_key) {
             return false;
         }
         if !stream.entries.is_empty() {
-            self.row_streams.resize(row, 0);
+            let text_bytes = stream.text_bytes;
+            self.row_streams.resize(row, NO_STREAM);
             self.row_streams.push(id.index);
-            self.text_bytes += stream.text_bytes;
+            self.text_bytes += text_bytes;
         }
         true
     }
@@ -140,30 +163,38 @@ impl StreamColumn {
         if keys.ends.is_empty() {
             return;
         }
-        // Some formats repeat the resource in every span, and comparing is quicker than hashing.
-        let previous = self.row_streams.last().copied().filter(|index| {
-            let entries = self.streams[*index as usize - 1].entries.clone();
-            let is_same = |(position, at): (usize, usize)| {
-                equal(keys.get(position), self.keys.get(at)) && equal(values.get(position), self.values.get(at))
-            };
-            entries.len() == keys.len() && entries.enumerate().all(is_same)
-        });
         let field = |at: usize| (keys.text(at).unwrap_or_default(), values.text(at).unwrap_or_default());
-        let index = match previous {
-            Some(index) => index,
-            None => self.find((0..keys.len()).map(field)).index,
+        // Some formats repeat the resource in every span, and comparing is quicker than hashing.
+        let index = match self.row_streams.last().copied() {
+            Some(previous) if self.has_fields(previous, keys, values) => previous,
+            _ => self.find_or_add((0..keys.len()).map(field)).index,
         };
-        self.row_streams.resize(rows.start, 0);
+        self.row_streams.resize(rows.start, NO_STREAM);
         self.row_streams.resize(rows.end, index);
-        self.text_bytes += rows.len() * self.streams[index as usize - 1].text_bytes;
+        self.text_bytes += rows.len() * self.stream(index).text_bytes;
+    }
+
+    /// The stream with this index, which must not be [`NO_STREAM`].
+    #[inline(always)]
+    fn stream(&self, index: u32) -> &Stream {
+        &self.streams[index as usize - 1]
+    }
+
+    /// True if the stream with this index has exactly these keys and values, in the same order.
+    fn has_fields(&self, index: u32, keys: &Packed, values: &Packed) -> bool {
+        let entries = self.stream(index).entries.clone();
+        let is_same = |(at, entry): (usize, usize)| {
+            equal(keys.get(at), self.keys.get(entry)) && equal(values.get(at), self.values.get(entry))
+        };
+        entries.len() == keys.len() && entries.enumerate().all(is_same)
     }
 
     /// A stream's keys and values, and whether each is a constant.
     pub fn fields(&self, id: StreamId) -> impl Iterator<Item = (&str, &str, bool)> {
-        let entries = self.streams[id.index as usize - 1].entries.clone();
+        let entries = self.stream(id.index).entries.clone();
         entries.enumerate().map(move |(position, at)| {
             let key = self.keys.text(at).unwrap_or_default();
-            (key, self.values.text(at).unwrap_or_default(), position >= id.given as usize)
+            (key, self.values.text(at).unwrap_or_default(), position >= id.given_fields as usize)
         })
     }
 
@@ -175,12 +206,15 @@ impl StreamColumn {
         column
     }
 
+    /// Builds the compact column, a struct of two parts. `own` is a map with each row's own fields. `stream` is a
+    /// dictionary, whose keys are `row_streams` and whose values are a map for each stream.
     fn compact(&mut self, own: ArrayRef) -> Result<ArrayRef, ArrowError> {
-        self.row_streams.resize(own.len(), 0);
+        self.row_streams.resize(own.len(), NO_STREAM);
+        // The first map is empty, and stands for `NO_STREAM`.
         let mut ends =
             Vec::from_iter([0].into_iter().chain(self.streams.iter().map(|stream| stream.entries.end as i32)));
         let streams = map(&mut ends, &mut self.keys, &mut self.values)?;
-        let stream = DictionaryArray::try_new(UInt32Array::from(filled(&mut self.row_streams)), streams)?;
+        let stream = DictionaryArray::try_new(UInt32Array::from(take_values(&mut self.row_streams)), streams)?;
         let part = |name, array: &dyn Array| Field::new(name, array.data_type().clone(), false);
         let parts = vec![part("own", &own), part("stream", &stream)];
         Ok(Arc::new(StructArray::try_new(parts.into(), vec![own, Arc::new(stream)], None)?))
@@ -200,7 +234,10 @@ impl StreamColumn {
 
 /// The bit that stands for a key in a stream's Bloom filter.
 #[inline(always)]
-fn bit(key: &[u8]) -> u128 {
-    let byte = |byte: Option<&u8>| byte.map_or(0, |byte| usize::from(*byte));
-    1 << ((key.len() * 11 + byte(key.first()) * 5 + byte(key.last())) % 128)
+fn filter_bit(key: &[u8]) -> u128 {
+    // The hash looks only at a key's length and ends, which is cheap and tells most keys apart. The factors are
+    // arbitrary.
+    let first = key.first().map_or(0, |byte| usize::from(*byte));
+    let last = key.last().map_or(0, |byte| usize::from(*byte));
+    1 << ((key.len() * 11 + first * 5 + last) % u128::BITS as usize)
 }

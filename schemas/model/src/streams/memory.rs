@@ -13,8 +13,10 @@ pub struct Meter {
     dictionaries: Vec<Dictionary>,
 }
 
+/// A dictionary that a measured batch uses.
 #[derive(Debug, Clone)]
 struct Dictionary {
+    /// Identifies the dictionary, without keeping its texts alive.
     texts: Weak<dyn Array>,
     uncounted_bytes: usize,
 }
@@ -39,10 +41,12 @@ impl Meter {
                 measured.shared += super::shared_column_bytes(column);
                 continue;
             };
+            // Neighbouring columns may share one buffer of indexes, which counts once.
             let indexes = Some(shared.keys().values().as_ptr());
-            if std::mem::replace(&mut last_indexes, indexes) != indexes {
+            if indexes != last_indexes {
                 measured.held += shared.keys().get_array_memory_size();
             }
+            last_indexes = indexes;
             let copies = view.shared_bytes();
             let uncounted = self.uncounted_bytes(shared.values());
             let counted = copies.min(*uncounted);
@@ -53,12 +57,16 @@ impl Meter {
         measured
     }
 
+    /// The part of a dictionary's memory that no batch has counted yet. Records the dictionary if it is new.
     fn uncounted_bytes(&mut self, texts: &Arc<dyn Array>) -> &mut usize {
         let weak = Arc::downgrade(texts);
-        let at = self.dictionaries.iter().rposition(|known| known.texts.ptr_eq(&weak)).unwrap_or_else(|| {
-            self.dictionaries.push(Dictionary { texts: weak, uncounted_bytes: texts.get_array_memory_size() });
-            self.dictionaries.len() - 1
-        });
+        let at = match self.dictionaries.iter().rposition(|known| known.texts.ptr_eq(&weak)) {
+            Some(at) => at,
+            None => {
+                self.dictionaries.push(Dictionary { texts: weak, uncounted_bytes: texts.get_array_memory_size() });
+                self.dictionaries.len() - 1
+            }
+        };
         &mut self.dictionaries[at].uncounted_bytes
     }
 }

@@ -300,7 +300,8 @@ impl MetricRows {
         }
         let mut names = HashSet::new();
         for (rank, value) in quantiles {
-            // The percentage is rounded, because 0.07 * 100 is not exactly 7 in floating point.
+            // The percentage is rounded, because 0.07 * 100 is not exactly 7 in floating point. The third name is that
+            // of the upper bound, such as `upper_90`.
             let [_, _, name, ..] = percentile_names((rank * 1e10).round() / 1e8);
             if *rank > 0.0 && names.insert(name.clone()) {
                 self.percentiles.keys().append_value(&name);

@@ -5,7 +5,7 @@
 use super::pings::{Pairs, pair_columns, signed, times};
 use super::{Column, ColumnEncoding, Definition, RowBuilder, Table, TableRows, timestamp_type};
 use crate::wire::v1::Probe;
-use arrow::array::{ArrayRef, BooleanBuilder, Int64Builder, RecordBatch, StringBuilder};
+use arrow::array::{BooleanBuilder, Int64Builder, RecordBatch, StringBuilder};
 use arrow::datatypes::DataType::{Boolean, Int64, Utf8};
 use arrow::error::ArrowError;
 use std::sync::Arc;
@@ -54,14 +54,16 @@ pub struct Rows {
     timestamp: Vec<i64>,
     received_at: Vec<i64>,
     pairs: Pairs,
-    /// The columns `payload_bytes` and `source_port`.
-    leading: [Int64Builder; 2],
+    payload_bytes: Int64Builder,
+    source_port: Int64Builder,
     outcome: StringBuilder,
-    /// The columns `rtt` and `syn_retransmits`.
-    measured: [Int64Builder; 2],
+    rtt: Int64Builder,
+    syn_retransmits: Int64Builder,
     host_late: BooleanBuilder,
-    /// The columns `source_late`, `target_late`, `sequence` and `number`.
-    trailing: [Int64Builder; 4],
+    source_late: Int64Builder,
+    target_late: Int64Builder,
+    sequence: Int64Builder,
+    number: Int64Builder,
     outcome_bytes: usize,
 }
 
@@ -71,20 +73,17 @@ impl Rows {
         self.timestamp.push(probe.timestamp);
         self.received_at.push(received_at);
         self.pairs.push(&probe.pair);
-        for (column, number) in self.leading.iter_mut().zip([probe.payload_bytes, probe.source_port]) {
-            column.append_value(signed(number));
-        }
+        self.payload_bytes.append_value(signed(probe.payload_bytes));
+        self.source_port.append_value(signed(probe.source_port));
         self.outcome.append_value(probe.outcome);
         self.outcome_bytes += probe.outcome.len();
-        let measured = [probe.rtt.map(signed), Some(signed(probe.syn_retransmits))];
-        for (column, number) in self.measured.iter_mut().zip(measured) {
-            column.append_option(number);
-        }
+        self.rtt.append_option(probe.rtt.map(signed));
+        self.syn_retransmits.append_value(signed(probe.syn_retransmits));
         self.host_late.append_value(probe.host_late);
-        let trailing = [probe.source_late, probe.target_late, probe.sequence, probe.number];
-        for (column, number) in self.trailing.iter_mut().zip(trailing) {
-            column.append_value(signed(number));
-        }
+        self.source_late.append_value(signed(probe.source_late));
+        self.target_late.append_value(signed(probe.target_late));
+        self.sequence.append_value(signed(probe.sequence));
+        self.number.append_value(signed(probe.number));
     }
 }
 
@@ -101,12 +100,16 @@ impl RowBuilder for Rows {
         self.outcome_bytes = 0;
         let mut columns = vec![times(&mut self.timestamp), times(&mut self.received_at)];
         columns.extend(self.pairs.finish());
-        let numbers = |column: &mut Int64Builder| Arc::new(column.finish()) as ArrayRef;
-        columns.extend(self.leading.iter_mut().map(numbers));
+        columns.push(Arc::new(self.payload_bytes.finish()));
+        columns.push(Arc::new(self.source_port.finish()));
         columns.push(Arc::new(self.outcome.finish()));
-        columns.extend(self.measured.iter_mut().map(numbers));
+        columns.push(Arc::new(self.rtt.finish()));
+        columns.push(Arc::new(self.syn_retransmits.finish()));
         columns.push(Arc::new(self.host_late.finish()));
-        columns.extend(self.trailing.iter_mut().map(numbers));
+        columns.push(Arc::new(self.source_late.finish()));
+        columns.push(Arc::new(self.target_late.finish()));
+        columns.push(Arc::new(self.sequence.finish()));
+        columns.push(Arc::new(self.number.finish()));
         RecordBatch::try_new(Table::Probes.schema(), columns)
     }
 }

@@ -2,7 +2,7 @@
 mod cache;
 
 use super::{Column, ColumnEncoding, Definition, Owner, RowBuilder, Table, TableRows, timestamp_type};
-use crate::packed::filled;
+use crate::packed::take_values;
 use crate::streams::{expand, with_shared_texts};
 use arrow::array::{ArrayRef, Float64Builder, RecordBatch, TimestampMicrosecondArray};
 use arrow::datatypes::DataType::{Float64, Utf8};
@@ -111,9 +111,9 @@ impl RowBuilder for Rows {
     }
 
     fn finish_compact(&mut self) -> Result<RecordBatch, ArrowError> {
-        let times = TimestampMicrosecondArray::from(filled(&mut self.timestamp)).with_data_type(timestamp_type());
+        let times = TimestampMicrosecondArray::from(take_values(&mut self.timestamp)).with_data_type(timestamp_type());
         let values = self.value.finish();
-        let texts = self.cache.columns(filled(&mut self.series), std::mem::take(&mut self.text_bytes));
+        let texts = self.cache.columns(take_values(&mut self.series), std::mem::take(&mut self.text_bytes));
         if self.cache.memory_bytes() > self.cache_bytes_max {
             self.cache = SeriesCache::default();
         }

@@ -104,6 +104,7 @@ fn position<T: PartialEq>(known: &mut Vec<T>, item: T) -> u8 {
 /// Parses an id of 16 hexadecimal digits. The digits are not validated, because id columns hold nothing else.
 #[inline]
 pub fn id_number(hex: &str) -> u64 {
+    // An ASCII digit's low 4 bits are its value. A letter has the bit 0x40, and is worth its low 4 bits plus 9.
     hex.bytes().fold(0_u64, |id, digit| id << 4 | u64::from((digit & 15) + 9 * (digit >> 6)))
 }
 

@@ -77,6 +77,7 @@ fn by_trace(batches: &[Spans<'_>]) -> Vec<SpanRef> {
             span_refs.push(SpanRef { hour: Hour::of(*time).0 as i32, trace, batch, row });
         }
     }
+    // The hour and the trace are packed into one number, which sorts like the pair.
     span_refs.sort_by_key(|span_ref| i64::from(span_ref.hour) << 32 | i64::from(span_ref.trace));
     span_refs
 }
@@ -152,6 +153,7 @@ impl<'a> Rows<'a> {
         let mut start = i64::MAX;
         let mut end = i64::MIN;
         let mut errors = 0;
+        // The start, service and name of the earliest span without a parent.
         let mut root: Option<(i64, &str, &str)> = None;
         self.outline.clear();
         for span_ref in part {

@@ -87,8 +87,10 @@ pub fn prepare(
     previous: &Page,
     receiver: &mut impl Receiver,
 ) -> (Prepared, Page) {
+    // The previous page's series, each with its sample's own timestamp.
     let before: HashMap<&[u8], Option<i64>> =
         previous.samples().map(|(labels, sample)| (labels, sample.time)).collect();
+    // The samples after the first `exposed` are the scraper's own.
     let exposed = page.samples().len();
     let added: HashSet<&[u8]> =
         page.samples().map(|(labels, _)| labels).filter(|labels| !before.contains_key(labels)).collect();
@@ -112,9 +114,12 @@ pub fn prepare(
     for (at, (labels, sample)) in page.samples().enumerate() {
         let stored = Sample::new(sample.time.unwrap_or(time), Some(sample.value));
         let is_report = at >= exposed;
-        let is_kept = if !seen.insert((labels, stored.milliseconds)) {
-            // A page's own `up` takes the place of the scraper's.
-            prepared.reject(REPEATED_SERIES, u64::from(!is_report), series_of(labels).label(NAME));
+        let is_repeated = !seen.insert((labels, stored.milliseconds));
+        let is_kept = if is_repeated {
+            // A page's own `up` takes the place of the scraper's, which does not count as a rejection.
+            if !is_report {
+                prepared.reject(REPEATED_SERIES, 1, series_of(labels).label(NAME));
+            }
             false
         } else if sample.time.is_some() && before.get(labels) == Some(&sample.time) {
             // The previous scrape already stored this sample, with the same timestamp.

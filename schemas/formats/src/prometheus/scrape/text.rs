@@ -46,6 +46,7 @@ pub(super) fn line<'p>(text: &'p str, syntax: Syntax, labels: &mut Vec<Label<'p>
     cursor.sample()
 }
 
+/// The unread part of a line.
 struct Cursor<'p> {
     rest: &'p str,
     syntax: Syntax,
@@ -72,6 +73,7 @@ impl<'p> Cursor<'p> {
         self.syntax == Syntax::Text && !self.take_while(|byte| matches!(byte, b' ' | b'\t')).is_empty()
     }
 
+    /// Skips the space between two words. Returns true if there was any.
     fn separator(&mut self) -> bool {
         self.padding() || self.take(" ")
     }
@@ -193,9 +195,15 @@ fn unescape(text: &str, has_quotes: bool) -> Cow<'_, str> {
     let mut plain = String::with_capacity(text.len());
     let mut letters = text.chars().peekable();
     while let Some(letter) = letters.next() {
-        let escaped =
-            letters.next_if(|next| letter == '\\' && (matches!(next, '\\' | 'n') || (has_quotes && *next == '"')));
-        plain.push(escaped.map_or(letter, |escaped| if escaped == 'n' { '\n' } else { escaped }));
+        if letter != '\\' {
+            plain.push(letter);
+            continue;
+        }
+        match letters.next_if(|next| matches!(next, '\\' | 'n') || (has_quotes && *next == '"')) {
+            Some('n') => plain.push('\n'),
+            Some(escaped) => plain.push(escaped),
+            None => plain.push('\\'),
+        }
     }
     Cow::Owned(plain)
 }

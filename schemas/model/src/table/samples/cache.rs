@@ -14,6 +14,7 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub(super) struct SeriesCache {
     numbers: KeyNumbers,
+    /// The columns `name`, `job`, `instance` and `labels`.
     columns: [Texts; 4],
     /// The bytes of each series' texts.
     text_bytes: Vec<u32>,
@@ -38,6 +39,7 @@ impl SeriesCache {
         self.numbers.find(key)
     }
 
+    /// Adds a series that [`SeriesCache::find`] did not find, and returns its number.
     pub fn add(&mut self, key: &[u8], texts: [&str; 4]) -> u32 {
         for (column, text) in self.columns.iter_mut().zip(texts) {
             column.recent.push(text);
@@ -63,7 +65,8 @@ impl SeriesCache {
     /// [`SeriesCache::text_bytes`] for the rows.
     pub fn columns(&mut self, series: Vec<u32>, text_bytes: usize) -> Result<Vec<ArrayRef>, ArrowError> {
         let shared = self.columns[0].shared_len();
-        if series.iter().max().is_none_or(|highest| *highest as usize >= shared) {
+        let are_all_shared = series.iter().max().is_some_and(|highest| (*highest as usize) < shared);
+        if !are_all_shared {
             self.copied_bytes += text_bytes;
             if self.copied_bytes < self.all_text_bytes {
                 return self.columns.iter().map(|column| column.copies(&series)).collect();
