@@ -87,6 +87,7 @@ fn parse(text: &str) -> Option<Target> {
         Some(v6) => v6.strip_suffix(']').filter(|v6| v6.parse::<std::net::Ipv6Addr>().is_ok())?,
         None => host,
     };
+    // An IPv6 address needs brackets, because its last group could be mistaken for the port.
     let bare_v6 = host.contains(':') && !text.starts_with('[');
     let valid = !host.is_empty() && !bare_v6 && !host.contains(|c: char| c.is_whitespace() || "[]/".contains(c));
     valid.then(|| Target::Udp { host: host.to_owned(), port })

@@ -33,6 +33,7 @@ impl Guard {
 
 impl Drop for Guard {
     fn drop(&mut self) {
+        // The process-wide client is unset, unless a later `init` has already replaced this guard's client.
         let newest = GLOBAL.get();
         if newest.is_some_and(|newest| std::ptr::eq(newest, Arc::as_ptr(self.client.emitter()))) {
             GLOBAL.replace(newest, None);
@@ -50,8 +51,13 @@ impl Drop for Guard {
 /// If the configuration is invalid; then nothing has changed.
 pub fn init(config: Config) -> Result<Guard, ConfigError> {
     let client = Client::new(config)?;
-    while !GLOBAL.replace(GLOBAL.get(), Some(client.emitter().clone())) {}
-    Ok(Guard { client })
+    // Replacing fails, and is tried again, if another thread has just changed the process-wide client.
+    loop {
+        let is_installed = GLOBAL.replace(GLOBAL.get(), Some(client.emitter().clone()));
+        if is_installed {
+            return Ok(Guard { client });
+        }
+    }
 }
 
 /// Starts a child of the current span, or a new trace, and makes the new span current. Dropping the returned guard ends

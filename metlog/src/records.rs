@@ -59,6 +59,7 @@ pub struct Log {
     level: LevelFilter,
     /// The levels of single targets, longest target first.
     levels: Vec<(String, LevelFilter)>,
+    /// The logger that records are also forwarded to, and its most verbose level.
     other: Option<(Box<dyn log::Log>, LevelFilter)>,
 }
 

@@ -11,6 +11,7 @@ pub struct Timer<'a> {
     name: &'a str,
     rate: f64,
     tags: Option<Tags>,
+    /// The emitter and the start time; or, for a timer that is not running, the outcome that `stop` returns.
     running: Result<(&'a Emitter, Instant), Outcome>,
 }
 

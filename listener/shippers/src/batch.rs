@@ -54,11 +54,15 @@ pub struct Decoded {
 
 /// Collects the messages of a request.
 pub struct Batch<'r> {
+    /// Parses lines and documents into log records.
     relay: Relay,
+    /// The accepted messages, encoded as datagrams.
     bulk: Bulk,
     rejected: Vec<Rejection>,
     received_at: i64,
+    /// The number of items so far, accepted or rejected.
     items: u64,
+    /// How many messages were given the time of receipt.
     undated: u64,
     /// The total size of the labels of all lines so far, including labels that did not become fields.
     label_bytes: usize,
@@ -67,6 +71,7 @@ pub struct Batch<'r> {
     /// The size of the current stream's labels.
     stream_bytes: usize,
     response_bytes: usize,
+    /// The bytes that `reserve` was last asked for.
     reserved: usize,
     reserve: &'r mut dyn FnMut(usize) -> bool,
 }
@@ -99,7 +104,7 @@ impl<'r> Batch<'r> {
     /// [`Error::TooLarge`] or [`Error::Busy`].
     pub fn message(&mut self, parsed: Parsed<'_>) -> Result<(), Error> {
         pack(&mut self.bulk, parsed);
-        self.count()
+        self.count_item()
     }
 
     /// Ends the request.
@@ -110,7 +115,7 @@ impl<'r> Batch<'r> {
     }
 
     /// The timestamp for an item that has none. It grows by 1 µs per item, so that such items keep their order.
-    fn now(&self) -> i64 {
+    fn default_time(&self) -> i64 {
         self.received_at + self.items as i64
     }
 
@@ -122,20 +127,21 @@ impl<'r> Batch<'r> {
 
     /// Adds a line. The line's `metadata` takes precedence over the labels of its stream.
     pub(crate) fn line(&mut self, line: &str, time: Option<i64>, metadata: &Fields) -> Result<(), Error> {
-        let now = self.now();
+        let default_time = self.default_time();
         self.label_bytes += bytes_of(metadata) + self.stream_bytes;
-        let parsed = self.relay.line_of_stream(line, time.unwrap_or(now), metadata.iter(), &mut self.stream);
+        let parsed = self.relay.line_of_stream(line, time.unwrap_or(default_time), metadata.iter(), &mut self.stream);
         let timestamp = pack(&mut self.bulk, parsed);
-        self.undated += u64::from(time.is_none() && timestamp == Some(now));
-        self.count()
+        self.undated += u64::from(time.is_none() && timestamp == Some(default_time));
+        self.count_item()
     }
 
     /// Adds a document. Returns false, and adds nothing, if the text is not a JSON object.
     pub(crate) fn document(&mut self, text: &str, index: &str) -> Result<bool, Error> {
-        let now = self.now();
-        let Some(parsed) = self.relay.document(text, index, now) else { return Ok(false) };
-        self.undated += u64::from(pack(&mut self.bulk, parsed) == Some(now));
-        self.count().map(|()| true)
+        let default_time = self.default_time();
+        let Some(parsed) = self.relay.document(text, index, default_time) else { return Ok(false) };
+        let timestamp = pack(&mut self.bulk, parsed);
+        self.undated += u64::from(timestamp == Some(default_time));
+        self.count_item().map(|()| true)
     }
 
     /// Counts an item that is left out.
@@ -150,7 +156,7 @@ impl<'r> Batch<'r> {
                 self.rejected.push(Rejection { reason, count: 1, sample });
             }
         }
-        self.count()
+        self.count_item()
     }
 
     /// Records the size of the response so far, which counts towards the same limit as the messages.
@@ -159,7 +165,7 @@ impl<'r> Batch<'r> {
     }
 
     /// Counts one more item, checks the limits, and reserves more memory if needed.
-    fn count(&mut self) -> Result<(), Error> {
+    fn count_item(&mut self) -> Result<(), Error> {
         self.items += 1;
         let bytes = self.bulk.bytes() + self.response_bytes;
         if self.items > ITEMS_MAX || bytes.max(self.label_bytes) > BYTES_MAX {

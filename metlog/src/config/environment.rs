@@ -34,6 +34,7 @@ impl Config {
     /// # Errors
     /// [`ConfigError::Environment`] names the variable whose value is invalid.
     pub fn with_env(self) -> Result<Config, ConfigError> {
+        // The name of a variable whose value is not UTF-8. That error takes precedence over any other.
         let unreadable = Cell::new(None);
         let config = self.with_variables(|name| match std::env::var(name) {
             Err(std::env::VarError::NotUnicode(_)) => {

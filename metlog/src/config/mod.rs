@@ -30,6 +30,8 @@ pub const QUEUE_BYTES_DEFAULT: usize = 1 << 20;
 pub const QUEUE_DATAGRAMS_MIN: usize = 4;
 /// Type of a plain [`send`](crate::send), unless configured otherwise.
 pub const TYPE_DEFAULT: &str = "metlog";
+/// If statsd is on, its lines get the queue's capacity divided by this number.
+const STATSD_QUEUE_DIVISOR: usize = 4;
 /// Bytes of a datagram that header and signature must leave for messages.
 const BODY_BYTES_MIN: usize = 128;
 /// The size of a datagram's header without its names. The four terms are: the magic, version, flags and header length;
@@ -270,13 +272,16 @@ impl Config {
     }
 
     fn message_queue_bytes(&self) -> usize {
-        let statsd_bytes = if self.statsd { self.queue_bytes / 4 } else { 0 };
+        let statsd_bytes = if self.statsd { self.queue_bytes / STATSD_QUEUE_DIVISOR } else { 0 };
         self.queue_bytes - statsd_bytes
     }
 
     /// The destination with this port on the host that the option `host` names, by default 127.0.0.1.
     fn destination_on_host(&self, port: u16) -> Result<Destination, ConfigError> {
-        let host = Some(self.host.trim()).filter(|host| !host.is_empty()).unwrap_or("127.0.0.1");
+        let host = match self.host.trim() {
+            "" => "127.0.0.1",
+            host => host,
+        };
         Destination::from_host(host, port).ok_or_else(|| {
             let advice = "for other ports, set `destinations` and `statsd_destination`";
             invalid("host", format!("`{host}` is not a name or IP address without a port; {advice}"))
@@ -294,7 +299,11 @@ impl Config {
     /// warning does not use a logging crate, because the application may have routed its logs into this client.
     pub(crate) fn warn_if_statsd_goes_elsewhere(&self) {
         static HAS_WARNED: AtomicBool = AtomicBool::new(false);
-        if self.sends_statsd_elsewhere() && !HAS_WARNED.swap(true, Ordering::Relaxed) {
+        if !self.sends_statsd_elsewhere() {
+            return;
+        }
+        let had_warned = HAS_WARNED.swap(true, Ordering::Relaxed);
+        if !had_warned {
             // `eprintln!` would panic if stderr is a broken pipe.
             let _ = writeln!(
                 std::io::stderr(),
@@ -330,7 +339,7 @@ impl Config {
             destination,
             prefix: if prefix.is_empty() { String::new() } else { format!("{prefix}.") },
             datagram_bytes,
-            datagrams: self.queue_bytes / 4 / datagram_bytes,
+            datagrams: self.queue_bytes / STATSD_QUEUE_DIVISOR / datagram_bytes,
         })
     }
 

@@ -20,6 +20,7 @@ thread_local! {
     static ENTERED: RefCell<Vec<Entered>> = const { RefCell::new(Vec::new()) };
 }
 
+/// A span that a thread has entered.
 struct Entered {
     /// The address of the layer's [`Scopes`], since a thread may have several layers.
     layer: usize,
@@ -87,6 +88,8 @@ impl Scopes {
         recorded
     }
 
+    /// The scope that encloses a new span or event. `tracing` calls a span or event *contextual* if it names no parent,
+    /// and so belongs to the span that this thread entered last.
     fn parent(&self, explicit: Option<&Id>, is_contextual: bool) -> Option<Arc<Scope>> {
         if !is_contextual {
             return self.get(explicit?);
@@ -94,7 +97,8 @@ impl Scopes {
         let innermost = |entered: &RefCell<Vec<Entered>>| {
             entered.borrow().iter().rfind(|span| span.layer == self.address()).map(|span| span.id.clone())
         };
-        self.get(&ENTERED.try_with(innermost).ok()??)
+        let Ok(Some(id)) = ENTERED.try_with(innermost) else { return None };
+        self.get(&id)
     }
 
     fn address(&self) -> usize {
@@ -110,6 +114,7 @@ pub(super) struct RecordedFields {
 }
 
 impl RecordedFields {
+    /// Adds a field. The first field called `message` becomes the payload instead.
     fn put(&mut self, field: &Field, value: impl Into<Value<'static>>) {
         let value = value.into();
         if field.name() == "message" && self.payload.is_empty() {
@@ -119,6 +124,7 @@ impl RecordedFields {
         }
     }
 
+    /// Replaces the value of the field with this name, or else adds the field.
     fn set(&mut self, name: Cow<'static, str>, value: Value<'static>) {
         match self.fields.iter_mut().find(|(known, _)| *known == name) {
             Some((_, known)) => *known = value,

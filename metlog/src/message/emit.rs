@@ -37,8 +37,11 @@ impl Emitter {
             return pipe.push(timestamp, draft, tokens, fields);
         }
         let lacks = |name: &str| !fields().any(|(key, _)| key == name);
-        let ids = trace::has_entered_span().then(trace::ids_of_current).flatten().filter(|_| lacks("trace_id"));
+        let current_ids = if trace::has_entered_span() { trace::ids_of_current() } else { None };
+        // A message's own `trace_id` takes precedence over the current span's IDs.
+        let ids = current_ids.filter(|_| lacks("trace_id"));
         let [trace_id, span_id] = ids.as_ref().map(|ids| ids.fields()).unwrap_or_default();
+        // The version comes first and the IDs last, so any combination is a slice of this array, without allocating.
         let added = [(VERSION, version), trace_id, span_id];
         let adds_version = !version.is_empty() && lacks(VERSION);
         let start = if adds_version { 0 } else { 1 };

@@ -53,6 +53,7 @@ impl MessageBuilder<'_> {
     /// Leaves out fields, and cuts the longest values, so that payload and fields take at most `room` bytes.
     #[cold]
     fn send_shortened(&self, room: usize) {
+        // A value that is too long to be a real name or ID is cut like any other.
         let is_never_truncated =
             |(name, value): &Field<'_>| NEVER_TRUNCATED.contains(name) && value.len() <= 2 * VALUE_BYTES_MIN;
         let (mut intact, others): (Vec<_>, Vec<_>) = self.fields.iter().partition(is_never_truncated);
@@ -60,7 +61,8 @@ impl MessageBuilder<'_> {
         let room = room.saturating_sub(intact.iter().copied().map(field_size).sum());
         let kept = select_fields(others, room / 2);
         let room = room.saturating_sub(kept.iter().map(|(name, _)| size(name)).sum());
-        let limit = limit(kept.iter().map(|(_, value)| size(value)).chain([size(self.payload)]).collect(), room);
+        let sizes = kept.iter().map(|(_, value)| size(value)).chain([size(self.payload)]).collect();
+        let limit = size_limit(sizes, room);
         let payload = truncate(self.payload, limit);
         let mut message = MessageBuilder { payload: &payload, fields: Fields::default(), ..*self };
         for (name, value) in kept {
@@ -79,6 +81,7 @@ impl Fields<'_> {
     }
 }
 
+/// The most bytes that a string takes on the wire, with its length.
 fn size(text: &str) -> usize {
     text.len() + LENGTH_BYTES
 }
@@ -93,9 +96,11 @@ fn select_fields(fields: Vec<Field<'_>>, mut room: usize) -> Vec<Field<'_>> {
     let value_bytes = VALUE_BYTES_MIN.min(room / 4);
     let mut seen: HashMap<&str, usize> = HashMap::new();
     let mut order = Vec::from_iter(0..fields.len());
+    // A field's rank is the number of earlier fields with the same top-level key: `items[2]` has the rank 2.
     let mut ranks = Vec::with_capacity(fields.len());
     for (name, _) in &fields {
-        let rank = seen.entry(name.split(['.', '[']).next().unwrap_or(name)).or_default();
+        let top_level_key = name.split(['.', '[']).next().unwrap_or(name);
+        let rank = seen.entry(top_level_key).or_default();
         ranks.push(*rank);
         *rank += 1;
     }
@@ -114,7 +119,7 @@ fn select_fields(fields: Vec<Field<'_>>, mut room: usize) -> Vec<Field<'_>> {
 
 /// The greatest size to which values must be cut so that all of them fit in `room` bytes; `usize::MAX` if none needs
 /// cutting. For the sizes 10, 100 and 200 and a room of 110, the result is 50.
-fn limit(mut sizes: Vec<usize>, mut room: usize) -> usize {
+fn size_limit(mut sizes: Vec<usize>, mut room: usize) -> usize {
     sizes.sort_unstable();
     for (index, size) in sizes.iter().enumerate() {
         let share = room / (sizes.len() - index);

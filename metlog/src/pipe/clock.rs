@@ -3,9 +3,9 @@
 //! The TSC is the processor's tick counter. Suppose that the system clock read 5 s at tick 3,000,000, and that three
 //! ticks take 1 ns. A message at tick 3,003,000 then gets the time 5.000001 s without another reading.
 //!
-//! If Linux uses the TSC as its clock source, times within [`REACH_NANOS`] of a reading are extrapolated in this way,
-//! so a clock step is noticed within 1 ms. The sender thread recalibrates on each round. Elsewhere every timestamp
-//! reads the system clock. Times may step back by a fraction of a µs between readings.
+//! If Linux uses the TSC as its clock source, times within [`EXTRAPOLATION_NANOS`] of a reading are extrapolated in
+//! this way, so a clock step is noticed within 1 ms. The sender thread recalibrates on each round. Elsewhere every
+//! timestamp reads the system clock. Times may step back by a fraction of a µs between readings.
 //!
 //! Existing TSC crates calibrate only at start-up, and drift from a clock that is being adjusted.
 use crate::origin;
@@ -13,10 +13,10 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Instant;
 
 /// How far to extrapolate before reading the system clock again.
-const REACH_NANOS: u64 = 1_000_000;
-/// A reading of the system clock that takes longer than `REACH_NANOS` divided by this number (2 µs) was interrupted.
-/// Its tick count is then inexact, so the reading is not used for extrapolation.
-const INTERRUPTED_SHARE: u64 = 500;
+const EXTRAPOLATION_NANOS: u64 = 1_000_000;
+/// A reading of the system clock that takes longer than `EXTRAPOLATION_NANOS` divided by this number (2 µs) was
+/// interrupted. Its tick count is then inexact, so the reading is not used for extrapolation.
+const INTERRUPTED_DIVISOR: u64 = 500;
 /// The shortest interval over which a tick's length is measured. Over 10 ms, the time that the readings themselves take
 /// is negligible.
 const MEASURED_NANOS: u64 = 10_000_000;
@@ -58,7 +58,9 @@ fn counter() -> u64 {
 /// Extrapolates the time from the last reading of the system clock and the ticks since then.
 #[derive(Debug)]
 pub(super) struct Clock {
+    /// The tick count at the last reading of the system clock.
     read_at: u64,
+    /// The time of that reading, in ns since 1970.
     read_nanos: i64,
     rate: Rate,
 }
@@ -75,15 +77,15 @@ impl Default for Clock {
 pub(super) struct Rate {
     /// A tick's length in nanoseconds, multiplied by 2³².
     length: u64,
-    /// Ticks in [`REACH_NANOS`].
-    reach: u64,
+    /// Ticks in [`EXTRAPOLATION_NANOS`].
+    extrapolation_ticks: u64,
 }
 
 impl Rate {
     /// Returns `None` for an implausible measurement.
     fn new(nanos: u64, ticks: u64) -> Option<Rate> {
         let length = u64::try_from((u128::from(nanos) << 32) / u128::from(ticks.max(1))).ok()?;
-        LENGTHS.contains(&length).then(|| Rate { length, reach: (REACH_NANOS << 32) / length })
+        LENGTHS.contains(&length).then(|| Rate { length, extrapolation_ticks: (EXTRAPOLATION_NANOS << 32) / length })
     }
 }
 
@@ -93,18 +95,19 @@ impl Clock {
     #[inline]
     pub fn micros(&mut self, ticks: u64) -> i64 {
         let ahead = ticks.wrapping_sub(self.read_at).cast_signed();
-        if ahead.unsigned_abs() >= self.rate.reach {
+        if ahead.unsigned_abs() >= self.rate.extrapolation_ticks {
             return self.read();
         }
         (self.read_nanos + ((ahead * self.rate.length.cast_signed()) >> 32)) / 1_000
     }
 
+    /// Reads the system clock, in µs since 1970. Later times are extrapolated from an uninterrupted reading.
     #[cold]
     fn read(&mut self) -> i64 {
         let before = ticks();
         let nanos = origin::nanos();
         let elapsed_ticks = ticks().wrapping_sub(before);
-        if before != 0 && elapsed_ticks < self.rate.reach / INTERRUPTED_SHARE {
+        if before != 0 && elapsed_ticks < self.rate.extrapolation_ticks / INTERRUPTED_DIVISOR {
             self.read_at = before.wrapping_add(elapsed_ticks / 2);
             self.read_nanos = nanos;
         }

@@ -37,9 +37,10 @@ impl Pipes {
             if let Some(pipe) = self.started() {
                 return pipe;
             }
-            let seen = self.newest.get().filter(|pipe| pipe.generation != fork::generation());
+            let inherited = self.newest.get().filter(|pipe| pipe.generation != fork::generation());
             let pipe = Pipe::start(&self.settings, fork::generation());
-            if !self.newest.replace(seen, Some(pipe.clone())) {
+            let is_installed = self.newest.replace(inherited, Some(pipe.clone()));
+            if !is_installed {
                 pipe.close(Duration::ZERO); // another thread of this child installed its pipe first
             }
         }
@@ -70,6 +71,7 @@ impl Pipes {
 impl Drop for Pipes {
     fn drop(&mut self) {
         match self.newest.take() {
+            // An inherited pipe is leaked, because the fork may have caught its state half written.
             Some(pipe) if pipe.generation != fork::generation() => std::mem::forget(pipe),
             pipe => drop(pipe),
         }

@@ -30,7 +30,7 @@ const BATCH_DATAGRAMS: usize = 16;
 const QUIET_TICKS: u32 = 5;
 /// The sender thread schedules its next tick for when it expects this fraction of the pool to be full. Callers then
 /// rarely have to wake the thread, which on an idle CPU costs as much as sending a thousand messages.
-const SHARE_AIMED: f64 = 0.125;
+const TARGET_SHARE: f64 = 0.125;
 /// The shortest interval between ticks.
 const TICK_MIN: Duration = Duration::from_millis(1);
 
@@ -103,12 +103,13 @@ pub(super) fn prepare(settings: &Settings, origin: Origin) -> (State, Sender) {
     (state, Sender { messages: message_drain, statsd: statsd_drain, heartbeats: Schedule::default() })
 }
 
-/// How long to sleep until the pool is [`SHARE_AIMED`] full, given that the fraction `share` of the pool filled in the
-/// time `elapsed`.
+/// How long to sleep until the pool is [`TARGET_SHARE`] full, given that the fraction `share` of the pool filled in the
+/// time `elapsed`. A long idle time counts as only eight times [`TICK`].
 fn next_pause(share: f64, elapsed: Duration) -> Duration {
-    if share > 0.0 { elapsed.min(8 * TICK).mul_f64(SHARE_AIMED / share).clamp(TICK_MIN, TICK) } else { TICK }
+    if share > 0.0 { elapsed.min(8 * TICK).mul_f64(TARGET_SHARE / share).clamp(TICK_MIN, TICK) } else { TICK }
 }
 
+/// What a tick has done.
 enum Tick {
     Sent {
         /// The share of the pool that was full, for messages or statsd lines, whichever is greater.
@@ -134,7 +135,7 @@ impl Sender {
         let mut pause = TICK;
         let mut last = Instant::now();
         loop {
-            pipe.rest(quiet_ticks >= QUIET_TICKS, pause, self.heartbeats.pause(Instant::now()));
+            pipe.sleep(quiet_ticks >= QUIET_TICKS, pause, self.heartbeats.pause(Instant::now()));
             let now = Instant::now();
             let elapsed = now - last;
             last = now;
@@ -156,7 +157,7 @@ impl Sender {
         let mut state = pipe.lock();
         let flush = state.control.flush_wanted;
         let closing = state.control.lifecycle == Lifecycle::Closing;
-        let is_requested = closing || flush > state.control.flush_done;
+        let must_flush = closing || flush > state.control.flush_done;
         let messages = Waiting::take(&mut state, &mut self.messages);
         let statsd = Waiting::take(&mut state, &mut self.statsd);
         drop(state);
@@ -166,17 +167,18 @@ impl Sender {
         }
         if let Some(drain) = &mut self.messages {
             drain.run(pipe, messages);
-            if is_requested {
+            if must_flush {
                 drain.announce_dropped(pipe);
             }
             if drain.has_heartbeats() && !closing {
                 let now = Instant::now();
-                if is_requested {
+                if must_flush {
                     self.heartbeats.after_flush(now);
                 } else if messages.any() {
                     self.heartbeats.after_traffic(now);
                 }
-                if self.heartbeats.take_due(now) {
+                let is_due = self.heartbeats.take_due(now);
+                if is_due {
                     drain.send_heartbeat(pipe);
                 }
             }
@@ -211,25 +213,27 @@ impl Sender {
 /// What a lane held when the tick began.
 #[derive(Clone, Copy, Default)]
 struct Waiting {
+    /// The number of full datagrams.
     full: usize,
     /// The share of the pool that was full.
     share: f64,
     /// True if the datagram that was being written has been swapped into [`Drain::spare`].
-    spare: bool,
+    has_partial: bool,
 }
 
 impl Waiting {
+    /// Counts a lane's full datagrams, and swaps its half-filled datagram for the drain's empty spare.
     fn take<D: Traffic>(state: &mut State, drain: &mut Option<Drain<D>>) -> Waiting {
         let (Some(lane), Some(drain)) = (D::lane(state), drain) else { return Waiting::default() };
-        let spare = !lane.current.is_empty();
-        if spare {
+        let has_partial = !lane.current.is_empty();
+        if has_partial {
             std::mem::swap(&mut lane.current, &mut drain.spare);
         }
-        Waiting { full: lane.full.len(), share: lane.share(), spare }
+        Waiting { full: lane.full.len(), share: lane.share(), has_partial }
     }
 
     fn any(self) -> bool {
-        self.full > 0 || self.spare
+        self.full > 0 || self.has_partial
     }
 }
 
@@ -238,6 +242,7 @@ struct Drain<D> {
     /// An empty datagram that is swapped for the one that callers are filling. The sender thread can then take that
     /// datagram even if the pool has no free one.
     spare: D,
+    /// The full datagrams that have been taken out of the lane for sending.
     batch: Vec<D>,
     output: Output,
 }
@@ -257,6 +262,7 @@ struct Output {
 }
 
 impl Output {
+    /// Numbers a datagram, sends it to every outlet, and empties it. `dropped` is the drop count for its header.
     fn send<D: Traffic>(&mut self, datagram: &mut D, dropped: u64) {
         let bytes = datagram.seal(self.sequence, dropped);
         let mut refused = 0;
@@ -283,10 +289,11 @@ impl<D: Traffic> Drain<D> {
     fn run(&mut self, pipe: &Pipe, waiting: Waiting) {
         let mut remaining = waiting.full;
         let mut taken = 0;
+        // The last iteration takes nothing, and only returns the last batch to the pool.
         while remaining > 0 || taken > 0 {
             // One lock per batch returns the sent datagrams to the pool, and takes the next ones.
             let mut state = pipe.lock();
-            self.count(&mut state, taken);
+            self.update_stats(&mut state, taken);
             let dropped = state.control.stats.dropped;
             let Some(lane) = D::lane(&mut state) else { return };
             lane.free.append(&mut self.batch);
@@ -299,7 +306,7 @@ impl<D: Traffic> Drain<D> {
             restore_pool(&mut self.batch, &self.spare);
             remaining = if taken == 0 { 0 } else { remaining - taken };
         }
-        if waiting.spare {
+        if waiting.has_partial {
             self.send_spare(pipe);
         }
     }
@@ -316,10 +323,11 @@ impl<D: Traffic> Drain<D> {
     fn send_spare(&mut self, pipe: &Pipe) {
         let dropped = pipe.lock().control.stats.dropped;
         self.output.send(&mut self.spare, dropped);
-        self.count(&mut pipe.lock(), 1);
+        self.update_stats(&mut pipe.lock(), 1);
     }
 
-    fn count(&mut self, state: &mut State, datagrams: usize) {
+    /// Adds the sent datagrams, and the failures since the last call, to the pipe's [`Stats`].
+    fn update_stats(&mut self, state: &mut State, datagrams: usize) {
         let stats = &mut state.control.stats;
         *D::sent(stats) += datagrams as u64;
         stats.send_errors += std::mem::take(&mut self.output.send_errors);
@@ -348,7 +356,7 @@ impl Pipe {
     ///
     /// If `is_quiet`, the thread first sleeps until a caller queues something. It then still sleeps for `pause`, so
     /// that a burst of messages shares one datagram.
-    fn rest(&self, is_quiet: bool, pause: Duration, heartbeat_in: Option<Duration>) {
+    fn sleep(&self, is_quiet: bool, pause: Duration, heartbeat_in: Option<Duration>) {
         let mut state = self.lock();
         if is_quiet && state.is_idle() {
             state.control.asleep = true;
@@ -361,7 +369,8 @@ impl Pipe {
                     state
                 }
             };
-            if std::mem::take(&mut state.control.asleep) {
+            if state.control.asleep {
+                state.control.asleep = false;
                 return; // no caller woke the thread, so a heartbeat is due
             }
         }

@@ -15,7 +15,9 @@ const PAUSES: [Duration; 7] = [
     Duration::from_secs(5),
     Duration::from_secs(30),
 ];
+/// The index in [`PAUSES`] at which the schedule restarts after a flush.
 const AFTER_FLUSH: usize = 0;
+/// The index in [`PAUSES`] at which the schedule restarts after messages were sent.
 const AFTER_TRAFFIC: usize = 3;
 /// A closing client sends a heartbeat after each of these pauses. The heartbeats are spread out in time, because the
 /// kernel drops datagrams in bursts.

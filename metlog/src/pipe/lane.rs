@@ -77,6 +77,7 @@ impl Datagram for Encoder {
 pub(crate) struct Lines {
     bytes: Vec<u8>,
     capacity: usize,
+    /// The number of statsd values in the datagram. A negative gauge is one value in two lines.
     values: u64,
 }
 
@@ -144,6 +145,7 @@ impl<D: Datagram> Lane<D> {
     /// Creates `datagrams` datagrams with `make`. Returns the lane, and the one datagram that is the sender thread's
     /// spare.
     pub fn new(datagrams: usize, make: impl Fn() -> D) -> (Lane<D>, D) {
+        // Two of the datagrams are not free: the current one and the spare.
         let waiting = datagrams.saturating_sub(2).max(1);
         let free = (0..waiting).map(|_| make()).collect();
         (Lane { current: make(), full: VecDeque::with_capacity(waiting), free, long: None }, make())
@@ -170,8 +172,13 @@ impl<D: Datagram> Lane<D> {
                 Ok(()) => return (Outcome::Queued, urgent),
                 Err(DoesNotFit { never: true }) if is_largest => return (Outcome::Oversize, urgent),
                 Err(DoesNotFit { never: true }) => is_long = true,
-                Err(_) if self.rotate() => urgent = self.is_urgent(),
-                Err(_) => return (Outcome::Dropped, urgent),
+                Err(DoesNotFit { never: false }) => {
+                    let has_rotated = self.rotate();
+                    if !has_rotated {
+                        return (Outcome::Dropped, urgent);
+                    }
+                    urgent = self.is_urgent();
+                }
             }
         }
     }

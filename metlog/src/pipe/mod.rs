@@ -32,6 +32,7 @@ use std::time::{Duration, Instant};
 /// which a queued message must have been sent.
 const TICK: Duration = Duration::from_millis(20);
 
+/// The stages of a pipe. A stage that is less than `Closed` still has a sender thread.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd)]
 enum Lifecycle {
     Running,
@@ -50,11 +51,14 @@ struct Control {
     asleep: bool,
     /// True if the sender thread should start its next round at once.
     urgent: bool,
+    /// The number of flushes that callers have requested.
     flush_wanted: u64,
+    /// How many of the requested flushes the sender thread has completed.
     flush_done: u64,
     stats: Stats,
 }
 
+/// Everything that the pipe's mutex protects.
 #[derive(Debug)]
 struct State {
     /// `None` if messages have no destination, or the pipe is closed.
@@ -67,10 +71,14 @@ struct State {
 /// One process's queues and sender thread.
 #[derive(Debug)]
 pub(crate) struct Pipe {
+    /// The fork generation in which the pipe was made; see `fork.rs`.
     generation: u64,
     state: Mutex<State>,
+    /// The sender thread sleeps on this condition variable.
     wake: Condvar,
+    /// Callers of `flush` and `close` wait on this condition variable, which is notified after each round.
     done: Condvar,
+    /// The number of messages that a filter rejected, counted without the mutex.
     filtered: AtomicU64,
 }
 
@@ -80,6 +88,7 @@ impl Control {
         Control { lifecycle: Lifecycle::Running, asleep: false, urgent: false, flush_wanted: 0, flush_done: 0, stats }
     }
 
+    /// Counts a dropped item, and returns `outcome`.
     #[cold]
     fn drop_one(&mut self, outcome: Outcome) -> Outcome {
         self.stats.dropped += 1;
@@ -89,12 +98,13 @@ impl Control {
         outcome
     }
 
+    /// The outcome for an item that has no lane or no running pipe. Only a failed pipe counts the item as dropped.
     #[cold]
     fn refuse(&mut self) -> Outcome {
         if self.lifecycle == Lifecycle::Failed { self.drop_one(Outcome::Dropped) } else { Outcome::Off }
     }
 
-    /// True if the sender thread must be woken for the item that was just queued.
+    /// Updates `asleep` and `urgent` for a newly queued item. Returns true if the sender thread must be woken.
     #[inline]
     fn must_wake(&mut self, urgent: bool) -> bool {
         let becomes_urgent = urgent && !self.urgent;
@@ -120,9 +130,15 @@ fn shrink(span: &mut SpanDraft<'_>) -> bool {
         span.trace_state = "";
         return true;
     }
-    for (part, index) in [(&mut span.events, 1), (&mut span.links, 2), (&mut span.attributes, 0)] {
+    let [dropped_attributes, dropped_events, dropped_links] = &mut span.dropped;
+    let parts = [
+        (&mut span.events, dropped_events),
+        (&mut span.links, dropped_links),
+        (&mut span.attributes, dropped_attributes),
+    ];
+    for (part, dropped) in parts {
         if let Some(left_out) = part.take().filter(|part| !part.is_empty()) {
-            span.dropped[index] = span.dropped[index].saturating_add(left_out.len());
+            *dropped = dropped.saturating_add(left_out.len());
             return true;
         }
     }
@@ -169,7 +185,12 @@ impl Pipe {
         self.push_frame(|encoder, now, is_largest| {
             loop {
                 let pushed = encoder.push_span(now, &span);
-                if pushed != Err(DoesNotFit { never: true }) || !is_largest || !shrink(&mut span) {
+                let fits_no_datagram = is_largest && pushed == Err(DoesNotFit { never: true });
+                if !fits_no_datagram {
+                    return pushed;
+                }
+                let has_shrunk = shrink(&mut span);
+                if !has_shrunk {
                     return pushed;
                 }
             }
@@ -262,7 +283,8 @@ impl Pipe {
         let wanted = state.control.flush_wanted;
         self.wake_urgently(&mut state.control);
         let waiting = |control: &Control| control.flush_done < wanted && control.lifecycle < Lifecycle::Closed;
-        self.wait(state, limit, waiting).control.flush_done >= wanted
+        let state = self.wait(state, limit, waiting);
+        state.control.flush_done >= wanted
     }
 
     /// Stops accepting items, and waits up to `limit` for the rest to be sent. Returns false on timeout.
@@ -272,8 +294,8 @@ impl Pipe {
             state.control.lifecycle = Lifecycle::Closing;
         }
         self.wake_urgently(&mut state.control);
-        self.wait(state, limit, |control| control.lifecycle == Lifecycle::Closing).control.lifecycle
-            == Lifecycle::Closed
+        let state = self.wait(state, limit, |control| control.lifecycle == Lifecycle::Closing);
+        state.control.lifecycle == Lifecycle::Closed
     }
 
     /// Waits up to `limit` while `waiting` returns true. `Condvar::wait_timeout_while` is not used, because it returns

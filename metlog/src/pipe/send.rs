@@ -45,6 +45,7 @@ enum Socket {
 pub(super) struct Outlet {
     destination: Destination,
     socket: Option<Socket>,
+    /// When the last attempt to open the socket, or to look up its hostname, began.
     opened_at: Option<Instant>,
     /// The pending DNS lookup. It runs in its own thread, so a resolver that does not answer holds up no other outlet.
     looking_up: Option<Receiver<io::Result<SocketAddr>>>,
@@ -133,7 +134,7 @@ impl Outlet {
     /// Opens the socket if that is due, and sends. Waits up to [`CONGESTION_WAIT`] if the socket is full.
     fn try_send(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.socket.is_none() {
-            if self.looking_up.is_none() && !self.is_due() {
+            if self.looking_up.is_none() && !self.may_reopen() {
                 return Err(ErrorKind::NotConnected.into());
             }
             self.socket = Some(self.open()?);
@@ -152,9 +153,10 @@ impl Outlet {
         }
     }
 
+    /// Opens the socket. For a hostname, fails with `NotConnected` while the DNS lookup is still pending.
     fn open(&mut self) -> io::Result<Socket> {
-        let is_new = self.looking_up.is_none();
-        if is_new {
+        let is_new_attempt = self.looking_up.is_none();
+        if is_new_attempt {
             self.opened_at = Some(Instant::now());
         }
         match &self.destination.0 {
@@ -165,7 +167,7 @@ impl Outlet {
                         Some(looking_up) => looking_up,
                         None => look_up(host.clone(), *port)?,
                     };
-                    let wait = if !is_new {
+                    let wait = if !is_new_attempt {
                         Duration::ZERO
                     } else if self.looked_up {
                         LOOK_UP_WAIT
@@ -206,10 +208,12 @@ impl Outlet {
             return false;
         }
         match self.looking_up.as_ref().map(Receiver::try_recv) {
+            // No lookup is pending, and the last one is old.
             None if self.opened_at.is_none_or(|at| at.elapsed() >= age) => {
                 self.opened_at = Some(Instant::now());
                 self.looking_up = look_up(host.clone(), *port).ok();
             }
+            // The last lookup is recent, or is still pending.
             None | Some(Err(TryRecvError::Empty)) => {}
             Some(answer) => {
                 self.looking_up = None;
@@ -229,7 +233,8 @@ impl Outlet {
         true
     }
 
-    fn is_due(&self) -> bool {
+    /// True if enough time has passed since the last attempt to open the socket.
+    fn may_reopen(&self) -> bool {
         let after = if let Target::Unix(_) = self.destination.0 { REOPEN_UNIX_AFTER } else { REOPEN_UDP_AFTER };
         self.opened_at.is_none_or(|opened_at| opened_at.elapsed() >= after)
     }
@@ -237,7 +242,8 @@ impl Outlet {
     /// Handles a failed send, after which the destination may have moved. A hostname is looked up again. Any other
     /// socket is closed, so that the next send reopens it. Neither happens while the socket is still new.
     fn close_if_due(&mut self) {
-        if !self.follow_name(REOPEN_UDP_AFTER) && self.is_due() {
+        let is_hostname = self.follow_name(REOPEN_UDP_AFTER);
+        if !is_hostname && self.may_reopen() {
             self.socket = None;
         }
     }

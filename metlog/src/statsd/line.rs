@@ -22,9 +22,9 @@ impl Tags {
         let mut text = InlineText::default();
         for (index, (key, value)) in tags.into_iter().enumerate() {
             text.push_str(if index == 0 { "|#" } else { "," });
-            push_displayed(&mut text, &key, ends_tag_key);
+            push_displayed(&mut text, &key, is_tag_key_delimiter);
             text.push_str(":");
-            push_displayed(&mut text, &value, ends_tag_value);
+            push_displayed(&mut text, &value, is_tag_value_delimiter);
         }
         Tags { text }
     }
@@ -62,7 +62,7 @@ impl Line {
     /// Appends the line `<prefix><name>:<member>|s`, which adds a member to a set.
     pub fn add_member(&mut self, prefix: &str, name: &str, member: &dyn Display) {
         self.add_name(prefix, name);
-        push_displayed(&mut self.text, member, ends_name);
+        push_displayed(&mut self.text, member, is_name_delimiter);
         self.text.push_str("|s");
     }
 
@@ -82,11 +82,11 @@ impl Line {
         self.text.push_str(prefix);
         let mut parts = name.split("::");
         if let Some(first) = parts.next() {
-            push_clean(&mut self.text, first, ends_name);
+            push_sanitized(&mut self.text, first, is_name_delimiter);
         }
         for part in parts {
             self.text.push_str(".");
-            push_clean(&mut self.text, part, ends_name);
+            push_sanitized(&mut self.text, part, is_name_delimiter);
         }
         self.text.push_str(":");
     }
@@ -96,20 +96,20 @@ impl Line {
     }
 }
 
-fn ends_name(c: char) -> bool {
+fn is_name_delimiter(c: char) -> bool {
     matches!(c, ':' | '|' | '@' | '#') || c.is_ascii_control()
 }
 
-fn ends_tag_value(c: char) -> bool {
+fn is_tag_value_delimiter(c: char) -> bool {
     matches!(c, '|' | ',' | '#') || c.is_ascii_control()
 }
 
-fn ends_tag_key(c: char) -> bool {
-    matches!(c, ':' | '=') || ends_tag_value(c)
+fn is_tag_key_delimiter(c: char) -> bool {
+    matches!(c, ':' | '=') || is_tag_value_delimiter(c)
 }
 
 /// Appends `part`, with `_` in place of each delimiter.
-fn push_clean<const N: usize>(text: &mut InlineText<N>, part: &str, is_delimiter: impl Fn(char) -> bool) {
+fn push_sanitized<const N: usize>(text: &mut InlineText<N>, part: &str, is_delimiter: impl Fn(char) -> bool) {
     let mut pieces = part.split(is_delimiter);
     text.push_str(pieces.next().unwrap_or_default());
     for piece in pieces {
@@ -118,20 +118,20 @@ fn push_clean<const N: usize>(text: &mut InlineText<N>, part: &str, is_delimiter
     }
 }
 
-/// Like [`push_clean`], for any value. If the value's `Display` fails, the value is cut off, but the line stays whole.
+/// Like [`push_sanitized`], for any value. If its `Display` fails, the value is cut off, but the line stays whole.
 fn push_displayed<const N: usize>(text: &mut InlineText<N>, value: &dyn Display, is_delimiter: impl Fn(char) -> bool) {
-    let _ = write!(Clean { text, is_delimiter }, "{value}");
+    let _ = write!(Sanitizer { text, is_delimiter }, "{value}");
 }
 
-/// Cleans what a `Display` writes, piece by piece.
-struct Clean<'a, const N: usize, F> {
+/// Replaces the delimiters in what a `Display` writes, piece by piece.
+struct Sanitizer<'a, const N: usize, F> {
     text: &'a mut InlineText<N>,
     is_delimiter: F,
 }
 
-impl<const N: usize, F: Fn(char) -> bool> Write for Clean<'_, N, F> {
+impl<const N: usize, F: Fn(char) -> bool> Write for Sanitizer<'_, N, F> {
     fn write_str(&mut self, piece: &str) -> fmt::Result {
-        push_clean(self.text, piece, &self.is_delimiter);
+        push_sanitized(self.text, piece, &self.is_delimiter);
         Ok(())
     }
 }

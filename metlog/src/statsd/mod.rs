@@ -62,6 +62,7 @@ impl MetricSink for QueueSink {
     }
 }
 
+/// Recovers the outcome that [`QueueSink`] reported to cadence as an `ErrorKind`.
 fn outcome_of(error: &cadence::MetricError) -> Outcome {
     let cause = std::error::Error::source(error).and_then(|cause| cause.downcast_ref::<io::Error>());
     match cause.map(io::Error::kind) {

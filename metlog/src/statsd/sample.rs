@@ -15,6 +15,7 @@ fn uniform() -> f64 {
     thread_local!(static STATE: Cell<(u64, u64)> = const { Cell::new((0, 0)) });
     // A thread that is exiting can no longer access its thread-local state, so each of its calls uses a fresh hash.
     let bits = STATE.try_with(next_bits).unwrap_or_else(|_| RandomState::new().hash_one(0));
+    // The top 53 bits are as many as an `f64` holds exactly.
     (bits >> 11) as f64 / (1u64 << 53) as f64
 }
 

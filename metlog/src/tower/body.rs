@@ -57,7 +57,7 @@ where
                         this.remaining_bytes.map(|remaining_bytes| remaining_bytes.saturating_sub(bytes));
                 }
                 if let Some(trailers) = frame.trailers_ref() {
-                    exchange.grpc(trailers);
+                    exchange.record_grpc_status(trailers);
                     exchange.complete();
                 } else if *this.remaining_bytes == Some(0) || this.inner.is_end_stream() {
                     exchange.complete();

@@ -59,7 +59,8 @@ impl ClientLayer {
                 describe_grpc(&span, request.uri().path());
             }
         }
-        if client.with(|_| ()).is_some() {
+        let client_exists = client.with(|_| ()).is_some();
+        if client_exists {
             headers::write(span.context(), request.headers_mut(), &self.formats);
         }
         let mut exchange = Exchange::begin(span, client, None, method);

@@ -25,9 +25,13 @@ const INTERNAL_SERVER_ERROR: u16 = 500;
 /// gRPC's status for an unknown method. The name of such a method is arbitrary text from a client, so it must not
 /// become a span's name.
 const GRPC_UNIMPLEMENTED: u16 = 12;
+const GRPC_OK: u16 = 0;
+const GRPC_UNKNOWN: u16 = 2;
+/// The highest status that gRPC defines.
+const GRPC_STATUS_MAX: u16 = 16;
 /// The gRPC statuses that are the server's fault: unknown, deadline exceeded, unimplemented, internal, unavailable,
 /// data loss.
-const GRPC_FAULTS: [u16; 6] = [2, 4, GRPC_UNIMPLEMENTED, 13, 14, 15];
+const GRPC_FAULTS: [u16; 6] = [GRPC_UNKNOWN, 4, GRPC_UNIMPLEMENTED, 13, 14, 15];
 /// A metric name of up to this many bytes is formatted on the stack, and a longer one on the heap.
 const NAME_BYTES_INLINE: usize = 96;
 
@@ -81,15 +85,17 @@ impl MetricNames {
 pub(super) struct Exchange {
     pub span: Span,
     pub client: ClientRef,
+    /// `None` in a client layer, which sends no metrics.
     pub metric_names: Option<std::sync::Arc<MetricNames>>,
     /// The HTTP method in lower case, for the counter's name.
     pub method: &'static str,
     pub began: Instant,
+    /// True if the request has gRPC's content type.
     pub is_grpc: bool,
     status: Option<u16>,
     grpc_status: Option<u16>,
     /// The response has gRPC's content type.
-    speaks_grpc: bool,
+    is_grpc_response: bool,
     /// True if the response has reached its end or failed, rather than being abandoned.
     is_complete: bool,
     has_ended: bool,
@@ -111,7 +117,7 @@ impl Exchange {
             is_grpc: false,
             status: None,
             grpc_status: None,
-            speaks_grpc: false,
+            is_grpc_response: false,
             is_complete: false,
             has_ended: false,
         }
@@ -120,8 +126,8 @@ impl Exchange {
     /// Records the response's head. A response that cannot have a body ends the exchange.
     pub fn response(&mut self, status: StatusCode, headers: &HeaderMap) {
         self.status = Some(status.as_u16());
-        self.speaks_grpc = is_grpc(headers);
-        self.grpc(headers);
+        self.is_grpc_response = is_grpc(headers);
+        self.record_grpc_status(headers);
         let is_empty = status.is_informational()
             || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
             || self.method == "head";
@@ -131,11 +137,11 @@ impl Exchange {
     }
 
     /// Looks for gRPC's status, which is in the trailers, or in the headers of a response without a body.
-    pub fn grpc(&mut self, headers: &HeaderMap) {
+    pub fn record_grpc_status(&mut self, headers: &HeaderMap) {
         let Some(status) = headers.get("grpc-status").filter(|_| self.is_grpc) else { return };
-        // As gRPC specifies, an invalid status counts as 2, `unknown`.
-        self.grpc_status =
-            Some(status.to_str().ok().and_then(|text| text.parse().ok()).filter(|code| *code <= 16).unwrap_or(2));
+        // As gRPC specifies, an invalid status counts as `unknown`.
+        let code: Option<u16> = status.to_str().ok().and_then(|text| text.parse().ok());
+        self.grpc_status = Some(code.filter(|code| *code <= GRPC_STATUS_MAX).unwrap_or(GRPC_UNKNOWN));
     }
 
     /// Ends the exchange, because the response is complete.
@@ -199,6 +205,7 @@ impl Exchange {
         }
     }
 
+    /// Sets the span's status and status attributes from the response.
     fn describe(&self, status: u16) {
         self.span.attribute("http.response.status_code", i64::from(status));
         let is_server = self.metric_names.is_some();
@@ -209,14 +216,14 @@ impl Exchange {
         // stays the span's name only if a gRPC service recognised the method.
         let is_known = match self.grpc_status {
             Some(grpc) => grpc != GRPC_UNIMPLEMENTED,
-            None => self.speaks_grpc,
+            None => self.is_grpc_response,
         };
         if is_server && self.is_grpc && !is_known {
             self.span.rename("grpc");
         }
         let Some(grpc) = self.grpc_status else { return };
         self.span.attribute("rpc.grpc.status_code", i64::from(grpc));
-        if GRPC_FAULTS.contains(&grpc) || (!is_server && grpc != 0) {
+        if GRPC_FAULTS.contains(&grpc) || (!is_server && grpc != GRPC_OK) {
             self.span.status_unless_set(Status::Error, &format!("gRPC {grpc}"));
         }
     }

@@ -10,6 +10,9 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
+/// The most bytes of a path or user agent that a span records.
+const CLIPPED_BYTES: usize = 400;
+
 /// A request without its body, as passed to [`Layer::route`].
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
@@ -115,7 +118,7 @@ impl Layer {
 
 /// Truncates a value that the HTTP client chooses, so that it cannot crowd the other attributes out of the datagram.
 fn clip(text: &str) -> &str {
-    &text[..text.floor_char_boundary(400)]
+    &text[..text.floor_char_boundary(CLIPPED_BYTES)]
 }
 
 /// Names a gRPC call's span after its path, such as `pkg.Service/Method`, and adds the `rpc.…` attributes.

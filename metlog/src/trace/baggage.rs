@@ -71,6 +71,7 @@ pub(super) fn write(items: &[Item]) -> String {
     let mut bytes = 0;
     for item in items.iter().filter(|item| is_token(&item.key)) {
         let member = format!("{}={}{}", item.key, encoded(&item.value), item.properties);
+        // Each member is counted with a comma. The last member has none, so the limit is one byte higher.
         bytes += member.len() + 1;
         if bytes > BYTES_MAX + 1 {
             break;
@@ -90,10 +91,10 @@ pub(super) fn decoded(text: &str) -> String {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let Some((first, after)) = rest.split_first() {
-        let digit = |byte: &u8| char::from(*byte).to_digit(16);
+        let digit = |byte: &u8| char::from(*byte).to_digit(16).unwrap_or_default();
         match (first, after) {
-            (b'%', [high, low, after @ ..]) if digit(high).is_some() && digit(low).is_some() => {
-                bytes.push((digit(high).unwrap_or_default() << 4 | digit(low).unwrap_or_default()) as u8);
+            (b'%', [high, low, after @ ..]) if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() => {
+                bytes.push((digit(high) << 4 | digit(low)) as u8);
                 rest = after;
             }
             _ => {

@@ -13,9 +13,11 @@ pub struct Context {
     pub(super) sampled: Option<bool>,
     /// W3C's `random` flag: true if the low 56 bits of the trace id are random.
     pub(super) random: bool,
+    /// True if Jaeger's or B3's debug flag forces sampling.
     pub(super) debug: bool,
     pub(super) trace_state: String,
     pub(super) baggage: Vec<Item>,
+    /// True if the context came from another program.
     pub(super) remote: bool,
 }
 

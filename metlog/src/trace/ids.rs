@@ -17,6 +17,7 @@ pub(crate) fn random() -> u64 {
         let seed = || Origin::new().sender | 1;
         ([seed(), seed()], generation())
     });
+    // One step of xoroshiro128+, with its published constants.
     let result = a.wrapping_add(b);
     let mixed = a ^ b;
     let next = [a.rotate_left(24) ^ mixed ^ (mixed << 16), mixed.rotate_left(37)];

@@ -9,7 +9,11 @@ use crate::text::hex;
 const VALUE_BYTES_MAX: usize = 8_192;
 /// Only this many headers of a request are examined.
 const HEADERS_MAX: usize = 1_024;
+/// The prefix of Jaeger's baggage headers.
 const UBER_BAGGAGE: &str = "uberctx-";
+// The flags in Jaeger's header, `uber-trace-id: TRACE:SPAN:PARENT:FLAGS`.
+const JAEGER_SAMPLED: u8 = 1;
+const JAEGER_DEBUG: u8 = 2;
 
 /// A propagation format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +58,9 @@ impl Context {
                 }
             }
             Format::Jaeger => {
-                let flags = u8::from(self.sampled == Some(true)) | u8::from(self.debug) << 1;
+                let sampled_flag = if self.sampled == Some(true) { JAEGER_SAMPLED } else { 0 };
+                let debug_flag = if self.debug { JAEGER_DEBUG } else { 0 };
+                let flags = sampled_flag | debug_flag;
                 header("uber-trace-id", &format!("{trace}:{span}:0:{flags:x}"));
                 for item in self.baggage.iter().filter(|item| baggage::is_token(&item.key)) {
                     header(&format!("{UBER_BAGGAGE}{}", item.key), &baggage::encoded(&item.value));
@@ -129,8 +135,8 @@ fn jaeger(headers: &[(&str, &str)]) -> Option<Context> {
     let parts: Vec<&str> = value.split(':').collect();
     let [trace, span, _parent, flags] = parts[..] else { return None };
     let flags = u8::from_str_radix(flags, 16).ok()?;
-    let is_debug = flags & 2 != 0;
-    Some(remote(id(trace)?, id(span)?, Some(flags & 1 != 0 || is_debug), is_debug))
+    let is_debug = flags & JAEGER_DEBUG != 0;
+    Some(remote(id(trace)?, id(span)?, Some(flags & JAEGER_SAMPLED != 0 || is_debug), is_debug))
 }
 
 /// Parses a B3 trace id, which has exactly 16 or 32 digits.
@@ -142,6 +148,7 @@ fn b3_span_id(text: &str) -> Option<[u8; 8]> {
     if text.len() == 16 { id(text) } else { None }
 }
 
+/// Parses `b3: TRACE-SPAN-DECISION-PARENT`, whose last two parts are optional. The decision `d` means debug.
 fn b3(headers: &[(&str, &str)]) -> Option<Context> {
     let parts: Vec<&str> = single_value(headers, "b3")?.trim().split('-').collect();
     let (trace, span, decision) = match parts[..] {

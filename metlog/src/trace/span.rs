@@ -34,12 +34,16 @@ struct Record {
     emitter: ClientRef,
     name: String,
     parent_span_id: [u8; 8],
+    /// True if the parent span is in another process.
     is_remote: bool,
     kind: SpanKind,
     status: Status,
+    /// The status's description.
     message: String,
     service: Option<String>,
+    /// The start, in ns since 1970 UTC.
     start: i64,
+    /// The start on the monotonic clock, from which the duration and the times of events are measured.
     started: Instant,
     attributes: Encoded,
     events: Encoded,
@@ -61,6 +65,7 @@ pub(crate) enum ClientRef {
 }
 
 impl ClientRef {
+    /// Calls `call` with the client's emitter; `None` if there is no such client now.
     pub(crate) fn with<R>(&self, call: impl FnOnce(&Emitter) -> R) -> Option<R> {
         match self {
             ClientRef::Global => Emitter::global().map(call),
@@ -212,6 +217,7 @@ impl Span {
         self.change(|record| record.add_link(to))
     }
 
+    /// Calls `change` with the span's record, if the span is sampled.
     fn change(&self, change: impl FnOnce(&mut Record)) -> &Self {
         if let Some(record) = &self.active.record {
             change(&mut lock(record));

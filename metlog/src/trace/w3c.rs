@@ -11,13 +11,15 @@ const MEMBER_BYTES_LONG: usize = 128;
 const HEADER_BYTES_MAX: usize = 64 * 1_024;
 /// The length of a `traceparent`: `00-<32 digits>-<16 digits>-<2 digits>`.
 const PARENT_BYTES: usize = 55;
+/// The flag in `traceparent` for a sampled trace.
 const SAMPLED: u8 = 1;
+/// The flag in `traceparent` for a trace ID whose low 56 bits are random.
 const RANDOM: u8 = 2;
 
 /// Parses a `traceparent` header; `None` if the header is invalid, in which case a new trace must begin.
 pub(super) fn parent(header: &str) -> Option<Context> {
     let header = header.trim_matches([' ', '\t']);
-    let is_lower = |text: &str| text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+    let is_lower_hex = |text: &str| text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     let (fixed, rest) = header.split_at_checked(PARENT_BYTES)?;
     let mut parts = fixed.split('-');
     let version = parts.next()?;
@@ -25,11 +27,15 @@ pub(super) fn parent(header: &str) -> Option<Context> {
     let span = parts.next()?;
     let flags = parts.next()?;
     let lengths = [version, trace, span, flags].map(str::len);
-    if parts.next().is_some() || lengths != [2, 32, 16, 2] || ![version, trace, span, flags].into_iter().all(is_lower) {
+    if parts.next().is_some()
+        || lengths != [2, 32, 16, 2]
+        || ![version, trace, span, flags].into_iter().all(is_lower_hex)
+    {
         return None;
     }
     // A later version may add fields after another dash.
     let has_valid_end = rest.is_empty() || (version != "00" && rest.starts_with('-'));
+    // The specification forbids the version `ff`.
     if version == "ff" || !has_valid_end {
         return None;
     }
@@ -73,7 +79,9 @@ pub(super) fn state<'h>(headers: impl Iterator<Item = &'h str>) -> String {
     shortened(members)
 }
 
+/// Joins the members, after removing as many as [`STATE_BYTES_MAX`] requires.
 fn shortened(mut members: Vec<&str>) -> String {
+    // Each member is counted with a comma. The last member has none, so the limit is one byte higher.
     let length = |members: &[&str]| members.iter().map(|member| member.len() + 1).sum::<usize>();
     while length(&members) > STATE_BYTES_MAX + 1 {
         let last_long = members.iter().rposition(|member| member.len() > MEMBER_BYTES_LONG);
@@ -89,6 +97,6 @@ fn is_key(key: &str) -> bool {
 }
 
 fn is_value(value: &str) -> bool {
-    let is_allowed = |byte: u8| (0x20..=0x7e).contains(&byte) && byte != b',' && byte != b'=';
+    let is_allowed = |byte: u8| (b' '..=b'~').contains(&byte) && byte != b',' && byte != b'=';
     (1..=256).contains(&value.len()) && value.bytes().all(is_allowed)
 }

@@ -66,6 +66,7 @@ struct Inner {
     bytes_max: u64,
     /// Reserved and measured bytes, indexed by [`Use`].
     used: [AtomicU64; Use::ALL.len()],
+    /// The number of refusals, indexed by [`Use`].
     refused: [AtomicU64; Use::ALL.len()],
     /// Serialises reservations so that two cannot claim the same bytes.
     reserving: Mutex<()>,
@@ -181,7 +182,8 @@ impl Reservation {
         let inner = &self.budget.0;
         let _guard = inner.reserving.lock();
         let available = inner.bytes_max.saturating_sub(self.budget.committed());
-        if added > available.min(self.budget.share(self.purpose).saturating_sub(self.budget.used_by(self.purpose))) {
+        let left_in_share = self.budget.share(self.purpose).saturating_sub(self.budget.used_by(self.purpose));
+        if added > available.min(left_in_share) {
             self.budget.refuse(self.purpose);
             return false;
         }

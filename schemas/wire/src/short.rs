@@ -15,7 +15,8 @@ use std::str::Utf8Error;
 #[inline(always)]
 #[allow(unsafe_code, reason = "stable Rust has no safe conversion from ASCII; see `agrees_with_the_standard_library`")]
 pub fn utf8(bytes: &[u8]) -> Result<&str, Utf8Error> {
-    if fold(bytes, bytes, |word, _| word) & u64::from_ne_bytes([0x80; 8]) != 0 {
+    let high_bits = fold(bytes, bytes, |word, _| word) & u64::from_ne_bytes([0x80; 8]);
+    if high_bits != 0 {
         return std::str::from_utf8(bytes);
     }
     // SAFETY: `fold` covers every byte, and no byte has its high bit set. So the bytes are ASCII, which is valid UTF-8.
@@ -51,6 +52,7 @@ pub fn append(to: &mut Vec<u8>, bytes: &[u8]) {
     let len = bytes.len();
     match to.spare_capacity_mut().get_mut(..len) {
         Some(_) if len == 0 => return,
+        // The first, the middle and the last byte cover a string of one to three bytes.
         Some(spare) if len < 4 => {
             spare[0] = MaybeUninit::new(bytes[0]);
             spare[len / 2] = MaybeUninit::new(bytes[len / 2]);
@@ -111,19 +113,20 @@ pub fn is_below(word: u64, limit: u8) -> u64 {
 /// bitwise OR of the results. The words cover every byte, and may overlap.
 #[inline(always)]
 fn fold(a: &[u8], b: &[u8], combine: impl Fn(u64, u64) -> u64) -> u64 {
-    let long = |a: &[u8; 8], b: &[u8; 8]| combine(u64::from_ne_bytes(*a), u64::from_ne_bytes(*b));
-    let half = |a: &[u8; 4], b: &[u8; 4]| combine(u32::from_ne_bytes(*a).into(), u32::from_ne_bytes(*b).into());
-    let wide = |a: &[u8; 16], b: &[u8; 16]| ends(a, b, long).unwrap_or_default();
+    let combine_8 = |a: &[u8; 8], b: &[u8; 8]| combine(u64::from_ne_bytes(*a), u64::from_ne_bytes(*b));
+    let combine_4 = |a: &[u8; 4], b: &[u8; 4]| combine(u32::from_ne_bytes(*a).into(), u32::from_ne_bytes(*b).into());
+    let combine_16 = |a: &[u8; 16], b: &[u8; 16]| ends(a, b, combine_8).unwrap_or_default();
     let pieces = match a.len() {
         0 => Some(0),
         len @ 1..4 => {
             Some([0, len / 2, len - 1].into_iter().fold(0, |bits, at| bits | combine(a[at].into(), b[at].into())))
         }
-        4..8 => ends(a, b, half),
-        8..=16 => ends(a, b, long),
-        17..=32 => ends(a, b, wide),
-        _ => Some(fold_long(a, b, long)),
+        4..8 => ends(a, b, combine_4),
+        8..=16 => ends(a, b, combine_8),
+        17..=32 => ends(a, b, combine_16),
+        _ => Some(fold_long(a, b, combine_8)),
     };
+    // `None` cannot occur, because each arm has enough bytes for its pieces.
     pieces.unwrap_or(u64::MAX)
 }
 

@@ -44,13 +44,17 @@ pub const MAGIC: [u8; 3] = [0xF5, b'M', b'L'];
 /// The version this file writes and reads.
 pub const VERSION: u8 = 1;
 
+/// The preamble's flag for a datagram that ends in a signature.
 const FLAG_SIGNED: u8 = 1;
+/// The *preamble* begins a datagram: [`MAGIC`], a version byte, a byte of flags, and the header's length as a `u16`.
 const PREAMBLE_BYTES: usize = MAGIC.len() + 1 + 1 + 2;
+// A message's first byte holds its severity, and a flag for each optional part that follows.
 const SEVERITY_MASK: u8 = 0b0000_0111;
 const MESSAGE_LOGGER: u8 = 0b0000_1000;
 const MESSAGE_ORIGIN: u8 = 0b0001_0000;
 const MESSAGE_ENV_VERSION: u8 = 0b0010_0000;
-const MESSAGE_UNKNOWN: u8 = 0b1100_0000;
+/// The bits of a frame's first byte that select the kind of frame. Both are 0 in a message.
+const FRAME_KIND_MASK: u8 = 0b1100_0000;
 
 /// Why a datagram or one of its messages was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -175,7 +179,9 @@ pub struct Datagram<'a> {
     pub header: Header<'a>,
     /// Set if the datagram has no messages and no sequence number, but says how many datagrams its sender has sent.
     pub heartbeat: Option<Heartbeat>,
+    /// The bytes that the signature covers.
     signed: &'a [u8],
+    /// The signature; empty if the datagram is unsigned.
     mac: &'a [u8],
     frames: &'a [u8],
 }
@@ -193,13 +199,12 @@ impl<'a> Datagram<'a> {
         if bytes.get(MAGIC.len()).is_some_and(|version| *version != VERSION) {
             return Err(Refusal::UnknownVersion);
         }
-        let fixed = bytes.get(..PREAMBLE_BYTES).ok_or(Refusal::Truncated)?;
-        let flags = fixed[4];
+        let [.., flags, length_low, length_high] = *bytes.first_chunk::<PREAMBLE_BYTES>().ok_or(Refusal::Truncated)?;
         if flags & !FLAG_SIGNED != 0 {
             return Err(Refusal::UnknownVersion);
         }
         let signed = flags & FLAG_SIGNED != 0;
-        let header_bytes = usize::from(u16::from_le_bytes([fixed[5], fixed[6]]));
+        let header_bytes = usize::from(u16::from_le_bytes([length_low, length_high]));
         let body_end = bytes.len().checked_sub(if signed { MAC_BYTES } else { 0 }).ok_or(Refusal::Truncated)?;
         let header_end = PREAMBLE_BYTES + header_bytes;
         let mut reader = Reader::new(bytes[..body_end].get(PREAMBLE_BYTES..header_end).ok_or(Refusal::Truncated)?);
@@ -271,7 +276,7 @@ impl<'a> Iterator for Frames<'a> {
             Ok(body) => body,
             Err(refusal) => return Some(Err(refusal)),
         };
-        Some(match body.first().map_or(0, |flags| flags & MESSAGE_UNKNOWN) {
+        Some(match body.first().map_or(0, |flags| flags & FRAME_KIND_MASK) {
             0 => read_message(body, &self.header).map(Frame::Message),
             ping::FRAME_PING => ping::read(body, &self.header),
             // The two high bits select the kind of frame. Having both set is reserved for a later version, and the span
@@ -344,7 +349,7 @@ fn read_header<'a>(reader: &mut Reader<'a>, signed: bool) -> Result<Header<'a>, 
 fn read_message<'a>(body: &'a [u8], header: &Header<'a>) -> Result<MessageView<'a>, Refusal> {
     let mut reader = Reader::new(body);
     let flags = reader.byte()?;
-    if flags & MESSAGE_UNKNOWN != 0 {
+    if flags & FRAME_KIND_MASK != 0 {
         return Err(Refusal::UnknownVersion);
     }
     let delta = reader.varint()?;
@@ -384,10 +389,12 @@ fn read_texts<'a>(reader: &mut Reader<'a>, texts_per_item: u64) -> Result<(Texts
     Ok((Texts { rest: reader.taken_since(start) }, is_utf8))
 }
 
+/// The inverse of [`zigzag`].
 fn unzigzag(value: u64) -> i64 {
     (value >> 1).cast_signed() ^ -(value & 1).cast_signed()
 }
 
+/// Maps 0, -1, 1, -2, … to 0, 1, 2, 3, …, so that a number near zero makes a short varint.
 fn zigzag(value: i64) -> u64 {
     ((value << 1) ^ (value >> 63)).cast_unsigned()
 }

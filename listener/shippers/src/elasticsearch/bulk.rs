@@ -59,6 +59,7 @@ pub enum Listing {
 #[derive(Debug, Default)]
 struct Action<'b> {
     line: &'b str,
+    /// One of [`ACTIONS`].
     name: &'static str,
     index: String,
     /// The `_id` member for the action's result, as JSON text. Empty if the action has no ID.
@@ -126,11 +127,12 @@ impl Index {
 #[derive(Debug)]
 struct Results {
     listing: Listing,
+    /// The results so far, as JSON objects with commas between them.
     items: String,
     has_success: bool,
     has_error: bool,
     /// Whether a brief response has reached its size limit.
-    is_cut: bool,
+    is_truncated: bool,
 }
 
 impl Results {
@@ -140,12 +142,13 @@ impl Results {
         self.has_success |= error.is_none();
         self.has_error |= error.is_some();
         let bytes = self.items.len() + index.quoted.len() + action.id.len();
-        self.is_cut |= self.listing == Listing::Brief && bytes > BRIEF_BYTES_MAX;
-        if self.is_cut && !is_first_success {
+        self.is_truncated |= self.listing == Listing::Brief && bytes > BRIEF_BYTES_MAX;
+        // A truncated response still lists the first success, but without its ID, which may be long.
+        if self.is_truncated && !is_first_success {
             return;
         }
         let comma = if self.items.is_empty() { "" } else { "," };
-        let id = if self.is_cut { "" } else { &action.id };
+        let id = if self.is_truncated { "" } else { &action.id };
         self.items.extend([comma, "{\"", action.name, "\":{\"_index\":", &index.quoted, ",", id]);
         match error {
             None => self.items.push_str(r#""status":201,"result":"created"}}"#),
@@ -165,7 +168,8 @@ pub fn read_bulk(body: &[u8], index: &str, listing: Listing, batch: &mut Batch<'
     let mut lines = text.lines().zip(1..);
     let mut action = Action::default();
     let mut current = Index::new(index);
-    let mut results = Results { listing, items: String::new(), has_success: false, has_error: false, is_cut: false };
+    let mut results =
+        Results { listing, items: String::new(), has_success: false, has_error: false, is_truncated: false };
     while let Some((line, number)) = lines.find(|(line, _)| !line.trim_ascii().is_empty()) {
         // Most senders repeat the same action line, or at least the same index, so reuse the previous results.
         if line != action.line {
@@ -211,8 +215,13 @@ fn add(document: &str, index: &Index, batch: &mut Batch<'_>) -> Result<Option<It
     let error = match &index.logger {
         None => BAD_INDEX,
         Some(_) if document.len() > DOCUMENT_BYTES_MAX => TOO_LONG,
-        Some(logger) if batch.document(document, logger)? => return Ok(None),
-        Some(_) => NOT_JSON,
+        Some(logger) => {
+            let is_added = batch.document(document, logger)?;
+            if is_added {
+                return Ok(None);
+            }
+            NOT_JSON
+        }
     };
     reject(error, document, batch)
 }

@@ -17,7 +17,7 @@ const DAYS: [&str; 9] = [
 /// Layouts of months, and of Logstash's weeks. Other numbers often look the same, so these count only at a name's end.
 const PERIODS: [&str; 4] = ["YYYY-MM", "YYYY.ww", "YYYY.w", "YYYYMM"];
 /// The digits of the number that Elasticsearch appends when it rolls an index over.
-const GENERATION_DIGITS: usize = 6;
+const ROLLOVER_DIGITS: usize = 6;
 
 /// The index's name without its date and version. Other numbers are kept. A name that is only a date is kept whole.
 pub fn logger_of(index: &str) -> String {
@@ -44,8 +44,9 @@ fn around_date_at<'i>(index: &'i str, at: usize, layout: &str) -> Option<(&'i st
     let starts_word = before.is_empty() || before.ends_with(SEPARATORS);
     let is_attached = has_day && before.ends_with(char::is_alphabetic);
     let ends_word = after.is_empty() || after.starts_with(SEPARATORS);
-    let generation = after.strip_prefix('-').filter(|rest| is_number(rest));
-    let is_last = after.is_empty() || generation.is_some_and(|digits| has_day || digits.len() == GENERATION_DIGITS);
+    let rollover = after.strip_prefix('-').filter(|rest| is_number(rest));
+    // The date ends the name, or only a rollover number follows, as in `logs-2025.03.04-000001`.
+    let is_last = after.is_empty() || rollover.is_some_and(|digits| has_day || digits.len() == ROLLOVER_DIGITS);
     let is_found = (starts_word || is_attached) && ends_word && (has_day || is_last) && is_date(date, layout);
     is_found.then(|| (before.trim_end_matches(SEPARATORS), if is_last { "" } else { after }))
 }
@@ -57,6 +58,7 @@ fn is_date(text: &str, layout: &str) -> bool {
         '.' => found == '.',
         _ => found.is_ascii_digit(),
     });
+    // The number at the letter's place in the layout, or `None` if the layout lacks the letter.
     let part = |letter: char| text.get(layout.find(letter)?..=layout.rfind(letter)?)?.parse::<u32>().ok();
     let year = part('Y').unwrap_or_default();
     let days = match part('M').unwrap_or(1) {

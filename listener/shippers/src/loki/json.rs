@@ -50,10 +50,11 @@ fn elements<'j>(jiter: &mut Jiter<'j>, mut each: impl FnMut(&mut Jiter<'j>) -> R
 
 /// Reads one stream. Values that precede the labels are skipped at first, and read once the labels are known.
 fn stream(jiter: &mut Jiter<'_>, push: &mut Push<'_, '_>) -> Result<(), Error> {
+    // The parser lends each key only until its next call, so the key is classified at once.
     let kind_of = |key: &str| (key == "stream", key == "values");
     let mut has_labels = false;
     let mut has_values = false;
-    let mut early = Vec::new();
+    let mut deferred_values = Vec::new();
     let mut line = String::new();
     push.labels.clear();
     let mut next = jiter.next_object()?.map(kind_of);
@@ -66,14 +67,14 @@ fn stream(jiter: &mut Jiter<'_>, push: &mut Push<'_, '_>) -> Result<(), Error> {
             let start = jiter.current_index();
             jiter.next_skip()?;
             if is_values {
-                early.push(jiter.slice_to_current(start));
+                deferred_values.push(jiter.slice_to_current(start));
             }
         }
         has_labels = has_labels || is_labels;
         has_values = has_values || is_values;
         next = jiter.next_key()?.map(kind_of);
     }
-    for values in early {
+    for values in deferred_values {
         elements(&mut Jiter::new(values), |jiter| entry(jiter, push, &mut line))?;
     }
     if has_values { Ok(()) } else { Err(Error::Unreadable("a stream has no `values`".to_owned())) }
@@ -101,6 +102,7 @@ fn labels(jiter: &mut Jiter<'_>, labels: &mut Labels) -> Result<(), Error> {
     if jiter.peek()? == Peek::Null {
         return Ok(jiter.known_null()?);
     }
+    // Each key is copied into a reused buffer, because reading the value invalidates the key.
     let mut name = std::mem::take(&mut labels.name);
     let mut next = jiter.next_object()?;
     while let Some(key) = next {
@@ -120,5 +122,8 @@ fn text<'j>(jiter: &'j mut Jiter<'_>) -> Result<&'j str, JiterError> {
         return jiter.known_str();
     }
     jiter.known_skip(peek)?;
-    Ok(str::from_utf8(jiter.slice_to_current(start)).ok().filter(|_| peek != Peek::Null).unwrap_or_default())
+    if peek == Peek::Null {
+        return Ok("");
+    }
+    Ok(str::from_utf8(jiter.slice_to_current(start)).unwrap_or_default())
 }

@@ -35,9 +35,10 @@ fn describe_rejection(&Rejection { reason, count, .. }: &Rejection) -> String {
 #[derive(Debug, Default)]
 struct Labels {
     fields: Fields,
+    /// Whether the labels are malformed, or more than [`LABELS_MAX`].
     is_invalid: bool,
     /// Whether the labels have changed since they were last given to the batch.
-    is_new: bool,
+    has_changed: bool,
     /// Scratch space for a name.
     name: String,
 }
@@ -46,7 +47,7 @@ impl Labels {
     fn clear(&mut self) {
         self.fields.clear();
         self.is_invalid = false;
-        self.is_new = true;
+        self.has_changed = true;
     }
 
     /// Adds a label. A label with an empty value is the same as no label.
@@ -55,7 +56,7 @@ impl Labels {
             self.is_invalid |= self.fields.len() == LABELS_MAX;
             if !self.is_invalid {
                 self.fields.push(name, value);
-                self.is_new = true;
+                self.has_changed = true;
             }
         }
     }
@@ -92,7 +93,8 @@ impl<'b, 'r> Push<'b, 'r> {
 
     /// Adds an entry with the current labels and metadata.
     fn entry(&mut self, time: Time, line: &str) -> Result<(), Error> {
-        if std::mem::take(&mut self.labels.is_new) {
+        if self.labels.has_changed {
+            self.labels.has_changed = false;
             self.batch.begin_stream(&self.labels.fields);
         }
         let metadata = &self.metadata.fields;

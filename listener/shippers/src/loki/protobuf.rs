@@ -12,6 +12,15 @@ use crate::{Batch, Error};
 use prost::encoding::{WireType, decode_key, decode_varint};
 use std::ops::Range;
 
+// The field numbers of the messages above.
+const REQUEST_STREAM: u32 = 1;
+const STREAM_ENTRY: u32 = 2;
+const ENTRY_TIME: u32 = 1;
+const ENTRY_LINE: u32 = 2;
+const ENTRY_METADATA: u32 = 3;
+const TIMESTAMP_SECONDS: u32 = 1;
+const TIMESTAMP_NANOS: u32 = 2;
+
 /// The range of values that are plausible only as seconds since 1970.
 const SECONDS: Range<u64> = 100_000_000..10_000_000_000;
 
@@ -21,7 +30,7 @@ const SECONDS: Range<u64> = 100_000_000..10_000_000_000;
 /// [`Error`].
 pub fn read(body: &[u8], batch: &mut Batch<'_>) -> Result<(), Error> {
     let mut push = Push::new(batch);
-    fields(body, |number, value| if number == 1 { stream(value.bytes()?, &mut push) } else { Ok(()) })
+    fields(body, |number, value| if number == REQUEST_STREAM { stream(value.bytes()?, &mut push) } else { Ok(()) })
 }
 
 fn stream(message: &[u8], push: &mut Push<'_, '_>) -> Result<(), Error> {
@@ -31,7 +40,7 @@ fn stream(message: &[u8], push: &mut Push<'_, '_>) -> Result<(), Error> {
     if selector::read(&text_of(labels), &mut push.labels).is_none() {
         push.labels.is_invalid = true;
     }
-    fields(message, |number, value| if number == 2 { entry(value.bytes()?, push) } else { Ok(()) })
+    fields(message, |number, value| if number == STREAM_ENTRY { entry(value.bytes()?, push) } else { Ok(()) })
 }
 
 fn entry(message: &[u8], push: &mut Push<'_, '_>) -> Result<(), Error> {
@@ -40,9 +49,9 @@ fn entry(message: &[u8], push: &mut Push<'_, '_>) -> Result<(), Error> {
     push.metadata.clear();
     fields(message, |number, value| {
         match number {
-            1 => time = timestamp(value.bytes()?)?,
-            2 => line = value.bytes()?,
-            3 => {
+            ENTRY_TIME => time = timestamp(value.bytes()?)?,
+            ENTRY_LINE => line = value.bytes()?,
+            ENTRY_METADATA => {
                 let [name, value] = texts(value.bytes()?)?;
                 push.metadata.push(&text_of(name), &text_of(value));
             }
@@ -58,9 +67,9 @@ fn timestamp(message: &[u8]) -> Result<Time, Error> {
     let mut nanoseconds = 0;
     fields(message, |number, value| {
         match (number, value) {
-            (1, Value::Number(value)) => seconds = value,
-            (2, Value::Number(value)) => nanoseconds = value,
-            (1 | 2, _) => return Err(invalid()),
+            (TIMESTAMP_SECONDS, Value::Number(value)) => seconds = value,
+            (TIMESTAMP_NANOS, Value::Number(value)) => nanoseconds = value,
+            (TIMESTAMP_SECONDS | TIMESTAMP_NANOS, _) => return Err(invalid()),
             _ => (),
         }
         Ok(())
@@ -75,7 +84,7 @@ fn timestamp(message: &[u8]) -> Result<Time, Error> {
     })
 }
 
-/// The string fields with the numbers 1 to `N`. A missing field is empty.
+/// The string fields with the numbers 1 to `N`, in that order: for a label, `[name, value]`. A missing field is empty.
 fn texts<const N: usize>(message: &[u8]) -> Result<[&[u8]; N], Error> {
     let mut texts = [&[][..]; N];
     fields(message, |number, value| {
@@ -87,10 +96,12 @@ fn texts<const N: usize>(message: &[u8]) -> Result<[&[u8]; N], Error> {
     Ok(texts)
 }
 
+/// The value of a protobuf field.
 #[derive(Clone, Copy)]
 enum Value<'m> {
     Number(u64),
     Bytes(&'m [u8]),
+    /// A number of 32 or 64 bits, which no known field has.
     Fixed,
 }
 

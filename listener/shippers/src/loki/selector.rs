@@ -37,11 +37,13 @@ fn unquote(text: &str, separator: char) -> Option<(String, &str)> {
         value.extend_from_slice(plain.as_bytes());
         rest = &special[1..];
         if special.starts_with('\\') {
-            rest = &rest[unescape(rest, &mut value)..];
+            let escape_bytes = unescape(rest, &mut value);
+            rest = &rest[escape_bytes..];
             continue;
         }
         let after = rest.trim_ascii_start();
-        match after.strip_prefix(separator).or(after.is_empty().then_some("")) {
+        let after_separator = if after.is_empty() { Some("") } else { after.strip_prefix(separator) };
+        match after_separator {
             Some(after) => return Some((String::from_utf8_lossy(&value).into_owned(), after)),
             None => value.push(b'"'),
         }
@@ -62,6 +64,7 @@ fn decode_escape(text: &str) -> Option<(Vec<u8>, usize)> {
     };
     let utf8 = |code: u32| Some(char::from_u32(code)?.to_string().into_bytes());
     Some(match text.bytes().next()? {
+        // `\xe9` and `\351` are a byte; `\u00e9` and `\U000000e9` are a character.
         b'x' => (vec![u8::try_from(number(1..3, 16)?).ok()?], 3),
         b'0'..=b'3' => (vec![u8::try_from(number(0..3, 8)?).ok()?], 3),
         b'u' => (utf8(number(1..5, 16)?)?, 5),

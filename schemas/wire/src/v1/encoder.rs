@@ -36,6 +36,7 @@ pub struct Encoder {
     /// Preallocated to the maximum datagram size, so that no write grows it. Holds the header and messages up to
     /// `body_end`; the rest is unspecified.
     bytes: Vec<u8>,
+    /// The offset at which the frames must end, which leaves room for any signature.
     capacity: usize,
     header_end: usize,
     body_end: usize,
@@ -51,6 +52,8 @@ pub struct DoesNotFit {
     pub never: bool,
 }
 
+// The header begins with four numbers of 8 bytes (`sender`, `sequence`, `opened_at`, `dropped`) and a pid of 4 bytes.
+const HEADER_NUMBERS_BYTES: usize = 4 * 8 + 4;
 const SENDER_AT: usize = PREAMBLE_BYTES;
 const SEQUENCE_AT: usize = SENDER_AT + 8;
 
@@ -65,11 +68,15 @@ impl Encoder {
         logger: &str,
         key: Option<SigningKey>,
     ) -> Encoder {
-        let mut bytes = Vec::with_capacity(capacity.max(PREAMBLE_BYTES + 36 + 3 * (NAME_BYTES_MAX + 1) + MAC_BYTES));
+        // The host name, the logger and the key id, each after a length byte.
+        let names_bytes_max = 3 * (NAME_BYTES_MAX + 1);
+        let empty_bytes_max = PREAMBLE_BYTES + HEADER_NUMBERS_BYTES + names_bytes_max + MAC_BYTES;
+        let mut bytes = Vec::with_capacity(capacity.max(empty_bytes_max));
         bytes.extend_from_slice(&MAGIC);
-        bytes.extend_from_slice(&[VERSION, if key.is_some() { FLAG_SIGNED } else { 0 }, 0, 0]);
+        bytes.extend_from_slice(&[VERSION, if key.is_some() { FLAG_SIGNED } else { 0 }]);
+        bytes.extend_from_slice(&[0; 2]); // the header's length, which is filled in below
         bytes.extend_from_slice(&sender.to_le_bytes());
-        bytes.extend_from_slice(&[0; 24]);
+        bytes.extend_from_slice(&[0; 3 * 8]); // `sequence`, `opened_at` and `dropped`, which `finish` fills in
         bytes.extend_from_slice(&pid.to_le_bytes());
         put_name(&mut bytes, hostname);
         put_name(&mut bytes, logger);
@@ -176,6 +183,7 @@ impl Encoder {
         Ok(())
     }
 
+    /// Like [`Encoder::put`], for a frame whose body is written by `put`. The frame begins with its length as a `u16`.
     fn put_frame(&mut self, put: impl FnOnce(i64, &mut Room<'_>) -> Option<()>) -> Option<usize> {
         let start = self.body_end;
         let mut room = Room { free: self.bytes.get_mut(start..self.capacity)? };
@@ -271,10 +279,12 @@ impl Encoder {
         self.marked_heartbeat(now, next, 0, left_at.saturating_add(1))
     }
 
+    /// Builds a heartbeat with `mark` in its header's `dropped` field: 0 normally, and `left_at + 1` in a move notice.
     fn marked_heartbeat(&self, now: i64, next: u64, dropped: u64, mark: u64) -> Vec<u8> {
         let mut bytes = self.bytes[..self.header_end].to_vec();
         let mut sender = [0; 8];
         sender.copy_from_slice(&bytes[SENDER_AT..SEQUENCE_AT]);
+        // Overwrites the header's `sender`, `sequence`, `opened_at` and `dropped`.
         for (i, value) in [HEARTBEAT_SENDER, 0, now.cast_unsigned(), mark].into_iter().enumerate() {
             bytes[SENDER_AT + 8 * i..SENDER_AT + 8 * (i + 1)].copy_from_slice(&value.to_le_bytes());
         }
@@ -325,11 +335,13 @@ impl<'a> Room<'a> {
         Some(())
     }
 
+    /// Writes a length byte and the name.
     #[inline]
     pub(super) fn name(&mut self, name: &str) -> Option<()> {
         self.short(u8::try_from(name.len()).ok()?, name.as_bytes())
     }
 
+    /// Writes a varint length and the text. A length below 0x80 is a varint of one byte.
     #[inline]
     pub(super) fn text(&mut self, text: &str) -> Option<()> {
         if text.len() < 0x80 { self.short(text.len() as u8, text.as_bytes()) } else { self.long(text) }

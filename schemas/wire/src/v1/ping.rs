@@ -8,9 +8,12 @@ use super::{Frame, Header, Refusal, unzigzag, utf8, zigzag};
 
 /// The frame flag that marks a mesh result, unless the span flag is also set.
 pub(super) const FRAME_PING: u8 = 0b1000_0000;
+/// The frame flag that marks a [`Probe`] rather than a [`Ping`].
 const PING_SINGLE: u8 = 0b0000_0001;
 const FLAGS_KNOWN: u8 = FRAME_PING | PING_SINGLE;
+/// A probe's flag: the round trip was measured.
 const PROBE_RTT: u64 = 1;
+/// A probe's flag: one of the hosts delayed the probe.
 const PROBE_HOST_LATE: u64 = 2;
 const PROBE_FLAGS: u64 = PROBE_RTT | PROBE_HOST_LATE;
 

@@ -8,14 +8,17 @@ use crate::span::{SpanKind, Status, Value};
 
 /// The frame flag that marks a span.
 pub(super) const FRAME_SPAN: u8 = 0b0100_0000;
+// A span's first byte also holds its kind, and a flag for each optional part that follows.
 pub(super) const KIND_MASK: u8 = 0b0000_0111;
 pub(super) const SPAN_SERVICE: u8 = 0b0000_1000;
 pub(super) const SPAN_RESOURCE: u8 = 0b0010_0000;
 const FLAGS_KNOWN: u8 = FRAME_SPAN | KIND_MASK | SPAN_SERVICE | MESSAGE_ORIGIN | SPAN_RESOURCE;
+// The status byte holds the status, a flag for a sampling probability that follows, and reserved bits.
 pub(super) const STATUS_MASK: u8 = 0b0000_0011;
 pub(super) const STATUS_PROBABILITY: u8 = 0b0000_0100;
 const STATUS_UNKNOWN: u8 = 0b1111_1000;
 
+// The byte that precedes an attribute's value, and gives its type.
 pub(super) const TEXT: u8 = 0;
 pub(super) const INT: u8 = 1;
 pub(super) const DOUBLE: u8 = 2;
@@ -103,6 +106,7 @@ pub struct EventView<'a> {
 /// Events that were checked when the span was read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Events<'a> {
+    /// The span's start, to which the events' times are relative.
     start: i64,
     rest: &'a [u8],
 }
@@ -215,9 +219,15 @@ fn read_list<'a, T>(reader: &mut Reader<'a>, read_item: impl Fn(&mut Reader<'a>)
     let start = reader.rest;
     let mut first_refusal = None;
     for _ in 0..count {
-        first_refusal = first_refusal.or(read_item(reader)?.err());
+        let item = read_item(reader)?;
+        if first_refusal.is_none() {
+            first_refusal = item.err();
+        }
     }
-    Ok(first_refusal.map_or(Ok(reader.taken_since(start)), Err))
+    match first_refusal {
+        Some(refusal) => Ok(Err(refusal)),
+        None => Ok(Ok(reader.taken_since(start))),
+    }
 }
 
 /// Takes the next item off the bytes that [`read_list`] returned.

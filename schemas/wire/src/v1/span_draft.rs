@@ -196,16 +196,17 @@ impl SpanDraft<'_> {
             room.varint(zigzag(pid))?;
         }
         if let Some(resource) = self.resource {
-            items(Some(resource), room)?;
+            put_items(Some(resource), room)?;
         }
-        items(self.attributes, room)?;
-        items(self.events, room)?;
-        items(self.links, room)?;
+        put_items(self.attributes, room)?;
+        put_items(self.events, room)?;
+        put_items(self.links, room)?;
         room.varints(&self.dropped.map(u64::from))
     }
 }
 
-fn items(encoded: Option<&Encoded>, room: &mut Room<'_>) -> Option<()> {
+/// Writes a count and that many encoded items. `None` is written as no items.
+fn put_items(encoded: Option<&Encoded>, room: &mut Room<'_>) -> Option<()> {
     let Some(encoded) = encoded else { return room.varint(0) };
     room.varint(encoded.count.into())?;
     room.bytes(&encoded.bytes)
