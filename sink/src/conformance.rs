@@ -116,6 +116,7 @@ async fn check_error<P: Place>(place: &P, undisturbed: &P, batch: &Batch) -> Res
 async fn check_gives_up<P: Place>(place: &P, batch: &Batch) -> Result<(), CheckError> {
     let black_hole = BlackHole::new()?;
     let mut sink = place.sink_to(black_hole.address());
+    // `others` stands for the thread's other tasks. A sink that blocks the thread keeps `turns` from growing.
     let mut turns = 0_u64;
     let others = async {
         loop {
@@ -169,6 +170,7 @@ impl BlackHole {
         listener.bind(&SockAddr::from(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))))?;
         listener.listen(0)?;
         let address = listener.local_addr()?.as_socket().ok_or(io::ErrorKind::AddrNotAvailable)?;
+        // Connect until an attempt times out, which shows that the backlog is full.
         let connect = |_| TcpStream::connect_timeout(&address, Duration::from_millis(200)).ok();
         let queue = (0..QUEUE_MAX).map_while(connect).collect();
         Ok(BlackHole { _listener: listener, _queue: queue, address })
@@ -241,6 +243,7 @@ fn sample_value(of: &DataType, hour: i64) -> Value {
             parts.iter().map(|part| (part.name().clone(), sample_value(part.data_type(), hour))).collect()
         }
         DataType::Map(entries, _) => match entries.data_type() {
+            // A map's entry is a struct of a key and a value.
             DataType::Struct(parts) => json!({"key": sample_value(parts[1].data_type(), hour)}),
             _ => Value::Null,
         },

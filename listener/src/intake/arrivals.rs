@@ -15,7 +15,9 @@ pub struct Arrivals {
     hostname: Arc<str>,
     /// The most recent remote sender, with its address cached as text.
     last_peer: Option<(IpAddr, String)>,
+    /// The prefixed messages, one after another.
     bytes: Vec<u8>,
+    /// Each message's range in `bytes`, and its sender.
     datagrams: Vec<(Range<usize>, Source)>,
 }
 
@@ -39,6 +41,7 @@ impl Arrivals {
         let host = match source.map(|source| source.ip().to_canonical()).filter(|ip| !ip.is_loopback()) {
             None => &*self.hostname,
             Some(ip) => {
+                // Format the address only if the sender differs from the last one.
                 self.last_peer.take_if(|(last, _)| *last != ip);
                 let (_, text) = self.last_peer.get_or_insert_with(|| (ip, ip.to_string()));
                 text.as_str()

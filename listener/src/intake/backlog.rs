@@ -54,7 +54,8 @@ fn raise(file: &Path) -> LimitOutcome {
             if let Ok(mut setting) = std::fs::OpenOptions::new().write(true).truncate(true).open(file) {
                 let _ = std::io::Write::write_all(&mut setting, WANTED_DATAGRAMS.to_string().as_bytes());
             }
-            if read() >= Some(WANTED_DATAGRAMS) { LimitOutcome::Raised(limit) } else { LimitOutcome::Small(limit) }
+            let is_raised = read().is_some_and(|raised| raised >= WANTED_DATAGRAMS);
+            if is_raised { LimitOutcome::Raised(limit) } else { LimitOutcome::Small(limit) }
         }
         _ => LimitOutcome::Enough,
     }

@@ -15,7 +15,7 @@ use std::time::Duration;
 pub const RECEIVE_TIMEOUT: Duration = Duration::from_millis(400);
 /// A UDP buffer of this size, as the kernel counts it, holds more than any link delivers in 1 ms. A receiver with such
 /// a buffer can pause between reads.
-const PATIENT_FROM_BYTES: usize = 4 << 20;
+const PAUSABLE_BUFFER_BYTES: usize = 4 << 20;
 
 /// A bound datagram socket.
 #[derive(Debug)]
@@ -167,20 +167,24 @@ fn request_buffer(socket: &Socket, bytes: usize) -> io::Result<usize> {
     socket.recv_buffer_size()
 }
 
+/// Sets the options that every datagram socket needs, whether the socket is new or inherited.
 fn finish(socket: Socket, address: String, receive_buffer: usize) -> io::Result<Bound> {
     // systemd may have set a buffer beyond the system limit, and requesting a size again would shrink that buffer.
     let fresh = Socket::new(socket.domain()?, Type::DGRAM, None)?;
     let size = socket.recv_buffer_size()?;
-    if size == fresh.recv_buffer_size()? || size < request_buffer(&fresh, receive_buffer)? {
+    let has_default_size = size == fresh.recv_buffer_size()?;
+    if has_default_size || size < request_buffer(&fresh, receive_buffer)? {
         request_buffer(&socket, receive_buffer)?;
     }
     socket.set_nonblocking(false)?;
+    // An earlier process may have left this number in the send timeout: see `note_counted`.
     let counted_drops = socket.write_timeout()?.map_or(0, |noted| noted.as_secs() as u32);
+    // Have the kernel report its drop count with each datagram.
     kernel::setsockopt(&socket, sockopt::RxqOvfl, &1)?;
     socket.set_read_timeout(Some(RECEIVE_TIMEOUT))?;
     let receive_buffer = socket.recv_buffer_size()?;
     // A Unix socket queues few datagrams, regardless of size, and its senders block.
-    let is_patient = !address.starts_with("unix:") && receive_buffer >= PATIENT_FROM_BYTES;
+    let is_patient = !address.starts_with("unix:") && receive_buffer >= PAUSABLE_BUFFER_BYTES;
     Ok(Bound { socket, address, receive_buffer, is_patient, counted_drops })
 }
 

@@ -31,14 +31,19 @@ const LISTS_MAX: usize = 4;
 const EARLIER_NANOS: u64 = 1_000_000;
 
 // Field numbers in OTLP's protobuf messages.
+const REQUEST_RESOURCES: u32 = 1;
+const RESOURCE_SCOPES: u32 = 2;
+const SCOPE_METRICS: u32 = 2;
 const METRIC_GAUGE: u32 = 5;
 const METRIC_SUM: u32 = 7;
+const DATA_POINTS: u32 = 1;
 const SUM_IS_MONOTONIC: u32 = 3;
 const POINT_TIME: u32 = 3;
 const POINT_ATTRIBUTES: u32 = 7;
 const POINT_FLAGS: u32 = 8;
 /// The field numbers that lead from a request down to its resources, scopes, metrics, their data, and the data points.
-const PATH: [&[u32]; 5] = [&[1], &[2], &[2], &[METRIC_GAUGE, METRIC_SUM], &[1]];
+const PATH: [&[u32]; 5] =
+    [&[REQUEST_RESOURCES], &[RESOURCE_SCOPES], &[SCOPE_METRICS], &[METRIC_GAUGE, METRIC_SUM], &[DATA_POINTS]];
 /// The flag of a data point that ends its series.
 const NO_RECORDED_VALUE: u64 = 1;
 
@@ -118,12 +123,15 @@ fn with_end_markers(
     let mut cursor = Cursor::new(message);
     while let Some((number, field)) = cursor.next()? {
         match (path, field) {
+            // Of a data point, keep only the attributes and the time.
             ([], Value::Bytes(attribute)) if number == POINT_ATTRIBUTES => put_bytes(number, attribute, &mut copy),
             ([], field) if number == POINT_TIME => time = field.fixed64()?,
             ([], _) => (),
+            // A message that leads to data points is converted after the loop.
             ([next, ..], Value::Bytes(child)) if next.contains(&number) => children.push((number, child)),
             // Counters need no marker: their old and new series may overlap, since the increases add up.
             ([_], Value::Varint(1..)) if number == SUM_IS_MONOTONIC => return Ok(None),
+            // The other fields, such as a metric's name, identify the series and are copied.
             (_, Value::Bytes(bytes)) => put_bytes(number, bytes, &mut copy),
             (_, Value::Varint(value)) => put_number(number, value, &mut copy),
             _ => (),

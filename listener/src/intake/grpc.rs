@@ -21,6 +21,19 @@ use std::time::Duration;
 
 /// The message prefix: a compression flag and the length.
 const PREFIX_BYTES: usize = 5;
+// The values of the compression flag.
+const UNCOMPRESSED: u8 = 0;
+const COMPRESSED: u8 = 1;
+
+// Field numbers of `google.rpc.Status`, and of the messages in its details.
+const STATUS_CODE: u32 = 1;
+const STATUS_MESSAGE: u32 = 2;
+const STATUS_DETAILS: u32 = 3;
+const ANY_TYPE_URL: u32 = 1;
+const ANY_VALUE: u32 = 2;
+const RETRY_INFO_DELAY: u32 = 1;
+const DURATION_SECONDS: u32 = 1;
+
 /// The ASCII characters that are percent-encoded in a status message. Non-ASCII bytes always are.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
@@ -60,14 +73,15 @@ impl Status {
     /// Encodes the status as `google.rpc.Status`, with `RetryInfo` if the call can be retried.
     pub fn to_protobuf(&self) -> Vec<u8> {
         let mut status = Vec::new();
-        put_number(1, self.code as u64, &mut status);
-        put_bytes(2, self.message.as_bytes(), &mut status);
+        put_number(STATUS_CODE, self.code as u64, &mut status);
+        put_bytes(STATUS_MESSAGE, self.message.as_bytes(), &mut status);
         if let Some(retry) = self.retry {
-            let _ = put_message(3, &mut status, |any| {
-                put_bytes(1, b"type.googleapis.com/google.rpc.RetryInfo", any);
-                put_message(2, any, |info| {
-                    put_message(1, info, |delay| {
-                        put_number(1, retry.as_secs().max(1), delay);
+            // Each closure writes the content of one nested message: Any { RetryInfo { Duration } }.
+            let _ = put_message(STATUS_DETAILS, &mut status, |any| {
+                put_bytes(ANY_TYPE_URL, b"type.googleapis.com/google.rpc.RetryInfo", any);
+                put_message(ANY_VALUE, any, |info| {
+                    put_message(RETRY_INFO_DELAY, info, |delay| {
+                        put_number(DURATION_SECONDS, retry.as_secs().max(1), delay);
                         Ok::<(), Infallible>(())
                     })
                 })
@@ -135,8 +149,8 @@ pub async fn receive(submit: &Submit, request: Request, bytes_max: usize) -> Res
     }
     let encoding_name = head.headers.get(ENCODING).and_then(|name| name.to_str().ok()).unwrap_or_default();
     let encoding = match compressed {
-        0 => Some(Encoding::Identity),
-        1 => Encoding::from_name(encoding_name).filter(|encoding| *encoding != Encoding::Identity),
+        UNCOMPRESSED => Some(Encoding::Identity),
+        COMPRESSED => Encoding::from_name(encoding_name).filter(|encoding| *encoding != Encoding::Identity),
         _ => return Err(malformed()),
     };
     let unknown = || {
@@ -153,7 +167,7 @@ pub async fn receive(submit: &Submit, request: Request, bytes_max: usize) -> Res
 /// The response to a successful call.
 pub fn respond(message: &[u8]) -> Response {
     let mut framed = Vec::with_capacity(PREFIX_BYTES + message.len());
-    framed.push(0);
+    framed.push(UNCOMPRESSED);
     framed.extend_from_slice(&(message.len() as u32).to_be_bytes());
     framed.extend_from_slice(message);
     let mut response = Response::new(Body::new(SingleMessageBody { message: Some(framed.into()), has_ended: false }));

@@ -73,6 +73,7 @@ enum SourceKind {
 pub fn bind_all(config: &Config, options: &Options, left_out: &mut Vec<String>) -> std::io::Result<Vec<Source>> {
     let mut sources = Vec::new();
     let mut backlog = Backlog::default();
+    // Bind the configured addresses first, so that a default never takes an address that was asked for.
     let (defaults, configured): (Vec<_>, Vec<_>) = config.sockets.iter().partition(|listen| listen.is_default);
     for listen in configured {
         bind_one(listen, config, options, &mut backlog, &mut sources)?;
@@ -89,6 +90,7 @@ pub fn bind_all(config: &Config, options: &Options, left_out: &mut Vec<String>) 
     Ok(sources)
 }
 
+/// Binds the sockets of one input, and adds them to `sources`.
 fn bind_one(
     listen: &Listen,
     config: &Config,

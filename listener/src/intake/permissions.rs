@@ -19,7 +19,11 @@ pub fn bind(socket: &Socket, path: &Path, permissions: &UnixPermissions) -> io::
         Some(name) => Some((name, group_id(name)?)),
         None => None,
     };
-    let Some(mode) = permissions.mode.or(group.map(|_| GROUP_MODE)) else { return socket.bind(&SockAddr::unix(path)?) };
+    let mode = match (permissions.mode, group) {
+        (Some(mode), _) => mode,
+        (None, Some(_)) => GROUP_MODE,
+        (None, None) => return socket.bind(&SockAddr::unix(path)?),
+    };
     // Linux creates the file with the socket's mode, so nobody else can connect before the permissions are set.
     let _ = fchmod(socket, Mode::S_IRUSR | Mode::S_IWUSR);
     socket.bind(&SockAddr::unix(path)?)?;

@@ -67,7 +67,9 @@ struct Part {
 /// Puts the statsd values that waited in a socket while the process was suspended into the windows in which they
 /// arrived, instead of the current window.
 struct CatchUp {
+    /// The number by which the pipeline knows this socket's thread.
     reader: usize,
+    /// True while the thread is catching up, and so the kernel reports arrival times.
     is_on: bool,
 }
 
@@ -110,11 +112,17 @@ pub fn receive(
         // Drain the socket at shutdown, but do not let a flood keep it open.
         let is_ending = end.is_due();
         let is_awaited = end.is_awaited();
-        if is_ending && Instant::now() >= *give_up_at.get_or_insert_with(|| Instant::now() + DRAIN_TIME) {
-            return;
+        if is_ending {
+            let deadline = *give_up_at.get_or_insert_with(|| Instant::now() + DRAIN_TIME);
+            if Instant::now() >= deadline {
+                return;
+            }
         }
+        // A slot is the buffer for one datagram. `parts` still holds the last batch, whose size shows the load.
         let slots = if parts.len() < BATCH_AT_REST { BATCH_AT_REST } else { batch };
         parts.clear();
+        // `late_reader` is set only while statsd datagrams from a suspension are read. Each record then waits until the
+        // statsd window of its arrival time is open.
         let late_reader = catch_up.as_mut().and_then(|catch_up| catch_up.check(ingest, bound));
         let wait_for_window = |arrived_at: Option<i64>| {
             if let Some(reader) = late_reader {
@@ -157,6 +165,7 @@ pub fn receive(
             ingest.reject("datagram_too_long", metlog_formats::count(code, bytes), part.source, bytes);
         }
         parts.retain(|part| !part.is_truncated);
+        // Unless the thread is catching up, every step is `None`, and only size splits the batch into records.
         let step = |part: &Part| late_reader.and(part.arrived_at).map(|at| at / ARRIVAL_STEP);
         for record in parts.chunk_by(|a, b| step(a) == step(b)).flat_map(records) {
             wait_for_window(record[0].arrived_at);

@@ -24,6 +24,28 @@ pub const GRPC_PATH: &str = "/jaeger.api_v2.SamplingManager/GetSamplingStrategy"
 /// Maximum length of a gRPC request and of a service name.
 const NAME_BYTES_MAX: usize = 4096;
 
+/// Field numbers and values from jaeger-idl, proto/api_v2/sampling.proto.
+mod idl {
+    pub const REQUEST_SERVICE: u32 = 1;
+
+    pub const RESPONSE_TYPE: u32 = 1;
+    pub const RESPONSE_PROBABILISTIC: u32 = 2;
+    pub const RESPONSE_RATE_LIMITING: u32 = 3;
+    pub const RESPONSE_PER_OPERATION: u32 = 4;
+    /// A value of the response's type.
+    pub const TYPE_RATE_LIMITING: u64 = 1;
+
+    pub const PROBABILISTIC_RATE: u32 = 1;
+    pub const RATE_LIMITING_TRACES_PER_SECOND: u32 = 1;
+
+    pub const PER_OPERATION_DEFAULT_PROBABILITY: u32 = 1;
+    pub const PER_OPERATION_LOWER_BOUND: u32 = 2;
+    pub const PER_OPERATION_STRATEGIES: u32 = 3;
+
+    pub const OPERATION_NAME: u32 = 1;
+    pub const OPERATION_PROBABILISTIC: u32 = 2;
+}
+
 fn router(submit: Submit) -> Router {
     let routes = [
         ("/sampling", get(strategy)),
@@ -68,7 +90,10 @@ fn answer(submit: &Submit, request: &Request, write: fn(&Strategy) -> serde_json
 /// The single `service` parameter in a query string.
 fn service(query: &str) -> Option<String> {
     let mut services = form_urlencoded::parse(query.as_bytes()).filter(|(key, _)| key == "service");
-    let ((_, service), None) = (services.next()?, services.next()) else { return None };
+    let (_, service) = services.next()?;
+    if services.next().is_some() {
+        return None;
+    }
     (service.len() <= NAME_BYTES_MAX).then(|| service.into_owned())
 }
 
@@ -85,43 +110,44 @@ pub async fn grpc(State(submit): State<Submit>, request: Request) -> Response {
     let mut service = String::new();
     let mut cursor = Cursor::new(&message);
     while let Ok(Some((field, value))) = cursor.next() {
-        if let (1, Ok(name)) = (field, value.text()) {
+        if field == idl::REQUEST_SERVICE
+            && let Ok(name) = value.text()
+        {
             name.clone_into(&mut service);
         }
     }
     respond(&to_protobuf(&submit.sampling().strategy(&service)))
 }
 
-/// Encodes a strategy as `SamplingStrategyResponse`. Source: jaeger-idl, proto/api_v2/sampling.proto.
+/// Encodes a strategy as `SamplingStrategyResponse`.
 fn to_protobuf(strategy: &Strategy) -> Vec<u8> {
     let put_double = |field: u32, number: f64, to: &mut Vec<u8>| put_fixed64(field, number.to_bits(), to);
     let rate = |probability: f64| {
         let mut rate = Vec::new();
-        put_double(1, probability, &mut rate);
+        put_double(idl::PROBABILISTIC_RATE, probability, &mut rate);
         rate
     };
     let mut response = Vec::new();
     match strategy.pick {
-        Pick::Probability(probability) => put_bytes(2, &rate(probability), &mut response),
+        Pick::Probability(probability) => put_bytes(idl::RESPONSE_PROBABILISTIC, &rate(probability), &mut response),
         Pick::TracesPerSecond(per_second) => {
             let mut limit = Vec::new();
-            put_number(1, u64::from(per_second), &mut limit);
-            const RATE_LIMITING: u64 = 1;
-            put_number(1, RATE_LIMITING, &mut response);
-            put_bytes(3, &limit, &mut response);
+            put_number(idl::RATE_LIMITING_TRACES_PER_SECOND, u64::from(per_second), &mut limit);
+            put_number(idl::RESPONSE_TYPE, idl::TYPE_RATE_LIMITING, &mut response);
+            put_bytes(idl::RESPONSE_RATE_LIMITING, &limit, &mut response);
         }
     }
     if let Some(operations) = &strategy.operations {
         let mut per_operation = Vec::new();
-        put_double(1, operations.default_probability, &mut per_operation);
-        put_double(2, operations.lower_bound_per_second, &mut per_operation);
+        put_double(idl::PER_OPERATION_DEFAULT_PROBABILITY, operations.default_probability, &mut per_operation);
+        put_double(idl::PER_OPERATION_LOWER_BOUND, operations.lower_bound_per_second, &mut per_operation);
         for (operation, probability) in &operations.listed {
             let mut entry = Vec::new();
-            put_bytes(1, operation.as_bytes(), &mut entry);
-            put_bytes(2, &rate(*probability), &mut entry);
-            put_bytes(3, &entry, &mut per_operation);
+            put_bytes(idl::OPERATION_NAME, operation.as_bytes(), &mut entry);
+            put_bytes(idl::OPERATION_PROBABILISTIC, &rate(*probability), &mut entry);
+            put_bytes(idl::PER_OPERATION_STRATEGIES, &entry, &mut per_operation);
         }
-        put_bytes(4, &per_operation, &mut response);
+        put_bytes(idl::RESPONSE_PER_OPERATION, &per_operation, &mut response);
     }
     response
 }

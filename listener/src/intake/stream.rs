@@ -72,29 +72,29 @@ pub fn accept(
                 };
                 let ingest = ingest.clone();
                 let end = end.clone();
-                let open = open.clone();
+                let open_in_thread = open.clone();
                 let warned_at = warned_at.clone();
                 open.fetch_add(1, Ordering::Relaxed);
-                let counted = open.clone();
                 let peer = peer.as_socket();
                 let tls = tls.cloned();
                 let frames = arrivals.clone().map(|arrivals| (Framer::default(), arrivals));
                 let thread = std::thread::Builder::new().name(name.into()).stack_size(STACK_BYTES);
                 let spawned = thread.spawn(move || {
-                    let has_many_connections = || open.load(Ordering::Relaxed) > connections_max / 2;
+                    let has_many_connections = || open_in_thread.load(Ordering::Relaxed) > connections_max / 2;
                     let _room = room;
                     let mut intake =
                         Lines { ingest: &ingest, inlet, code, name, source: peer, end, warned_at: &warned_at };
                     if let Err(error) = intake.serve(stream, tls.as_ref(), frames, has_many_connections) {
                         tracing::debug!("{name} from {peer:?}: {error}");
                     }
-                    open.fetch_sub(1, Ordering::Relaxed);
+                    open_in_thread.fetch_sub(1, Ordering::Relaxed);
                 });
                 if spawned.is_err() {
-                    counted.fetch_sub(1, Ordering::Relaxed);
+                    open.fetch_sub(1, Ordering::Relaxed);
                 }
             }
             Ok((_, peer)) => turned_away.note(name, peer.as_socket()),
+            // The socket does not block, so an error usually means that no connection is waiting.
             Err(_) if is_awaited => end.caught_up(),
             Err(_) => std::thread::sleep(Duration::from_millis(10)),
         }
@@ -171,14 +171,17 @@ impl Lines<'_> {
         has_many_connections: impl Fn() -> bool,
     ) -> io::Result<()> {
         let mut buffer = vec![0; BUFFER_BYTES_MIN];
+        // The number of bytes at the start of `buffer` that are read and not yet journaled.
         let mut filled = 0;
         let mut give_up_at = None;
         let mut last_read = Instant::now();
         loop {
             let is_ending = self.end.is_due();
             let is_awaited = self.end.is_awaited();
-            let is_past_deadline =
-                is_ending && Instant::now() >= *give_up_at.get_or_insert_with(|| Instant::now() + DRAIN_TIME);
+            if is_ending && give_up_at.is_none() {
+                give_up_at = Some(Instant::now() + DRAIN_TIME);
+            }
+            let is_past_deadline = is_ending && give_up_at.is_some_and(|deadline| Instant::now() >= deadline);
             if filled == buffer.len() {
                 buffer.resize(2 * filled, 0);
             }
@@ -194,10 +197,10 @@ impl Lines<'_> {
                         self.end.caught_up();
                     }
                     let idle = last_read.elapsed();
-                    if is_ending
-                        || (idle >= IDLE && frames.is_none())
-                        || (idle >= IDLE_WHEN_MANY && has_many_connections())
-                    {
+                    let is_syslog = frames.is_some();
+                    let has_timed_out =
+                        (idle >= IDLE && !is_syslog) || (idle >= IDLE_WHEN_MANY && has_many_connections());
+                    if is_ending || has_timed_out {
                         return self.finish(&buffer[..filled], frames.as_mut(), Flow::Paused);
                     }
                     // A pause in the input can end a syslog message only after a newline. In the middle of a line, more

@@ -73,6 +73,7 @@ pub(super) type Blocking<S> = StreamOwned<ServerConnection, S>;
 #[derive(Debug, Clone, Default)]
 pub struct PortTls {
     tls: Option<Tls>,
+    /// The keys in `[listener]` of the inputs that do not use TLS.
     plain: Vec<String>,
 }
 
@@ -210,6 +211,7 @@ impl std::fmt::Debug for CertificateResolver {
 }
 
 impl CertificateResolver {
+    /// The certificate and key for a handshake. Reloads changed files, at most once per [`CHECK_INTERVAL`].
     fn key(&self, now: Instant) -> Arc<CertifiedKey> {
         let mut current = self.current.lock();
         if now.duration_since(current.checked_at) < CHECK_INTERVAL {

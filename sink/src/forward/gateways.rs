@@ -97,7 +97,9 @@ pub(super) struct Gateways {
     urls: Arc<[String]>,
     name: String,
     timeout: Duration,
+    /// The index in `urls`, modulo their number, of the gateway to try first.
     first: Arc<AtomicUsize>,
+    /// The time limit for a stalled upload, which grows on a slow link.
     patience: Arc<Patience>,
 }
 
@@ -191,6 +193,8 @@ impl Gateways {
         checked
     }
 
+    /// Judges each gateway's response to a check. The first gateway that names its warehouse is the reference for the
+    /// others.
     fn compare(&self, responses: Vec<Result<Done, Failure>>) -> Vec<(String, Checked)> {
         let mut first: Option<(&String, Vec<String>)> = None;
         let mut results = Vec::new();
@@ -253,6 +257,7 @@ impl Gateways {
         .await
     }
 
+    /// Calls `attempt` with the index of one gateway after another, until an attempt succeeds.
     async fn try_each_gateway<F>(&self, attempt: impl Fn(usize) -> F) -> Result<Done, Refused>
     where
         F: Future<Output = Result<Done, Failure>>,

@@ -140,11 +140,14 @@ impl Forward {
     #[doc(hidden)]
     #[boxed]
     pub async fn save_checkpoint(&mut self, checkpoint: String) {
-        let is_taken = self.saves_checkpoints && checkpoint.len() <= checkpoint::BYTES_MAX;
-        let Some(owner) = self.owner.as_ref().filter(|_| is_taken) else { return };
+        if !self.saves_checkpoints || checkpoint.len() > checkpoint::BYTES_MAX {
+            return;
+        }
+        let Some(owner) = &self.owner else { return };
         let saved = self.gateways.post(owner.id(), "checkpoint", Checkpoint { checkpoint }, REPORT_TIMEOUT).await;
         if let Err(refused) = saved {
             tracing::warn!("{NAME}: the positions in logs cannot be stored for a restore: {refused}");
+            // A gateway that does not know checkpoints refuses the request as `Damaged`.
             self.saves_checkpoints = refused.kinds.iter().any(|kind| *kind != Kind::Damaged);
         }
     }
@@ -198,6 +201,7 @@ impl Forward {
         owner.confirm(&self.gateways).await.map_err(|error| unsent(error.message))?;
         let sent = self.gateways.store(owner.id(), segment, messages).await;
         if sent.as_ref().is_err_and(|refused| refused.kinds.contains(&Kind::Name)) {
+            // A gateway denies that the name is this host's, so claim the name again before the next attempt.
             owner.doubt();
         }
         sent

@@ -50,6 +50,7 @@ pub fn merge(points: Vec<(Point, Rule)>) -> Vec<Point> {
     merged.into_iter().map(|(point, _)| point).collect()
 }
 
+/// Combines two values of one statistic. The returned rule describes the combined samples, for a further collision.
 fn combine((a, rule_a): (f64, Rule), (b, rule_b): (f64, Rule)) -> (f64, Rule) {
     match (rule_a, rule_b) {
         (Rule::Largest, Rule::Largest) => (a.max(b), Rule::Largest),
@@ -64,6 +65,8 @@ fn combine((a, rule_a): (f64, Rule), (b, rule_b): (f64, Rule)) -> (f64, Rule) {
         ) => {
             let samples = samples_a + samples_b;
             let mean = (mean_a * samples_a + mean_b * samples_b) / samples;
+            // The squared distances of all samples from the combined mean: each series' own variance, plus the offset
+            // of its mean.
             let squares = samples_a * (a * a + (mean_a - mean).powi(2)) + samples_b * (b * b + (mean_b - mean).powi(2));
             ((squares / samples).sqrt(), Rule::Deviation { samples, mean })
         }

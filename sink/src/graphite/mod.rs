@@ -63,6 +63,7 @@ impl Graphite {
     /// Creates the sink, which connects on the first write.
     pub fn new(config: Config) -> Graphite {
         Graphite {
+            // No pause before a write, and a receiver that does not sum points.
             direct_sender: Sender::new(config.clone(), Duration::ZERO, false),
             config,
             last_flush: Flush::default(),

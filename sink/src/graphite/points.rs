@@ -98,17 +98,24 @@ pub fn shares(values: &[Timestamped], interval: i64, config: &Config) -> Vec<Sha
 /// A hash that is equal for counters that have the same paths in carbon. The hash is saved to disk and must not change
 /// between builds, so it is FNV-1a.
 fn counter_id(name: &str, tags: &str) -> u64 {
-    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    stored_path(&[name, tags].concat()).bytes().fold(0xcbf2_9ce4_8422_2325, step)
+    const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+    const FNV_PRIME: u64 = 0x0100_0000_01b3;
+    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
+    stored_path(&[name, tags].concat()).bytes().fold(FNV_OFFSET_BASIS, step)
 }
 
+/// Collects the points of one host at one time.
 struct Points {
+    /// The points so far, each with the rule for combining it with another point of the same path.
     unmerged: Vec<(Point, Rule)>,
+    /// The [`counter_id`] of each counter so far.
     counters: Vec<u64>,
     protocol: Protocol,
     naming: Naming,
     prefix: String,
+    /// The time of all points, in seconds since 1970 UTC.
     at: i64,
+    /// The window's length, by which a count is divided to give its rate.
     seconds: f64,
 }
 
@@ -165,6 +172,7 @@ impl Points {
         }
     }
 
+    /// Adds a point for each statistic of this kind of metric for which `value` returns a number.
     fn statistics(&mut self, kind: MetricKind, name: &str, tags: &str, value: impl Fn(Number) -> Option<f64>) {
         for statistic in self.naming.statistics(kind) {
             if let Some(value) = value(statistic.number) {
@@ -252,6 +260,23 @@ fn parse_line(line: &str) -> Option<Point> {
 /// The size in bytes above which a new pickle starts; carbon closes the connection above 1 MiB.
 const PICKLE_BYTES_MAX: usize = 256 * 1024;
 
+/// The size of the length that precedes each pickle.
+const LENGTH_BYTES: usize = 4;
+
+/// Opcodes of the pickle format, named as in Python's `pickletools`.
+mod opcode {
+    pub const PROTO: u8 = 0x80;
+    pub const EMPTY_LIST: u8 = b']';
+    pub const MARK: u8 = b'(';
+    pub const APPENDS: u8 = b'e';
+    pub const STOP: u8 = b'.';
+    pub const BINUNICODE: u8 = b'X';
+    pub const BININT: u8 = b'J';
+    pub const LONG1: u8 = 0x8a;
+    pub const BINFLOAT: u8 = b'G';
+    pub const TUPLE2: u8 = 0x86;
+}
+
 /// Encodes lists `[(path, (seconds, value)), …]` as protocol 2 pickles, each with a four-byte length prefix. Uses only
 /// the list, tuple, string and number opcodes, which carbon's safe unpickler accepts.
 pub fn pickles(points: &[Point]) -> Vec<u8> {
@@ -259,33 +284,34 @@ pub fn pickles(points: &[Point]) -> Vec<u8> {
     let mut points = points.iter().peekable();
     while points.peek().is_some() {
         let start = frames.len();
-        frames.extend_from_slice(&[0; 4]);
-        frames.extend_from_slice(b"\x80\x02](");
+        frames.extend_from_slice(&[0; LENGTH_BYTES]);
+        frames.extend_from_slice(&[opcode::PROTO, 2, opcode::EMPTY_LIST, opcode::MARK]);
         while let Some(point) = points.next_if(|_| frames.len() - start < PICKLE_BYTES_MAX) {
             pickle(&mut frames, point);
         }
-        frames.extend_from_slice(b"e.");
-        let length = (frames.len() - start - 4) as u32;
-        frames[start..start + 4].copy_from_slice(&length.to_be_bytes());
+        frames.extend_from_slice(&[opcode::APPENDS, opcode::STOP]);
+        let length = (frames.len() - start - LENGTH_BYTES) as u32;
+        frames[start..start + LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
     }
     frames
 }
 
+/// Appends one point as `(path, (seconds, value))`.
 fn pickle(frame: &mut Vec<u8>, point: &Point) {
-    frame.push(b'X');
+    frame.push(opcode::BINUNICODE);
     frame.extend_from_slice(&(point.path.len() as u32).to_le_bytes());
     frame.extend_from_slice(point.path.as_bytes());
     match i32::try_from(point.at) {
         Ok(at) => {
-            frame.push(b'J');
+            frame.push(opcode::BININT);
             frame.extend_from_slice(&at.to_le_bytes());
         }
         Err(_) => {
-            frame.extend_from_slice(b"\x8a\x08");
+            frame.extend_from_slice(&[opcode::LONG1, size_of::<i64>() as u8]);
             frame.extend_from_slice(&point.at.to_le_bytes());
         }
     }
-    frame.push(b'G');
+    frame.push(opcode::BINFLOAT);
     frame.extend_from_slice(&point.value.to_be_bytes());
-    frame.extend_from_slice(b"\x86\x86");
+    frame.extend_from_slice(&[opcode::TUPLE2, opcode::TUPLE2]);
 }

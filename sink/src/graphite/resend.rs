@@ -82,6 +82,7 @@ impl Resend {
         Ok(self.result)
     }
 
+    /// Ends the current interval if `time` is in a later one.
     async fn advance_to(&mut self, time: i64) -> Result<(), SinkError> {
         let start = time - time.rem_euclid(self.interval);
         if start < self.start {
@@ -124,6 +125,7 @@ impl Resend {
         Ok(())
     }
 
+    /// Sends and empties the batch, with retries.
     async fn send_batch(&mut self) -> Result<(), SinkError> {
         let mut attempts_left = if self.sender.receiver_sums { 1 } else { ATTEMPTS };
         while !self.batch.is_empty() {

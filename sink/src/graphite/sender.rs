@@ -41,6 +41,7 @@ const SLOWEST_BYTES_PER_SECOND: f64 = 32_768.0;
 const DELAY_MAX: Duration = Duration::from_secs(14);
 /// If a receiver with unknown behaviour has not closed after this time, it is assumed never to close connections.
 const SILENT_AFTER: Duration = Duration::from_secs(4);
+// The initial size of a batch, and the limits within which the size adapts to the receiver's speed.
 const BATCH_BYTES_FIRST: u64 = 1 << 20;
 const BATCH_BYTES_MIN: u64 = 64 << 10;
 const BATCH_BYTES_MAX: u64 = 64 << 20;
@@ -109,6 +110,8 @@ impl Sender {
     /// Ends a connection, and returns true if its batch is confirmed. False means that the receiver leaves the
     /// connection open, and has never confirmed a batch.
     pub async fn confirm(&mut self, connection: &mut Connection) -> Result<bool, SinkError> {
+        // A close after `usual_delay` makes later batches smaller, and a close after `allowed_delay` confirms nothing.
+        // The sender stops waiting for the close after `wait_max`.
         let reading_time = Duration::from_secs_f64(connection.bytes as f64 / SLOWEST_BYTES_PER_SECOND);
         let usual_delay = (PROMPT + reading_time).min(DELAY_MAX);
         let allowed_delay = usual_delay + connection.extra_time;
@@ -126,16 +129,19 @@ impl Sender {
             // This receiver has closed connections before, so the timeout is judged as a delay below.
             Err(_) => (),
         }
-        if delay > usual_delay {
+        let is_slow = delay > usual_delay;
+        let was_over_half_full = 2 * connection.bytes > self.batch_bytes;
+        let has_time_to_spare = 3 * delay < DELAY_MAX;
+        if is_slow {
             self.batch_bytes = (self.batch_bytes / 2).max(BATCH_BYTES_MIN);
             // A single very late close is most likely a proxy's, and a longer wait would only delay the next batch.
             if delay < wait_max && (delay < DELAY_MAX || self.was_slow) {
                 self.extra_time = delay * 3 / 2;
             }
-        } else if 2 * connection.bytes > self.batch_bytes && 3 * delay < DELAY_MAX {
+        } else if was_over_half_full && has_time_to_spare {
             self.batch_bytes = (self.batch_bytes * 3 / 2).min(BATCH_BYTES_MAX);
         }
-        self.was_slow = delay > usual_delay;
+        self.was_slow = is_slow;
         if delay > allowed_delay {
             let reason =
                 format!("no confirmation within {allowed_delay:.1?}: carbon is slow, or a proxy cannot reach it");

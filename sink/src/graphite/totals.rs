@@ -51,6 +51,7 @@ pub struct Totals {
     pub is_unsaved: bool,
 }
 
+/// The running total of one path in one interval.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Total {
     /// The time of the first point that was sent. Later points reuse this time, so that they replace the first point
@@ -62,6 +63,7 @@ struct Total {
     gauges: Vec<Gauge>,
 }
 
+/// The latest value of one of the gauges that share a path.
 #[derive(Debug, Serialize, Deserialize)]
 struct Gauge {
     series: String,
@@ -129,9 +131,11 @@ impl Totals {
     /// Adds all values of a segment that have their own timestamp. `interval` is in µs.
     pub fn add_values(&mut self, segment: u64, shares: Vec<Share>, interval: i64) -> Added {
         let mut added = Added::default();
-        if self.segment.replace(segment) == Some(segment) {
+        let is_replay = self.segment == Some(segment);
+        if is_replay {
             return added;
         }
+        self.segment = Some(segment);
         self.is_unsaved = true;
         let mut changed = BTreeMap::<(i64, String), Point>::new();
         for share in shares {
@@ -140,8 +144,10 @@ impl Totals {
             // Hold the count if its counter is in the latest window, or was in a window that may already have written
             // this interval's point.
             if let Series::Counter(id) = share.series
-                && let Some(last) = self.windowed.get_mut(&id).filter(|last| **last >= start.min(self.last_window))
+                && let Some(last) = self.windowed.get_mut(&id)
+                && *last >= start.min(self.last_window)
             {
+                // The held count puts the counter into the next window.
                 *last = self.last_window + interval / SECOND;
                 self.held.entry(path).or_default().add(share.point.value);
                 continue;
@@ -177,7 +183,8 @@ impl Totals {
         }
         // Only a window of a later segment takes the held counts. A window of the counts' own segment is a replay after
         // a crash, and is not sent again.
-        let mut held = if Some(segment) > self.segment { take(&mut self.held) } else { BTreeMap::new() };
+        let is_later_segment = self.segment.is_none_or(|values_segment| segment > values_segment);
+        let mut held = if is_later_segment { take(&mut self.held) } else { BTreeMap::new() };
         self.is_unsaved |= !held.is_empty();
         let interval_totals = self.intervals.get(&at);
         if held.is_empty() && interval_totals.is_none() {
@@ -198,6 +205,7 @@ impl Totals {
     /// µs.
     pub fn release(&mut self, interval: i64) -> Added {
         let at = self.last_window + interval / SECOND;
+        // The highest segment number makes the window take the held counts.
         self.add_window(u64::MAX, WindowPoints { points: Vec::new(), at, counters: Vec::new() })
     }
 

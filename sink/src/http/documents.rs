@@ -36,6 +36,7 @@ impl Document {
 /// The documents of a batch, in the order of their first messages.
 pub fn documents(batch: &Batch, columns: &[Columns], config: &Config) -> Vec<Document> {
     let mut documents: Vec<Document> = Vec::new();
+    // For each logger and type, the index of the document that is being filled.
     let mut open_documents: HashMap<(&str, &str), usize> = HashMap::new();
     for (part, (rows, columns)) in batch.rows[Table::Messages].iter().zip(columns).enumerate() {
         for row in 0..rows.num_rows() {
@@ -43,6 +44,7 @@ pub fn documents(batch: &Batch, columns: &[Columns], config: &Config) -> Vec<Doc
             let r#type = if config.url.has_type() { columns.r#type.value(row) } else { "" };
             let next_index = documents.len();
             let index = open_documents.entry((logger, r#type)).or_insert(next_index);
+            // Start a document if this logger and type have none yet, or theirs is full.
             if documents.get(*index).is_none_or(|document| document.rows.len() >= config.batch_messages) {
                 *index = next_index;
                 documents.push(Document { logger: logger.to_owned(), r#type: r#type.to_owned(), rows: Vec::new() });
@@ -135,6 +137,7 @@ fn message(json: &mut Vec<u8>, columns: &Columns, row: usize) -> serde_json::Res
     Ok(())
 }
 
+/// Appends `before` as it is, and then `text` as a JSON string.
 fn write_string(json: &mut Vec<u8>, before: &str, text: &str) -> serde_json::Result<()> {
     json.extend_from_slice(before.as_bytes());
     serde_json::to_writer(json, text)

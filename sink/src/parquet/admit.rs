@@ -129,6 +129,7 @@ pub(super) async fn admit(writer: &ObjectWriter, batch: &Batch, origin: &Origin)
         return if has_other_rows { Err(Unstored::Reused) } else { Ok(Admitted::Recovered(unstored.into())) };
     }
     let mut entries = reserve(register, &this_entry, entries, batch).await?;
+    // The segment is shared if a twin has a copy of the same journal file, and may have stored some of its rows.
     let mut may_be_shared = copies(&this_entry, &entries).any(|entry| entry.is_elsewhere);
     if let History::Inherited(former) = &origin.history {
         let former = Register { writer, name: former };
@@ -156,13 +157,14 @@ async fn reserve(
     mut entries: Vec<Entry>,
     batch: &Batch,
 ) -> Result<Vec<Entry>, Unstored> {
+    // A rival is an entry that uses the same number for other content.
     let has_rival = |entries: &[Entry]| {
         entries.iter().any(|entry| entry.segment == this_entry.segment && !entry.is_elsewhere && entry != this_entry)
     };
-    let is_used = |entries: &[Entry]| has_rival(entries) || highest(entries) > Some(this_entry.segment);
+    let is_used = |entries: &[Entry]| has_rival(entries) || has_entry_above(entries, this_entry.segment);
     // Finding the segment's own entry proves a retry only if the entry is recent. Far below the highest number, a
     // twin's entry for the same number may have been pruned.
-    let is_retry = entries.contains(this_entry) && highest(&entries) <= Some(this_entry.segment.saturating_add(KEPT));
+    let is_retry = entries.contains(this_entry) && !may_be_pruned(&entries, this_entry.segment);
     if is_retry {
         return if has_rival(&entries) { Err(Unstored::Reused) } else { Ok(entries) };
     }
@@ -204,7 +206,7 @@ async fn may_replace(
         return Ok(false);
     }
     let is_entered = copies(this_entry, entries).next().is_some();
-    let is_unused = !is_entered && highest(entries) <= Some(this_entry.segment.saturating_add(KEPT));
+    let is_unused = !is_entered && !may_be_pruned(entries, this_entry.segment);
     // Match by series, because windows that were built from the readable part lack the damaged part's values.
     let found = inspect_existing(register, batch, if is_entered { Match::Series } else { Match::Row }).await?;
     Ok(!found.has_other_rows && (is_unused || !found.has_gaps))
@@ -236,6 +238,16 @@ async fn inspect_existing(
         found.has_other_rows |= !stored_rows::includes(register.writer, table, rows, matching, &existing).await?;
     }
     Ok(found)
+}
+
+/// Whether a number above `segment` is used.
+fn has_entry_above(entries: &[Entry], segment: u64) -> bool {
+    highest(entries).is_some_and(|used| used > segment)
+}
+
+/// Whether `segment` is so far below the highest used number that its entries may have been deleted.
+fn may_be_pruned(entries: &[Entry], segment: u64) -> bool {
+    has_entry_above(entries, segment.saturating_add(KEPT))
 }
 
 /// The entries for copies of the same journal file as `this_entry`.

@@ -84,6 +84,7 @@ pub fn key_value(checkpoint: &str) -> Option<(&str, &str)> {
 pub async fn in_last_object(writer: &ObjectWriter, listener: &str) -> Result<Option<String>, SinkError> {
     let store = writer.store();
     let mut listing = store.objects.list(Some(&store.path(Table::Messages.name())));
+    // The segment, location and size of the object with the highest segment so far.
     let mut last = None;
     while let Some(object) = listing.try_next().await.map_err(SinkError::retry)? {
         if let Some(path) = ObjectPath::parse(writer.key_of(&object)).filter(|path| path.listener == listener) {

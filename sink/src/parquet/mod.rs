@@ -59,6 +59,7 @@ pub struct Parquet {
     owner: Option<Owner>,
     probe: Probe,
     index: traces::Merger,
+    /// Whether this process has tried to write the empty objects that show each table's columns.
     has_written_schemas: bool,
     marks_new_warehouse: bool,
     has_reported_missing: bool,
@@ -141,7 +142,9 @@ impl Parquet {
     pub async fn checkpoints(&self) -> Result<Vec<String>, SinkError> {
         let Some(owner) = &self.owner else { return Ok(Vec::new()) };
         let mut checkpoints = checkpoint::newest(&self.writer, owner.wanted()).await?;
-        if let Some(former) = owner.abandoned_name().filter(|_| self.is_local()) {
+        if self.is_local()
+            && let Some(former) = owner.abandoned_name()
+        {
             checkpoints.extend(checkpoint::in_last_object(&self.writer, former).await?);
         }
         Ok(checkpoints)
@@ -155,7 +158,9 @@ impl Parquet {
     #[doc(hidden)]
     #[boxed]
     pub async fn report_missing(&mut self) -> Result<(), SinkError> {
-        if let Some(owner) = self.owner.as_ref().filter(|_| !self.has_reported_missing) {
+        if !self.has_reported_missing
+            && let Some(owner) = &self.owner
+        {
             owner.report_missing(&self.writer).await?;
         }
         self.has_reported_missing = true;
@@ -171,7 +176,7 @@ impl Parquet {
     pub async fn is_used(&self, segment: u64) -> Result<bool, SinkError> {
         let Some(owner) = &self.owner else { return Ok(false) };
         let entries = Register { writer: &self.writer, name: owner.name() }.around(segment).await?;
-        Ok(register::highest(&entries.unwrap_or_default()) >= Some(segment))
+        Ok(register::highest(&entries.unwrap_or_default()).is_some_and(|highest| highest >= segment))
     }
 
     /// Gives up the current name to a twin, and returns the new name. `last_segment` is the newest segment in the
@@ -313,6 +318,7 @@ fn receipt(batch: &Batch) -> Receipt {
     Receipt { written: batch.fact_rows() + batch.value_count(), set_aside: 0 }
 }
 
+/// Encodes object number `index` of `rows`, with the checkpoint in its footer; `None` past the last object.
 fn encode(
     rows: &OrderedRows,
     index: usize,

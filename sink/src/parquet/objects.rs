@@ -33,6 +33,7 @@ pub struct OrderedRows {
     /// False if the rows use a custom definition instead of their table's, so that no search index can be built.
     may_be_indexed: bool,
     separate_hours: SeparateHours,
+    /// For each object, its partition and its rows in order. A run is a range of rows in one of the `batches`.
     parts: Vec<(Partition, Vec<Run>)>,
 }
 
@@ -71,6 +72,7 @@ impl OrderedRows {
             let part = parts.entry(separate_hours.partition(hour)).or_default();
             part.extend(hour_runs.iter().map(|(_, run)| run.clone()));
         }
+        // The rows are in time order now. Sort again in the partitions that use the table's own order.
         if definition.order != [definition.time] {
             let ranks = Ranks::new(&batches, definition.order, definition.time)?;
             for (_, runs) in

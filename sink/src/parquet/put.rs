@@ -155,6 +155,7 @@ async fn put_object(store: &dyn ObjectStore, path: &Path, bytes: Bytes) -> Resul
     if bytes.len() <= PART_BYTES {
         return store.put(path, bytes.into()).await.map(|_| ());
     }
+    // The guard owns the upload until the upload is complete.
     let mut unfinished = AbortOnDrop(None);
     let upload = unfinished.0.insert(store.put_multipart(path).await?);
     let part = |start: usize| bytes.slice(start..bytes.len().min(start + PART_BYTES));

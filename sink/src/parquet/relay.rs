@@ -85,6 +85,7 @@ struct Announcement<'a> {
     instance: &'a str,
     #[serde(flatten)]
     location: Unreachable,
+    /// The earliest event time, in µs since 1970, of the rows that the host may not have stored yet.
     oldest: i64,
     stopped: bool,
     overdue_seconds: u32,

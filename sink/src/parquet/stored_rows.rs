@@ -221,6 +221,7 @@ async fn read_footer(
     }
 }
 
+/// Reads the checksums at an object's end, and reads further back if they start earlier than expected.
 async fn checksums(writer: &ObjectWriter, object: &ObjectMeta) -> Result<Checksums, ReadError> {
     let mut start = tail_start(object.size, 0);
     loop {
@@ -243,6 +244,7 @@ async fn read_ranges(
     if ranges.iter().any(|range| range.is_empty() || range.end > object.size) {
         return Err(ParquetError::General("its footer points outside it".to_owned()).into());
     }
+    // A cover is a range widened to the blocks that have checksums.
     let covers: Vec<_> = ranges.iter().map(|range| checksums.cover(range)).collect();
     let parts = writer.in_time(writer.store().objects.get_ranges(&object.location, &covers)).await?;
     let mut checked = Vec::new();
@@ -266,8 +268,11 @@ struct Key {
 /// The rows of a batch that no stored row has matched yet.
 #[derive(Default)]
 struct Tally {
+    /// The name of the table's time column.
     time: &'static str,
+    /// The columns whose values are compared.
     columns: Vec<String>,
+    /// The times of the batch's rows.
     times: BTreeSet<i64>,
     /// How many unmatched rows have each key.
     rows: HashMap<Key, usize>,

@@ -47,6 +47,7 @@ pub(super) fn encode(batch: &Batch, config: &Config) -> Result<Vec<(String, Byte
 /// Whether the traces have too few spans to be worth summarising, as estimated from a sixteenth of the traces.
 fn has_short_traces(spans: &[RecordBatch]) -> bool {
     let columns = spans.iter().filter_map(|rows| rows.column_by_name("trace_id")?.as_string_opt::<i32>());
+    // Trace IDs are random and hexadecimal, so one in sixteen ends in 0. The sample has the trace ID of each such span.
     let sample: Vec<&str> = columns.flatten().flatten().filter(|id| id.ends_with('0')).collect();
     sample.len() < SPANS_PER_TRACE_MIN * sample.iter().collect::<HashSet<_>>().len()
 }

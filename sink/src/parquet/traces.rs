@@ -191,11 +191,13 @@ impl Merger {
         let is_known = objects.first().is_some_and(|(path, _)| path.listener == listener);
         objects.retain(|(path, _)| *path != written);
         objects.push((written, size));
-        if !is_known || (self.obsolete.is_empty() && self.next_merge(&objects).is_some()) {
+        let needs_listing = !is_known || (self.obsolete.is_empty() && self.next_merge(&objects).is_some());
+        if needs_listing {
             objects = list_index_objects(store, &listener).await.map_err(SinkError::retry)?;
             self.obsolete.clear();
         }
         loop {
+            // Separate the objects that readers use from those whose segments a merged object covers.
             let covered;
             (objects, covered) = current(objects, |(path, _)| path);
             self.obsolete.extend(covered.into_iter().map(|(path, _)| path));
@@ -313,6 +315,7 @@ fn merged_bytes(objects: Vec<(String, Bytes)>, level: u32, config: &Config) -> R
     let bytes: usize = objects.iter().map(|(_, bytes)| bytes.len()).sum();
     let buffer = Vec::with_capacity(bytes + bytes / 8);
     let mut inputs = objects.into_iter().map(|(key, bytes)| Input::new(&key, bytes)).collect::<Result<Vec<_>, _>>()?;
+    // The next entry of each input, with the input's index, smallest first.
     let mut heads = BinaryHeap::new();
     for (index, input) in inputs.iter_mut().enumerate() {
         if let Some(entry) = input.next()? {

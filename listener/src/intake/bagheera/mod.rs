@@ -91,6 +91,7 @@ fn refused(denied: Denied) -> Response {
 }
 
 impl Intake {
+    /// Handles a POST or PUT: journals the body's messages, unless the same document was accepted before.
     async fn take(&self, request: Request) -> Response {
         let (logger, id) = match address(request.uri().path()) {
             Ok(found) => found,
@@ -107,15 +108,17 @@ impl Intake {
         if items.is_empty() {
             return refusal(StatusCode::BAD_REQUEST, "the body has no messages");
         }
-        let begun = id.as_deref().map(|id| (self.repeats.begin(&logger, id, &body), id));
-        let under_way = match begun {
-            Some((Begun::Repeated, id)) => {
-                self.submit.refuse_many("repeated_id", items.len() as u64, source);
-                return created(id, &[]);
-            }
-            Some((Begun::UnderWay, _)) => return Failure::from(Unavailable::Busy(UNDER_WAY_WAIT)).into_response(),
-            Some((Begun::New(under_way), _)) => Some(under_way),
+        // Only a document with an id can be recognised as a retry.
+        let under_way = match id.as_deref() {
             None => None,
+            Some(id) => match self.repeats.begin(&logger, id, &body) {
+                Begun::Repeated => {
+                    self.submit.refuse_many("repeated_id", items.len() as u64, source);
+                    return created(id, &[]);
+                }
+                Begun::UnderWay => return Failure::from(Unavailable::Busy(UNDER_WAY_WAIT)).into_response(),
+                Begun::New(under_way) => Some(under_way),
+            },
         };
         drop(body);
         let ending = ending(&logger, id.as_deref());

@@ -76,10 +76,11 @@ impl Inherited {
 
 /// The unused inherited sockets that match. Each socket is marked as used when the iterator yields it.
 fn take(kind: Type, matches: impl Fn(&Inherited) -> bool) -> impl Iterator<Item = io::Result<Socket>> {
-    let found = all().filter(move |inherited| {
-        inherited.kind == kind && matches(inherited) && !inherited.is_used.swap(true, Ordering::Relaxed)
-    });
-    found.map(|inherited| inherited.socket.try_clone())
+    let matching = all().filter(move |inherited| inherited.kind == kind && matches(inherited));
+    matching.filter_map(|inherited| {
+        let was_used = inherited.is_used.swap(true, Ordering::Relaxed);
+        if was_used { None } else { Some(inherited.socket.try_clone()) }
+    })
 }
 
 /// The inherited sockets with this address. With `ReusePort=`, there can be several.

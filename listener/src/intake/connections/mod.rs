@@ -205,6 +205,8 @@ async fn accept_each<F>(
     }
 }
 
+/// Wraps a router for one connection. Each request gets the client's address and a deadline for its body, and keeps the
+/// connection from counting as idle.
 fn service(
     peer: Arc<Peer>,
     router: Router,
@@ -227,7 +229,7 @@ fn service(
             Body::new(TimedBody { body: Some(body), until, limit, has_started: false, is_http1, is_sending })
         });
         // Move the `busy` guard into the response's body, so that the request counts as in progress until that body is
-        // dropped.
+        // dropped. The closure changes no error, and exists only to own the guard.
         let hold = move |error: axum::Error| {
             let _busy = &busy;
             error
@@ -259,40 +261,31 @@ where
 /// preface.
 async fn http1_or_2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits: Limits) {
     let mut first = [0u8; 3];
-    let read_preface = async {
-        while stream.peek(&mut first).await? < first.len() {
-            sleep(Duration::from_millis(20)).await;
-            if stream.peek(&mut first[..1]).await? == 0 {
-                return Err(std::io::ErrorKind::UnexpectedEof.into());
-            }
-        }
-        Ok::<bool, std::io::Error>(first == *b"PRI")
-    };
-    match tokio::time::timeout(limits.head, read_preface).await {
-        Ok(Ok(true)) => http2(stream, peer, router, limits).await,
-        Ok(Ok(false)) => http1(stream, peer, router, limits).await,
-        _ => (),
+    let Ok(Ok(())) = tokio::time::timeout(limits.head, peek_exact(&stream, &mut first)).await else { return };
+    if first == *b"PRI" {
+        http2(stream, peer, router, limits).await;
+    } else {
+        http1(stream, peer, router, limits).await;
     }
+}
+
+/// Waits until a connection's first bytes fill `first`, without consuming them.
+async fn peek_exact(stream: &TcpStream, first: &mut [u8]) -> std::io::Result<()> {
+    while stream.peek(first).await? < first.len() {
+        // Sleep between attempts, because `peek` returns at once if any bytes have arrived.
+        sleep(Duration::from_millis(20)).await;
+        if stream.peek(&mut first[..1]).await? == 0 {
+            return Err(std::io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    Ok(())
 }
 
 /// Serves one connection that speaks HTTP/2 from its first byte. The preface must arrive in time. After that, a peer
 /// may idle as long as it answers pings, and is disconnected otherwise.
 async fn http2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits: Limits) {
     let mut first = [0u8; HTTP2_PREFACE_BYTES];
-    let read_preface = async {
-        // Sleep between attempts, because `peek` does not consume bytes and so would return at once on a partial
-        // preface.
-        while stream.peek(&mut first).await? < HTTP2_PREFACE_BYTES {
-            sleep(Duration::from_millis(20)).await;
-            if stream.peek(&mut first[..1]).await? == 0 {
-                return Err(std::io::ErrorKind::UnexpectedEof.into());
-            }
-        }
-        Ok::<(), std::io::Error>(())
-    };
-    if !matches!(tokio::time::timeout(limits.head, read_preface).await, Ok(Ok(()))) {
-        return;
-    }
+    let Ok(Ok(())) = tokio::time::timeout(limits.head, peek_exact(&stream, &mut first)).await else { return };
     http2_from_start(stream, peer, router, limits).await;
 }
 
@@ -411,6 +404,7 @@ impl Drop for TimedBody {
 struct TimedWriter<S> {
     stream: S,
     unread: Duration,
+    /// The timer that runs while a write is blocked.
     waiting: Option<Pin<Box<Sleep>>>,
 }
 
@@ -419,6 +413,7 @@ impl<S> TimedWriter<S> {
         TimedWriter { stream, unread, waiting: None }
     }
 
+    /// Passes on the result of a write, or an error if writes have been blocked for the time `unread`.
     fn watch<T>(&mut self, context: &mut Context<'_>, polled: Poll<std::io::Result<T>>) -> Poll<std::io::Result<T>> {
         if polled.is_ready() {
             self.waiting = None;

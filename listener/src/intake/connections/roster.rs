@@ -23,6 +23,7 @@ pub struct Peer {
     pub address: SocketAddr,
     activity: Mutex<Activity>,
     evicted: Notify,
+    /// The connection's share of the memory budget; `None` for a guaranteed connection.
     memory: Mutex<Option<Reservation>>,
 }
 
@@ -104,6 +105,7 @@ impl Roster {
     /// The connection to close for a new one from `newcomer`; `None` if the new connection must be refused.
     fn victim(&self, newcomer: IpAddr) -> Option<Arc<Peer>> {
         let open: Vec<Arc<Peer>> = self.open.iter().filter_map(Weak::upgrade).collect();
+        // The number of connections of each address, including the new connection.
         let mut counts = HashMap::from([(newcomer, 1)]);
         for peer in &open {
             *counts.entry(peer.address.ip()).or_default() += 1_usize;
@@ -115,6 +117,8 @@ impl Roster {
             let is_busy = activity.requests > 0;
             let may_be_evicted = if is_busy { count > counts[&newcomer] } else { count >= counts[&newcomer] };
             if may_be_evicted {
+                // The lowest rank is evicted: the address with the most connections, then idle before busy, then the
+                // longest idle.
                 let rank = (Reverse(count), is_busy, activity.idle_since);
                 candidates.push((rank, peer));
             }

@@ -24,6 +24,14 @@ const REASONS_MAX: usize = 8;
 /// The rejection reason for a completely unreadable request.
 const UNREADABLE: &str = "otlp_unreadable";
 
+/// The memory to reserve while JSON is converted to protobuf, as a multiple of the JSON's size.
+const JSON_COPIES: usize = 3;
+
+// Field numbers, which are the same in the responses for all signals.
+const RESPONSE_PARTIAL_SUCCESS: u32 = 1;
+const PARTIAL_SUCCESS_REJECTED: u32 = 1;
+const PARTIAL_SUCCESS_MESSAGE: u32 = 2;
+
 /// A body's format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Form {
@@ -41,14 +49,17 @@ struct Received {
 }
 
 /// Journals a request, and returns once the request is on disk. An unreadable or oversized request counts as one
-/// rejected message.
+/// rejected message. The result has the numbers of accepted and rejected items (spans, log records or data points).
 async fn export(submit: &Submit, received: Received, source: Source, room: Room) -> Result<Whole, Failure> {
     let signal = received.signal;
+    // Two identical requests with span IDs or timestamps can only be a retry, so the second is not stored.
     let is_unique = move |request: &[u8]| unique::is_unique(signal, request);
     let metrics_submit = (signal == Signal::Metrics).then(|| submit.clone());
     let prepare = move |room: &mut Room| {
         let request = to_journal(received, room)?;
         if let Some(submit) = &metrics_submit {
+            // If a reload has changed the labels that the configuration adds, end the gauges that have the old labels
+            // before the new points are journaled.
             submit.former_fields.end_series(&submit.ingest, submit.inlet(), &request);
         }
         Ok(request)
@@ -67,7 +78,7 @@ fn to_journal(received: Received, room: &mut Room) -> Result<Vec<u8>, Failure> {
     let Received { signal, form, encoding, bytes } = received;
     let mut bytes = inflate(encoding, bytes, REQUEST_BYTES_MAX, room)?;
     if form == Form::Json {
-        room.grow(3 * bytes.len())?;
+        room.grow(JSON_COPIES * bytes.len())?;
         bytes = json::to_protobuf(signal.request(), &bytes).map_err(|invalid| Failure::Invalid(invalid.0))?;
     }
     match otlp::count(signal, &bytes) {
@@ -95,9 +106,9 @@ fn response(outcome: &Whole) -> Vec<u8> {
     let mut response = Vec::new();
     if let Some(PartialSuccess { rejected, message }) = partial(outcome) {
         let mut partial = Vec::new();
-        put_number(1, rejected, &mut partial);
-        put_bytes(2, message.as_bytes(), &mut partial);
-        put_bytes(1, &partial, &mut response);
+        put_number(PARTIAL_SUCCESS_REJECTED, rejected, &mut partial);
+        put_bytes(PARTIAL_SUCCESS_MESSAGE, message.as_bytes(), &mut partial);
+        put_bytes(RESPONSE_PARTIAL_SUCCESS, &partial, &mut response);
     }
     response
 }

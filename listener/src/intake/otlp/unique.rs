@@ -2,24 +2,31 @@
 use metlog_formats::otlp::Signal;
 use metlog_formats::otlp::proto::{Cursor, Value};
 
+// The field numbers that lead from a request to its items (spans, log records or metrics), for every signal.
+const REQUEST_RESOURCES: &[u32] = &[1];
+const RESOURCE_SCOPES: &[u32] = &[2];
+const SCOPE_ITEMS: &[u32] = &[2];
+
 /// `time_unix_nano` and `observed_time_unix_nano` of a log record.
 const LOG_TIMES: &[u32] = &[1, 11];
 /// The field numbers of the kinds of data that a metric may have.
 const METRIC_DATA: &[u32] = &[5, 7, 9, 10, 11];
+/// `data_points` of every kind of data.
+const DATA_POINTS: &[u32] = &[1];
 /// `time_unix_nano` of every kind of data point.
 const POINT_TIME: &[u32] = &[3];
 
 /// True if a protobuf request has a span, or a log record or data point with a time. Without a span ID or a time, a
 /// sender may legitimately report the same thing twice.
 pub fn is_unique(signal: Signal, request: &[u8]) -> bool {
-    let scopes = messages(request, &[1]).flat_map(|resource| messages(resource, &[2]));
-    let mut items = scopes.flat_map(|scope| messages(scope, &[2]));
+    let scopes = messages(request, REQUEST_RESOURCES).flat_map(|resource| messages(resource, RESOURCE_SCOPES));
+    let mut items = scopes.flat_map(|scope| messages(scope, SCOPE_ITEMS));
     match signal {
         Signal::Traces => items.next().is_some(),
         Signal::Logs => items.any(|record| has_time(record, LOG_TIMES)),
         Signal::Metrics => {
             let data = items.flat_map(|metric| messages(metric, METRIC_DATA));
-            data.flat_map(|data| messages(data, &[1])).any(|point| has_time(point, POINT_TIME))
+            data.flat_map(|data| messages(data, DATA_POINTS)).any(|point| has_time(point, POINT_TIME))
         }
     }
 }

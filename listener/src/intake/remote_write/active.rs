@@ -41,6 +41,7 @@ struct Tracked {
     series: HashMap<u64, u32>,
     /// For each set of labels that privacy rules produced, the original series that is stored under those labels.
     rewritten: HashMap<u64, Holder>,
+    /// The hashes of the metadata that was stored in the current period of [`METADATA_MINUTES`].
     metadata: HashSet<u64>,
     valid: ValidLabels,
     /// Minutes since the start, as of the last request.
@@ -61,6 +62,7 @@ struct Holder {
 pub struct Admission<'a> {
     active: &'a ActiveSeries,
     rules: &'a Rules,
+    /// The hashes of the request's metadata that has not been stored recently.
     new_metadata: Vec<u64>,
     /// A sample from before this time, in µs since 1970, is history, and does not make its series active.
     active_since: i64,
@@ -77,6 +79,7 @@ impl ActiveSeries {
         self.begin_at((self.started.elapsed().as_secs() / 60) as u32, rules)
     }
 
+    /// Starts a request in the given minute since the start. The first request of each minute drops expired state.
     fn begin_at<'a>(&'a self, minute: u32, rules: &'a Rules) -> Admission<'a> {
         let mut known = self.known.lock();
         if minute > known.minute {
@@ -111,7 +114,8 @@ impl Admission<'_> {
     }
 
     /// Applies the limit to the series `id`, and records the series if it is accepted. `stored_as` comes from
-    /// [`Admission::rewritten`].
+    /// [`Admission::rewritten`]. `newest` is the time of the series' newest sample, and `ends` is true if the series
+    /// ends with a staleness marker.
     fn track(
         &self,
         Tracked { series, rewritten, minute, .. }: &mut Tracked,
@@ -126,10 +130,11 @@ impl Admission<'_> {
         if holder.is_some_and(|holder| holder.series != id) {
             return Err(MERGED_BY_PRIVACY);
         }
-        let is_full = match is_active {
-            true => series.len() >= self.active.series_max && !series.contains_key(&id),
+        let is_full = if is_active {
+            series.len() >= self.active.series_max && !series.contains_key(&id)
+        } else {
             // History takes memory only if its labels are rewritten.
-            false => stored_as.is_some() && holder.is_none() && rewritten.len() >= self.active.series_max,
+            stored_as.is_some() && holder.is_none() && rewritten.len() >= self.active.series_max
         };
         if is_full {
             return Err(TOO_MANY_SERIES);

@@ -86,6 +86,7 @@ async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request)
     }
     let source = peer_of(&request);
     let series_max = active.series_max;
+    // `make` runs on another thread and returns only the record, so it leaves the counts of rejected samples here.
     let outcome = Arc::new(OnceLock::new());
     let journaled = async {
         let (body, room) = Body::read(submit, request, BODY_BYTES_MAX).await?;
@@ -98,7 +99,7 @@ async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request)
         };
         submit.submit_request(CODE, source, room, |samples| !samples.is_empty(), make).await
     };
-    let whole = journaled.await.inspect_err(|failure| {
+    let totals = journaled.await.inspect_err(|failure| {
         if let Some(reason) = failure.reason("remote_write_too_long", "remote_write_unreadable") {
             submit.refuse(reason, source, b"");
         }
@@ -113,14 +114,13 @@ async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request)
             }
         }
     }
-    let response = match problems.is_empty() {
-        true => StatusCode::NO_CONTENT.into_response(),
-        false => {
-            let message = format!("{} samples were stored; rejected: {}", whole.accepted, problems.join("; "));
-            refusal(StatusCode::BAD_REQUEST, &message)
-        }
+    let response = if problems.is_empty() {
+        StatusCode::NO_CONTENT.into_response()
+    } else {
+        let message = format!("{} samples were stored; rejected: {}", totals.accepted, problems.join("; "));
+        refusal(StatusCode::BAD_REQUEST, &message)
     };
-    Ok((whole.accepted, response))
+    Ok((totals.accepted, response))
 }
 
 /// Decodes a request. Returns the record of samples to journal, and the counts of rejected samples. Metadata is
@@ -146,11 +146,13 @@ fn prepare(
             Failure::Invalid(why.to_owned())
         }
     })?;
+    // Reserve memory for the body, the record of samples and a copy of that record, and the rows.
     room.grow(body.len() + 2 * prepared.samples.len() + prepared.row_bytes)?;
     journal_metadata(submit, &prepared, admission, source)?;
     Ok((std::mem::take(&mut prepared.samples), prepared))
 }
 
+/// Journals the new metadata in `prepared`, if any, and remembers that the metadata is stored.
 pub(super) fn journal_metadata(
     submit: &Submit,
     prepared: &Prepared,

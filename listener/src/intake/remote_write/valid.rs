@@ -15,8 +15,10 @@ pub(super) struct Parsed {
 /// A full cache takes no more series. Emptying it instead would leave a sender with too many series without any hit.
 #[derive(Debug, Default)]
 pub(super) struct ValidLabels {
+    /// For each series' encoded labels, its index in `parsed`.
     numbers: KeyNumbers,
     parsed: Vec<Parsed>,
+    /// The cache's size limit, and the counter in which its size is published.
     account: Arc<CacheAccount>,
 }
 

@@ -104,6 +104,7 @@ impl Fetcher {
         Fetcher { names: Names::new(&job), job, clients: Mutex::default() }
     }
 
+    /// The job's HTTP clients, which are rebuilt if a TLS file has changed.
     async fn clients(&self) -> Result<Clients, Error> {
         let files = tls_files(&self.job)?;
         let mut built = self.clients.lock().await;

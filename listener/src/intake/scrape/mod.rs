@@ -36,6 +36,7 @@ pub struct Scrapers {
     /// The active series, whose limit is shared with remote write.
     active: Arc<ActiveSeries>,
     submit: Submit,
+    /// The memory for the previous pages of all targets.
     quota: Budget,
     runtime: Handle,
     targets: Arc<Targets>,
@@ -43,12 +44,14 @@ pub struct Scrapers {
     tasks: Mutex<Option<JoinSet<()>>>,
 }
 
+/// The running targets by their labels, and the list in which their problems are published.
 #[derive(Debug)]
 struct Targets {
     running: Mutex<BTreeMap<Labels, Running>>,
     problems: Arc<Problems>,
 }
 
+/// The channel to a target's task, and the problems of the target's last scrape.
 #[derive(Debug)]
 struct Running {
     orders: watch::Sender<Order>,
@@ -70,6 +73,7 @@ impl Scrapers {
     fn set_jobs(&self, jobs: Vec<ScrapeJob>) {
         let mut tasks = self.tasks.lock();
         let Some(tasks) = tasks.as_mut() else { return };
+        // Free the tasks of targets that were removed earlier, and have ended.
         while tasks.try_join_next().is_some() {}
         let mut running = self.targets.running.lock();
         let mut previous = std::mem::take(&mut *running);
@@ -77,6 +81,7 @@ impl Scrapers {
             for (url, target) in &fetcher.job.targets {
                 let plan = Plan { fetcher: Arc::clone(&fetcher), url: url.clone(), target: target.clone() };
                 let order = Order::Scrape(Arc::new(plan));
+                // A target that is configured twice is in `running` already.
                 let known = previous.remove(&target.labels).or_else(|| running.remove(&target.labels));
                 let known = match known {
                     Some(known) => known,

@@ -56,6 +56,16 @@ struct Previous {
     _memory: Option<Reservation>,
 }
 
+/// A page that has been fetched and parsed.
+struct ParsedPage {
+    page: Page,
+    /// The memory that is reserved for the page.
+    room: Room,
+    /// True if the page had metrics, and the job's `keep` and `drop` removed them all.
+    is_filtered_out: bool,
+}
+
+/// The state that one target's task keeps between scrapes.
 pub struct Scraper {
     submit: Submit,
     active: Arc<ActiveSeries>,
@@ -78,20 +88,36 @@ impl Plan {
         time + self.interval() - (time - phase.cast_signed()).rem_euclid(self.interval())
     }
 
-    /// Parses a fetched page. Also returns its memory reservation, and whether `keep` and `drop` removed all metrics.
-    fn parse(&self, Fetched { text, syntax, mut room }: Fetched) -> Result<(Page, Room, bool), Error> {
+    /// The planned time of the next scrape, given the time of the last scrape.
+    fn next_due(&self, last: Option<i64>) -> i64 {
+        let current = now();
+        match last {
+            // A timer may fire just before the wall clock reaches the planned time, and that time must not be planned
+            // twice.
+            Some(last) if (current..current + self.interval()).contains(&last) => self.next_after(last),
+            // The last scrape is in the past, or the clock was set back by an interval or more.
+            _ => self.next_after(current),
+        }
+    }
+
+    /// Parses a fetched page, and leaves out the metrics that the job does not keep.
+    fn parse(&self, Fetched { text, syntax, mut room }: Fetched) -> Result<ParsedPage, Error> {
         let reserve = |bytes| room.grow(text.capacity() + bytes).map_err(Error::from);
-        // Whether any metric is kept; stays `None` if the page is empty.
-        let keeps_any = Cell::new(None);
+        let has_metrics = Cell::new(false);
+        let keeps_any = Cell::new(false);
         let keeps = |name: &str| {
             let is_kept = self.fetcher.names.keeps(name);
-            keeps_any.set(keeps_any.get().max(Some(is_kept)));
+            has_metrics.set(true);
+            if is_kept {
+                keeps_any.set(true);
+            }
             is_kept
         };
         let page = Page::read(&text, syntax, &self.target, keeps, reserve)?;
-        Ok((page, room, keeps_any.get() == Some(false)))
+        Ok(ParsedPage { page, room, is_filtered_out: has_metrics.get() && !keeps_any.get() })
     }
 
+    /// The time between scrapes, in ms.
     fn interval(&self) -> i64 {
         (self.fetcher.job.interval.as_millis() as i64).max(1)
     }
@@ -110,10 +136,7 @@ impl Scraper {
                 Order::Scrape(plan) => plan,
                 Order::End(time) => return self.end(time).await,
             };
-            // A timer may fire just before the wall clock reaches the planned time, so plan from the last scrape if
-            // that is slightly ahead. If the clock was set back further, plan from now.
-            let from = self.last.filter(|last| (now()..now() + plan.interval()).contains(last)).unwrap_or_else(now);
-            let due = plan.next_after(from);
+            let due = plan.next_due(self.last);
             tokio::select! {
                 changed = orders.changed() => if changed.is_err() {
                     return;
@@ -125,6 +148,7 @@ impl Scraper {
         }
     }
 
+    /// Runs the scrape that is planned for the time `due`. A failed scrape is stored as the sample `up = 0`.
     async fn scrape(&mut self, plan: &Arc<Plan>, due: i64) -> Findings {
         // Changed constant fields (labels from the configuration) start new series. End the old series first, while
         // `self.submit` still has the old fields.
@@ -133,19 +157,10 @@ impl Scraper {
             self.submit = submit;
         }
         let started = Instant::now();
-        let (time, failure) = loop {
-            let actual = now();
-            let is_punctual = (actual - due).abs() <= plan.interval() / PUNCTUAL_FRACTION;
-            let time = if is_punctual { due } else { actual };
-            self.last = Some(time);
-            let has_time = || started.elapsed() + 2 * BUSY_WAIT < plan.fetcher.job.timeout;
-            match self.attempt(plan, time).await {
-                Ok(findings) => return findings,
-                Err(Error::Intake(Failure::Unavailable(Unavailable::Busy(_)))) if has_time() => {
-                    tokio::time::sleep(BUSY_WAIT.mul_f64(2.0 * rand::random::<f64>())).await;
-                }
-                Err(failure) => break (time, failure),
-            }
+        let (time, outcome) = self.attempt_with_retries(plan, due, started).await;
+        let failure = match outcome {
+            Ok(findings) => return findings,
+            Err(failure) => failure,
         };
         let report = Report { is_up: false, seconds: started.elapsed().as_secs_f64() };
         let stored = match self.submit.begin(0) {
@@ -159,20 +174,46 @@ impl Scraper {
         vec![(Level::Failure, failure.to_string())]
     }
 
+    /// Repeats [`Scraper::attempt`] while other requests use the memory, within the job's timeout. Returns the
+    /// timestamp and the outcome of the last attempt.
+    async fn attempt_with_retries(
+        &mut self,
+        plan: &Arc<Plan>,
+        due: i64,
+        started: Instant,
+    ) -> (i64, Result<Findings, Error>) {
+        loop {
+            let actual = now();
+            let is_punctual = (actual - due).abs() <= plan.interval() / PUNCTUAL_FRACTION;
+            let time = if is_punctual { due } else { actual };
+            self.last = Some(time);
+            let outcome = self.attempt(plan, time).await;
+            let is_busy = matches!(outcome, Err(Error::Intake(Failure::Unavailable(Unavailable::Busy(_)))));
+            let has_time = started.elapsed() + 2 * BUSY_WAIT < plan.fetcher.job.timeout;
+            if !is_busy || !has_time {
+                return (time, outcome);
+            }
+            tokio::time::sleep(BUSY_WAIT.mul_f64(2.0 * rand::random::<f64>())).await;
+        }
+    }
+
+    /// Fetches and parses the page once, and journals its samples with the timestamp `time`.
     async fn attempt(&mut self, plan: &Arc<Plan>, time: i64) -> Result<Findings, Error> {
         let started = Instant::now();
         let fetched = plan.fetcher.fetch(&plan.url, &self.submit).await?;
         let shared_plan = Arc::clone(plan);
         let parsed = tokio::task::spawn_blocking(move || shared_plan.parse(fetched)).await;
-        let (page, room, leaves_nothing) = parsed.map_err(|_| Failure::from(Unavailable::Stopping))??;
+        let ParsedPage { page, room, is_filtered_out } = parsed.map_err(|_| Failure::from(Unavailable::Stopping))??;
         let report = Report { is_up: true, seconds: started.elapsed().as_secs_f64() };
         let mut findings = self.store_page(plan, page, report, time, room).await?;
-        if leaves_nothing {
+        if is_filtered_out {
             findings.push((Level::Warning, "`keep` and `drop` leave none of the page's metrics".to_owned()));
         }
         Ok(findings)
     }
 
+    /// Journals a page's samples, the scrape's own samples (`report`), and staleness markers for the series that have
+    /// disappeared.
     async fn store_page(
         &mut self,
         plan: &Arc<Plan>,
@@ -197,6 +238,8 @@ impl Scraper {
         mut room: Room,
         prepare: impl FnOnce(&Page, &mut Admission<'_>) -> (Prepared, Page) + Send + 'static,
     ) -> Result<Findings, Failure> {
+        // `grow` and `shrink` take the new total. The quota covers the larger of the old and the new page until the new
+        // page has replaced the old one.
         if !self.quota.grow(bytes as u64) {
             return Err(Failure::OverBudget);
         }
@@ -204,7 +247,9 @@ impl Scraper {
         room.grow((COPIES * bytes).max(MARKER_COPIES * self.previous.page.bytes()))?;
         let previous = Arc::clone(&self.previous);
         let active = Arc::clone(&self.active);
-        let (sender, outcome) = tokio::sync::oneshot::channel();
+        // `journal` runs on another thread, and can only return the journal's outcome. The channel brings back the
+        // counts of rejected samples, and the page to remember.
+        let (sender, receiver) = tokio::sync::oneshot::channel();
         let journal = move |submit: &Submit, _: &mut Room| {
             let privacy = submit.ingest.privacy_rules();
             let mut admission = active.begin(&privacy);
@@ -216,22 +261,29 @@ impl Scraper {
             submit.journal(CODE, records.into_iter(), None, Trust::Authorised)
         };
         self.submit.sync_with(room, journal).await?;
-        let (prepared, page) = outcome.await.map_err(|_| Unavailable::Stopping)?;
+        let (prepared, page) = receiver.await.map_err(|_| Unavailable::Stopping)?;
         let memory = self.submit.ingest.budget().charge(Use::Requests, page.bytes() as u64);
         self.quota.shrink(page.bytes() as u64);
         self.previous = Arc::new(Previous { page, _memory: Some(memory) });
+        Ok(self.report_rejections(&prepared))
+    }
+
+    /// Counts the samples that were rejected, and returns a warning for each reason.
+    fn report_rejections(&self, prepared: &Prepared) -> Findings {
         let mut findings = Findings::new();
         for ((reason, count), (_, name)) in prepared.counts.rejected.iter().zip(&prepared.examples) {
             self.submit.ingest.reject(reason, *count, None, name.as_bytes());
             let advice = explain(reason, self.active.series_max);
             findings.push((Level::Warning, format!("samples are rejected as {reason}, first in `{name}`: {advice}")));
         }
-        Ok(findings)
+        findings
     }
 
     /// Journals a staleness marker for each series of the last scrape, and retries while the failure is temporary.
     async fn end(&mut self, time: i64) {
-        let Some(time) = self.last.map(|last| time.max(last + 1)) else { return };
+        let Some(last) = self.last else { return };
+        // A marker must be later than the last sample of its series.
+        let time = time.max(last + 1);
         let prepare = move |previous: &Page, admission: &mut Admission<'_>| {
             (scrape::prepare_end(time, previous, admission), Page::default())
         };
@@ -240,7 +292,8 @@ impl Scraper {
                 Ok(room) => self.store(0, room, prepare).await,
                 Err(unavailable) => Err(unavailable.into()),
             };
-            let Some(wait) = stored.err().and_then(|failure| failure.retry_after()) else { return };
+            let Err(failure) = stored else { return };
+            let Some(wait) = failure.retry_after() else { return };
             tokio::time::sleep(wait).await;
         }
     }

@@ -63,6 +63,7 @@ pub async fn respond(submit: &Submit, request: Request, options: (Options, Keys)
         tracing::warn!("/api/messages: {} lines were cut to the longest that a row holds", parser.counts.truncated);
     }
     let rejected = rejected.iter().map(|rejection| rejection.count).chain(counts.rejected.values().copied()).sum();
+    // A listener that requires signatures rejects every line, since lines of text cannot be signed.
     if counts.rejected.contains_key("unsigned") {
         errors = (0..LISTED_MAX.min(rejected as usize)).map(|index| (index, "unsigned")).collect();
     }
@@ -99,6 +100,7 @@ fn read(
     let mut index = 0;
     let mut has_more = true;
     while has_more {
+        // The callback cannot return an error, so it keeps the first one here and adds nothing after that.
         let mut added = Ok(());
         let mut add = |parsed: Parsed<'_>| {
             let rejection = rejection(parsed, rules);
@@ -175,7 +177,10 @@ fn concatenated(text: &[u8], items_max: usize) -> Option<Vec<&[u8]>> {
     let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
     let mut items = Vec::new();
     let mut start = 0;
-    while let Some(value) = values.next().filter(|_| items.len() <= items_max) {
+    while let Some(value) = values.next() {
+        if items.len() > items_max {
+            break;
+        }
         let end = values.byte_offset();
         let fills_first_line = start == 0 && end == first_line.len();
         if value.is_err() || fills_first_line {

@@ -21,6 +21,7 @@ pub(super) async fn push(State(intake): State<Intake>, request: Request) -> Resu
         } else if body.is_snappy() {
             body.into_bytes(room)
         } else {
+            // Loki's protobuf is always compressed with Snappy, inside any encoding that the header names.
             Body::from_snappy(body.into_bytes(room)?, BODY_BYTES_MAX).into_bytes(room)
         }
     };

@@ -115,6 +115,8 @@ async fn journal<T: Send + 'static>(
     decode: impl FnOnce(Vec<u8>, &mut Batch<'_>) -> Result<T, Error> + Send + 'static,
 ) -> Result<Journaled<T>, Failure> {
     let source = peer_of(&request);
+    // Fluent Bit's requests queue for memory. A request whose body is slow to arrive gives up its turn, and goes on
+    // reading.
     let turn = submit.turns.wait(&request).await;
     let mut reading = std::pin::pin!(Body::read(submit, request, BODY_BYTES_MAX));
     let (body, room) = match tokio::time::timeout(turns::ARRIVAL_MAX, &mut reading).await {
@@ -141,6 +143,7 @@ fn decode_and_append<T>(
     decode: impl FnOnce(Vec<u8>, &mut Batch<'_>) -> Result<T, Error>,
 ) -> Result<Unsynced<Journaled<T>>, Failure> {
     let body_bytes = body.len();
+    // The decoder only learns that `reserve` returned false, so the reason is kept here for the response.
     let refusal = Cell::new(None);
     let mut reserve = |bytes: usize| match room.grow(body_bytes + COPIES * bytes) {
         Ok(()) => true,

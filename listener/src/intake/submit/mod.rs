@@ -91,7 +91,7 @@ impl<T> Unsynced<T> {
     }
 }
 
-/// The outcome of a request journaled as a whole, once it is on disk.
+/// The counts of accepted and rejected items of a request that was journaled in one piece, and is on disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Whole {
     /// Number of items accepted.
@@ -104,6 +104,7 @@ pub struct Whole {
 #[derive(Debug)]
 pub struct Room {
     submit: Submit,
+    /// The request's share of [`BYTES_MAX`], one permit per byte. `reservation` charges the process's budget too.
     permit: OwnedSemaphorePermit,
     reservation: Reservation,
 }
@@ -155,6 +156,7 @@ pub struct Submit {
     input: Option<&'static str>,
     /// If set, fixed constant fields that replace the configured ones: see [`Inlet::exact`].
     constants: Option<Arc<[(String, String)]>>,
+    /// One permit for each byte that concurrent requests may use.
     memory: Arc<Semaphore>,
     threads: Arc<Semaphore>,
     pub(super) uploads: Arc<Uploads>,
@@ -272,6 +274,7 @@ impl Submit {
             (0..items.len()).partition(|index| items[*index].len() > ITEM_BYTES_MAX);
         let mut unsynced = self.journal(code, fitting.iter().map(|index| items[*index].as_slice()), source, trust)?;
         let rejected = &mut unsynced.outcome.rejected;
+        // Convert positions among the fitting items to positions in the request.
         for (index, _) in rejected.iter_mut() {
             *index = fitting[*index];
         }
@@ -465,7 +468,9 @@ impl Submit {
         report: impl FnOnce(Totals) -> T,
     ) -> Result<Unsynced<T>, Unavailable> {
         let positions = Positions::encode(&[]);
-        let all = datagrams.first().map(|_| &positions).into_iter().chain(datagrams);
+        // A record of logs starts with the read positions of followed files, and a request has no such positions.
+        let header = if datagrams.is_empty() { None } else { Some(&positions) };
+        let all = header.into_iter().chain(datagrams);
         let outcome =
             self.ingest.offer(self.inlet(), code::LOGS, all.map(|datagram| (datagram.as_slice(), source)), trust);
         Unsynced::new(outcome, |contents| report(contents.counts))

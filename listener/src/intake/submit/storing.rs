@@ -10,6 +10,7 @@ const STALLED_AFTER: Duration = Duration::from_secs(10);
 /// How often a waiting request checks whether the statsd window with its values has closed.
 const WINDOW_POLL: Duration = Duration::from_millis(50);
 
+/// A request's wait for a journal segment to be stored.
 #[derive(Debug, Clone, Copy)]
 struct Wait {
     segment: u64,
@@ -44,8 +45,11 @@ impl Storing {
     pub async fn wait(&self, position: u64, window: Option<u64>) -> bool {
         let Pipeline { active, outbox, counters, .. } = &*self.pipeline;
         // Values become rows of the segment in which their window closes.
-        while window.is_some_and(|serial| serial == active.with_ordered(|ordered| ordered.aggregator.window_serial())) {
-            tokio::time::sleep(WINDOW_POLL).await;
+        if let Some(serial) = window {
+            let open_window = || active.with_ordered(|ordered| ordered.aggregator.window_serial());
+            while open_window() == serial {
+                tokio::time::sleep(WINDOW_POLL).await;
+            }
         }
         let mut progress = outbox.watch();
         let wait = Wait { segment: outbox.await_active(), since: Instant::now() };
@@ -59,15 +63,17 @@ impl Storing {
         !outbox.may_have_refused(position)
     }
 
+    /// Remembers `wait` as the oldest, unless an earlier wait is still unfinished.
     fn record_if_oldest(&self, wait: Wait) {
         let last_stored = self.pipeline.outbox.last_stored();
         let mut oldest = self.oldest.lock();
-        if oldest.is_none_or(|oldest| Some(oldest.segment) <= last_stored) {
+        let is_finished = |earlier: Wait| last_stored.is_some_and(|last| last >= earlier.segment);
+        if oldest.is_none_or(is_finished) {
             *oldest = Some(wait);
         }
     }
 
     fn is_stored(&self, segment: u64) -> bool {
-        self.pipeline.outbox.last_stored() >= Some(segment)
+        self.pipeline.outbox.last_stored().is_some_and(|last| last >= segment)
     }
 }

@@ -39,7 +39,12 @@ impl Turns {
         let ratio = if headers.contains_key(header::CONTENT_ENCODING) { COMPRESSION_RATIO } else { 1 };
         let length = length.filter(|_| is_fluent_bit(headers));
         let bytes = length.map(|length| length.saturating_mul(ratio).min(self.bytes_max) as u32);
-        async move { tokio::time::timeout(WAIT_MAX, self.bytes.acquire_many(bytes?)).await.ok()?.ok() }
+        async move {
+            // A request of another client, or of unknown length, needs no permit.
+            let bytes = bytes?;
+            let acquired = tokio::time::timeout(WAIT_MAX, self.bytes.acquire_many(bytes)).await.ok()?;
+            acquired.ok()
+        }
     }
 }
 

@@ -67,6 +67,7 @@ async fn take(
 ) -> Result<Whole, Failure> {
     let prepare = move |room: &mut Room| {
         let bytes = inflate(encoding, bytes, REQUEST_BYTES_MAX, room)?;
+        // Reserve memory for the body, and for the copy that `to_journal` may make.
         room.grow(2 * bytes.len())?;
         (format.to_journal)(bytes).map_err(|error| Failure::Invalid(error.to_string()))
     };

@@ -34,6 +34,23 @@ const TRY_LATER: i32 = 1;
 const UNKNOWN_METHOD: i32 = 1;
 const PROTOCOL_ERROR: i32 = 7;
 
+// Thrift field IDs: the argument of `Log`, the return value of any call, and the fields of an exception.
+const LOG_ENTRIES: i16 = 1;
+const RETURN_VALUE: i16 = 0;
+const EXCEPTION_MESSAGE: i16 = 1;
+const EXCEPTION_KIND: i16 = 2;
+/// The bit that is set in the first byte of a call with a *strict* header, which starts with the protocol's version.
+const STRICT_BIT: u8 = 0x80;
+
+/// The size of the length that precedes each frame.
+const LENGTH_BYTES: usize = 4;
+/// The memory that is reserved before a frame is read.
+const FIRST_BYTES: usize = 64 << 10;
+/// A frame's buffer doubles as data arrives, starting at this size.
+const STEP_BYTES_MIN: usize = 16 << 10;
+/// The number of copies of a call in memory: its frame, its journal record and its rows.
+const COPIES: usize = 3;
+
 const LOG: RequestFormat = RequestFormat {
     code: scribe::CODE,
     unreadable: "scribe_unreadable",
@@ -72,7 +89,7 @@ async fn serve(mut stream: Stream, peer: SocketAddr, submit: Submit) -> std::io:
             continue;
         }
         // If there is no memory for the call, skip its bytes, so that replies still match their calls.
-        let Ok(mut room) = submit.begin(64 << 10) else {
+        let Ok(mut room) = submit.begin(FIRST_BYTES) else {
             let head = timeout(CALL_TIMEOUT, skip_frame(&mut stream, length)).await??;
             reply(&mut stream, &head, Reply::Result(TRY_LATER)).await?;
             continue;
@@ -128,7 +145,7 @@ async fn read(
 ) -> std::io::Result<Option<Vec<u8>>> {
     let mut frame = Vec::new();
     while frame.len() < length {
-        let step = (length - frame.len()).min(frame.len().max(16 << 10));
+        let step = (length - frame.len()).min(frame.len().max(STEP_BYTES_MIN));
         if !upload.resize(frame.len() + step) || room.grow(frame.len() + step).is_err() {
             return Ok(None);
         }
@@ -136,7 +153,7 @@ async fn read(
         frame.resize(at + step, 0);
         stream.read_exact(&mut frame[at..]).await?;
     }
-    Ok(room.grow(3 * length).is_ok().then_some(frame))
+    Ok(room.grow(COPIES * length).is_ok().then_some(frame))
 }
 
 enum Method {
@@ -148,6 +165,7 @@ enum Method {
     Unknown,
 }
 
+/// Finds out which method a frame calls.
 fn method(frame: &[u8]) -> Result<Method, Error> {
     let mut reader = Binary::new(frame);
     if reader.call()?.name != b"Log" {
@@ -157,7 +175,7 @@ fn method(frame: &[u8]) -> Result<Method, Error> {
     while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         let start = frame.len() - reader.rest().len();
         reader.skip(kind)?;
-        if (id, kind) == (1, FieldType::List) {
+        if (id, kind) == (LOG_ENTRIES, FieldType::List) {
             return Ok(Method::Log { start, end: frame.len() - reader.rest().len() });
         }
     }
@@ -174,21 +192,25 @@ async fn reply(stream: &mut Stream, frame: &[u8], response: Reply) -> std::io::R
     let Ok(Call { name, sequence, .. }) = Binary::new(frame).call() else {
         return Err(std::io::Error::other("the call has no header"));
     };
-    let is_strict = frame.first().is_some_and(|first| first & 0x80 != 0);
+    let is_strict = frame.first().is_some_and(|first| first & STRICT_BIT != 0);
     let mut writer = Writer::default();
     // A placeholder for the frame's length, which is filled in below.
     writer.i32(0);
     match response {
         Reply::Result(result) => {
-            writer.call(name, call::REPLY, sequence, is_strict).field(code::I32, 0).i32(result);
+            writer.call(name, call::REPLY, sequence, is_strict).field(code::I32, RETURN_VALUE).i32(result);
         }
         Reply::Exception(kind, text) => {
             writer.call(name, call::EXCEPTION, sequence, is_strict);
-            writer.field(code::BYTES, 1).string(text.as_bytes()).field(code::I32, 2).i32(kind);
+            writer
+                .field(code::BYTES, EXCEPTION_MESSAGE)
+                .string(text.as_bytes())
+                .field(code::I32, EXCEPTION_KIND)
+                .i32(kind);
         }
     }
     let mut bytes = writer.stop().bytes.split_off(0);
-    let length = (bytes.len() - 4) as u32;
-    bytes[..4].copy_from_slice(&length.to_be_bytes());
+    let length = (bytes.len() - LENGTH_BYTES) as u32;
+    bytes[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
     timeout(CALL_TIMEOUT, stream.write_all(&bytes)).await?
 }

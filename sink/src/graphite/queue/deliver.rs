@@ -38,7 +38,8 @@ pub async fn deliver(queue: &Queue, report: Report<'_>) {
     let mut tests = if sender.receiver_sums { 1 } else { 0 };
     loop {
         while let Err(error) = delivery.send_until_confirmed(&mut sender, tests).await {
-            if let Ok(true) = queue.with_spool(Spool::fail_batch).await {
+            let had_parts = queue.with_spool(Spool::fail_batch).await.unwrap_or(false);
+            if had_parts {
                 lost_batches += 1;
             }
             tests = if sender.receiver_sums { TESTS_MAX.min(lost_batches + 1) } else { 0 };
@@ -46,6 +47,7 @@ pub async fn deliver(queue: &Queue, report: Report<'_>) {
             // Jittered, so that many listeners do not retry at once.
             sleep(backoff.next_wait().mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
         }
+        // A real batch was confirmed, and not just a test.
         if tests == 0 {
             lost_batches = 0;
         }
@@ -61,6 +63,7 @@ struct Delivery<'d> {
 }
 
 impl Delivery<'_> {
+    /// Waits until the queue has a part that may be sent.
     async fn wait_for_work(&self) {
         let is_due = |(segment, _)| segment <= self.queue.last_segment.load(Ordering::Relaxed);
         let _ = self.queue.summary.subscribe().wait_for(|summary| summary.oldest.is_some_and(is_due)).await;
@@ -68,6 +71,7 @@ impl Delivery<'_> {
 
     /// Sends a batch, or `tests` empty batches if that number is not zero. Returns once the receiver has confirmed.
     async fn send_until_confirmed(&self, sender: &mut Sender, tests: u32) -> Result<(), SinkError> {
+        // The loop below sends the last test.
         for _ in 1..tests {
             sender.send(&[]).await?;
         }
@@ -107,6 +111,7 @@ impl Delivery<'_> {
         }
     }
 
+    /// Writes waiting parts of up to `bytes_max` in total. The first part is written whatever its size.
     async fn write_batch(&self, connection: &mut Connection, bytes_max: u64) -> Result<(), SinkError> {
         let mut bytes_left = None;
         loop {
@@ -132,6 +137,7 @@ impl Delivery<'_> {
         Ok(())
     }
 
+    /// Runs `step` to its end, and reports a failure meanwhile if the step takes too long.
     async fn reporting_a_stall<T>(&self, step: impl Future<Output = T>) -> T {
         let mut step = std::pin::pin!(step);
         if let Ok(result) = timeout(STALL_REPORTED_AFTER, &mut step).await {

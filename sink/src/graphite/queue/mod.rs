@@ -186,6 +186,7 @@ impl Queue {
     /// Stops sending windows of segments after `segment`, so that a shutdown does not interrupt a batch.
     pub fn end_with(&self, segment: u64) {
         self.last_segment.store(segment, Ordering::Relaxed);
+        // Wake the delivery task, so that it sees the new limit.
         self.summary.send_modify(|_| ());
     }
 
@@ -205,7 +206,11 @@ impl Queue {
             }
             // This sleep is separate so that, after the process was suspended, the overdue window can arrive first.
             sleep(TICK).await;
-            let Some((segment, _)) = held.filter(|_| self.summary().held == held) else { continue };
+            let Some((segment, _)) = held else { continue };
+            if self.summary().held != held {
+                // A window has taken the counts meanwhile.
+                continue;
+            }
             if let Err(error) = self.add(segment, 0, move |totals: &mut Totals| totals.release(interval)).await {
                 tracing::error!("graphite: {error}");
             }

@@ -59,6 +59,7 @@ pub struct Summary {
     pub oldest: Option<(u64, SystemTime)>,
     /// The journal segment of the oldest count that is held for the next window, and when the count was added.
     pub held: Option<(u64, SystemTime)>,
+    /// The time range of the undelivered parts.
     pub waiting: Option<Times>,
     /// The time ranges of the unconfirmed parts. Consecutive parts share a range, and a confirmed part ends it.
     pub written_runs: Vec<Times>,
@@ -175,13 +176,17 @@ impl Spool {
             self.add_doubt(times, now);
         }
         self.values += values;
+        // The new parts may include held counts, and are then as old as those counts.
         let (oldest_segment, queued_at) = self.state.held.unwrap_or((segment, now));
         self.state.held = self.totals.held_segment().map(|_| (oldest_segment, queued_at));
         let mut bytes = 0;
         for points in added.points.chunks(PART_POINTS_MAX) {
             let Some(times) = Times::from_seconds(points.iter().map(|point| point.at)) else { continue };
             let values = std::mem::take(&mut self.values);
-            if let Some(count @ 1..) = self.inherited.get_mut(&(segment, times)) {
+            // Skip a part that the previous process has already queued.
+            if let Some(count) = self.inherited.get_mut(&(segment, times))
+                && *count > 0
+            {
                 *count -= 1;
                 continue;
             }
@@ -208,6 +213,7 @@ impl Spool {
             Stage::Written => self.receiver_sums && now > part.queued_at + REPORTED_FOR,
             _ => false,
         });
+        // Of the unconfirmed parts, keep only the newest.
         ids.extend(self.ids(|part| part.stage == Stage::Written).iter().rev().skip(WRITTEN_MAX));
         self.remove(&ids, "it has expired");
     }
@@ -264,10 +270,11 @@ impl Spool {
     /// larger than `bytes_left` bytes, or comes from a segment after `last_segment`. `bytes_left` is `None` for a
     /// batch's first part, which may have any size. A damaged part is given up.
     pub fn next_lines(&mut self, bytes_left: Option<u64>, last_segment: u64) -> io::Result<Option<Vec<u8>>> {
-        while let Some((&id, part)) = self.parts.iter().find(|(_, part)| part.stage == Stage::Waiting)
-            && part.oldest_segment <= last_segment
-            && bytes_left.is_none_or(|bytes_left| part.label.bytes <= bytes_left)
-        {
+        while let Some((&id, part)) = self.parts.iter().find(|(_, part)| part.stage == Stage::Waiting) {
+            let is_too_large = bytes_left.is_some_and(|bytes_left| part.label.bytes > bytes_left);
+            if is_too_large || part.oldest_segment > last_segment {
+                break;
+            }
             let path = self.directory.join(part.label.file_name(id, part.stage));
             let content = match &part.unsaved {
                 Some(content) => content.clone(),
@@ -331,12 +338,14 @@ impl Spool {
         let old = self.directory.join(part.label.file_name(id, part.stage));
         part.stage = stage;
         if !stage.is_waiting() {
+            // The values have been counted as delivered, and must not count again if the part is sent again.
             part.label.values = 0;
         }
         // If the rename fails, the worst outcome is that the part is sent again after the next start.
         let _ = fs::rename(old, self.directory.join(part.label.file_name(id, stage)));
     }
 
+    /// Adds `times` to the warning about windows in doubt, and keeps the warning for [`REPORTED_FOR`] after `since`.
     fn add_doubt(&mut self, times: Times, since: SystemTime) {
         let until = since + REPORTED_FOR;
         let earlier = self.state.doubt.filter(|(_, until)| SystemTime::now() < *until);

@@ -86,7 +86,7 @@ impl Connection {
         let mut connection = Connection { producer, group: None, timeout: config.timeout, deadline };
         for topic in &config.topics {
             let step = format!("cannot find topic {} at {}", topic.name, config.brokers.join(","));
-            connection.explain(&step, connection.find(&topic.name))?;
+            connection.explain(&step, connection.wait_for_topic(&topic.name))?;
         }
         if config.transactions {
             connection.explain(NO_TRANSACTIONS, connection.producer.init_transactions(connection.time_left()))?;
@@ -103,7 +103,7 @@ impl Connection {
     }
 
     /// Waits until a topic exists. The metadata request creates the topic if the cluster allows that.
-    fn find(&self, topic: &str) -> KafkaResult<()> {
+    fn wait_for_topic(&self, topic: &str) -> KafkaResult<()> {
         loop {
             let metadata = self.producer.client().fetch_metadata(Some(topic), self.time_left())?;
             let Some(code) = metadata.topics().iter().find_map(|topic| topic.error()).map(Code::from) else {
@@ -117,6 +117,7 @@ impl Connection {
         }
     }
 
+    /// Reads each topic's progress into `progress`, and returns the group's metadata, which later commits need.
     fn read_progress(
         &self,
         config: &Config,
@@ -173,6 +174,7 @@ impl Connection {
     fn flush_and_commit(&self, topic: &str, progress: &Progress) -> KafkaResult<()> {
         self.flush()?;
         let Some(group) = &self.group else { return Ok(()) };
+        // Only the offset's metadata matters: nothing is consumed, so the partition and the offset are always 0.
         let mut offsets = TopicPartitionList::new();
         let mut partition = offsets.add_partition(topic, 0);
         partition.set_offset(Offset::Offset(0))?;
@@ -197,6 +199,7 @@ impl Connection {
 
     /// Runs the callbacks of waiting events.
     pub fn poll(&self) {
+        // The count of messages in flight includes waiting events, so poll until the count stops falling.
         let mut before = i32::MAX;
         while self.producer.in_flight_count() < before {
             before = self.producer.in_flight_count();

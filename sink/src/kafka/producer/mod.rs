@@ -48,6 +48,7 @@ struct Kafka {
 }
 
 impl Kafka {
+    /// Runs `job` on the producer's thread, and waits for its result.
     async fn call<T: Send + 'static>(
         &self,
         job: impl FnOnce(&mut Worker) -> Result<T, SinkError> + Send + 'static,
@@ -105,6 +106,7 @@ impl Worker {
     fn write(&mut self, batch: &Batch) -> Result<Receipt, SinkError> {
         let mut receipt = Receipt::default();
         for topic in self.config.topics.iter().filter(|topic| batch.row_count(topic.table) > 0) {
+            // The connection is put back only after a success, so an error discards it.
             let mut connection = match self.connection.take() {
                 Some(connection) => connection,
                 None => Connection::open(&self.config, &batch.listener, &mut self.progress)?,

@@ -52,6 +52,7 @@ impl Progress {
         known.copied().unwrap_or(Position { segment, rows: 0, set_aside: 0, total })
     }
 
+    /// A copy in which `newest` comes first, and replaces any earlier position of its segment.
     pub fn with(&self, newest: Position) -> Progress {
         let others = self.0.iter().copied().filter(|position| position.segment != newest.segment);
         Progress(std::iter::once(newest).chain(others).take(SEGMENTS_MAX).collect())

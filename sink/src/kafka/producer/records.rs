@@ -56,7 +56,9 @@ pub struct Records<'a> {
     topic: &'a Topic,
     listener: &'a str,
     record_bytes: usize,
+    /// The rows that are not encoded yet.
     rows: VecDeque<RecordBatch>,
+    /// The records that are encoded, and not returned yet.
     encoded: std::vec::IntoIter<Record>,
 }
 
@@ -125,6 +127,7 @@ fn take_front(rows: &mut VecDeque<RecordBatch>, mut count: usize) -> Vec<RecordB
     taken
 }
 
+/// Each row's key: the values of the columns `names`, joined by `/`. Without names, every key is `None`.
 fn keys(rows: &RecordBatch, names: &[String]) -> Result<Vec<Option<String>>, ArrowError> {
     let mut keys = vec![None::<String>; rows.num_rows()];
     let options = FormatOptions::default();
@@ -155,6 +158,7 @@ fn json(rows: &RecordBatch) -> Result<Vec<Vec<u8>>, ArrowError> {
     Ok(values)
 }
 
+/// Encodes each row of `pings` as the `TraceReport` JSON of Distributed-trace.
 fn trace_reports(rows: &RecordBatch) -> Result<Vec<Vec<u8>>, ArrowError> {
     let text = |name| column::<StringArray>(rows, name);
     let number = |name| column::<Int64Array>(rows, name);

@@ -43,6 +43,7 @@ impl Worker {
         }
         let id = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         let value = std::fs::read(file).map_err(SinkError::retry)?;
+        // An ID is `<listener>-<segment>-<row>`.
         let listener = id.split('-').next().unwrap_or_default();
         let record = Record::restore(topic, listener, value).map_err(SinkError::set_aside)?;
         check_size(&self.config, &record)?;

@@ -100,8 +100,12 @@ impl Claim<'_> {
             Ok(false) => return Err(ClaimError::Taken),
             Err(Error::NotFound { .. }) => (),
             // S3 responds with 403 for a missing object if the permission to list is limited to a prefix.
-            Err(Error::PermissionDenied { .. })
-                if list().await.is_ok_and(|keys| !keys.contains(&store.path(&owner_key))) => {}
+            Err(error @ Error::PermissionDenied { .. }) => {
+                let is_missing = list().await.is_ok_and(|keys| !keys.contains(&store.path(&owner_key)));
+                if !is_missing {
+                    return Err(error.into());
+                }
+            }
             Err(error) => return Err(error.into()),
         }
         if self.has_other_writer(stored).await? {
@@ -109,7 +113,8 @@ impl Claim<'_> {
         }
         let content = encode_json(&json!({"id": self.id}));
         self.writer.put(&claim_key, content.clone()).await?;
-        if list().await? != [store.path(&claim_key)] {
+        let is_only_candidate = list().await? == [store.path(&claim_key)];
+        if !is_only_candidate {
             // A claim file that cannot be deleted only makes later candidates choose a unique name too.
             let _ = store.objects.delete(&store.path(&claim_key)).await;
             return Err(ClaimError::Taken);

@@ -138,7 +138,9 @@ impl Owner {
             }
             // Keep the name: a segment may be partly stored under it, and the retry must overwrite that part.
             Err(ClaimError::Unavailable(_)) if record.name == *wanted => {
-                if record.warehouse.take().is_some() {
+                // An earlier warehouse's grant does not hold in this one.
+                if record.warehouse.is_some() {
+                    record.warehouse = None;
                     record.write(data)?;
                 }
                 return Ok(());
@@ -253,7 +255,8 @@ impl Owner {
         let was_granted = self.record.warehouse.is_some();
         // A name that was once granted stays in use even while the claim cannot be confirmed.
         let stored = if was_granted { Stored::Unknown } else { self.stored };
-        let message = match registry.acquire(name, &self.record.id, stored, !was_granted).await {
+        let is_patient = !was_granted;
+        let message = match registry.acquire(name, &self.record.id, stored, is_patient).await {
             Ok(()) => {
                 self.is_confirmed = true;
                 return Ok(());
@@ -262,7 +265,9 @@ impl Owner {
             Err(error @ ClaimError::Unavailable(_)) => format!("the name `{name}` cannot be claimed yet: {error}"),
             Err(error) => format!("the name `{name}` cannot be claimed: {error}; restart to store under a unique name"),
         };
-        if self.record.warehouse.take().is_some() {
+        // Forget the grant, so that the next start claims the name again or takes a unique name.
+        if was_granted {
+            self.record.warehouse = None;
             let record = self.record.clone();
             let data = self.data.clone();
             super::in_background(move || record.write(&data).map_err(SinkError::retry)).await?;

@@ -62,6 +62,7 @@ impl Registry for ObjectWriter {
             let Ok(Some(entries)) = register.around(last).await else { return false };
             match highest(&entries) {
                 Some(highest) if highest > last => true,
+                // A backup may have objects that are newer than its register.
                 _ if is_backup => register.has_objects_above(last).await.unwrap_or(true),
                 Some(_) => false,
                 // Without a register, only the objects themselves can show a twin.
