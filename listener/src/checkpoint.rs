@@ -13,7 +13,7 @@
 //! `Checkpoints` has two jobs:
 //! - Writing. `seal` records the positions when a segment is closed, and `for_segment` encodes them for the store.
 //! - Reading. At start-up, the delivery task fetches the stored checkpoints and passes them to `receive`. The threads
-//!   that follow logs wait for that in `later`, and then skip ahead.
+//!   that follow logs wait for that in `wait_for_stored`, and then skip ahead.
 //!
 //! Checkpoints are encrypted with a key that only the data directory and its copies have. The reason is that a position
 //! includes checksums of raw lines, from which someone could guess a secret that privacy rules have removed.
@@ -53,7 +53,7 @@ pub struct Checkpoints {
     sealed: Mutex<Option<Checkpoint>>,
     /// The positions in the stored checkpoints of segment `last_at_start` and later, which may be ahead of this
     /// journal. Unset until the store has been asked.
-    later: OnceLock<Vec<Positions>>,
+    stored_positions: OnceLock<Vec<Positions>>,
     /// True if log lines may be stored twice: the data directory was restored or cloned, and no checkpoint says how far
     /// the other copy has read.
     pub may_repeat_lines: AtomicBool,
@@ -67,7 +67,7 @@ impl Checkpoints {
             data: data.to_owned(),
             last_at_start: active.saturating_sub(1),
             sealed: Mutex::default(),
-            later: OnceLock::new(),
+            stored_positions: OnceLock::new(),
             may_repeat_lines: AtomicBool::new(false),
         };
         if checkpoints.key().is_none() {
@@ -82,6 +82,7 @@ impl Checkpoints {
     }
 
     fn create_key(&self) -> io::Result<()> {
+        // The lock keeps two threads from each creating a key.
         let _creating = self.sealed.lock();
         match self.key() {
             Some(_) => Ok(()),
@@ -110,23 +111,23 @@ impl Checkpoints {
 
     /// True until the store's checkpoints have been [received](Checkpoints::receive).
     pub fn is_awaited(&self) -> bool {
-        self.later.get().is_none()
+        self.stored_positions.get().is_none()
     }
 
-    /// Accepts the checkpoints that were fetched from the store, which ends the wait in `later`. Returns true if any
-    /// checkpoint can be decrypted, which means that it is from this directory or a copy of it.
+    /// Accepts the checkpoints that were fetched from the store, which ends the wait in `wait_for_stored`. Returns true
+    /// if any checkpoint can be decrypted, which means that it is from this directory or a copy of it.
     pub fn receive(&self, stored: &[String]) -> bool {
         let key = self.key();
         let known: Vec<_> = stored.iter().filter_map(|text| decode(text, key.as_ref()?)).collect();
-        let later = known.iter().filter(|checkpoint| checkpoint.segment >= self.last_at_start);
-        self.later.get_or_init(|| later.map(|checkpoint| checkpoint.positions.clone()).collect());
+        let ahead = known.iter().filter(|checkpoint| checkpoint.segment >= self.last_at_start);
+        self.stored_positions.get_or_init(|| ahead.map(|checkpoint| checkpoint.positions.clone()).collect());
         !known.is_empty()
     }
 
     /// Notes that a *twin*, a restored or cloned copy of the data directory, was discovered while this process ran.
     /// Sets `may_repeat_lines` unless a checkpoint was received at start-up.
     pub fn note_twin(&self) {
-        if self.later.get().is_none_or(Vec::is_empty) {
+        if self.stored_positions.get().is_none_or(Vec::is_empty) {
             self.may_repeat_lines.store(true, Ordering::Relaxed);
         }
     }
@@ -134,14 +135,14 @@ impl Checkpoints {
     /// The stored positions that may be ahead of the journal's own. A thread calls this before it follows logs, and
     /// skips to these positions. Blocks until the store has responded or failed, or `end` is set. Also creates the
     /// directory's key if there is none yet.
-    pub fn later(&self, end: &AtomicBool) -> &[Positions] {
+    pub fn wait_for_stored(&self, end: &AtomicBool) -> &[Positions] {
         if let Err(error) = self.create_key() {
             tracing::warn!("{KEY_FILE} cannot be written, so a restore would read logs again: {error}");
         }
         while self.is_awaited() && !end.load(Ordering::Relaxed) {
             std::thread::sleep(POLL);
         }
-        self.later.get().map_or(&[], Vec::as_slice)
+        self.stored_positions.get().map_or(&[], Vec::as_slice)
     }
 }
 
@@ -184,7 +185,7 @@ mod tests {
         for (data, active, is_known, later) in cases {
             let restarted = Checkpoints::new(data.path(), active);
             assert_eq!(restarted.receive(&stored), is_known);
-            assert_eq!(restarted.later(&AtomicBool::new(false)), later);
+            assert_eq!(restarted.wait_for_stored(&AtomicBool::new(false)), later);
         }
     }
 }

@@ -7,8 +7,10 @@ pub fn rejections(code: u8, datagram: &[u8]) -> Option<Vec<(&'static str, u64)>>
     let mut decoded = Decoded::default();
     let entry = Entry { index: 0, received_at: 0 };
     scratch.begin();
+    // Run the three phases of decoding (see `journal::ordered`), with `AcceptAll` in place of the listener's state.
     metlog_formats::enter(code, datagram, entry, &mut scratch, &mut AcceptAll, &mut decoded);
     metlog_formats::decode(code, datagram, entry, &mut scratch, &mut decoded);
     decoded.settle(&mut AcceptAll, entry);
-    (decoded.counts.facts == 0 && !decoded.counts.rejected.is_empty()).then_some(decoded.counts.rejected)
+    let accepted = decoded.counts.facts;
+    (accepted == 0 && !decoded.counts.rejected.is_empty()).then_some(decoded.counts.rejected)
 }

@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 const RECORD_BYTES: usize = 512 << 10;
 const RECORD_FRACTION: u64 = 16;
 /// Lines are read in steps of this fraction of a record, since a short line takes many times its size as a message.
-const RUN_FRACTION: usize = 64;
+const STEP_FRACTION: usize = 64;
 /// Files that stay open may use this fraction of the descriptors.
 const DESCRIPTOR_FRACTION: usize = 4;
 /// How often a waiting thread checks whether it can go on, or should stop.
@@ -86,16 +86,21 @@ pub struct Files {
     worker: usize,
     end: Arc<AtomicBool>,
     status: Arc<Mutex<FilesStatus>>,
+    /// Finds the files, and reads and parses their new lines.
     follower: Follower,
+    /// Tracks which read positions have changed since the last record.
     changes: Changes,
+    /// The messages that were read, and are not in the journal yet.
     bulk: Bulk,
     /// For each input, its name in warnings, and the throttle that limits the warnings about its lines.
     inputs: Vec<(String, Throttle)>,
     /// For each input, its constant fields.
     fields: Vec<Fields>,
+    /// The current problems that have been logged already.
     logged: BTreeSet<String>,
     /// The log files for which the warning about lines without a level has been written.
     logged_levels: BTreeSet<PathBuf>,
+    /// Notices of lost or skipped files, oldest first.
     notices: VecDeque<String>,
     /// Why the last scan failed.
     scan_failure: Option<String>,
@@ -154,9 +159,9 @@ impl Files {
 
     /// Skips the lines that another copy of the data directory has already stored.
     fn catch_up(&mut self) {
-        for positions in self.pipeline.outbox.checkpoints.later(&self.end) {
-            let (_, later, _) = Changes::restore(positions.files());
-            match self.follower.catch_up(later) {
+        for positions in self.pipeline.outbox.checkpoints.wait_for_stored(&self.end) {
+            let (_, stored_positions, _) = Changes::restore(positions.files());
+            match self.follower.catch_up(stored_positions) {
                 Ok(unmatched) => {
                     for log in unmatched {
                         tracing::warn!(
@@ -178,10 +183,11 @@ impl Files {
             self.take_settings();
             // Scans go on while the journal is full, so that deleted files stay open and the lag is current.
             self.scan_failure = self.follower.scan(Instant::now()).err().map(|error| error.to_string());
-            let is_done = self.read();
-            self.publish(!is_done);
-            let has_more = is_done && self.scan_failure.is_none() && self.follower.has_more();
-            if self.reads_once && is_done && !has_more {
+            let is_journaled = self.read_lines();
+            let is_waiting = !is_journaled;
+            self.publish(is_waiting);
+            let has_more = is_journaled && self.scan_failure.is_none() && self.follower.has_more();
+            if self.reads_once && is_journaled && !has_more {
                 self.finish();
             }
             let until = Instant::now() + if has_more { Duration::ZERO } else { self.follower.rest() };
@@ -219,6 +225,7 @@ impl Files {
             self.follower.skip_binary_files();
         }
         self.reads_once = options.reads_files_once;
+        // Only a command line reads files once.
         self.has_options |= self.reads_once;
         self.fields = options.file_fields;
     }
@@ -237,7 +244,7 @@ impl Files {
     }
 
     /// Journals the lines that the last scan found; false if some of them have to wait.
-    fn read(&mut self) -> bool {
+    fn read_lines(&mut self) -> bool {
         let bytes_max = record_bytes(&self.pipeline);
         let mut published_at = Instant::now();
         let mut has_more = true;
@@ -258,7 +265,7 @@ impl Files {
                 if next != input && self.fields_of(next) != self.fields_of(input) {
                     break;
                 }
-                has_more = self.follower.step_over(bytes_max / RUN_FRACTION, &mut now, &mut |parsed| match parsed {
+                has_more = self.follower.step_over(bytes_max / STEP_FRACTION, &mut now, &mut |parsed| match parsed {
                     Parsed::Text(record) | Parsed::Json(record, _) => self.bulk.push(record),
                     Parsed::Statistic(text) => self.bulk.push_datagram(text.as_bytes()),
                 });

@@ -26,6 +26,7 @@ const THREAD_OF_FILES: Subject = (Level::Failure, "thread of files");
 pub struct Inputs {
     /// The routes of `listener.http`. Each request uses the current routes, even on a connection that is already open.
     routes: Arc<Mutex<Router>>,
+    /// The active series of Prometheus's remote write and scraping.
     pub series: Arc<ActiveSeries>,
     repeats: Repeats,
     /// The pipeline's worker for log files and systemd's journal.
@@ -56,6 +57,7 @@ impl Inputs {
         }
     }
 
+    /// Spawns the task that serves an address.
     fn accept(&self, address: SocketAddr, serving: impl Future<Output = ()> + Send + 'static) {
         let task = tokio::spawn(serving);
         if inherited::outlives_process(address) {
@@ -151,11 +153,14 @@ impl Listener {
 impl Inner {
     /// Starts following log files and systemd's journal.
     pub(crate) fn start_logs(&self, options: &Options, runtime: &Handle) -> io::Result<()> {
-        let pods = options.kubernetes.clone().filter(|_| !options.files.is_empty()).map(|config| {
-            let pods = Arc::new(kubernetes::Pods::open(&self.pipeline.config.data, self.problems.clone()));
-            self.deliveries.lock().push(runtime.spawn(kubernetes::watch(config, pods.clone())));
-            pods
-        });
+        let mut pods = None;
+        if let Some(config) = &options.kubernetes
+            && !options.files.is_empty()
+        {
+            let watched = Arc::new(kubernetes::Pods::open(&self.pipeline.config.data, self.problems.clone()));
+            self.deliveries.lock().push(runtime.spawn(kubernetes::watch(config.clone(), watched.clone())));
+            pods = Some(watched);
+        }
         self.follow_files(options, pods)?;
         if let Some(config) = options.journald.clone() {
             let pipeline = self.pipeline.clone();

@@ -33,18 +33,24 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// A process that writes nothing for this long has failed.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 const BUFFER_BYTES: usize = 64 << 10;
+
+// The subjects under which problems are reported. Each report replaces the previous one of its subject.
 const PROGRAM: Subject = (Level::Failure, "journalctl");
 const FILES: Subject = (Level::Failure, "journald files");
 const LOSSES: Subject = (Level::Warning, "journald losses");
 const ROOM: Subject = (Level::Warning, "journald room");
 
+/// The state of the thread that follows systemd's journal.
 struct Journald {
     pipeline: Arc<Pipeline>,
     worker: usize,
     end: Arc<AtomicBool>,
     problems: Arc<Problems>,
-    journal: Journal,
+    /// Finds the new entries in systemd's files, and parses them.
+    reader: Journal,
+    /// The messages that were read, and are not in metlog's journal yet.
     bulk: Bulk,
+    /// When [`Journald::store`] last ran.
     stored_at: Option<Instant>,
     /// The listener stopped while a record waited for room, so no later positions may be stored.
     has_given_up: bool,
@@ -59,11 +65,10 @@ pub fn start(
     problems: Arc<Problems>,
 ) -> io::Result<JoinHandle<()>> {
     let positions = pipeline.active.with_ordered(|ordered| ordered.senders.positions.clone());
-    let mut journal = Journal::new(config.directory, config.selection, positions.journald(), positions.old_cursor());
-    journal.set_start(config.start, clock::wall());
+    let mut reader = Journal::new(config.directory, config.selection, positions.journald(), positions.old_cursor());
+    reader.set_start(config.start, clock::wall());
     let bulk = Bulk::new(&pipeline.config.hostname);
-    let mut journald =
-        Journald { pipeline, worker, end, problems, journal, bulk, stored_at: None, has_given_up: false };
+    let mut journald = Journald { pipeline, worker, end, problems, reader, bulk, stored_at: None, has_given_up: false };
     std::thread::Builder::new().name("journald".into()).spawn(move || journald.run())
 }
 
@@ -76,28 +81,29 @@ fn add(bulk: &mut Bulk, parsed: Parsed<'_>) {
 
 impl Journald {
     fn run(&mut self) {
-        for positions in self.pipeline.outbox.checkpoints.later(&self.end) {
-            self.journal.catch_up(positions.journald());
+        for positions in self.pipeline.outbox.checkpoints.wait_for_stored(&self.end) {
+            self.reader.catch_up(positions.journald());
         }
         // Check that `journalctl` can run. Without new entries, nothing else would reveal a failure.
-        while let Err(error) = self.read(Command::new("journalctl").arg("--version").stdin(Stdio::null()), |_, _| true)
-        {
+        loop {
+            let outcome = self.read(Command::new("journalctl").arg("--version").stdin(Stdio::null()), |_, _| true);
+            let Err(error) = outcome else { break };
             if self.has_ended() {
                 return;
             }
             self.report(PROGRAM, [error.to_string()]);
             self.sleep(PAUSE_MAX);
         }
-        self.report(PROGRAM, []);
+        self.clear_problems(PROGRAM);
         while let Some(files) = self.read_new_entries() {
             if self.bulk.bytes() > 0 || self.stored_at.is_none_or(|at| at.elapsed() >= POSITIONS_EVERY) {
                 self.store();
             }
-            self.report(FILES, self.journal.failures());
-            self.report(LOSSES, self.journal.warnings());
+            self.report(FILES, self.reader.failures());
+            self.report(LOSSES, self.reader.warnings());
             self.sleep((PAUSE_PER_FILE * files).clamp(PAUSE_MIN, PAUSE_MAX));
             if self.has_ended() {
-                self.journal.finish(&mut |parsed| add(&mut self.bulk, parsed));
+                self.reader.finish(&mut |parsed| add(&mut self.bulk, parsed));
                 break;
             }
         }
@@ -119,30 +125,37 @@ impl Journald {
         self.problems.set(subject, problems.into_iter().map(|problem| format!("listener.journald: {problem}")));
     }
 
+    fn clear_problems(&self, subject: Subject) {
+        self.report(subject, []);
+    }
+
+    /// Parses a piece of `journalctl`'s output, and stores the messages once they take `bytes_max`. Returns false if no
+    /// more output is wanted.
+    fn consume_output(&mut self, bytes: &[u8], bytes_max: usize) -> bool {
+        let has_more = self.reader.feed(bytes, clock::wall(), &mut |parsed| add(&mut self.bulk, parsed));
+        if self.bulk.bytes() >= bytes_max {
+            self.store();
+        }
+        has_more
+    }
+
     /// Reads the new entries of all files. Returns how many files had new entries; `None` if the listener stops first.
     fn read_new_entries(&mut self) -> Option<u32> {
         let bytes_max = files::record_bytes(&self.pipeline);
         let mut files = 0;
-        self.journal.scan(Instant::now());
-        while let Some(Unread { file, cursor, .. }) = self.journal.next_file() {
+        self.reader.scan(Instant::now());
+        while let Some(Unread { file, cursor, .. }) = self.reader.next_file() {
             let mut command = Command::new("journalctl");
             // Pass the open file as stdin, since after a rotation its path leads to another file.
             command.args(["--output=export", "--all", "--file=/dev/stdin", "--cursor", &cursor]).stdin(file);
-            let outcome = self.read(&mut command, |journald, bytes| {
-                let has_more =
-                    journald.journal.feed(bytes, clock::wall(), &mut |parsed| add(&mut journald.bulk, parsed));
-                if journald.bulk.bytes() >= bytes_max {
-                    journald.store();
-                }
-                has_more
-            });
+            let outcome = self.read(&mut command, |journald, bytes| journald.consume_output(bytes, bytes_max));
             if self.has_ended() {
                 return None;
             }
-            self.journal.close_file(outcome);
+            self.reader.close_file(outcome);
             files += 1;
         }
-        self.journal.conclude(&mut |parsed| add(&mut self.bulk, parsed));
+        self.reader.conclude(&mut |parsed| add(&mut self.bulk, parsed));
         Some(files)
     }
 
@@ -156,8 +169,13 @@ impl Journald {
         while !self.has_ended() {
             match process.output.read(&mut buffer) {
                 Ok(0) => return process.outcome().map_err(failed),
-                Ok(read) if !consume(self, &buffer[..read]) => break,
-                Ok(_) => last_output_at = Instant::now(),
+                Ok(length) => {
+                    let wants_more = consume(self, &buffer[..length]);
+                    if !wants_more {
+                        break;
+                    }
+                    last_output_at = Instant::now();
+                }
                 Err(_) if last_output_at.elapsed() >= SILENCE_MAX => return Err(failed(ErrorKind::TimedOut.into())),
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => (),
                 Err(error) => return Err(failed(error)),
@@ -169,20 +187,23 @@ impl Journald {
     /// Journals the messages that were read, and the positions, unless the listener stops while there is no room.
     fn store(&mut self) {
         let datagrams = self.bulk.take();
-        let changes = self.journal.take_changes();
+        let changes = self.reader.take_changes();
         self.stored_at = Some(Instant::now());
         if datagrams.is_empty() && changes.is_empty() {
             return;
         }
         let positions = Positions::encode(&changes);
-        while !self.has_given_up
-            && !self.pipeline.ingest.offer_files(Inlet::for_input(self.worker, "journald"), &positions, &datagrams)
-        {
+        while !self.has_given_up {
+            let inlet = Inlet::for_input(self.worker, "journald");
+            let is_stored = self.pipeline.ingest.offer_files(inlet, &positions, &datagrams);
+            if is_stored {
+                break;
+            }
             self.has_given_up = self.has_ended();
             self.report(ROOM, ["waiting for room in metlog's journal".to_owned()]);
             std::thread::sleep(POLL);
         }
-        self.report(ROOM, []);
+        self.clear_problems(ROOM);
     }
 }
 

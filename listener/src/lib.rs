@@ -159,15 +159,20 @@ struct Inner {
     sinks: SinkStates,
     files: Arc<Mutex<FilesStatus>>,
     problems: Arc<Problems>,
+    /// The damage that start-up found in the journal.
     damage: Damage,
     /// The ledger as earlier processes left it.
     ledger_at_start: ledger::Ledger,
+    /// Tells a stop when the sockets' readers have read the input that was sent before the stop.
     barrier: Barrier,
     submit: Submit,
     /// The threads of all inputs except datagrams. Their end flag also ends the acceptance of requests.
     intake: Threads,
+    /// The threads that read datagram sockets.
     datagrams: Threads,
+    /// The threads for periodic work: see `start_clock`.
     clock: Threads,
+    /// The async tasks that a stop aborts: one for each sink, and those for sampling and Kubernetes.
     deliveries: Mutex<Vec<tokio::task::JoinHandle<()>>>,
     inputs: Inputs,
     tls: PortTls,
@@ -228,6 +233,7 @@ impl Listener {
         let (found, damage) = recovery::open(&config, &options, &names, store, clock::wall()).map_err(data)?;
         let queues = delivery::open_queues(&config, &mut sinks).map_err(data)?;
         let clock = Arc::new(SystemClock::default());
+        // Workers are numbered in this order: one for each socket, those for requests, and one for logs.
         let logs_worker = sources.len() + intake::submit::WORKERS;
         let first_request_worker = sources.len();
         let mut pipeline = Pipeline::new(config, logs_worker + 1, found, clock);
@@ -406,6 +412,7 @@ impl Inner {
         for (worker, source) in sources.into_iter().enumerate() {
             let state = source.state();
             self.sockets.extend(state.clone());
+            // Only datagram sockets have a state.
             let threads = if state.is_some() { &self.datagrams } else { &self.intake };
             let end = self.barrier.add_reader(threads.end_flag());
             let thread = source.start(self.pipeline.ingest.clone(), worker, state, end, &self.tls)?;

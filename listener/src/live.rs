@@ -45,6 +45,7 @@ pub(crate) struct Broadcast {
     budget: Budget,
 }
 
+/// A batch in the channel, with the counts from which a reader works out what it has missed.
 #[derive(Debug, Clone)]
 struct Sent {
     rows: LiveRows,
@@ -101,6 +102,7 @@ pub struct Live {
     rows_seen: TableMap<u64>,
     /// The number of batches that were sent up to the reader's position.
     batches_seen: u64,
+    /// The rows that follow a [`LiveEvent::Missed`], which the next call returns.
     pending: Option<LiveRows>,
 }
 

@@ -37,14 +37,17 @@ impl Positions {
         }
     }
 
+    /// The cursor in systemd's journal that an earlier release saved, if any.
     pub fn old_cursor(&self) -> Option<&str> {
         self.0.get(&OLD_CURSOR).map(|cursor| &**cursor)
     }
 
+    /// The positions in systemd's journal.
     pub fn journald(&self) -> impl Iterator<Item = (u64, &str)> {
         self.0.range(Journal::FIRST_KEY..).map(|(key, value)| (*key, &**value))
     }
 
+    /// The positions in log files.
     pub fn files(&self) -> impl Iterator<Item = (u64, &str)> {
         self.0.range(..OLD_CURSOR).map(|(key, value)| (*key, &**value))
     }

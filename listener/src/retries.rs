@@ -57,6 +57,7 @@ pub struct Note {
     pub request: Digest,
 }
 
+/// What is remembered of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 struct Seen {
     received_at: i64,
@@ -76,6 +77,7 @@ fn without_secrets<S: Serializer>(requests: &Arc<HashMap<Digest, Seen>>, seriali
     serializer.collect_map(Vec::from_iter(requests.iter().filter(|(_, seen)| !seen.is_secret)))
 }
 
+/// The requests that were received from `first_at` to `last_at`, in µs since 1970.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Generation {
     /// Copy-on-write, so that sealing a segment does not wait for a copy.

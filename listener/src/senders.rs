@@ -21,6 +21,7 @@ pub use metlog_model::status::SenderRow;
 /// How many sequence numbers are remembered for each sender. A sender that is first seen at a higher number probably
 /// predates this listener, so its earlier numbers are not reported as lost.
 const SEEN: u64 = 1_024;
+/// The number of 64-bit words in a bitmap of `SEEN` bits.
 pub(crate) const WORDS: usize = (SEEN / 64) as usize;
 /// A sender's maximum plausible datagrams per second. With the burst size `JUMP_MAX`, this limits a jump in sequence
 /// numbers: a larger jump is forged or broken, and must not be counted as lost datagrams.
@@ -212,7 +213,7 @@ impl Senders {
     pub(crate) fn accepted(&self, id: u64, from: u64) -> Vec<u64> {
         let Some(sender) = self.senders.get(&id) else { return Vec::new() };
         let remembered = from.max(sender.next.saturating_sub(SEEN))..sender.next;
-        remembered.filter(|number| sender.seen[(number % SEEN / 64) as usize] & (1 << (number % 64)) != 0).collect()
+        remembered.filter(|number| sender.has_seen(*number)).collect()
     }
 
     /// A status row for each sender, in order of its first datagram.
@@ -221,6 +222,11 @@ impl Senders {
         rows.sort_by(|a, b| (a.first_seen, &a.sender).cmp(&(b.first_seen, &b.sender)));
         rows
     }
+}
+
+/// The index of the word, and the mask of the bit, that stand for a sequence number in [`Sender::seen`].
+fn seen_bit(sequence: u64) -> (usize, u64) {
+    ((sequence % SEEN / 64) as usize, 1 << (sequence % 64))
 }
 
 impl Sender {
@@ -248,6 +254,11 @@ impl Sender {
         }
     }
 
+    fn has_seen(&self, sequence: u64) -> bool {
+        let (word, bit) = seen_bit(sequence);
+        self.seen[word] & bit != 0
+    }
+
     fn losses(&self) -> [u64; 2] {
         [self.lost, self.dropped]
     }
@@ -270,7 +281,8 @@ impl Sender {
     fn skip_to(&mut self, sequence: u64) {
         self.lost = self.lost.saturating_add(sequence - self.next);
         for passed in self.next.max(sequence.saturating_sub(SEEN))..sequence {
-            self.seen[(passed % SEEN / 64) as usize] &= !(1 << (passed % 64));
+            let (word, bit) = seen_bit(passed);
+            self.seen[word] &= !bit;
         }
         self.next = sequence;
     }
@@ -281,6 +293,7 @@ impl Sender {
     fn resume_after_absence(&mut self, left_at: u64, next: u64) {
         if self.next <= left_at {
             self.skip_to(left_at);
+            // `skip_to` counts the skipped numbers as lost, so restore the count afterwards.
             let lost = self.lost;
             self.skip_to(next);
             self.lost = lost;
@@ -289,15 +302,14 @@ impl Sender {
     }
 
     fn enter(&mut self, sequence: u64) -> Verdict {
-        let bit = 1 << (sequence % 64);
-        let word = (sequence % SEEN / 64) as usize;
+        let (word, bit) = seen_bit(sequence);
         if sequence >= self.next {
             self.skip_to(sequence);
             self.seen[word] |= bit;
             self.next = sequence.saturating_add(1);
             return Verdict::New;
         }
-        if self.next - sequence > SEEN || self.seen[word] & bit != 0 {
+        if self.next - sequence > SEEN || self.has_seen(sequence) {
             self.duplicates += 1;
             return Verdict::Duplicate;
         }

@@ -8,6 +8,7 @@
 //! 3. [`Listener::end_deliveries`] ends the listener's tasks on the async runtime. The process then shuts down its
 //!    other parts.
 //! 4. [`Listener::close`] closes the datagram sockets, just before the exit. Their last input stays in the journal.
+use crate::journal::ordered::Ordered;
 use crate::{Inner, Listener, TICK};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -39,20 +40,18 @@ impl Listener {
     /// Returns false if delivery is impossible because the data directory is gone. Cancel safe.
     pub async fn deliver_received(&self) -> bool {
         let pipeline = &self.inner.pipeline;
+        // The barrier is passed once every socket's reader has read the input that was sent before now.
         self.inner.barrier.raise();
-        let open_window = || {
-            pipeline
-                .active
-                .with_ordered(|ordered| ordered.aggregator.has_open_data().then(|| ordered.aggregator.window_serial()))
-        };
+        let window_with_data =
+            |ordered: &Ordered| ordered.aggregator.has_open_data().then(|| ordered.aggregator.window_serial());
+        let current_window = || pipeline.active.with_ordered(|ordered| ordered.aggregator.window_serial());
         let delivered = async {
             let _ = timeout(INPUT_WAIT, wait_until(|| self.inner.barrier.is_passed())).await;
-            if let Some(window) = open_window() {
+            if let Some(window) = pipeline.active.with_ordered(window_with_data) {
                 // Seal now: the process may be killed before the window ends, and the other rows need not wait for the
                 // window.
                 self.seal_content().await;
-                wait_until(|| pipeline.active.with_ordered(|ordered| ordered.aggregator.window_serial()) != window)
-                    .await;
+                wait_until(|| current_window() != window).await;
             }
             self.seal().await;
             let last = pipeline.outbox.active_segment() - 1;
@@ -130,6 +129,7 @@ impl Listener {
             let _ = delivery.await;
         }
         let outbox = &self.inner.pipeline.outbox;
+        // Wait for the disk work that the aborted deliveries have left running.
         drop(outbox.delivering.write().await);
         for warning in outbox.queue_warnings() {
             tracing::warn!("{warning}");
@@ -145,6 +145,7 @@ impl Listener {
         let Inner { pipeline, clock, intake, datagrams, .. } = &*self.inner;
         intake.join();
         clock.end();
+        // Wake the threads for periodic work, so that they see the end flag.
         pipeline.counters.activity.note();
         pipeline.background.wake();
         pipeline.syncer.wake();

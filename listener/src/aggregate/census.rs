@@ -90,7 +90,10 @@ impl Census {
 
     /// Removes all series whose last window is `until` or earlier.
     pub fn expire(&mut self, until: i64) {
-        while let Some((&window, &load)) = self.by_window.first_key_value().filter(|(window, _)| **window <= until) {
+        while let Some((&window, &load)) = self.by_window.first_key_value() {
+            if window > until {
+                break;
+            }
             self.remove(window, load);
         }
     }

@@ -24,7 +24,9 @@ pub struct Closer {
 
 #[derive(Debug)]
 struct LastValues {
+    /// The end of the series' last window with a value, in µs.
     last_value: i64,
+    /// A gauge's value; 0 for other kinds of series.
     gauge: f64,
 }
 
@@ -67,9 +69,9 @@ impl Closer {
 
     /// Like [`Closer::close`], but also returns the ended gauges, which the table `metrics` needs.
     pub(crate) fn close_with_ends(&mut self, closing: Closing, percentiles: &[f64]) -> Option<Closed> {
-        let Closing { open, parts, dead_until, set_back } = closing;
+        let Closing { open, parts, expired_until, set_back } = closing;
         let fresh = Part::into_merged(parts);
-        self.known.retain(|_, known| known.last_value > dead_until);
+        self.known.retain(|_, known| known.last_value > expired_until);
         let mut rows = Vec::with_capacity(self.known.len().max(fresh.len()));
         let row = |identity: &Identity, fresh, data| Metric {
             name: identity.name.clone(),
@@ -87,11 +89,13 @@ impl Closer {
             }
             self.known.insert(identity, LastValues { last_value: open.end, gauge });
         }
-        for (identity, known) in
-            self.known.iter().filter(|(_, known)| known.last_value < open.end && !is_unset(known.gauge))
-        {
-            rows.push(row(identity, false, Data::idle_row(identity.kind, known.gauge)));
+        for (identity, known) in &self.known {
+            let is_idle = known.last_value < open.end;
+            if is_idle && !is_unset(known.gauge) {
+                rows.push(row(identity, false, Data::idle_row(identity.kind, known.gauge)));
+            }
         }
+        // If the clock was set back, no series may have its last value in the future.
         if let Some(latest) = set_back {
             for known in self.known.values_mut() {
                 known.last_value = known.last_value.min(latest);

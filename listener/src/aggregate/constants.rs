@@ -24,6 +24,7 @@ pub(super) struct Constants {
     known: Vec<List>,
     /// The index in `known` of the current record's list; `None` if the record has no constant fields.
     pub current: Option<usize>,
+    /// A reused buffer for the key by which a series is looked up.
     key: Vec<u8>,
 }
 

@@ -28,8 +28,10 @@ use succession::History;
 
 /// If there are too many writers, those that have sent nothing for this long (µs) are evicted.
 const IDLE_MICROS: i64 = 3_600_000_000;
+/// The reason for rejecting a total that is not newer than its writer's last one.
 const NOT_NEWER: &str = "duplicate_or_older_point";
 
+/// A hash that identifies a writer or a series.
 type Key = [u8; 16];
 
 /// The last total of each writer. Cheap to clone: copy-on-write.
@@ -50,6 +52,7 @@ impl PartialEq for Totals {
     }
 }
 
+/// A writer's last total, with the fields of [`Total`], and when it was received (µs).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Last {
     start: u64,
@@ -88,12 +91,14 @@ impl Totals {
     ) -> Result<(Delta, bool), &'static str> {
         let writer = self.admit(series, &total, received_at, writers_max)?;
         let known = self.histories.of_writers.get(&writer).copied();
+        // A new writer becomes its series' newest, and `insert` returns the writer that was the newest before.
         let previous_writer = match known {
             Some(_) => None,
             None => Arc::make_mut(&mut self.histories).newest.insert(key(&[series.bytes]), writer),
         };
         let mut history = known.unwrap_or_default();
         let mut is_rebuildable = false;
+        // `None` means that the whole total counts.
         let increase = match self.writers.get(&writer) {
             Some(last) => {
                 let is_exact = |(earlier, now): (&f64, &f64)| now.is_nan() || earlier + (now - earlier) == *now;
@@ -211,6 +216,7 @@ impl Totals {
         }
     }
 
+    /// Evicts idle writers if the table is full. Fails if there is still no room for another writer.
     fn make_room(&mut self, now: i64, writers_max: usize) -> Result<(), &'static str> {
         if self.writers.len() >= writers_max && now >= self.next_idle_at {
             let writers = Arc::make_mut(&mut self.writers);
@@ -254,8 +260,9 @@ impl Last {
     /// The increase up to a later total; `None` if anything decreased, which implies a reset.
     fn increase(&self, total: &Total) -> Option<Delta> {
         let pairs = || total.numbers.iter().zip(&self.numbers);
-        if self.numbers.len() != total.numbers.len() || pairs().take(total.growing).any(|(now, earlier)| now < earlier)
-        {
+        // The first `growing` numbers fall only at a reset.
+        let has_fallen = pairs().take(total.growing).any(|(now, earlier)| now < earlier);
+        if self.numbers.len() != total.numbers.len() || has_fallen {
             return None;
         }
         // A histogram without buckets has no meaningful scale: SDKs report 0, and a fine one with the first sample.

@@ -4,9 +4,9 @@
 //! for example `hits|#a:1,b:2` and `hits|#b:2,a:1`. The index keeps each series once, and caches its spellings, so that
 //! a known line needs no sanitising.
 //!
-//! A series is **alive** in a window if it received a value within `idle_after` of the window's start. This depends
-//! only on the series' last window, so a replay finds the same series alive, no matter when the memory of dead series
-//! is freed. `sweep` frees a few dead series at each new window, never all at once.
+//! A series is **alive** in a window if it received a value within `idle_after` of the window's start, and has
+//! **expired** otherwise. This depends only on the series' last window, so a replay finds the same series alive, no
+//! matter when the memory of expired series is freed. `sweep` frees a few at each new window, never all at once.
 //!
 //! Hashes are stored so that growing the table does not rehash every name while intake waits.
 use super::Refused;
@@ -20,6 +20,7 @@ use std::sync::{Arc, LazyLock};
 
 /// The average number of spellings that are cached per series. Beyond that, the whole cache is cleared.
 const SPELLINGS_PER_SERIES: usize = 4;
+/// This many spellings may be cached however few series there are.
 const SPELLINGS_MIN: usize = 4_096;
 /// The cached spellings may take twice the text of the live series, plus this many bytes. Sanitising drops characters,
 /// so a spelling can be far longer than its sanitised name.
@@ -50,14 +51,17 @@ pub struct Series {
     pub last_value: i64,
     /// A gauge's value, or [`UNSET`].
     pub gauge: f64,
-    /// The series' slot in the open window's current part. Valid only if `epoch` equals the aggregator's epoch.
+    /// The position of the series' data in the current [part](super::part) of the open window. Valid only if `epoch` is
+    /// current.
     pub slot: u32,
+    /// The number of the part in which the series last had a value.
     pub epoch: u32,
     /// Incremented when the entry is freed, which invalidates the cached spellings of the old series.
     generation: u32,
     is_free: bool,
 }
 
+/// A cached spelling. It leads to the position `series` as long as that entry has the same `generation`.
 #[derive(Debug)]
 struct Spelling {
     kind: MetricKind,
@@ -72,17 +76,22 @@ struct Spelling {
 #[derive(Debug, Default)]
 pub struct Index {
     series: Vec<Series>,
+    /// The positions in `series` that can be reused.
     free: Vec<u32>,
     spellings: HashTable<Spelling>,
     /// Finds a series by its sanitised identity. Each entry is the series' position in `series`, and its hash.
     by_identity: HashTable<(u32, u32)>,
     hasher: DefaultHashBuilder,
+    /// The total length of the cached spellings.
     pub(super) spelling_bytes: usize,
+    /// True if names of any length are accepted: see [`Index::without_bounds`].
     is_unbounded: bool,
-    /// Series whose last window ended at or before this are permanently dead, whatever the clock says later.
+    /// Series whose last window ended at or before this time have expired for good, whatever the clock says later.
     swept_until: i64,
+    /// The number and size of the live series, which must stay within `limit`.
     alive: Census,
     limit: Load,
+    /// The position in `series` that was last checked for expiry.
     sweep_cursor: usize,
 }
 
@@ -177,7 +186,7 @@ impl Index {
     }
 
     fn insert(&mut self, identity: Arc<Identity>, hash: u32) -> u32 {
-        // Free a few dead series for each new one, so that they cannot accumulate however fast series come and go.
+        // Free a few expired series for each new one, so that they cannot pile up however fast series come and go.
         self.forget_some(SWEPT_PER_NEW);
         let at = match self.free.pop() {
             Some(at) => {
@@ -213,10 +222,11 @@ impl Index {
     }
 
     /// Records a series' first value in the window that ends at `end`. A series whose last window ended at or before
-    /// `dead_until` is dead. Returns false, and changes nothing, if the series is new or dead and there is no room.
-    pub fn revive(&mut self, at: u32, end: i64, dead_until: i64) -> bool {
+    /// `expired_until` has expired. Returns false, and changes nothing, if the series is new or expired and there is no
+    /// room.
+    pub fn revive(&mut self, at: u32, end: i64, expired_until: i64) -> bool {
         let series = &mut self.series[at as usize];
-        let was_alive = series.last_value > dead_until.max(self.swept_until) && series.last_value > 0;
+        let was_alive = series.last_value > expired_until.max(self.swept_until) && series.last_value > 0;
         let load = Load::from_identity(&series.identity);
         if was_alive {
             self.alive.remove(series.last_value, load);
@@ -234,7 +244,8 @@ impl Index {
     pub fn prolong(&mut self, at: u32, end: i64) {
         let series = &mut self.series[at as usize];
         let load = Load::from_identity(&series.identity);
-        self.alive.remove(std::mem::replace(&mut series.last_value, end), load);
+        self.alive.remove(series.last_value, load);
+        series.last_value = end;
         self.alive.add(end, load);
     }
 
@@ -262,14 +273,14 @@ impl Index {
         !self.alive.has_room(self.limit.tenth(), self.limit)
     }
 
-    /// At the start of a window, stops counting dead series and frees some of them.
-    pub fn sweep(&mut self, dead_until: i64) {
-        self.swept_until = self.swept_until.max(dead_until);
+    /// At the start of a window, stops counting expired series and frees some of them.
+    pub fn sweep(&mut self, expired_until: i64) {
+        self.swept_until = self.swept_until.max(expired_until);
         self.alive.expire(self.swept_until);
         self.forget_some(SWEEP);
     }
 
-    /// Checks the next `count` entries, in a cycle through all series, and frees those that are dead.
+    /// Checks the next `count` entries, in a cycle through all series, and frees those that have expired.
     fn forget_some(&mut self, count: usize) {
         for _ in 0..count.min(self.series.len()) {
             self.sweep_cursor = if self.sweep_cursor + 1 < self.series.len() { self.sweep_cursor + 1 } else { 0 };

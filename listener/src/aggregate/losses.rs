@@ -34,8 +34,9 @@ impl Aggregator {
                 return Err(refused);
             }
         };
+        // A series with another epoch has no entry in the current part of the window yet.
         if self.index.at(at).epoch != self.epoch {
-            self.begin(at)?;
+            self.add_slot(at)?;
         }
         let slot = self.index.at(at).slot as usize;
         let (_, data) = &mut self.part.slots[slot];

@@ -102,7 +102,8 @@ pub struct Open {
 pub struct Closing {
     open: Open,
     parts: Vec<Arc<Part>>,
-    dead_until: i64,
+    /// Series whose last window ended at or before this time get no row.
+    expired_until: i64,
     /// Set if the clock was set back, so that the next window is not a later one. Each series' last value time is then
     /// clamped to this time.
     set_back: Option<i64>,
@@ -135,9 +136,9 @@ pub struct Aggregator {
     part: Part,
     /// The current part's number. A series with a different epoch has no slot in the current part.
     epoch: u32,
-    /// Earlier parts of the open window.
-    cut: Vec<Arc<Part>>,
+    earlier_parts: Vec<Arc<Part>>,
     window_bytes_max: usize,
+    /// See [`Aggregator::overflow`].
     overflow: BTreeMap<String, u64>,
     constants: constants::Constants,
     gauges: Gauges,
@@ -180,7 +181,7 @@ impl Aggregator {
         // closes.
         let idle = (0..series.len()).filter(|&at| !is_open[at]);
         let closer = Closer::new(idle.map(|at| (identities[at].clone(), series[at].last_value, series[at].gauge)));
-        let cut = if part.slots.is_empty() { Vec::new() } else { vec![Arc::new(part)] };
+        let earlier_parts = if part.slots.is_empty() { Vec::new() } else { vec![Arc::new(part)] };
         let part = Part::default();
         let mut aggregator = Aggregator {
             config,
@@ -190,7 +191,7 @@ impl Aggregator {
             index,
             part,
             epoch: 1,
-            cut,
+            earlier_parts,
             window_bytes_max,
             overflow,
             constants: Default::default(),
@@ -202,7 +203,7 @@ impl Aggregator {
     }
 
     /// A series whose last window ended at or before this time has expired as of the open window.
-    fn dead_until(&self) -> i64 {
+    fn expired_until(&self) -> i64 {
         self.open.end - self.open.length - self.config.idle_after.as_micros() as i64
     }
 
@@ -227,14 +228,14 @@ impl Aggregator {
     }
 
     /// The open window's serial number, if the window holds more than `values` values.
-    pub(crate) fn window_beyond(&self, values: u64) -> Option<u64> {
+    pub(crate) fn window_if_grown(&self, values: u64) -> Option<u64> {
         (self.open.values > values).then_some(self.open.serial)
     }
 
     /// True if the open window holds values or counters of losses. Repeated gauges do not count, because every window
     /// may have some.
     pub(crate) fn has_open_data(&self) -> bool {
-        let mut slots = self.cut.iter().flat_map(|part| &part.slots).chain(&self.part.slots);
+        let mut slots = self.earlier_parts.iter().flat_map(|part| &part.slots).chain(&self.part.slots);
         self.open.values > 0 || slots.any(|(identity, _)| identity.kind != MetricKind::Gauge)
     }
 
@@ -284,7 +285,7 @@ impl Aggregator {
             self.admit(revision, sample.kind, sample.name, sample.tags)?
         };
         if self.index.at(at).epoch != self.epoch {
-            self.begin(at)?;
+            self.add_slot(at)?;
         }
         if sample.kind == MetricKind::Gauge && is_unset(self.index.at(at).gauge) {
             self.resume_gauge(at, revision, sample);
@@ -338,6 +339,7 @@ impl Aggregator {
         if identity::is_too_long(name, tags) { Err(Refused::NameTooLong) } else { Ok(()) }
     }
 
+    /// Finds or creates the series for a raw name and tags that are not in the index's cache.
     fn admit(&mut self, revision: Revision, kind: MetricKind, name: &[u8], tags: &[u8]) -> Result<u32, Refused> {
         let (clean_name, tag_list) =
             metlog_formats::statsd::canonical_in(revision, name, tags).map_err(Refused::Name)?;
@@ -352,11 +354,13 @@ impl Aggregator {
         admitted
     }
 
-    /// Handles a series' first value in this part.
-    fn begin(&mut self, at: u32) -> Result<(), Refused> {
+    /// Gives a series an entry (a *slot*) in the current part, for its first value there.
+    fn add_slot(&mut self, at: u32) -> Result<(), Refused> {
         let end = self.open.end;
-        let dead_until = self.dead_until();
-        if self.index.at(at).last_value != end && !self.index.revive(at, end, dead_until) {
+        let expired_until = self.expired_until();
+        let is_in_window = self.index.at(at).last_value == end;
+        let has_room = is_in_window || self.index.revive(at, end, expired_until);
+        if !has_room {
             let name = self.index.at(at).identity.name.clone();
             count_overflow(&mut self.overflow, &name);
             return Err(Refused::TooManySeries);
@@ -373,7 +377,7 @@ impl Aggregator {
             self.open.bytes += self.part.bytes;
             // Preallocate the next part, because growing it would copy all slots while intake waits.
             let slots = Vec::with_capacity(self.part.slots.len() * 9 / 8);
-            self.cut.push(Arc::new(std::mem::replace(&mut self.part, Part { slots, bytes: 0 })));
+            self.earlier_parts.push(Arc::new(std::mem::replace(&mut self.part, Part { slots, bytes: 0 })));
             self.epoch = self.epoch.wrapping_add(1);
         }
     }
@@ -383,7 +387,7 @@ impl Aggregator {
         self.end_part();
         Cut {
             open: self.open.clone(),
-            parts: self.cut.clone(),
+            parts: self.earlier_parts.clone(),
             overflow: self.overflow.clone(),
             gauges: self.gauges.clone(),
         }
@@ -393,16 +397,16 @@ impl Aggregator {
     /// rows.
     pub fn close(&mut self, now: i64) -> Closing {
         self.end_part();
-        let dead_until = self.open.end - self.config.idle_after.as_micros() as i64;
+        let expired_until = self.open.end - self.config.idle_after.as_micros() as i64;
         let next = Open { serial: self.open.serial + 1, ..Open::at(now, self.length, &self.hostname) };
         let set_back = (next.end <= self.open.end).then_some(next.end - next.length);
         let open = std::mem::replace(&mut self.open, next);
         if let Some(latest) = set_back {
             self.index.clock_was_set_back(latest);
-            self.gauges.aside_until = 0;
+            self.gauges.saved_until = 0;
         }
         self.expire();
-        Closing { open, parts: std::mem::take(&mut self.cut), dead_until, set_back }
+        Closing { open, parts: std::mem::take(&mut self.earlier_parts), expired_until, set_back }
     }
 
     /// Like [`Aggregator::close`], but opens the window with this end and serial number. For replay, where the journal
@@ -446,6 +450,7 @@ impl Open {
     }
 }
 
+/// Counts a value that was refused for too many series or tags, under its name.
 fn count_overflow(overflow: &mut BTreeMap<String, u64>, name: &str) {
     let name = &name[..name.floor_char_boundary(OVERFLOW_NAME_BYTES_MAX)];
     let name = if overflow.len() < OVERFLOW_NAMES_MAX || overflow.contains_key(name) { name } else { "*" };

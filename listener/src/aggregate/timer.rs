@@ -15,6 +15,7 @@ use metlog_model::window::{Percentile, Timer};
 use serde::{Deserialize, Serialize};
 use sketches_ddsketch::{Config, DDSketch};
 
+/// The memory of one run.
 const RUN_BYTES: usize = size_of::<(f64, u64)>();
 /// Samples are sorted into the runs once this many are pending, or as many as there are runs.
 const PENDING_MAX: usize = 1_024;
@@ -39,6 +40,7 @@ impl Samples {
     #[inline(always)]
     pub fn add(&mut self, value: f64, rate: f64) -> usize {
         let mut added_bytes = 0;
+        // The usual case, a timer that is not sampled, needs no weights.
         if rate == 1.0 && self.weights.is_none() {
             self.scaled += 1.0;
         } else {
@@ -51,7 +53,7 @@ impl Samples {
             return added_bytes;
         }
         let old_runs = self.runs.len();
-        self.settle();
+        self.sort_pending();
         added_bytes + (self.runs.len() - old_runs) * RUN_BYTES
     }
 
@@ -85,19 +87,19 @@ impl Samples {
         self.scaled += later.scaled;
         self.types.add(later.types);
         self.pending.extend_from_slice(&later.pending);
-        self.settle();
+        self.sort_pending();
         self.runs = merged(&self.runs, &later.runs);
     }
 
     fn merge_weights(&mut self, mut later: Samples) {
-        later.settle();
+        later.sort_pending();
         let unsampled = || Box::new(Weights::new(1.0));
         self.weights.get_or_insert_with(unsampled).merge(&later.weights.unwrap_or_else(unsampled), &later.runs);
     }
 
     /// Sorts pending samples into the runs.
     #[inline(never)]
-    fn settle(&mut self) {
+    fn sort_pending(&mut self) {
         if self.pending.iter().all(|value| value.is_sign_positive()) {
             // Positive floats sort like their bits, which take fewer instructions to compare.
             self.pending.sort_unstable_by_key(|value| value.to_bits());
@@ -106,9 +108,9 @@ impl Samples {
         }
         let mut new: Vec<(f64, u64)> = Vec::new();
         for value in self.pending.drain(..) {
-            match new.last_mut().filter(|(last, _)| *last == value) {
-                Some((_, count)) => *count += 1,
-                None => new.push((value, 1)),
+            match new.last_mut() {
+                Some((last, count)) if *last == value => *count += 1,
+                _ => new.push((value, 1)),
             }
         }
         self.runs = if self.runs.is_empty() { new.into() } else { merged(&self.runs, &new) };
@@ -117,7 +119,7 @@ impl Samples {
     /// The statistics, or `None` if there are no samples. `percents` are as configured; negative ones count from the
     /// top.
     pub fn statistics(&mut self, percents: &[f64]) -> Option<Timer> {
-        self.settle();
+        self.sort_pending();
         let &(lower, _) = self.runs.first()?;
         let &(upper, _) = self.runs.last()?;
         let samples = self.count();

@@ -144,6 +144,7 @@ impl SubmitConfig {
         if super::is_listed_origin(&self.origins, origin) { Ok(Some(origin.clone())) } else { Err(Denied::Origin) }
     }
 
+    /// Checks the request's token. `grants` says whether a token's loggers are sufficient.
     fn allow_token(
         &self,
         headers: &HeaderMap,

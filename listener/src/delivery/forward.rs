@@ -3,7 +3,7 @@
 //! A segment is sent in the journal's own encoding, packed into an *envelope* (see `journal::envelope`). The host
 //! decodes a segment only if a gateway cannot decode it, or counts a different number of messages.
 use super::store::history;
-use super::{BACKOFF, SinkStates, blocking, note, pass_over, set_aside, set_aside_unreadable, wait};
+use super::{BACKOFF, SinkStates, blocking, handle_read_error, record_attempt, set_aside, set_aside_unreadable, wait};
 use crate::journal::envelope;
 use crate::pipeline::{Outbox, Syncer};
 use bytes::Bytes;
@@ -31,7 +31,7 @@ pub async fn segment(
             set_aside(outbox, number, NAME, expected, &format!("every gateway refused it: {error}"))?;
             (true, 0)
         }
-        Err(error) => return pass_over(outbox, NAME, number, error).await,
+        Err(error) => return handle_read_error(outbox, NAME, number, error).await,
     };
     set_aside_unreadable(outbox, number, NAME, unreadable, states)?;
     blocking(outbox, move |outbox| outbox.acknowledge(NAME, number, is_refused, unreadable)).await?;
@@ -71,7 +71,9 @@ async fn send(
 struct Attempts {
     number: u64,
     messages: u64,
+    /// True once the host has counted the messages again, which it does at most once.
     is_recounted: bool,
+    /// True once the listener has taken a new name for this segment.
     is_renamed: bool,
     backoff: Backoff,
 }
@@ -119,14 +121,14 @@ async fn offer(
         }
         if refused.kinds.iter().all(|kind| *kind == Kind::Unstorable) {
             let error = SinkError::set_aside(refused);
-            note(states, NAME, &Err(error.clone()));
+            record_attempt(states, NAME, &Err(error.clone()));
             return Ok(Offered::Unstorable(error));
         }
         let error = SinkError::retry(refused);
-        note(states, NAME, &Err(error.clone()));
+        record_attempt(states, NAME, &Err(error.clone()));
         wait(&mut attempts.backoff, NAME, &error).await;
     }
-    note(states, NAME, &Ok(Receipt { written: messages, set_aside: 0 }));
+    record_attempt(states, NAME, &Ok(Receipt { written: messages, set_aside: 0 }));
     if let Some(checkpoint) = blocking(outbox, move |outbox| Ok(outbox.checkpoints.for_segment(number))).await? {
         sink.save_checkpoint(checkpoint).await;
     }

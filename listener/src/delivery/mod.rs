@@ -38,7 +38,7 @@ const NO_ROOM: &str = "set_aside has used up its half of journal.budget, so deli
 const QUEUE_FRACTION: u64 = 4;
 
 /// Held while the note of a set-aside segment is read and replaced.
-static NOTING: Mutex<()> = Mutex::new(());
+static NOTE_LOCK: Mutex<()> = Mutex::new(());
 
 /// The state of a sink, as reported to users.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -76,21 +76,24 @@ pub async fn deliver(outbox: Arc<Outbox>, syncer: Arc<Syncer>, sink: Box<dyn Sin
     let name = sink.name();
     let from_queue = async {
         if let Some(queue) = outbox.queue(name) {
-            queue.deliver(|result| note(&states, name, &result)).await;
+            queue.deliver(|result| record_attempt(&states, name, &result)).await;
         }
     };
     tokio::join!(from_journal(outbox.clone(), syncer, sink, states.clone()), from_queue);
 }
 
+/// Delivers the journal's segments or windows to one sink, and waits whenever there are none.
 async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dyn Sink>, states: SinkStates) {
     let mut progress = outbox.watch();
+    // For a sink of windows: a segment's number, and how many of that segment's windows the sink has taken.
     let mut cursor = (0, 0);
     let mut probe = Probe::new();
-    let look_interval = match sink.destination() {
-        Destination::Parquet(store) => Some(store::look_interval(store)),
+    // An idle store regularly looks for a *twin*, another copy of this data directory: see `store`.
+    let twin_check_interval = match sink.destination() {
+        Destination::Parquet(store) => Some(store::twin_check_interval(store)),
         Destination::Gateways(_) | Destination::Other => None,
     };
-    let mut look_at = Instant::now();
+    let mut twin_check_at = Instant::now();
     if sink.role() == Role::Store {
         resume::compare_with_store(&outbox, &mut *sink).await;
     }
@@ -107,13 +110,13 @@ async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dy
             Ok(false) => tokio::select! {
                 changed = progress.changed() => if changed.is_err() { return },
                 () = probe.due() => (),
-                () = tokio::time::sleep_until(look_at), if look_interval.is_some() => {
+                () = tokio::time::sleep_until(twin_check_at), if twin_check_interval.is_some() => {
                     if let Destination::Parquet(store) = sink.destination()
                         && outbox.next_segment(store.name()).is_none()
                     {
                         store::look_for_twin(&outbox, store).await;
                     }
-                    look_at = Instant::now() + look_interval.unwrap_or_default();
+                    twin_check_at = Instant::now() + twin_check_interval.unwrap_or_default();
                 }
             },
             Err(error) if error.kind() == std::io::ErrorKind::QuotaExceeded => pause(sink.name(), &states, error).await,
@@ -140,7 +143,7 @@ async fn segment(
         if matches!(sink.destination(), Destination::Parquet(_)) { Outbox::compact_batch } else { Outbox::batch };
     let batch = match blocking(outbox, move |outbox| read(outbox, number, in_order)).await {
         Ok(batch) => batch,
-        Err(error) => return pass_over(outbox, sink.name(), number, error).await,
+        Err(error) => return handle_read_error(outbox, sink.name(), number, error).await,
     };
     let unreadable = outbox.expected(number).saturating_sub(batch.fact_rows() + batch.value_count());
     set_aside_unreadable(outbox, number, sink.name(), unreadable, states)?;
@@ -161,7 +164,8 @@ async fn segment(
     // A copy sink writes refused messages into `set_aside` by itself, and might write more for the next segment. So
     // wait until that directory has room.
     let mut has_paused = false;
-    while has_own_files && !blocking(outbox, |outbox| Ok(outbox.quota.has_room(0))).await? {
+    let has_room = |outbox: &Outbox| -> std::io::Result<bool> { Ok(outbox.quota.has_room(0)) };
+    while has_own_files && !blocking(outbox, has_room).await? {
         pause(name, states, NO_ROOM).await;
         has_paused = true;
     }
@@ -179,13 +183,18 @@ async fn windows(
     cursor: &mut (u64, usize),
 ) -> std::io::Result<bool> {
     let name = sink.name();
-    let mut from = *cursor;
+    let mut advanced = *cursor;
     // The cursor is returned even on error, because it identifies the segment that cannot be read.
-    let (next, from) = blocking(outbox, move |outbox| Ok((outbox.next_windows(name, &mut from), from))).await?;
+    let read = move |outbox: &Outbox| -> std::io::Result<_> {
+        let next = outbox.next_windows(name, &mut advanced);
+        Ok((next, advanced))
+    };
+    let (next, advanced) = blocking(outbox, read).await?;
+    let (current_segment, _) = advanced;
     let ClosedWindows { segment, windows, metrics, last } = match next {
         Ok(Some(next)) => next,
         Ok(None) => return Ok(false),
-        Err(error) => return pass_over(outbox, name, from.0, error).await,
+        Err(error) => return handle_read_error(outbox, name, current_segment, error).await,
     };
     if !windows.is_empty() || !metrics.is_empty() {
         let listener = outbox.config().name.as_str().into();
@@ -199,7 +208,7 @@ async fn windows(
             tracing::error!("{name} permanently refused metric windows: {error}");
         }
     }
-    *cursor = from;
+    *cursor = advanced;
     if last {
         blocking(outbox, move |outbox| outbox.acknowledge(name, segment, false, 0)).await?;
     }
@@ -208,7 +217,7 @@ async fn windows(
 
 /// Handles an `error` in reading a segment back. A corrupt or missing segment is set aside, since it would block all
 /// later ones. Other errors may be temporary, and are returned.
-async fn pass_over(
+async fn handle_read_error(
     outbox: &Arc<Outbox>,
     sink: &'static str,
     number: u64,
@@ -249,7 +258,7 @@ async fn write(sink: &mut dyn Sink, batch: &Batch, states: &SinkStates) -> Resul
     let mut backoff = BACKOFF;
     loop {
         let result = sink.write(batch).await;
-        note(states, sink.name(), &result);
+        record_attempt(states, sink.name(), &result);
         match result {
             Ok(receipt) => return Ok(receipt),
             Err(error) if error.next == Next::SetAside => return Err(error),
@@ -267,7 +276,7 @@ async fn wait(backoff: &mut Backoff, sink: &str, error: &SinkError) {
 }
 
 /// Updates a sink's state with the result of an attempt.
-fn note(states: &SinkStates, name: &'static str, result: &Result<Receipt, SinkError>) {
+fn record_attempt(states: &SinkStates, name: &'static str, result: &Result<Receipt, SinkError>) {
     let mut states = states.lock();
     let state = states.entry(name).or_default();
     match result {
@@ -321,7 +330,7 @@ fn set_aside(outbox: &Outbox, number: u64, sink: &str, messages: u64, why: &str)
         listener,
     };
     // Several sinks can fail on an unreadable segment at the same moment, and they all update the same note.
-    let _noting = NOTING.lock();
+    let _note_lock = NOTE_LOCK.lock();
     note.merge(Note::read(&folder, number), outbox.is_store(sink)).keep(&outbox.config().data, number)
 }
 

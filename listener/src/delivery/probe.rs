@@ -11,6 +11,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The schedule of one sink's check.
 pub struct Probe {
+    /// When the next check is due; `None` once a check has passed.
     next: Option<Instant>,
     /// True if the last check failed, and the failure was logged.
     is_reported: bool,

@@ -38,11 +38,12 @@ impl Reports {
     }
 }
 
-/// Sends one report; false if that failed. With `is_quiet`, a failure is not logged.
-async fn send(reporter: &Reporter, pipeline: &Arc<Pipeline>, stopped: bool, is_quiet: bool) -> bool {
+/// Sends one report; false if that failed. `is_final` says that the listener has stopped. With `is_quiet`, a failure is
+/// not logged.
+async fn send(reporter: &Reporter, pipeline: &Arc<Pipeline>, is_final: bool, is_quiet: bool) -> bool {
     let pipeline = pipeline.clone();
     let Ok(report) = tokio::task::spawn_blocking(move || report(&pipeline)).await else { return false };
-    let sent = reporter.send(report, stopped).await;
+    let sent = reporter.send(report, is_final).await;
     if let Err(refused) = &sent
         && !is_quiet
     {
@@ -56,7 +57,10 @@ async fn report_until_stopped(reporter: Reporter, pipeline: Arc<Pipeline>, mut s
     loop {
         // A stop never interrupts this send, or the report could arrive late and overwrite the final one.
         let is_final = false;
-        is_failing = !send(&reporter, &pipeline, is_final, is_failing).await;
+        // Log only the first of several failures in a row.
+        let is_quiet = is_failing;
+        let is_sent = send(&reporter, &pipeline, is_final, is_quiet).await;
+        is_failing = !is_sent;
         let wait = if is_failing { reporter.interval.min(RETRY_AFTER) } else { reporter.interval };
         tokio::select! {
             () = sleep(wait) => (),

@@ -3,7 +3,7 @@
 //! The data directory may turn out to be restored, reverted or cloned. Another copy of the directory, its **twin**, has
 //! then stored different rows under the same listener name and segment numbers. The listener continues under a new
 //! name, so that the twin's rows are not overwritten.
-use super::{BACKOFF, SinkStates, blocking, note, wait};
+use super::{BACKOFF, SinkStates, blocking, record_attempt, wait};
 use crate::pipeline::{Outbox, Syncer};
 use metlog_model::table::Table;
 use metlog_sink::parquet::{History, Origin, Owner, Parquet, Unstored};
@@ -27,6 +27,7 @@ pub async fn write(
     batch: &Batch,
     states: &SinkStates,
 ) -> Result<Receipt, SinkError> {
+    // A segment without rows writes no objects, so it needs no origin.
     if Table::ALL.into_iter().all(|table| batch.row_count(table) == 0) {
         return super::write(store, batch, states).await;
     }
@@ -44,7 +45,7 @@ pub async fn write(
     let mut backoff = BACKOFF;
     loop {
         let result = attempt(outbox, store, batch, &origin).await;
-        note(states, store.name(), &result);
+        record_attempt(states, store.name(), &result);
         match result {
             Err(error) if error.next != Next::SetAside => wait(&mut backoff, store.name(), &error).await,
             result => return result,
@@ -95,7 +96,7 @@ pub fn history(owner: Option<&Owner>, segment: u64) -> History {
 }
 
 /// How long the listener may be idle before it looks for a twin.
-pub fn look_interval(store: &Parquet) -> Duration {
+pub fn twin_check_interval(store: &Parquet) -> Duration {
     if store.is_local() { LOCAL_INTERVAL } else { REMOTE_INTERVAL }
 }
 
@@ -105,7 +106,8 @@ pub fn look_interval(store: &Parquet) -> Duration {
 pub async fn look_for_twin(outbox: &Outbox, store: &mut Parquet) {
     let first_unstored = outbox.last_stored().map_or(0, |last| last + 1);
     // Errors are ignored here: a failing store is reported when there is something to store.
-    if matches!(tokio::time::timeout(TWIN_CHECK_TIMEOUT, store.is_used(first_unstored)).await, Ok(Ok(true))) {
+    let is_used = tokio::time::timeout(TWIN_CHECK_TIMEOUT, store.is_used(first_unstored)).await;
+    if matches!(is_used, Ok(Ok(true))) {
         match store.rename(outbox.active_segment()).await {
             Ok(name) => outbox.rename(name),
             Err(error) => tracing::error!("parquet: cannot take a new name: {error}"),

@@ -41,21 +41,22 @@ pub fn decode(
     let opened = Opened::new(&envelope).map_err(Refusal::damaged)?;
     let label = opened.label.clone();
     allow(&label)?;
-    let input = label.bytes.saturating_add(label.state_bytes.saturating_mul(STATE_COPIES));
-    room.reach(input.saturating_add(envelope.capacity() as u64))?;
+    let input_bytes = label.bytes.saturating_add(label.state_bytes.saturating_mul(STATE_COPIES));
+    room.grow_to(input_bytes.saturating_add(envelope.capacity() as u64))?;
     // Reserve the likely total now. Otherwise many requests would start at once, and none would have the memory to
     // finish.
-    room.anticipate(label.bytes.saturating_mul(USUAL_COPIES))?;
+    room.grow_to_estimate(label.bytes.saturating_mul(USUAL_COPIES))?;
     let content = opened.content().map_err(Refusal::damaged)?;
     drop(envelope);
     let (state, segment) = content.split_at(label.state_bytes as usize);
+    // Version 0.1 kept the start state in the segment's first record, and later versions in a file of its own.
     let state = replay::state_in(segment).or_else(|| state_file::decode(state));
     let state = state.ok_or_else(|| Refusal::Unreadable("its start state is invalid".to_owned()))?;
     let is_full = Cell::new(false);
     let mut rows = Rows {
         rows: TableMap::default(),
         room,
-        bytes: input,
+        bytes: input_bytes,
         meter: Meter::default(),
         series: 0,
         refusal: None,
@@ -71,6 +72,7 @@ pub fn decode(
         return Err(refusal);
     }
     let unreadable = |error: io::Error| Refusal::Unreadable(error.to_string());
+    // A replay calls the messages that it accepted *facts*.
     let messages = replayed.map_err(unreadable)?.facts;
     if messages != label.messages {
         return Err(Refusal::Miscounted { read: messages, counted: label.messages });
@@ -85,11 +87,15 @@ pub fn decode(
 struct Rows<'r> {
     rows: TableMap<Vec<RecordBatch>>,
     room: &'r mut Room,
+    /// The memory needed for the input and for the rows so far.
     bytes: u64,
+    /// Measures the memory of batches.
     meter: Meter,
     /// The largest number of series in any window so far.
     series: u64,
+    /// Why the reservation could not grow.
     refusal: Option<Refusal>,
+    /// Set together with `refusal`, and shared with the [`AbortableReader`].
     is_full: &'r Cell<bool>,
 }
 
@@ -104,7 +110,7 @@ impl Collector for Rows<'_> {
             self.bytes += ROW_COPIES * held as u64 + shared as u64;
             self.rows[table].push(batch);
         }
-        self.refusal = self.room.reach(self.bytes + self.series * SERIES_BYTES).err();
+        self.refusal = self.room.grow_to(self.bytes + self.series * SERIES_BYTES).err();
         self.is_full.set(self.refusal.is_some());
     }
 

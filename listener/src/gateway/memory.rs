@@ -37,12 +37,12 @@ impl Room {
     /// Grows the reservation to an estimated size. The estimate is capped, because an estimate is no reason to refuse a
     /// segment as too large. The cap leaves a quarter of the share for bodies that are still arriving; otherwise a
     /// large estimate would never fit.
-    pub fn anticipate(&mut self, bytes: u64) -> Result<(), Refusal> {
-        self.reach(bytes.min(self.bytes_max / 4 * 3))
+    pub fn grow_to_estimate(&mut self, bytes: u64) -> Result<(), Refusal> {
+        self.grow_to(bytes.min(self.bytes_max / 4 * 3))
     }
 
     /// Grows the reservation to at least this size.
-    pub fn reach(&mut self, bytes: u64) -> Result<(), Refusal> {
+    pub fn grow_to(&mut self, bytes: u64) -> Result<(), Refusal> {
         self.check(bytes)?;
         for reservation in &mut self.reservations {
             if !reservation.grow(bytes) {

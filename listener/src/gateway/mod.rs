@@ -11,6 +11,7 @@ mod routes;
 pub use routes::{OPENAPI, router};
 
 use crate::config::submit::{SubmitConfig, SubmitToken};
+use crate::journal::envelope::Label;
 use decode::Decoded;
 use memory::{Memory, Room};
 use metlog_runtime::budget::Budget;
@@ -32,6 +33,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Stores the segments that forwarding hosts send, under those hosts' names.
 #[derive(Debug)]
 pub struct Gateway {
+    /// Writes to the warehouse on behalf of hosts.
     relay: Relay,
     /// The hosts' tokens. Their `loggers` patterns match the names of hosts.
     tokens: Mutex<SubmitConfig>,
@@ -83,14 +85,15 @@ impl Gateway {
             let _permit = permit;
             let sender = host.clone();
             let decoding = tokio::task::spawn_blocking(move || {
-                let decoded =
-                    decode::decode(envelope, &mut room, |label| needs_claim(&sender, &label.listener).map(drop));
+                // Refuse a name that the host may never use, before the work of decoding. `admit` checks the claim.
+                let check_name = |label: &Label| needs_claim(&sender, &label.listener).map(drop);
+                let decoded = decode::decode(envelope, &mut room, check_name);
                 (decoded, room)
             });
             let (decoded, _room) = decoding.await.map_err(|error| Refusal::Unreadable(error.to_string()))?;
             let Decoded { batch, mut origin, messages } = decoded?;
-            // Storing an inherited segment adds an entry to the former name's list of used segment numbers. A host must
-            // not be able to do that for another host's name.
+            // An *inherited* segment began while the host had another name. Storing it adds an entry to that former
+            // name's list of used segment numbers. A host must not be able to do that for another host's name.
             if let History::Inherited(former) = &mut origin.history
                 && !host.may_have_had(former)
             {
@@ -146,6 +149,8 @@ impl Gateway {
     }
 }
 
+/// True if the host may store as `listener` only after *claiming* that name, which reserves it in the warehouse for one
+/// data directory. Fails if the host may never use the name.
 fn needs_claim(host: &Host, listener: &str) -> Result<bool, Refusal> {
     host.needs_claim(listener).ok_or_else(|| Refusal::OtherName(listener.to_owned()))
 }

@@ -34,6 +34,7 @@ pub fn router(gateway: Arc<Gateway>) -> Router {
     OPENAPI.register(Router::new(), Router::route, routes).with_state(gateway)
 }
 
+/// Answers a host's start-up check: verifies the token, and returns the warehouse's IDs if they are known in time.
 async fn check(
     State(gateway): State<Arc<Gateway>>,
     Path(name): Path<String>,
@@ -129,5 +130,5 @@ async fn read(body: Body, room: &mut Room) -> Result<Vec<u8>, Refusal> {
     let announced = body.size_hint().exact();
     room.check(announced.unwrap_or_default())?;
     let expected = announced.map_or(usize::MAX, |bytes| bytes as usize);
-    collect(body, expected, |capacity| room.reach(capacity as u64), Refusal::damaged).await
+    collect(body, expected, |capacity| room.grow_to(capacity as u64), Refusal::damaged).await
 }

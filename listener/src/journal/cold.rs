@@ -79,7 +79,7 @@ impl Cold {
     }
 
     /// Calls `consume` with successive chunks of the state file and the segment file.
-    pub(super) fn write(&self, mut consume: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
+    pub(super) fn for_each_chunk(&self, mut consume: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
         let end = self.bytes()?;
         let mut piece = vec![0; PIECE_BYTES];
         let mut at = 0;

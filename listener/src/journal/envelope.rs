@@ -34,7 +34,9 @@ pub struct Label {
     /// The number of messages that the host counted in the segment. A gateway that decodes a different number stores
     /// nothing.
     pub messages: u64,
+    /// The statsd window that was open when the segment was sealed.
     pub sealed: Option<Sealed>,
+    /// Whether the segment began under the host's current name, or under a former one.
     #[serde(default)]
     pub history: History,
     /// The fingerprint of the segment's file on the host. Only older hosts send it, when they have rewritten a segment
@@ -81,7 +83,7 @@ pub fn pack(cold: &Cold, listener: &str, messages: u64, history: History) -> io:
     let mut frame = zstd::Encoder::new(Vec::new(), LEVEL)?;
     frame.include_checksum(true)?;
     writeln!(frame, "{}", serde_json::to_string(&label)?)?;
-    cold.write(|piece| frame.write_all(piece))?;
+    cold.for_each_chunk(|piece| frame.write_all(piece))?;
     frame.finish()
 }
 

@@ -50,6 +50,7 @@ pub struct Spare {
     segment: u64,
     file: File,
     framing: Framing,
+    /// The size of the file's header, which is all that the file holds so far.
     head_bytes: u64,
 }
 
@@ -94,7 +95,7 @@ pub struct Journal {
     /// position.
     position: u64,
     /// The end and serial number of each statsd window whose start is not recorded yet because the write failed.
-    windows: Vec<(i64, u64)>,
+    unrecorded_windows: Vec<(i64, u64)>,
 }
 
 /// A segment's file name: zero-padded, so that names sort numerically.
@@ -156,7 +157,7 @@ impl Journal {
             dirty: false,
             unsynced: Vec::new(),
             position: 0,
-            windows: Vec::new(),
+            unrecorded_windows: Vec::new(),
         })
     }
 
@@ -183,15 +184,15 @@ impl Journal {
     /// Records the start of a window, with its end and serial number. If the write fails, it is retried before the next
     /// append.
     pub fn window_began(&mut self, end: i64, serial: u64, now: i64) {
-        self.windows.push((end, serial));
+        self.unrecorded_windows.push((end, serial));
         let _ = self.write_windows(now);
     }
 
     fn write_windows(&mut self, received_at: i64) -> Result<(), Refused> {
-        while let Some((end, serial)) = self.windows.first().copied() {
+        while let Some((end, serial)) = self.unrecorded_windows.first().copied() {
             let payload = [end.to_le_bytes(), serial.to_le_bytes()].concat();
             self.write(Builder::of(code::WINDOW, &payload).finish(self.framing, received_at))?;
-            self.windows.remove(0);
+            self.unrecorded_windows.remove(0);
         }
         Ok(())
     }
@@ -245,7 +246,7 @@ impl Journal {
         self.bytes = bytes;
         // The first record says which window is open. Earlier unrecorded windows received no values, and can be
         // dropped.
-        self.windows.clear();
+        self.unrecorded_windows.clear();
         Ok(())
     }
 

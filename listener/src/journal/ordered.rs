@@ -33,13 +33,13 @@ pub struct Ordered {
 
 impl InOrder for Ordered {
     fn sender(&mut self, header: &Header<'_>, received_at: i64) -> Verdict {
-        let record = |logger: &str, change| self.aggregator.add_losses(self.revision, logger, change);
-        self.senders.enter_observed(header, received_at, self.context.replay_window, !self.is_v1, record)
+        let add_losses = |logger: &str, change| self.aggregator.add_losses(self.revision, logger, change);
+        self.senders.enter_observed(header, received_at, self.context.replay_window, !self.is_v1, add_losses)
     }
 
     fn heartbeat(&mut self, header: &Header<'_>, heartbeat: &Heartbeat, received_at: i64) {
-        let record = |logger: &str, change| self.aggregator.add_losses(self.revision, logger, change);
-        self.senders.heartbeat_observed(header, heartbeat, received_at, self.context.replay_window, record);
+        let add_losses = |logger: &str, change| self.aggregator.add_losses(self.revision, logger, change);
+        self.senders.heartbeat_observed(header, heartbeat, received_at, self.context.replay_window, add_losses);
     }
 
     fn add(&mut self, sample: &Sample<'_>) -> Result<(), &'static str> {
@@ -51,6 +51,8 @@ impl InOrder for Ordered {
         self.aggregator.add_in(self.revision, sample, types).map_err(|refused| refused.reason())
     }
 
+    /// Turns a running total into an increase, for a segment of the first revision. `increase` does so for the second
+    /// revision, and `advance` for the current one.
     fn grown(&mut self, series: &[u8], total: Total, received_at: i64) -> Result<Delta, &'static str> {
         self.senders.totals.first_revision_increase(series, total, received_at, self.context.windows.series_max)
     }
@@ -96,7 +98,9 @@ pub(crate) fn enter_observed(
     scratch.begin();
     decoded.rows.begin_record();
     let Opened { constants, positions, input: record } = record.open();
-    if !scratch.constants.iter().map(|(key, value)| (key.as_str(), value.as_str())).eq(constants.iter().copied()) {
+    // Copy the constant fields only if they differ from those of the previous record.
+    let previous_constants = scratch.constants.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+    if !previous_constants.eq(constants.iter().copied()) {
         scratch.constants = constants.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     }
     decoded.rows.of::<MessageRows>().set_constants(&scratch.constants);

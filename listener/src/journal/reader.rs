@@ -26,6 +26,7 @@ pub enum Entry<'r> {
 pub struct Reader<R> {
     input: Input<R>,
     framing: Framing,
+    /// The offset of the next entry.
     at: u64,
 }
 
@@ -125,6 +126,7 @@ struct Input<R> {
     source: R,
     len: u64,
     buffer: Vec<u8>,
+    /// The offset in the file at which `buffer` begins.
     buffer_at: u64,
 }
 

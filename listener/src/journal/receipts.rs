@@ -91,7 +91,7 @@ pub fn for_sinks(
 /// count as the same, because offering a new store the segments that the previous one has would count them as stored
 /// twice.
 pub fn is_same_store(name: &str, store: &str) -> bool {
-    name == store || STORES.contains(&name) && STORES.contains(&store)
+    name == store || (STORES.contains(&name) && STORES.contains(&store))
 }
 
 /// The last segment that the store has.
@@ -102,5 +102,6 @@ pub fn last_stored(receipts: &Receipts, store: &str) -> Option<u64> {
 /// The first segment number in a new data folder: hundredths of a second since 1970. A folder that was lost and
 /// recreated therefore never repeats a number, and no object in the store is overwritten by other rows.
 fn first_number(now: i64) -> u64 {
-    (now / 10_000).max(1).cast_unsigned()
+    const MICROS_PER_HUNDREDTH: i64 = 10_000;
+    (now / MICROS_PER_HUNDREDTH).max(1).cast_unsigned()
 }

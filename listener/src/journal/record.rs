@@ -21,6 +21,7 @@
 
 use crate::retries::Digest;
 use metlog_formats::{metlog_json, streams};
+use std::ops::Range;
 
 /// The codes for the kinds of record. Records of datagrams may also have the code of their format.
 pub mod code {
@@ -52,6 +53,13 @@ const FILE_MAGIC_V2: [u8; 8] = *b"METLOGJ2";
 const RECORD_MAGIC_V1: [u8; 4] = [0xF5, b'R', b'E', b'C'];
 /// Bytes before the payload.
 pub const HEADER_BYTES: usize = 24;
+/// Where the header has its magic number, the payload's length, the checksum, and the time of receipt.
+const MAGIC: Range<usize> = 0..4;
+const LENGTH: Range<usize> = 4..8;
+const CHECKSUM: Range<usize> = 8..12;
+const RECEIVED_AT: Range<usize> = 16..24;
+/// The offset of the record's code.
+const CODE_AT: usize = 12;
 /// The offset from which the checksum covers the rest of the record.
 const CHECKED_FROM: usize = 12;
 /// The offset of the flags byte. Versions that do not know the flags ignore the byte.
@@ -69,6 +77,7 @@ const PAYLOAD_BYTES_MAX: usize = 1 << 30;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Framing {
     magic: [u8; 4],
+    /// The initial value of each checksum.
     seed: u32,
     /// The file's salt; `None` in a version 0.1 file.
     salt: Option<u64>,
@@ -124,13 +133,13 @@ impl Framing {
 
     /// Starts verifying the record at the start of `bytes`; `None` if the bytes do not begin with a valid header.
     pub(super) fn check(&self, bytes: &[u8]) -> Option<Check> {
-        let header = bytes.first_chunk::<HEADER_BYTES>().filter(|header| header[..4] == self.magic)?;
-        let expected = u32::from_le_bytes([header[8], header[9], header[10], header[11]]);
+        let header = bytes.first_chunk::<HEADER_BYTES>().filter(|header| header[MAGIC] == self.magic)?;
+        let expected = u32::from_le_bytes(*header[CHECKSUM].first_chunk()?);
         Some(Check { record_bytes: length_of(header)?, expected, crc: self.crc(header) })
     }
 
     fn crc(&self, record: &[u8]) -> u32 {
-        crc32c::crc32c_append(crc32c::crc32c_append(self.seed, &record[4..8]), &record[CHECKED_FROM..])
+        crc32c::crc32c_append(crc32c::crc32c_append(self.seed, &record[LENGTH]), &record[CHECKED_FROM..])
     }
 }
 
@@ -204,7 +213,7 @@ impl<'a> Record<'a> {
 
     /// The first datagram, and the payload after it.
     fn split_first(&self) -> Option<(&'a [u8], &'a [u8])> {
-        self.datagrams().next().map(|first| (first, &self.payload[4 + first.len()..]))
+        self.datagrams().next().map(|first| (first, &self.payload[size_of::<u32>() + first.len()..]))
     }
 }
 
@@ -231,6 +240,7 @@ impl Builder {
     /// Begins a record.
     pub fn begin(&mut self, code: u8) {
         self.bytes.clear();
+        // Write a header that is zero except for the code. `finish` fills in the rest.
         self.bytes.extend_from_slice(&[0; CHECKED_FROM]);
         self.bytes.extend_from_slice(&[code, 0, 0, 0]);
         self.bytes.extend_from_slice(&[0; 8]);
@@ -310,11 +320,11 @@ impl Builder {
     /// Fills in the header, and returns the bytes of the complete record.
     pub fn finish(&mut self, framing: Framing, received_at: i64) -> &[u8] {
         let length = (self.bytes.len() - HEADER_BYTES) as u32;
-        self.bytes[..4].copy_from_slice(&framing.magic);
-        self.bytes[4..8].copy_from_slice(&length.to_le_bytes());
-        self.bytes[16..24].copy_from_slice(&received_at.to_le_bytes());
+        self.bytes[MAGIC].copy_from_slice(&framing.magic);
+        self.bytes[LENGTH].copy_from_slice(&length.to_le_bytes());
+        self.bytes[RECEIVED_AT].copy_from_slice(&received_at.to_le_bytes());
         let crc = framing.crc(&self.bytes);
-        self.bytes[8..12].copy_from_slice(&crc.to_le_bytes());
+        self.bytes[CHECKSUM].copy_from_slice(&crc.to_le_bytes());
         &self.bytes
     }
 
@@ -356,7 +366,7 @@ pub fn read(framing: Framing, bytes: &[u8]) -> Option<Read<'_>> {
 
 /// The record size declared by the header at the start of the bytes; not validated.
 pub fn length_of(header: &[u8]) -> Option<usize> {
-    let length = u32::from_le_bytes(*header.get(4..)?.first_chunk()?) as usize;
+    let length = u32::from_le_bytes(*header.get(LENGTH)?.first_chunk()?) as usize;
     (length <= PAYLOAD_BYTES_MAX).then_some(HEADER_BYTES + length)
 }
 
@@ -386,7 +396,11 @@ pub(super) fn input(record: &[u8]) -> u16 {
 /// A record's fields; assumes that the bytes are a valid record.
 pub(super) fn fields(record: &[u8]) -> Option<Record<'_>> {
     let (header, payload) = record.split_first_chunk::<HEADER_BYTES>()?;
-    Some(Record { code: header[12], received_at: i64::from_le_bytes(*header[16..].first_chunk()?), payload })
+    Some(Record {
+        code: header[CODE_AT],
+        received_at: i64::from_le_bytes(*header[RECEIVED_AT].first_chunk()?),
+        payload,
+    })
 }
 
 #[cfg(test)]

@@ -72,7 +72,7 @@ impl Collected {
     /// # Errors
     /// If Arrow refuses the rows, which would be a bug.
     pub fn expand(&mut self) -> io::Result<()> {
-        self.rows.expand().map_err(defect)
+        self.rows.expand().map_err(arrow_to_io)
     }
 }
 
@@ -131,17 +131,18 @@ impl Replayed {
     ///
     /// # Errors
     /// If Arrow refuses the window's rows, which would be a bug.
-    pub fn close_window(&mut self, now: i64, keep: &mut dyn Collector) -> io::Result<()> {
+    pub fn close_window(&mut self, now: i64, collector: &mut dyn Collector) -> io::Result<()> {
         let closing = self.ordered.aggregator.close(now);
-        self.closed(closing, keep)
+        self.emit_window(closing, collector)
     }
 
-    fn closed(&mut self, closing: Closing, keep: &mut dyn Collector) -> io::Result<()> {
+    /// Builds the rows of a closed window, and passes them to the collector.
+    fn emit_window(&mut self, closing: Closing, collector: &mut dyn Collector) -> io::Result<()> {
         let percentiles = self.ordered.aggregator.percentiles();
         let Some(closed) = self.closer.close_with_ends(closing, percentiles) else { return Ok(()) };
-        let rows = closed.rows().map_err(defect)?;
+        let rows = closed.rows().map_err(arrow_to_io)?;
         self.facts += closed.window.values;
-        keep.window(Arc::new(closed.window), rows);
+        collector.window(Arc::new(closed.window), rows);
         Ok(())
     }
 }
@@ -205,8 +206,13 @@ pub fn state_at(folder: &Path, segment: u64) -> io::Result<Option<StateAt>> {
 ///
 /// # Errors
 /// If the file is not a segment, or its first record or start state cannot be read.
-pub fn segment(folder: &Path, number: u64, sealed: Option<Sealed>, keep: &mut dyn Collector) -> io::Result<Replayed> {
-    segment_from(folder, number, sealed, MissingState::Fail, keep)
+pub fn segment(
+    folder: &Path,
+    number: u64,
+    sealed: Option<Sealed>,
+    collector: &mut dyn Collector,
+) -> io::Result<Replayed> {
+    segment_from(folder, number, sealed, MissingState::Fail, collector)
 }
 
 /// How to handle a missing state.
@@ -227,7 +233,7 @@ pub fn segment_from(
     number: u64,
     sealed: Option<Sealed>,
     missing: MissingState,
-    keep: &mut dyn Collector,
+    collector: &mut dyn Collector,
 ) -> io::Result<Replayed> {
     let path = journal::path(folder, number);
     let file = File::open(&path)?;
@@ -244,13 +250,14 @@ pub fn segment_from(
             return Err(io::Error::new(io::ErrorKind::InvalidData, lost));
         }
     };
-    replay(file, state, sealed, keep)
+    replay(file, state, sealed, collector)
         .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
 }
 
 /// The state in a segment's first record, if version 0.1 wrote it.
 pub fn state_in(segment: &[u8]) -> Option<StateAt> {
-    start(io::Cursor::new(segment)).ok()??.0.state.map(|state| *state)
+    let Ok(Some((head, _))) = start(io::Cursor::new(segment)) else { return None };
+    head.state.map(|state| *state)
 }
 
 /// Replays a whole segment from its start state.
@@ -261,12 +268,13 @@ pub fn replay(
     segment: impl Read + Seek,
     state: StateAt,
     sealed: Option<Sealed>,
-    keep: &mut dyn Collector,
+    collector: &mut dyn Collector,
 ) -> io::Result<Replayed> {
     let bad = "not a journal segment of this version, or its beginning is corrupt";
     let (head, mut reader) = start(segment)?.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, bad))?;
     let framing = reader.framing();
     let Begin { context, totals, window_end, window_serial, .. } = head.begin;
+    // Resume at a time within the window that was open when the segment began.
     let now = if window_end > 0 { window_end - 1 } else { head.begun_at };
     let (mut aggregator, closer) =
         Aggregator::new(context.windows.clone(), context.hostname.clone(), state.aggregate, now);
@@ -281,18 +289,18 @@ pub fn replay(
     let last_received_at = head.begun_at;
     let replayed =
         Replayed { ordered, closer, totals, facts: 0, corrupt, unknown, torn: None, records: 0, last_received_at };
-    let mut reading = Reading::new(replayed, framing, keep);
-    while let Some((place, entry)) = reader.next()? {
+    let mut reading = Reading::new(replayed, framing, collector);
+    while let Some((range, entry)) = reader.next()? {
         match entry {
-            Entry::Record(record, bytes) => reading.record(&record, bytes, place)?,
-            Entry::Corrupt => reading.replayed.corrupt.push(place),
-            Entry::Torn => reading.replayed.torn = Some(place),
+            Entry::Record(record, bytes) => reading.record(&record, bytes, range)?,
+            Entry::Corrupt => reading.replayed.corrupt.push(range),
+            Entry::Torn => reading.replayed.torn = Some(range),
         }
     }
     reading.finish(sealed)
 }
 
-fn defect(error: ArrowError) -> io::Error {
+fn arrow_to_io(error: ArrowError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
@@ -302,23 +310,25 @@ struct Reading<'k> {
     framing: Framing,
     scratch: Scratch,
     decoded: Decoded,
+    /// The counts of this segment alone.
     counted: Totals,
-    keep: &'k mut dyn Collector,
+    collector: &'k mut dyn Collector,
 }
 
 impl<'k> Reading<'k> {
-    fn new(replayed: Replayed, framing: Framing, keep: &'k mut dyn Collector) -> Reading<'k> {
+    fn new(replayed: Replayed, framing: Framing, collector: &'k mut dyn Collector) -> Reading<'k> {
         let mut scratch = replayed.ordered.context.scratch();
         scratch.revision = replayed.ordered.revision;
-        Reading { replayed, framing, scratch, decoded: Decoded::default(), counted: Totals::default(), keep }
+        Reading { replayed, framing, scratch, decoded: Decoded::default(), counted: Totals::default(), collector }
     }
 
-    /// Applies one intact record. `bytes` is the raw record with its header, and `place` is its range in the file.
-    fn record(&mut self, record: &Record<'_>, bytes: &[u8], place: Range<u64>) -> io::Result<()> {
+    /// Applies one intact record. `bytes` is the raw record with its header, and `range` is its place in the file.
+    fn record(&mut self, record: &Record<'_>, bytes: &[u8], range: Range<u64>) -> io::Result<()> {
         self.replayed.records += 1;
         match record.code {
             code::BEGIN | code::CHECKPOINT => return Ok(()),
             code::TALLY => self.counted.add(&v01::tally(record.payload).unwrap_or_default()),
+            // A record of this kind holds either the digest of a request, or counts.
             code::COUNTS => match serde_json::from_slice(record.payload) {
                 Ok(Note { request }) => {
                     self.replayed.ordered.senders.requests.insert(request, None, record.received_at, 0)
@@ -331,7 +341,7 @@ impl<'k> Reading<'k> {
                 return self.window_began(i64::from_le_bytes(*end), u64::from_le_bytes(*serial));
             }
             _ if metlog_formats::name(record.open().input.code).is_none() => {
-                self.replayed.unknown.push(place);
+                self.replayed.unknown.push(range);
                 return Ok(());
             }
             _ => return self.datagrams(record, bytes),
@@ -345,7 +355,7 @@ impl<'k> Reading<'k> {
             return Ok(());
         }
         let closing = self.replayed.ordered.aggregator.close_into(end, serial);
-        self.replayed.closed(closing, self.keep)
+        self.replayed.emit_window(closing, self.collector)
     }
 
     fn datagrams(&mut self, record: &Record<'_>, bytes: &[u8]) -> io::Result<()> {
@@ -357,23 +367,25 @@ impl<'k> Reading<'k> {
         if ordered::decode(record, &mut self.scratch, &mut self.decoded) {
             ordered::settle(record, &mut self.replayed.ordered, &mut self.decoded);
         }
-        if let Some(digest) = digest(bytes).filter(|_| self.decoded.counts.facts > 0) {
+        if let Some(digest) = digest(bytes)
+            && self.decoded.counts.facts > 0
+        {
             self.replayed.ordered.senders.requests.insert(digest, None, record.received_at, 0);
         }
         self.counted.count(&std::mem::take(&mut self.decoded.counts));
         self.decoded.rejects.clear();
         if self.decoded.rows.len() >= ROWS_PER_BATCH || self.decoded.rows.text_bytes() >= BYTES_PER_BATCH {
-            self.cut()?;
+            self.emit_rows()?;
         }
         Ok(())
     }
 
     /// Passes the rows decoded so far to the collector.
-    fn cut(&mut self) -> io::Result<()> {
-        for (table, batch) in self.decoded.rows.compact_batches().map_err(defect)? {
+    fn emit_rows(&mut self) -> io::Result<()> {
+        for (table, batch) in self.decoded.rows.compact_batches().map_err(arrow_to_io)? {
             if let Some(batch) = batch {
                 self.replayed.facts += table.definition().counted(batch.num_rows() as u64);
-                self.keep.rows(table, batch);
+                self.collector.rows(table, batch);
             }
         }
         Ok(())
@@ -384,7 +396,7 @@ impl<'k> Reading<'k> {
     fn close_until(&mut self, moment: i64) -> io::Result<()> {
         while self.replayed.ordered.aggregator.window_end() <= moment {
             let end = self.replayed.ordered.aggregator.window_end();
-            self.replayed.close_window(end, self.keep)?;
+            self.replayed.close_window(end, self.collector)?;
         }
         Ok(())
     }
@@ -395,13 +407,13 @@ impl<'k> Reading<'k> {
             Some(Sealed { until, serial, .. }) if !self.framing.is_v1() => self.window_began(until, serial)?,
             // At start-up, version 0.1 closed only the last window, and skipped the windows of the downtime.
             Some(Sealed { until, by_start: true, .. }) if open_until < until => {
-                self.replayed.close_window(until - 1, self.keep)?;
+                self.replayed.close_window(until - 1, self.collector)?;
             }
             Some(Sealed { by_start: true, .. }) => (),
             Some(Sealed { until, .. }) => self.close_until(until - 1)?,
             None => (),
         }
-        self.cut()?;
+        self.emit_rows()?;
         let corrupt = self.replayed.corrupt.len() as u64;
         let unknown = self.replayed.unknown.len() as u64;
         self.counted.received += corrupt + unknown;

@@ -49,14 +49,17 @@ impl Reserve {
     /// # Errors
     /// Errors from `work`.
     pub fn with<T>(&self, mut work: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-        match work() {
-            Err(error) if is_full(&error) && std::fs::remove_file(&self.path).is_ok() => {
-                tracing::warn!("the disk is full: {} was deleted to free space", self.path.display());
-                self.given_up.store(true, Ordering::Relaxed);
-                work()
-            }
-            result => result,
+        let result = work();
+        if !result.as_ref().is_err_and(is_full) {
+            return result;
         }
+        let is_deleted = std::fs::remove_file(&self.path).is_ok();
+        if !is_deleted {
+            return result;
+        }
+        tracing::warn!("the disk is full: {} was deleted to free space", self.path.display());
+        self.given_up.store(true, Ordering::Relaxed);
+        work()
     }
 
     /// True from when the file was deleted, or could not be created, until it exists again. Meanwhile no message may be
@@ -90,12 +93,12 @@ impl Reserve {
         let unfinished = self.path.with_extension("new");
         let create =
             || std::fs::write(&unfinished, vec![0; bytes]).and_then(|()| std::fs::rename(&unfinished, &self.path));
+        let has_full_size = length == bytes as u64 || create().is_ok();
+        let _ = std::fs::remove_file(&unfinished);
         // Keep a smaller file if a larger one does not fit.
-        if length == bytes as u64 || create().is_ok() || length >= RESERVE_BYTES as u64 {
-            let _ = std::fs::remove_file(&unfinished);
+        if has_full_size || length >= RESERVE_BYTES as u64 {
             self.given_up.store(false, Ordering::Relaxed);
         } else {
-            let _ = std::fs::remove_file(&unfinished);
             let _ = std::fs::remove_file(&self.path);
             self.given_up.store(true, Ordering::Relaxed);
         }

@@ -112,17 +112,17 @@ pub struct Bounded {
 impl Collector for Bounded {
     fn rows(&mut self, table: Table, batch: RecordBatch) {
         self.content.add_rows(table, batch);
-        self.check();
+        self.evict_if_full();
     }
 
     fn window(&mut self, window: Arc<Window>, rows: RecordBatch) {
         self.content.add_window(window, rows);
-        self.check();
+        self.evict_if_full();
     }
 }
 
 impl Bounded {
-    fn check(&mut self) {
+    fn evict_if_full(&mut self) {
         if self.content.memory_bytes > self.bytes_max {
             self.content.evict();
         }
@@ -132,16 +132,14 @@ impl Bounded {
 /// The memory that a window takes, including the idle series that Graphite needs. Names and tags are not counted, since
 /// they are shared with the aggregator.
 fn window_bytes(window: &Window) -> usize {
-    let row = |row: &Metric| {
-        size_of::<Metric>()
-            + match &row.data {
-                MetricData::Timer(Some(timer)) => {
-                    size_of_val(&**timer) + timer.sketch.len() + timer.percentiles.len() * 64
-                }
-                _ => 0,
-            }
-    };
-    window.rows.iter().map(row).sum()
+    window.rows.iter().map(row_bytes).sum()
+}
+
+fn row_bytes(row: &Metric) -> usize {
+    /// Approximate memory of one percentile of a timer.
+    const PERCENTILE_BYTES: usize = 64;
+    let MetricData::Timer(Some(timer)) = &row.data else { return size_of::<Metric>() };
+    size_of::<Metric>() + size_of_val(&**timer) + timer.sketch.len() + timer.percentiles.len() * PERCENTILE_BYTES
 }
 
 /// A segment that is being written or that some sink still needs.
@@ -199,6 +197,7 @@ impl Segment {
         }
     }
 
+    /// The number of messages in the segment, including the values of windows whose rows are still being built.
     fn held(&self) -> u64 {
         self.content.facts + self.closing_values
     }
@@ -246,8 +245,9 @@ impl Segments {
     /// the next segment's start state is on disk, since rebuilding that state would need the segment.
     pub fn take_retired(&mut self) -> Vec<Segment> {
         let Some(done) = self.receipts.sinks.values().min().copied() else { return Vec::new() };
-        let may_go = self.list.iter().take_while(|segment| segment.is_whole() && segment.number <= done).count();
-        let count = (1..=may_go).rev().find(|count| self.list.get(*count).is_some_and(|next| next.has_state));
+        let delivered = self.list.iter().take_while(|segment| segment.is_whole() && segment.number <= done).count();
+        // Take as many delivered segments as possible, such that the first remaining segment has its state.
+        let count = (1..=delivered).rev().find(|count| self.list.get(*count).is_some_and(|next| next.has_state));
         self.list.drain(..count.unwrap_or_default()).collect()
     }
 

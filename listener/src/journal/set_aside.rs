@@ -71,9 +71,11 @@ impl Note {
         // deleted.
         if !state_file::path(&journal, number).exists()
             && let Ok(Some(state)) = replay::state_at(&journal, number)
-            && let Err(error) = state_file::write(&folder, number, &state)
         {
-            tracing::warn!("the start state of segment {number} cannot be set aside: {error}");
+            let written = state_file::write(&folder, number, &state);
+            if let Err(error) = written {
+                tracing::warn!("the start state of segment {number} cannot be set aside: {error}");
+            }
         }
         for path in [super::path(&journal, number), state_file::path(&journal, number)] {
             let Some(name) = path.file_name() else { continue };

@@ -22,6 +22,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 const MAGIC: [u8; 8] = *b"METLOGS1";
+
+// The name and version of each section.
 const AGGREGATE: (&str, u32) = ("aggregate", 1);
 const SENDERS: (&str, u32) = ("senders", 1);
 const TOTALS: (&str, u32) = ("totals", 1);
@@ -103,6 +105,8 @@ pub fn read(folder: &Path, segment: u64) -> Option<StateAt> {
 /// Decodes a state file; `None` if it is not intact.
 pub fn decode(bytes: &[u8]) -> Option<StateAt> {
     let mut rest = bytes.strip_prefix(&MAGIC)?;
+    // A section that ends up as `None` makes the file unreadable. Required sections start as `None`, and optional ones
+    // with their default. Only `requests` may also be invalid, and is then empty.
     let mut aggregate = None::<State>;
     let mut senders = None::<Senders>;
     let mut totals = Some(Totals::default());
@@ -130,14 +134,14 @@ pub fn decode(bytes: &[u8]) -> Option<StateAt> {
         }
         rest = after;
     }
-    aggregate.as_mut()?.set_timer_types(timer_types?);
-    aggregate.as_mut()?.set_timer_weights(timer_weights?);
-    aggregate.as_mut()?.gauges = gauges?;
-    totals.as_mut()?.histories = histories?.into();
-    Some(StateAt {
-        aggregate: aggregate?,
-        senders: Senders { totals: totals?, requests: requests.unwrap_or_default(), positions: positions?, ..senders? },
-    })
+    let mut aggregate = aggregate?;
+    aggregate.set_timer_types(timer_types?);
+    aggregate.set_timer_weights(timer_weights?);
+    aggregate.gauges = gauges?;
+    let mut totals = totals?;
+    totals.histories = histories?.into();
+    let senders = Senders { totals, requests: requests.unwrap_or_default(), positions: positions?, ..senders? };
+    Some(StateAt { aggregate, senders })
 }
 
 fn deserialize<T: DeserializeOwned>(content: &[u8]) -> Option<T> {

@@ -45,6 +45,7 @@ pub async fn watch(config: KubernetesConfig, pods: Arc<Pods>) {
     tokio::join!(follow(&config, &pods), look_for_unknown(&config, &pods));
 }
 
+/// Lists and watches the pods for ever, with a growing delay after failures.
 async fn follow(config: &KubernetesConfig, pods: &Arc<Pods>) {
     let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
     loop {
@@ -62,6 +63,7 @@ async fn follow(config: &KubernetesConfig, pods: &Arc<Pods>) {
     }
 }
 
+/// Lists the pods again whenever logs wait for a pod that the watch has missed, and reports pods that stay unknown.
 async fn look_for_unknown(config: &KubernetesConfig, pods: &Arc<Pods>) {
     loop {
         tokio::time::sleep(CHECK_EVERY).await;

@@ -21,6 +21,8 @@ const KEYS: [&str; 3] = ["metlog/time_key", "metlog/severity_key", "metlog/messa
 const MIRROR: &str = "kubernetes.io/config.mirror";
 /// A deleted pod is remembered for this long, so that the rest of its logs can be described.
 const KEEP_GONE: Duration = Duration::from_secs(3_600);
+
+// The subjects under which problems are reported.
 const API: Subject = (Level::Failure, "kubernetes api");
 const NODE: Subject = (Level::Failure, "kubernetes node");
 const UNKNOWN: Subject = (Level::Warning, "kubernetes unknown");
@@ -58,6 +60,7 @@ impl Metadata {
         self.annotations.get(MIRROR).unwrap_or(&self.uid)
     }
 
+    /// The fields for the pod's messages: its node, its owner and its labels.
     fn fields(&self, node: &str) -> Fields {
         let mut fields = Fields::default();
         let owners = &self.owner_references;
@@ -86,17 +89,18 @@ struct Pod {
     /// The fields for the pod's messages; `None` until the API has described the pod to this process.
     #[serde(skip)]
     fields: Option<Fields>,
+    /// When the pod was deleted, or was first missing from a list.
     #[serde(skip)]
     gone_since: Option<Instant>,
 }
 
-fn exclusion(value: &str) -> Option<bool> {
+fn parse_exclusion(value: &str) -> Option<bool> {
     value.to_ascii_lowercase().parse().ok()
 }
 
 /// Parses a format annotation. The container runtime's own formats are refused, since they cannot occur inside its
 /// lines.
-fn format(value: &str) -> Option<Format> {
+fn parse_format(value: &str) -> Option<Format> {
     value.parse().ok().filter(|format| !matches!(format, Format::Docker | Format::Cri))
 }
 
@@ -105,11 +109,12 @@ impl Pod {
         self.annotations.get(&format!("{key}.{container}")).or(self.annotations.get(key)).map(String::as_str)
     }
 
+    /// Describes the pod's first invalid annotation, if any.
     fn problem(&self) -> Option<String> {
         for (key, value) in &self.annotations {
             let complaint = match key.split('.').next()? {
-                EXCLUDE if exclusion(value).is_some() => continue,
-                FORMAT if format(value).is_some() => continue,
+                EXCLUDE if parse_exclusion(value).is_some() => continue,
+                FORMAT if parse_format(value).is_some() => continue,
                 key if KEYS.contains(&key) => continue,
                 EXCLUDE => "is not true or false",
                 FORMAT => "is not auto, lines, json, logfmt, syslog or combined",
@@ -129,6 +134,7 @@ pub struct Pods {
     known: Mutex<BTreeMap<String, Vec<Pod>>>,
     /// The file that keeps the annotations, for a start while the API is unreachable.
     file: PathBuf,
+    /// The content that `file` is known to have.
     saved: Mutex<Vec<u8>>,
     unknown: Mutex<Unknown>,
     problems: Arc<Problems>,
@@ -168,10 +174,10 @@ impl Pods {
             None => container.is_pending = unknown.is_awaited(&full_name, name.uid, now),
         }
         let Some(pod) = pod else { return container.is_pending.then_some(container) };
-        container.is_excluded = pod.annotation(EXCLUDE, name.container).and_then(exclusion) == Some(true);
-        container.format = pod.annotation(FORMAT, name.container).and_then(format);
+        container.is_excluded = pod.annotation(EXCLUDE, name.container).and_then(parse_exclusion) == Some(true);
+        container.format = pod.annotation(FORMAT, name.container).and_then(parse_format);
         let keys =
-            Keys::from_settings(|key| Some(pod.annotation(&format!("metlog/{key}"), name.container)?.to_owned()));
+            Keys::from_settings(|key| pod.annotation(&format!("metlog/{key}"), name.container).map(str::to_owned));
         container.keys = Some(keys).filter(|keys| *keys != Keys::default());
         Some(container)
     }
@@ -187,6 +193,7 @@ impl Pods {
     /// Applies a full list of the node's pods. Known pods that are not in the list are marked as gone.
     pub(super) fn replace(&self, pods: impl Iterator<Item = Metadata>, node: &str) {
         let now = Instant::now();
+        // Mark every pod as gone. `update` clears the mark of the pods in the list.
         for pod in self.known.lock().values_mut().flatten() {
             pod.gone_since.get_or_insert(now);
         }
@@ -237,6 +244,7 @@ impl Pods {
         self.problems.set(UNKNOWN, problem.filter(|_| !is_wrong_node));
     }
 
+    /// Adds or replaces a pod. `is_gone` is true if the pod has been deleted.
     pub(super) fn update(&self, mut metadata: Metadata, node: &str, is_gone: bool) {
         let name = metadata.full_name();
         let fields = Some(metadata.fields(node));

@@ -19,6 +19,7 @@ const FORGET_AFTER: Duration = Duration::from_secs(3_600);
 struct Lookup {
     first: Instant,
     last: Instant,
+    /// True once the pod's logs no longer wait.
     is_given_up: bool,
     /// True if some of the pod's lines were read without metadata although the API worked.
     is_unexplained: bool,
@@ -29,6 +30,7 @@ struct Lookup {
 pub struct Unknown {
     /// The unknown pods by `namespace/name` and UID.
     pods: BTreeMap<(String, Option<String>), Lookup>,
+    /// True while the watch of pods works.
     is_watching: bool,
     /// The first and the last failure of the current outage.
     failures: Option<(Instant, Instant)>,
@@ -44,6 +46,7 @@ impl Unknown {
         let key = (name.to_owned(), uid.map(str::to_owned));
         let lookup =
             self.pods.entry(key).or_insert(Lookup { first: now, last: now, is_given_up: false, is_unexplained: false });
+        // The pod is absent if a list that was requested after its logs appeared does not have it.
         let is_absent = self.listed_at.is_some_and(|at| at >= lookup.first);
         let is_outage = self.failures.is_some_and(|(first, last)| last - first >= OUTAGE && last >= lookup.first);
         lookup.last = now;
@@ -66,6 +69,7 @@ impl Unknown {
         was_unknown
     }
 
+    /// Records whether the latest attempt to watch the pods has failed.
     pub fn set_failing(&mut self, is_failing: bool, now: Instant) {
         self.is_watching = !is_failing;
         let first_failure = self.failures.map_or(now, |(first, _)| first);

@@ -1,5 +1,13 @@
-//! The part of the active segment that is still changing: the workers' rows, the senders and the open window. The gate
-//! (see the parent module) protects all three.
+//! The part of the active segment (the journal file being written) that is still changing: the workers' rows, the
+//! senders and the open window.
+//!
+//! - A *worker* is a thread that takes input. Its *slot* holds its buffers and the rows that it has decoded, until
+//!   those rows are *flushed* into the active segment.
+//! - The *window* aggregates the statsd values of one interval, and becomes rows when it closes.
+//! - The *gate* is a read-write lock. Workers hold the gate shared during a batch. Closing a window or sealing a
+//!   segment holds the gate exclusively, and so never sees half a batch.
+//! - A *timed reader* reads a socket whose datagrams have arrival times. After a pause of the process, those times
+//!   decide which window a datagram belongs to: see `windows`.
 use super::background::Background;
 use super::items::Items;
 use super::lock::{Gate, Guard, Rank, Ranked};
@@ -43,7 +51,9 @@ pub(super) struct RowBytes {
 /// One worker's buffers: the record being built, and the rows decoded but not yet moved into the segment.
 #[derive(Debug)]
 pub(super) struct Slot {
+    /// The journal record being built.
     pub builder: Builder,
+    /// The decoded rows that have not been flushed yet.
     pub decoded: Decoded,
     pub scratch: Scratch,
     /// The source of each datagram in the record.
@@ -52,6 +62,7 @@ pub(super) struct Slot {
     pub moved: Vec<(u8, Vec<u8>)>,
     /// Tracks the outcome of each item, during a request whose response reports on each item.
     pub items: Option<Items>,
+    /// The buffers in which rules rewrite messages.
     pub buffers: Buffers,
     /// The serial number of the open window, if the batch may have values in it.
     pub window: Option<u64>,
@@ -106,8 +117,8 @@ impl Slot {
 pub(super) struct Fill {
     /// The memory that the segment's rows take.
     pub memory: RowBytes,
-    /// The memory that the rows which were only counted would take.
-    pub dropped_bytes: u64,
+    /// The memory that the evicted rows would take. Evicted rows are only in the journal, and not in memory.
+    pub evicted_bytes: u64,
     /// True if the segment has anything to store.
     pub has_content: bool,
 }
@@ -116,7 +127,9 @@ pub(super) struct Fill {
 #[derive(Debug)]
 pub struct Active {
     pub(super) gate: Gate,
+    /// One slot for each worker.
     pub(super) slots: Vec<Ranked<Slot>>,
+    /// The state that records must update in journal order: the senders and the open window.
     pub(super) ordered: Ranked<Ordered>,
     pub(super) window: WindowClock,
     live: Broadcast,
@@ -174,14 +187,14 @@ impl Active {
     pub(super) fn feed_subscribers(&self) {
         if self.has_subscribers() {
             let _gate = self.gate.shared();
-            self.cut(&mut self.outbox.segments.lock());
+            self.flush_slots(&mut self.outbox.segments.lock());
         }
     }
 
     /// Moves the rows of all slots into the active segment.
-    pub(super) fn cut(&self, segments: &mut Segments) {
+    pub(super) fn flush_slots(&self, segments: &mut Segments) {
         for slot in &self.slots {
-            self.cut_slot(segments, &mut slot.lock());
+            self.flush_slot(segments, &mut slot.lock());
         }
     }
 
@@ -204,20 +217,20 @@ impl Active {
 
     /// Moves a full slot's rows into the active segment. Queries and other workers may hold the lock of the segments
     /// for a while, so this waits for the lock only if the slot is overfull.
-    pub(super) fn cut_if_full(&self, mut slot: Guard<'_, Slot>) {
+    pub(super) fn flush_if_full(&self, mut slot: Guard<'_, Slot>) {
         let bytes = slot.decoded.rows.text_bytes();
         if slot.decoded.rows.len() < self.slot_rows_max && bytes < self.slot_bytes_max {
             return;
         }
         if let Some(mut segments) = self.outbox.segments.try_lock() {
-            self.cut_slot(&mut segments, &mut slot);
+            self.flush_slot(&mut segments, &mut slot);
         } else if bytes >= self.overfull_bytes {
             drop(slot);
-            self.cut(&mut self.outbox.segments.lock());
+            self.flush_slots(&mut self.outbox.segments.lock());
         }
     }
 
-    fn cut_slot(&self, segments: &mut Segments, slot: &mut Slot) {
+    fn flush_slot(&self, segments: &mut Segments, slot: &mut Slot) {
         let Some(active) = segments.active() else { return };
         let batches = match slot.decoded.rows.compact_batches() {
             Ok(batches) => batches,
@@ -235,7 +248,7 @@ impl Active {
     pub(super) fn fill(&self) -> Fill {
         let mut memory = 0;
         let mut shared = 0;
-        let mut dropped = 0;
+        let mut evicted = 0;
         let mut has_content = false;
         for slot in &self.slots {
             let rows = &slot.lock().decoded.rows;
@@ -245,12 +258,12 @@ impl Active {
         if let Some(active) = self.outbox.segments.lock().active() {
             memory += active.content.memory_bytes;
             shared = active.content.shared_bytes;
-            dropped = active.content.evicted_bytes;
+            evicted = active.content.evicted_bytes;
             has_content |= !active.content.is_empty() || active.closing_values > 0;
         }
-        // A gateway builds the dropped rows again, so they limit the segment's size too.
-        let memory = RowBytes { held: memory as u64, expanded: (memory + shared + dropped) as u64 };
-        Fill { memory, dropped_bytes: dropped as u64, has_content }
+        // A gateway decodes the evicted rows again, so those rows limit the segment's size too.
+        let memory = RowBytes { held: memory as u64, expanded: (memory + shared + evicted) as u64 };
+        Fill { memory, evicted_bytes: evicted as u64, has_content }
     }
 
     /// True if the active segment has anything to store.
@@ -261,7 +274,7 @@ impl Active {
     /// Closes the open window if it is due. This takes microseconds, since the window's rows are built in the
     /// background.
     pub(super) fn close_window_if_due(&self) {
-        if self.window.next_begins(self.clock.now()).is_some() {
+        if self.window.next_start(self.clock.now()).is_some() {
             let _gate = self.gate.exclusive();
             self.close_window_gated(self.clock.now());
         }
@@ -269,14 +282,14 @@ impl Active {
 
     /// Like [`Active::close_window_if_due`], with the gate held exclusively.
     pub(super) fn close_window_gated(&self, now: Now) {
-        let Some(begins) = self.window.next_begins(now) else { return };
+        let Some(next_start) = self.window.next_start(now) else { return };
         let mut segments = self.outbox.segments.lock();
         let mut journal = self.writer.journal.lock();
         let mut ordered = self.ordered.lock();
         let aggregator = &mut ordered.aggregator;
-        let at = label(begins.wall, aggregator.window_end(), aggregator.window_length());
-        let closing = aggregator.close(at);
-        self.window.began(aggregator, begins);
+        let next_time = label(next_start.wall, aggregator.window_end(), aggregator.window_length());
+        let closing = aggregator.close(next_time);
+        self.window.schedule_end(aggregator, next_start);
         journal.window_began(aggregator.window_end(), aggregator.window_serial(), now.wall);
         if let Some(active) = segments.active() {
             active.closing += 1;
@@ -285,12 +298,13 @@ impl Active {
         }
     }
 
-    /// Registers the reader of a socket that has arrival timestamps, and returns the reader's number.
+    /// Registers a timed reader, and returns the number by which the reader identifies itself.
     pub fn add_timed_reader(&self) -> usize {
         self.window.add_reader()
     }
 
-    /// True after a pause of the process, while this timed reader must call [`Active::wait_for_window`].
+    /// True if this timed reader may still have datagrams that queued up during a pause of the process. The reader must
+    /// then call [`Active::wait_for_window`] before it passes datagrams on.
     pub fn is_catching_up(&self, reader: usize) -> bool {
         self.window.is_catching_up(reader, self.clock.now())
     }
@@ -299,11 +313,12 @@ impl Active {
     /// reached that time too.
     pub fn wait_for_window(&self, reader: usize, arrived_at: i64) {
         let now = self.clock.now();
-        let steady = now.steady - (now.wall - arrived_at).max(0);
+        let age = (now.wall - arrived_at).max(0);
+        let arrived_at_steady = now.steady - age;
         loop {
-            self.window.reach(reader, steady);
+            self.window.reach(reader, arrived_at_steady);
             self.close_window_if_due();
-            if steady < self.window.due_at() {
+            if arrived_at_steady < self.window.due_at() {
                 return;
             }
             std::thread::sleep(Duration::from_millis(1));

@@ -11,6 +11,7 @@ pub struct Activity {
     has_input: AtomicBool,
     /// Input that ends before this journal position is *light*: it does not wake the clock thread.
     light_until: AtomicU64,
+    /// The clock thread, once it has called [`Activity::rest`].
     sleeper: OnceLock<Thread>,
 }
 

@@ -95,14 +95,14 @@ impl Checks {
         if self.rules.privacy.is_empty() { bytes } else { b"" }
     }
 
-    /// Verifies a datagram's signature and applies the rules. `is_tight` means that the journal is low on space, so a
-    /// datagram that decoding would reject later is refused now.
+    /// Verifies a datagram's signature and applies the rules. `code` identifies the datagram's format. If the journal
+    /// `is_low_on_space`, a datagram that decoding would reject later is refused now.
     pub fn admit(
         &self,
         code: u8,
         datagram: &[u8],
         trust: Trust,
-        is_tight: bool,
+        is_low_on_space: bool,
         rewriter: &mut Rewriter<'_>,
     ) -> Admitted {
         if !self.keys.is_empty()
@@ -113,7 +113,7 @@ impl Checks {
         }
         // Skip the trial decoding for whole requests, such as OTLP's. They are validated on arrival, and decoding a
         // large one twice would slow an already slow path.
-        if is_tight
+        if is_low_on_space
             && !metlog_formats::is_whole(code)
             && let Some(reasons) = dry_run::rejections(code, datagram)
         {

@@ -1,6 +1,9 @@
 //! The pipeline's two background threads. One does CPU work: it builds the rows of closed statsd windows and the start
 //! states of new segments, in order. The other writes files, so that a slow disk delays no window. Simulation tests run
 //! both step by step.
+//!
+//! A segment's *start state* is what a replay needs in order to decode the segment without the earlier ones. The
+//! *spare* is the next segment's file, which is created in advance.
 use super::failure::Failure;
 use super::lock::{Rank, Ranked};
 use super::outbox::Outbox;
@@ -33,8 +36,8 @@ const STATES_KEPT_EVERY: u64 = 16;
 /// The queues of the two background threads, and the parts of the pipeline that their work needs.
 #[derive(Debug)]
 pub struct Background {
-    items: Queue<Item>,
-    files: Queue<File>,
+    cpu_jobs: Queue<CpuJob>,
+    disk_jobs: Queue<DiskJob>,
     closer: Ranked<Closer>,
     /// The next segment's file, once created.
     pub(super) spare: Ranked<Option<Spare>>,
@@ -48,16 +51,16 @@ pub struct Background {
 
 /// CPU work, which must be done in the order in which windows closed and segments were sealed.
 #[derive(Debug)]
-enum Item {
+enum CpuJob {
     /// Build the rows of a window that closed in the segment with this number.
     Close(u64, Closing),
-    /// Build the start state of the segment with this number.
+    /// Build the start state of the segment with this number, from snapshots of the open window and of the senders.
     State(u64, Box<(Cut, Senders)>),
 }
 
 /// Disk work.
 #[derive(Debug)]
-enum File {
+enum DiskJob {
     /// Write the start state of the segment with this number.
     State(u64, Box<StateAt>),
     /// Sync the first record of a segment whose state file is written. Holds the segment's number and the state's size.
@@ -66,6 +69,7 @@ enum File {
     Prepare(u64),
 }
 
+/// A queue of jobs, on which a thread can wait.
 #[derive(Debug)]
 struct Queue<T> {
     list: Ranked<VecDeque<T>>,
@@ -110,8 +114,8 @@ impl Background {
     ) -> Background {
         let next = writer.journal.lock().segment() + 1;
         let background = Background {
-            items: Queue::new(),
-            files: Queue::new(),
+            cpu_jobs: Queue::new(),
+            disk_jobs: Queue::new(),
             closer: Ranked::new(Rank::Background, closer),
             spare: Ranked::new(Rank::Spare, None),
             failure: Failure::new("the journal segment cannot be sealed, so nothing is stored: see the log"),
@@ -126,29 +130,29 @@ impl Background {
 
     /// Queues building a window's rows.
     pub(super) fn queue_window(&self, segment: u64, closing: Closing) {
-        self.items.push(Item::Close(segment, closing));
+        self.cpu_jobs.push(CpuJob::Close(segment, closing));
     }
 
     /// Queues building and writing a segment's start state.
     pub(super) fn queue_state(&self, segment: u64, cut: Cut, senders: Senders) {
-        self.items.push(Item::State(segment, Box::new((cut, senders))));
+        self.cpu_jobs.push(CpuJob::State(segment, Box::new((cut, senders))));
     }
 
     /// Queues creating a segment's file.
     pub(super) fn queue_spare(&self, segment: u64) {
-        self.files.push(File::Prepare(segment));
+        self.disk_jobs.push(DiskJob::Prepare(segment));
     }
 
     /// Wakes both background threads.
     pub fn wake(&self) {
-        self.items.wake();
-        self.files.wake();
+        self.cpu_jobs.wake();
+        self.disk_jobs.wake();
     }
 
     /// Builds rows and states, or waits briefly if none are pending.
     pub fn make(&self) {
         if !self.make_once() {
-            self.items.wait(IDLE_WAIT);
+            self.cpu_jobs.wait(IDLE_WAIT);
         }
     }
 
@@ -158,7 +162,7 @@ impl Background {
         self.outbox.quota.measure_if_due();
         match self.write_once() {
             Ok(true) => (),
-            Ok(false) => self.files.wait(IDLE_WAIT),
+            Ok(false) => self.disk_jobs.wait(IDLE_WAIT),
             Err(error) => {
                 self.failure.began(format_args!("the next segment cannot be prepared: {error}"));
                 std::thread::sleep(RETRY_PAUSE);
@@ -169,13 +173,13 @@ impl Background {
     /// Builds the next rows or state; false if nothing is pending.
     pub fn make_once(&self) -> bool {
         let mut closer = self.closer.lock();
-        match self.items.pop() {
+        match self.cpu_jobs.pop() {
             None => return false,
-            Some(Item::Close(segment, closing)) => self.make_rows(&mut closer, segment, closing),
-            Some(Item::State(segment, parts)) => {
+            Some(CpuJob::Close(segment, closing)) => self.make_rows(&mut closer, segment, closing),
+            Some(CpuJob::State(segment, parts)) => {
                 let (cut, senders) = *parts;
                 let state = StateAt { aggregate: closer.state(&cut), senders };
-                self.files.push(File::State(segment, Box::new(state)));
+                self.disk_jobs.push(DiskJob::State(segment, Box::new(state)));
             }
         }
         true
@@ -188,9 +192,9 @@ impl Background {
     pub fn write_once(&self) -> io::Result<bool> {
         let folder = &self.writer.folder;
         let reserve = &self.writer.reserve;
-        match self.files.pop() {
+        match self.disk_jobs.pop() {
             None => return Ok(false),
-            Some(File::State(segment, state)) => {
+            Some(DiskJob::State(segment, state)) => {
                 // Sync the journal first. After a power cut, the state must not remember a request or a position in a
                 // log whose record was lost.
                 if !state.senders.requests.is_empty() || !state.senders.positions.is_empty() {
@@ -202,13 +206,13 @@ impl Background {
                         reserve.want(2 * bytes);
                         self.confirm(segment, bytes);
                     }
-                    Err(error) => return self.requeue(File::State(segment, state), error),
+                    Err(error) => return self.requeue(DiskJob::State(segment, state), error),
                 }
             }
-            Some(File::Confirm(segment, bytes)) => self.confirm(segment, bytes),
-            Some(File::Prepare(segment)) => match reserve.with(|| Spare::new(folder, segment)) {
+            Some(DiskJob::Confirm(segment, bytes)) => self.confirm(segment, bytes),
+            Some(DiskJob::Prepare(segment)) => match reserve.with(|| Spare::new(folder, segment)) {
                 Ok(spare) => *self.spare.lock() = Some(spare),
-                Err(error) => return self.requeue(File::Prepare(segment), error),
+                Err(error) => return self.requeue(DiskJob::Prepare(segment), error),
             },
         }
         self.failure.ended();
@@ -216,8 +220,8 @@ impl Background {
     }
 
     /// Queues failed disk work for another attempt, and returns the error.
-    fn requeue(&self, file: File, error: io::Error) -> io::Result<bool> {
-        self.files.list.lock().push_back(file);
+    fn requeue(&self, job: DiskJob, error: io::Error) -> io::Result<bool> {
+        self.disk_jobs.list.lock().push_back(job);
         Err(error)
     }
 
@@ -244,7 +248,7 @@ impl Background {
     /// cut would leave the previous segment as the only source of that state.
     fn confirm(&self, number: u64, bytes: u64) {
         if !self.syncer.sync() {
-            self.files.list.lock().push_back(File::Confirm(number, bytes));
+            self.disk_jobs.list.lock().push_back(DiskJob::Confirm(number, bytes));
             std::thread::sleep(CONFIRM_RETRY_PAUSE);
             return;
         }
@@ -262,8 +266,8 @@ impl Background {
     /// Deletes the previous segment's state if space is low.
     fn thin_out_states(&self, number: u64) {
         let previous = number - 1;
-        let is_tight = self.writer.uses_more_than(STATES_FRACTION);
-        if !is_tight || previous.is_multiple_of(STATES_KEPT_EVERY) {
+        let is_low_on_space = self.writer.uses_more_than(STATES_FRACTION);
+        if !is_low_on_space || previous.is_multiple_of(STATES_KEPT_EVERY) {
             return;
         }
         let path: PathBuf = state_file::path(&self.writer.folder, previous);

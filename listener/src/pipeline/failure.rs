@@ -22,10 +22,12 @@ impl Failure {
         }
     }
 
+    /// Marks the operation as working again.
     pub fn ended(&self) {
         self.is_failing.store(false, Ordering::Relaxed);
     }
 
+    /// True while the operation is failing.
     pub fn is(&self) -> bool {
         self.is_failing.load(Ordering::Relaxed)
     }

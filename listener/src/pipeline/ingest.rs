@@ -1,6 +1,7 @@
 //! Takes a batch of datagrams through the pipeline: `fill` checks the datagrams and builds a record, and `append`
 //! writes the record to the journal and decodes it. A *slot* holds one worker's buffers and decoded rows. The *gate* is
 //! the lock that keeps a segment from being sealed in the middle of a batch.
+mod append;
 mod outcome;
 
 pub use outcome::{Contents, IngestOutcome};
@@ -14,14 +15,13 @@ use super::rejects::Source;
 use super::sync::Syncer;
 use super::writer::Writer;
 use crate::config::Config;
+use crate::journal::Refused;
 use crate::journal::record::{Builder, code};
-use crate::journal::{Refused, ordered};
 use crate::ledger::Totals;
 use crate::positions::Positions;
-use crate::retries::{DUPLICATE, Digest, Note};
+use crate::retries::Digest;
 use crate::rules::{Rewriter, Rewritten};
 use crate::undated::UndatedSenders;
-use metlog_formats::Decoded;
 use metlog_formats::metlog_json::RECORD_CODE as METLOG;
 use metlog_logs::fragment::{Fragment, Reassembly};
 use metlog_runtime::budget::Budget;
@@ -129,7 +129,7 @@ impl Ingest {
     }
 
     /// Like [`Ingest::offer`], for a request that differs from all others by its ids or times. If a recent request was
-    /// identical, the items count as [`DUPLICATE`], and the outcome has the earlier request's position.
+    /// identical, the items count as duplicates, and the outcome has the earlier request's position.
     pub fn offer_unique<'i>(
         &self,
         inlet: impl Into<Inlet<'i>>,
@@ -197,8 +197,16 @@ impl Ingest {
         retry: Retry,
         items: Option<Items>,
     ) -> IngestOutcome {
-        if retry != Retry::Never && (self.writer.is_full() || (self.writer.is_failing() && !self.probe())) {
-            return IngestOutcome::TryAgain;
+        if retry != Retry::Never {
+            if self.writer.is_full() {
+                return IngestOutcome::TryAgain;
+            }
+            if self.writer.is_failing() {
+                let has_recovered = self.probe();
+                if !has_recovered {
+                    return IngestOutcome::TryAgain;
+                }
+            }
         }
         self.memory.wait_for_seal();
         self.active.close_window_if_due();
@@ -226,11 +234,12 @@ impl Ingest {
         let mut counts = Totals::default();
         counts.count(&std::mem::take(&mut slot.decoded.counts));
         self.counters.add(&mut counts, &unrecorded);
+        // Wake the clock thread, unless the input is so small that its periodic work can wait.
         let is_light = matches!(appended, Appended::UpTo(position) if self.counters.activity.is_light(position));
         if !is_light || self.active.has_subscribers() {
             self.counters.activity.note();
         }
-        self.active.cut_if_full(slot);
+        self.active.flush_if_full(slot);
         counts.accept_filtered();
         let contents = Contents { window, counts, rejected };
         match appended {
@@ -254,9 +263,12 @@ impl Ingest {
         slot.begin(code, constants);
         // Only statsd gauges need the input number, to find the series that they had before the constant fields
         // changed.
-        if let Some(input) = input.filter(|_| metlog_formats::name(code) == Some("statsd")) {
+        if let Some(input) = input
+            && metlog_formats::name(code) == Some("statsd")
+        {
             slot.builder.set_input(input);
         }
+        // In a batch from logs, the first datagram holds the read positions, and the others have the format `streams`.
         let code = if code == code::LOGS {
             if let Some((positions, _)) = datagrams.next() {
                 slot.builder.datagram(positions);
@@ -265,18 +277,21 @@ impl Ingest {
         } else {
             code
         };
-        let is_tight = self.writer.uses_more_than(TIGHT_FRACTION);
+        let is_low_on_space = self.writer.uses_more_than(TIGHT_FRACTION);
         let mut buffers = std::mem::take(&mut slot.buffers);
         let mut rewriter = Rewriter::new(&checks.rules, constants, self.active.clock.now().wall, &mut buffers);
         for (mut datagram, source) in datagrams {
             let reassembled;
-            if let Some(fragment) = Fragment::decode(datagram).filter(|_| code == METLOG && slot.items.is_none()) {
+            if let Some(fragment) = Fragment::decode(datagram)
+                && code == METLOG
+                && slot.items.is_none()
+            {
                 let now = self.active.clock.now().steady;
                 let Some(complete) = self.fragments.lock().add(fragment, now) else { continue };
                 reassembled = complete;
                 datagram = &reassembled;
             }
-            match checks.admit(code, datagram, trust, is_tight, &mut rewriter) {
+            match checks.admit(code, datagram, trust, is_low_on_space, &mut rewriter) {
                 Admitted::AsItIs => {
                     slot.builder.datagram(datagram);
                     slot.sources.push(source);
@@ -322,143 +337,6 @@ impl Ingest {
             unrecorded.reject(reason, *messages);
             self.counters.rejects.note(reason, source, shown, self.active.clock.now().wall);
         }
-    }
-
-    /// Appends the slot's record, and further records for the messages that rules moved to another format.
-    fn append_all(&self, slot: &mut Slot, context: BatchContext<'_>, unrecorded: &mut Totals) -> Appended {
-        let retry = context.retry;
-        let mut moved = std::mem::take(&mut slot.moved).into_iter().peekable();
-        let mut position = None;
-        loop {
-            if !slot.builder.is_empty() {
-                match self.append(slot, context, unrecorded) {
-                    Some(end) => position = Some(end),
-                    // Ask for a retry only if nothing is journaled yet. Otherwise a retry would repeat the first part.
-                    None if position.is_none() && retry != Retry::Never => return Appended::Refused,
-                    None => unrecorded.drop(slot.messages()),
-                }
-            }
-            let Some((code, message)) = moved.next() else { break };
-            slot.begin(code, context.constants);
-            if let Some(items) = &mut slot.items {
-                items.end_record();
-            }
-            // Mark only spans and logs as unique. Other messages have no time that tells a retry from a new message.
-            if matches!(retry, Retry::Recognised { .. }) && (metlog_formats::is_whole(code) || code == code::LOGS) {
-                slot.builder.mark_unique();
-            }
-            slot.builder.datagram(&message);
-            while let Some((_, message)) = moved.next_if(|(next_code, _)| *next_code == code) {
-                slot.builder.datagram(&message);
-            }
-        }
-        match position {
-            Some(end) => Appended::UpTo(self.remember_request(slot, context, end, unrecorded)),
-            None if unrecorded.dropped == 0 => Appended::Nothing,
-            None => Appended::Refused,
-        }
-    }
-
-    /// Remembers the digest that a request had before rules changed it, so that a retry is recognised. The request's
-    /// records are journaled up to `end`. Returns where the request ends, including any [`Note`] with the digest.
-    fn remember_request(
-        &self,
-        slot: &Slot,
-        BatchContext { checks, retry, .. }: BatchContext<'_>,
-        end: u64,
-        unrecorded: &Totals,
-    ) -> u64 {
-        let Retry::Recognised { request } = retry else { return end };
-        // If a part was dropped, a retry must be able to deliver that part. If nothing was accepted, a retry must get
-        // the same response.
-        if checks.rules.is_empty() || unrecorded.dropped > 0 || slot.decoded.counts.facts == 0 {
-            return end;
-        }
-        let now = self.active.clock.now().wall;
-        if !checks.rules.privacy.is_empty() {
-            self.active.ordered.lock().senders.requests.insert_secret(request, now, end);
-            return end;
-        }
-        let mut note = Builder::of(code::COUNTS, &serde_json::to_vec(&Note { request }).unwrap_or_default());
-        let mut journal = self.writer.journal.lock();
-        // If the note cannot be written, the digests of the records still identify the request after a kill.
-        let end = journal.append(&mut note, now).map_or(end, |()| journal.position());
-        self.active.ordered.lock().senders.requests.insert(request, None, now, end);
-        end
-    }
-
-    /// Appends the slot's record and applies it; returns where it ends, or `None` if the journal refuses it.
-    fn append(
-        &self,
-        slot: &mut Slot,
-        BatchContext { checks, retry, .. }: BatchContext<'_>,
-        unrecorded: &mut Totals,
-    ) -> Option<u64> {
-        if let Some(reason) = self.writer.refusal() {
-            self.writer.failure.began(format_args!("dropping messages: {reason}"));
-            return None;
-        }
-        if !self.memory.admits_rows() {
-            return None;
-        }
-        let request = if let Retry::Recognised { request } = retry { Some(request) } else { None };
-        let original = request.map(Digest::short);
-        let digest = if checks.rules.is_empty() { request } else { slot.builder.digest() };
-        let received_at = self.active.clock.now().wall;
-        let mut journal = self.writer.journal.lock();
-        // Look up under the journal's lock, so that the second of two concurrent identical requests finds the first.
-        let find = |digest| self.active.ordered.lock().senders.requests.find(digest, original, received_at);
-        let earlier = request.and_then(find).or_else(|| digest.and_then(find));
-        let may_be_lost = |position| self.syncer.has_failed(position) || self.active.outbox.may_have_refused(position);
-        if let Some(position) = earlier.filter(|position| !may_be_lost(*position)) {
-            drop(journal);
-            self.count_rejected(
-                &[(DUPLICATE, slot.messages())],
-                slot.sources.first().copied().flatten(),
-                b"",
-                unrecorded,
-            );
-            return Some(position);
-        }
-        let Slot { builder, decoded, scratch, sources, items, window, .. } = slot;
-        if let Err(error) = journal.append(builder, received_at) {
-            drop(journal);
-            self.writer.failure.began(format_args!("dropping messages: {error}"));
-            return None;
-        }
-        let position = journal.position();
-        // Take the next lock before releasing the first, so that records are entered in append order.
-        let mut ordered = self.active.ordered.lock();
-        drop(journal);
-        self.writer.failure.ended();
-        let Some(record) = builder.record() else { return Some(position) };
-        if let Some(digest) = digest {
-            ordered.senders.requests.insert(digest, original, received_at, position);
-        }
-        let facts_before = decoded.counts.facts;
-        let mut observe = |index, decoded: &Decoded| {
-            if let Some(items) = items.as_mut() {
-                items.observe(index, decoded);
-            }
-        };
-        let values_before = ordered.aggregator.open_values();
-        ordered::enter_observed(&record, builder.input(), &mut ordered, scratch, decoded, &mut observe);
-        *window = window.or(ordered.aggregator.window_beyond(values_before));
-        drop(ordered);
-        if ordered::decode_observed(&record, scratch, decoded, observe) {
-            let mut ordered = self.active.ordered.lock();
-            let values_before = ordered.aggregator.open_values();
-            ordered::settle(&record, &mut ordered, decoded);
-            *window = window.or(ordered.aggregator.window_beyond(values_before));
-        }
-        if let Some(digest) = digest.filter(|_| decoded.counts.facts == facts_before) {
-            self.active.ordered.lock().senders.requests.remove(digest);
-        }
-        for reject in decoded.rejects.drain(..) {
-            let source = sources.get(reject.index).copied().flatten();
-            self.counters.rejects.note(reject.reason, source, checks.shown(&reject.bytes), received_at);
-        }
-        Some(position)
     }
 
     /// Checks whether the journal accepts records again, and clears the failure if so.

@@ -19,8 +19,9 @@ pub(super) struct Items {
     outcomes: Vec<ItemOutcome>,
     /// For each datagram of the record, the index of its item in `outcomes`.
     in_record: Vec<usize>,
-    /// The accepted and rejected counts at the last call of [`Items::observe`].
+    /// The number of accepted messages at the last call of [`Items::observe`].
     accepted: u64,
+    /// The number of rejected messages for each reason, at the last call of [`Items::observe`].
     rejected: Vec<(&'static str, u64)>,
 }
 
@@ -52,7 +53,8 @@ impl Items {
             *outcome = ItemOutcome::Accepted;
         }
         self.accepted = accepted;
-        if let Some((reason, _)) = decoded.counts.rejected.iter().find(|count| !self.rejected.contains(count)) {
+        let changed_count = decoded.counts.rejected.iter().find(|count| !self.rejected.contains(count));
+        if let Some((reason, _)) = changed_count {
             if *outcome == ItemOutcome::Undecided {
                 *outcome = ItemOutcome::Rejected(reason);
             }

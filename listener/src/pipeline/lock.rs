@@ -46,6 +46,7 @@ impl Held {
     fn take(rank: Rank) -> Held {
         if cfg!(debug_assertions) {
             let held = HELD.get();
+            // The shift leaves the bits of this rank and of all later ranks.
             assert!(held >> rank as u32 == 0, "{rank:?} is taken while a later lock is held: {held:#b}");
             HELD.set(held | 1 << rank as u32);
         }

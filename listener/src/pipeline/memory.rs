@@ -31,7 +31,7 @@ const CACHE_BYTES_MAX: u64 = 48 << 20;
 /// Approximate memory per sender.
 const SENDER_BYTES: u64 = 512;
 /// How long a refusal is reported as a problem, in µs.
-const RECENT: i64 = 10_000_000;
+const RECENT_MICROS: i64 = 10_000_000;
 
 /// The limit of a cache outside the pipeline, and the size that the cache reports.
 #[derive(Debug, Default)]
@@ -51,7 +51,7 @@ pub struct Memory {
     is_behind: AtomicBool,
     /// The number of refused reservations at the last measurement.
     refused: AtomicU64,
-    /// When the number of refusals last changed, in monotonic µs.
+    /// When the number of refusals last changed, in monotonic µs. `i64::MIN` if nothing has been refused.
     refused_at: AtomicI64,
     /// The account of remote write's cache of valid labels.
     pub label_cache: Arc<CacheAccount>,
@@ -107,16 +107,16 @@ impl Memory {
         budget.measured(Use::Rows, rows);
         budget.measured(Use::Series, series + self.measure_caches());
         budget.measured(Use::Senders, senders);
-        let for_rows = budget.bytes_max().saturating_sub(budget.committed().saturating_sub(rows));
+        let for_others = budget.committed().saturating_sub(rows);
+        let for_rows = budget.bytes_max().saturating_sub(for_others);
         let usual = self.config.journal.roll_bytes.max(MEMORY_BYTES_MIN);
         let guaranteed = scaled(budget, GUARANTEED_BYTES) as u64;
-        let limit = usual.min(budget.share(Use::Rows)).min(for_rows / SEAL_FRACTION).max(guaranteed / SEAL_FRACTION);
+        // The size at which to seal is the usual one, lowered if memory is short, but never below a fixed minimum.
+        let affordable = usual.min(budget.share(Use::Rows)).min(for_rows / SEAL_FRACTION);
+        let limit = affordable.max(guaranteed / SEAL_FRACTION);
         if budget.used() > budget.bytes_max() {
-            self.active
-                .outbox
-                .segments
-                .lock()
-                .evict(usize::try_from(for_rows.saturating_sub(rows)).unwrap_or(usize::MAX));
+            let for_sealed_segments = usize::try_from(for_rows.saturating_sub(rows)).unwrap_or(usize::MAX);
+            self.active.outbox.segments.lock().evict(for_sealed_segments);
         }
         let waiting = self.active.outbox.segments.lock().resident_bytes() as u64;
         budget.measured(Use::Waiting, waiting);
@@ -156,7 +156,7 @@ impl Memory {
     /// Describes recent refusals due to lack of memory.
     pub(super) fn recent_refusals(&self) -> Option<String> {
         let at = self.refused_at.load(Ordering::Relaxed);
-        if at == i64::MIN || self.active.clock.now().steady - at > RECENT {
+        if at == i64::MIN || self.active.clock.now().steady - at > RECENT_MICROS {
             return None;
         }
         let budget = self.budget();

@@ -62,9 +62,12 @@ pub struct Outbox {
     pub(super) segments: Ranked<Segments>,
     pub quota: SetAsideQuota,
     queues: OnceLock<Queues>,
+    /// Held while the receipts are updated and written.
     acknowledging: Ranked<()>,
+    /// Signals whenever a sink may have work to do.
     progress: watch::Sender<()>,
-    /// Requests are waiting for the store to have the segments below this number; 0 if no request has ever waited.
+    /// Some requests get their response only once the store has their rows. Such requests wait for the segments below
+    /// this number; 0 if no request has ever waited.
     awaited_below: AtomicU64,
     /// The journal's position when the store last set a segment aside, if requests wait for the store. Requests up to
     /// this position may not have been stored.
@@ -151,7 +154,8 @@ impl Outbox {
         self.segments.lock().list.len() as u64
     }
 
-    /// The next sealed segment for a sink that takes whole segments.
+    /// The next segment for a sink that takes whole segments, once that segment is *whole*: sealed, with all rows
+    /// built.
     pub fn next_segment(&self, sink: &str) -> Option<u64> {
         let segments = self.segments.lock();
         let first = segments.first_without(sink);
@@ -420,6 +424,7 @@ impl Outbox {
     fn sink_backlog(&self, segments: &Segments, sink: &str, receipt: u64) -> SinkBacklog {
         let in_journal = segments.list.iter().filter(|segment| segment.number > receipt);
         let sealed: Vec<i64> = in_journal.filter_map(|segment| Some(segment.sealed?.until)).collect();
+        // The queue still holds the segments from `oldest` up to the receipt.
         let queued = self.queue(sink).and_then(|queue| queue.oldest()).filter(|(oldest, _)| *oldest <= receipt);
         let queued_at = queued.and_then(|(_, at)| Some(at.duration_since(UNIX_EPOCH).ok()?.as_micros() as i64));
         SinkBacklog {

@@ -35,11 +35,11 @@ pub struct Sealer {
     memory: Arc<Memory>,
     /// When the active segment started, in monotonic µs.
     begun_at: AtomicI64,
-    /// Earliest time for the next seal, in monotonic µs.
-    after: AtomicI64,
+    /// When a failed seal may be retried, in monotonic µs.
+    retry_at: AtomicI64,
     /// See [`Options::saves_memory`](crate::config::Options::saves_memory).
     pub saves_memory: bool,
-    /// True if new segments only count their rows.
+    /// True if the rows of new segments are evicted at once: counted, but not kept in memory.
     drops_rows: bool,
 }
 
@@ -51,11 +51,11 @@ impl Sealer {
         memory: Arc<Memory>,
     ) -> Sealer {
         let begun_at = active.clock.now().steady.into();
-        let after = i64::MIN.into();
-        Sealer { config, active, counters, memory, begun_at, after, saves_memory: false, drops_rows: false }
+        let retry_at = i64::MIN.into();
+        Sealer { config, active, counters, memory, begun_at, retry_at, saves_memory: false, drops_rows: false }
     }
 
-    /// Makes all segments, and later ones, count their rows instead of keeping them: see
+    /// Evicts the rows of all segments from memory, now and from now on: see
     /// [`Options::drops_rows`](crate::config::Options::drops_rows).
     pub fn drop_rows(&mut self) {
         self.drops_rows = true;
@@ -67,7 +67,7 @@ impl Sealer {
     /// Seals the segment if it is old or large.
     pub(super) fn seal_if_due(&self) {
         let now = self.active.clock.now();
-        if self.is_due(now) && now.steady >= self.after.load(Ordering::Relaxed) {
+        if self.is_due(now) && now.steady >= self.retry_at.load(Ordering::Relaxed) {
             // Ignore the result, because `seal` records a failure itself.
             let _ = self.seal();
         }
@@ -75,7 +75,7 @@ impl Sealer {
 
     fn is_due(&self, now: Now) -> bool {
         let roll = &self.config.journal;
-        let Fill { memory, dropped_bytes, has_content } = self.active.fill();
+        let Fill { memory, evicted_bytes, has_content } = self.active.fill();
         let is_large = self.memory.measure(memory);
         if is_large || self.active.writer.journal.lock().bytes() >= roll.roll_bytes {
             return true;
@@ -86,7 +86,7 @@ impl Sealer {
         if age >= AWAITED_AGE_MIN && self.active.outbox.is_active_awaited() && self.active.outbox.is_store_idle() {
             return true;
         }
-        let saves_memory = self.saves_memory && memory.held + dropped_bytes >= SMALL_ROWS_BYTES;
+        let saves_memory = self.saves_memory && memory.held + evicted_bytes >= SMALL_ROWS_BYTES;
         (age >= roll.roll_after.as_micros() as i64 && has_content) || (age >= SMALL_AGE_MIN && saves_memory)
     }
 
@@ -111,13 +111,14 @@ impl Sealer {
             Ok(()) => failure.ended(),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => (),
             Err(error) => {
-                self.after.store(self.active.clock.now().steady + SEAL_RETRY_MICROS, Ordering::Relaxed);
+                self.retry_at.store(self.active.clock.now().steady + SEAL_RETRY_MICROS, Ordering::Relaxed);
                 failure.began(format_args!("the journal segment cannot be sealed: {error}"));
             }
         }
         sealed
     }
 
+    /// Performs the seal. Fails with `WouldBlock` if the next segment's file, the *spare*, has not been created yet.
     fn switch(&self) -> io::Result<()> {
         let Active { gate, clock, writer, outbox, background, .. } = &*self.active;
         let _gate = gate.exclusive();
@@ -125,7 +126,7 @@ impl Sealer {
         self.active.close_window_gated(now);
         let mut segments = outbox.segments.lock();
         let Some(spare) = background.spare.lock().take() else { return Err(io::ErrorKind::WouldBlock.into()) };
-        self.active.cut(&mut segments);
+        self.active.flush_slots(&mut segments);
         self.active.release_slots();
         let mut journal = writer.journal.lock();
         let mut ordered = self.active.ordered.lock();
@@ -145,7 +146,7 @@ impl Sealer {
             return Err(error);
         }
         ordered.senders.requests.expire(now.wall);
-        let cut = ordered.aggregator.cut();
+        let window_snapshot = ordered.aggregator.cut();
         let senders = ordered.senders.clone();
         let number = journal.segment();
         drop((ordered, journal));
@@ -163,7 +164,7 @@ impl Sealer {
         segments.list.push_back(next);
         segments.evict(self.config.memory_bytes);
         self.begun_at.store(now.steady, Ordering::Relaxed);
-        background.queue_state(number, cut, senders);
+        background.queue_state(number, window_snapshot, senders);
         background.queue_spare(number + 1);
         drop(segments);
         self.memory.sealed();

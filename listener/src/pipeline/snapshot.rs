@@ -24,7 +24,7 @@ impl Pipeline {
     /// segments whose rows must be read back from the journal.
     pub fn compact_hot(&self) -> HotRows {
         let mut segments = self.outbox.segments.lock();
-        self.active.cut(&mut segments);
+        self.active.flush_slots(&mut segments);
         let mut batches: TableMap<Vec<RecordBatch>> = TableMap::default();
         let mut cold = Vec::new();
         for segment in segments.unstored() {
@@ -56,13 +56,15 @@ impl Pipeline {
         let rows: usize = self.active.slots.iter().map(|slot| slot.lock().decoded.rows.len()).sum();
         let ordered = self.active.ordered.lock();
         let totals = self.counters.totals.lock();
+        // Records from a newer version count as set aside until they have been recovered.
+        let recovered_records = segments.receipts.recovered_records.min(totals.unknown_records);
         Ledger {
             received: totals.received + segments.receipts.recovered_more,
             rejected: totals.rejected() - totals.filtered(),
             dropped: totals.dropped,
             stored: segments.receipts.stored,
             set_aside: segments.receipts.set_aside + totals.corrupt_records + totals.unknown_records
-                - segments.receipts.recovered_records.min(totals.unknown_records),
+                - recovered_records,
             missing: segments.receipts.missing,
             held: segments.held() + rows as u64 + ordered.aggregator.open_values(),
             rejected_by_reason: totals.rejected.iter().map(|(reason, n)| (reason.to_string(), *n)).collect(),

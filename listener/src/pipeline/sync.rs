@@ -35,6 +35,7 @@ struct Reached {
 /// Waits until what was appended up to a position is on disk.
 #[derive(Debug)]
 pub struct Synced {
+    /// The journal position to wait for; 0 if there is nothing to wait for.
     position: u64,
     reached: watch::Receiver<Reached>,
 }
@@ -117,7 +118,10 @@ impl Syncer {
     fn sync_locked(&self, _syncing: MutexGuard<'_, ()>) -> bool {
         let (files, position) = self.writer.journal.lock().take_unsynced();
         let mut all_synced = true;
-        for file in files.into_iter().filter(|_| !self.is_off.load(Ordering::Relaxed)) {
+        for file in files {
+            if self.is_off.load(Ordering::Relaxed) {
+                continue;
+            }
             if let Err(error) = file.sync_data() {
                 self.failure.began(format_args!("the journal cannot be synced: {error}"));
                 self.writer.journal.lock().sync_failed(file);

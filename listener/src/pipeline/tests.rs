@@ -205,7 +205,7 @@ fn cached_series_expire_in_idle_and_in_busy_workers() {
     let add_sample = |labels: &[u8]| {
         pipeline.active.slots[0].lock().decoded.rows.of::<samples::Rows>().push(1, [b"m", b"", b"", labels], None);
     };
-    let cut = || pipeline.active.cut(&mut pipeline.outbox.segments.lock());
+    let flush = || pipeline.active.flush_slots(&mut pipeline.outbox.segments.lock());
     let long_labels = vec![b'x'; 1 << 20];
     let has_long_series_at = |minutes| {
         clock.minutes.store(minutes, Ordering::Relaxed);
@@ -214,12 +214,12 @@ fn cached_series_expire_in_idle_and_in_busy_workers() {
     };
     assert!(!has_long_series_at(0));
     add_sample(&long_labels);
-    cut();
+    flush();
     assert_eq!([19, 20].map(has_long_series_at), [true, false]);
 
     add_sample(&long_labels);
     assert!(has_long_series_at(40), "a row still needs the series");
-    cut();
+    flush();
     add_sample(b"{}");
     assert!(!has_long_series_at(40));
 }

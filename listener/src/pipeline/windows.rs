@@ -26,6 +26,7 @@ const CATCH_UP_MAX: i64 = 5_000_000;
 /// The latest pause, in monotonic µs.
 #[derive(Debug, Default)]
 struct Pause {
+    /// When the process was seen to run again; `None` if there has been no pause.
     ended_at: Option<i64>,
     /// For each reader, the time up to which the reader has taken all datagrams that arrived.
     reached: Vec<i64>,
@@ -50,13 +51,13 @@ pub(super) struct WindowClock {
 impl WindowClock {
     pub fn new(aggregator: &Aggregator, now: Now) -> WindowClock {
         let clock = WindowClock { due: AtomicI64::new(0), pause: Mutex::default() };
-        clock.began(aggregator, now);
+        clock.schedule_end(aggregator, now);
         clock
     }
 
     /// Schedules the end of a new window. The end follows the wall clock as it is now, and comes after two window
     /// lengths at most.
-    pub fn began(&self, aggregator: &Aggregator, now: Now) {
+    pub fn schedule_end(&self, aggregator: &Aggregator, now: Now) {
         let remaining = (aggregator.window_end() - now.wall).clamp(0, 2 * aggregator.window_length());
         self.due.store(now.steady + remaining, Ordering::Relaxed);
     }
@@ -68,7 +69,7 @@ impl WindowClock {
 
     /// The time at which the next window begins; `None` if the open window is not due yet. The time is `now`, except
     /// after a pause, when it is the time that the slowest reader has reached.
-    pub fn next_begins(&self, now: Now) -> Option<Now> {
+    pub fn next_start(&self, now: Now) -> Option<Now> {
         let lag = self.slowest_reader(now).map_or(0, |reached| (now.steady - reached).max(0));
         let reached = Now { wall: now.wall - lag, steady: now.steady - lag };
         (reached.steady >= self.due_at()).then_some(reached)
@@ -91,6 +92,8 @@ impl WindowClock {
             return None;
         }
         let mut pause = self.pause.lock();
+        // Detect a new pause. Until the readers report their progress, assume that none has reached the end of the
+        // window.
         if now.steady - due >= PAUSE_MIN && pause.ended_at.is_none_or(|end| end < due) {
             pause.ended_at = Some(now.steady);
             pause.reached.fill(due - 1);
@@ -130,11 +133,11 @@ mod tests {
     fn resumed_just_before_a_window_ends() -> WindowClock {
         let clock = WindowClock { due: AtomicI64::new(at(1_000).steady), pause: Mutex::default() };
         let readers = [clock.add_reader(), clock.add_reader()];
-        assert_eq!(clock.next_begins(at(1_990)), None);
+        assert_eq!(clock.next_start(at(1_990)), None);
         for reader in readers {
             clock.reach(reader, at(1_100).steady);
         }
-        assert_eq!(clock.next_begins(at(1_991)), Some(at(1_100)));
+        assert_eq!(clock.next_start(at(1_991)), Some(at(1_100)));
         clock.due.store(at(2_000).steady, Ordering::Relaxed);
         clock
     }
@@ -144,16 +147,16 @@ mod tests {
         let clock = resumed_just_before_a_window_ends();
         clock.reach(0, at(1_995).steady);
         assert_eq!([0, 1].map(|reader| clock.is_catching_up(reader, at(1_996))), [false, true]);
-        assert_eq!(clock.next_begins(at(2_010)), None);
+        assert_eq!(clock.next_start(at(2_010)), None);
         clock.reach(1, at(2_020).steady);
-        assert_eq!(clock.next_begins(at(2_020)), Some(at(2_020)));
+        assert_eq!(clock.next_start(at(2_020)), Some(at(2_020)));
         assert_eq!([0, 1].map(|reader| clock.is_catching_up(reader, at(2_020))), [false, false]);
     }
 
     #[test]
     fn a_reader_that_is_stuck_holds_up_a_window_only_for_a_while() {
         let clock = resumed_just_before_a_window_ends();
-        let closed = (2_000..10_000).find(|milliseconds| clock.next_begins(at(*milliseconds)).is_some());
+        let closed = (2_000..10_000).find(|milliseconds| clock.next_start(at(*milliseconds)).is_some());
         assert_eq!(closed, Some(2_000 + (PAUSE_MIN + CATCH_UP_MAX) / 1_000));
     }
 

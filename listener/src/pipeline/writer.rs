@@ -58,7 +58,9 @@ impl Writer {
             Ok(found) => opened.as_ref().is_some_and(|opened| identity(opened) != identity(&found)),
             Err(error) => matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
         };
-        self.is_deleted.store(is_gone && opened.is_none_or(|opened| opened.nlink() == 0), Ordering::Relaxed);
+        // A directory that was only moved still has links.
+        let is_deleted = is_gone && opened.is_none_or(|opened| opened.nlink() == 0);
+        self.is_deleted.store(is_deleted, Ordering::Relaxed);
         if is_gone { self.gone.began(format_args!("{}: {GONE}", self.folder.display())) } else { self.gone.ended() }
     }
 

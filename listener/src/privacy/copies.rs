@@ -34,6 +34,8 @@ pub(crate) const LINE_TYPE: &str = "line";
 const PARTS_MAX: usize = 100;
 /// The most bytes that are searched for one rule in one message. Each value needs its own pass over each text.
 const SEARCHED_BYTES_MAX: usize = 256 << 20;
+/// Searching a shorter text counts as searching this many bytes.
+const TEXT_COST_MIN: usize = 16;
 
 /// The values that a rule has found in a message, where it found them, and the action to apply to their copies.
 pub(super) struct CoveredValues<'r> {
@@ -117,10 +119,9 @@ impl CopySearch<'_> {
     /// Applies the rule's action to the covered data in one text. Returns `None` if the text has no such data. `field`
     /// is the key of the field that holds the text, and `depth` counts the JSON strings that enclose the text.
     fn rewritten(&self, field: &str, text: &str, depth: usize) -> Result<Option<String>, Unreadable> {
-        if self.found.values.is_empty()
-            && !text.contains(['=', ':'])
-            && !(nested::may_nest(text) && text.contains('\\'))
-        {
+        // Without values to search for, only a key can match. A key is followed by `=` or `:`, which JSON may escape.
+        let may_have_key = || text.contains(['=', ':']) || (nested::may_nest(text) && text.contains('\\'));
+        if self.found.values.is_empty() && !may_have_key() {
             return Ok(None);
         }
         if is_json(text) {
@@ -132,8 +133,8 @@ impl CopySearch<'_> {
             places.extend(members::covered(field, text, key)?);
         }
         places.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
-        let put = |(range, value): Place<'_>| (range, self.found.action.replacement(&value).unwrap_or_default());
-        Ok(replaced(text, places.into_iter().map(put)))
+        let replace = |(range, value): Place<'_>| (range, self.found.action.replacement(&value).unwrap_or_default());
+        Ok(replaced(text, places.into_iter().map(replace)))
     }
 
     /// Like `rewritten`, for a text that is valid JSON. Only string values are changed, so that the text stays valid.
@@ -144,11 +145,15 @@ impl CopySearch<'_> {
         let mut changes = Vec::new();
         let mut end = 0;
         while let Some(start) = text[end..].find('"').map(|at| end + at) {
-            end = (start + 1 + quoted_length(&text[start + 1..], "\"") + 1).min(text.len());
-            if text[end..].trim_ascii_start().starts_with(':') {
+            // `start..end` is the next string, including its quotes.
+            let content_start = start + 1;
+            let content_end = content_start + quoted_length(&text[content_start..], "\"");
+            end = (content_end + 1).min(text.len());
+            let is_key = text[end..].trim_ascii_start().starts_with(':');
+            if is_key {
                 continue;
             }
-            let mut string = unescaped(text.get(start + 1..end - 1).unwrap_or_default());
+            let mut string = unescaped(text.get(content_start..end - 1).unwrap_or_default());
             // The string may itself be JSON, as when Docker wraps a line of JSON.
             if let Within::Fields(key) = self.found.within
                 && let Some(inner) = nested::rewritten("", &string, &super::Inside { key, action: self.found.action })?
@@ -167,7 +172,7 @@ impl CopySearch<'_> {
 
     /// Finds where the rule's values occur in the text, either verbatim or escaped.
     fn values_in(&self, text: &str, depth: usize) -> Result<Vec<Place<'_>>, Unreadable> {
-        self.searched.set(self.searched.get() + self.found.values.len() * text.len().max(16));
+        self.searched.set(self.searched.get() + self.found.values.len() * text.len().max(TEXT_COST_MIN));
         if self.searched.get() > SEARCHED_BYTES_MAX {
             return Err(Unreadable);
         }
@@ -199,9 +204,10 @@ impl CopySearch<'_> {
         // Compare only with shorter parts, because the text is itself one of the message's parts and would match
         // itself. `is_payload` handles a text that is a second, equally long copy of the payload.
         let is_other = |part: &&String| !part.is_empty() && part.len() < text.len();
-        let has = |form: Cow<'_, str>| text.match_indices(&*form).any(|(at, _)| is_word(text, &(at..at + form.len())));
+        let occurs_as_word =
+            |form: Cow<'_, str>| text.match_indices(&*form).any(|(at, _)| is_word(text, &(at..at + form.len())));
         let is_payload = text == payload && (depth > 0 || matches!(self.found.within, Within::Payload));
-        is_payload || parts.filter(is_other).flat_map(|part| forms(part)).any(has)
+        is_payload || parts.filter(is_other).flat_map(|part| forms(part)).any(occurs_as_word)
     }
 }
 
@@ -259,13 +265,13 @@ pub(super) fn forms(value: &str) -> impl Iterator<Item = Cow<'_, str>> {
 /// True if the range is a whole word: it neither begins nor ends within a run of letters and digits. The letter in an
 /// escape sequence `\n` or `\t` does not count.
 fn is_word(text: &str, range: &Range<usize>) -> bool {
-    let is_within = |at: usize| {
+    let splits_word = |at: usize| {
         let (before, after) = text.split_at(at);
         let is_escape = before.ends_with("\\n") || before.ends_with("\\t");
         let is_plain = |c: char| c.is_ascii_alphanumeric();
         before.ends_with(is_plain) && after.starts_with(is_plain) && !is_escape
     };
-    !is_within(range.start) && !is_within(range.end)
+    !splits_word(range.start) && !splits_word(range.end)
 }
 
 /// Replaces ranges of a text; `None` if there are no changes. The changes must be sorted by their start. A range that
@@ -275,9 +281,9 @@ pub(super) fn replaced(text: &str, changes: impl Iterator<Item = (Range<usize>, 
     changes.peek()?;
     let mut result = String::new();
     let mut end = 0;
-    for (range, put) in changes {
+    for (range, replacement) in changes {
         if range.start >= end {
-            result.extend([&text[end..range.start], &put]);
+            result.extend([&text[end..range.start], &replacement]);
         }
         end = end.max(range.end);
     }

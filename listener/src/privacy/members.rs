@@ -50,7 +50,7 @@ pub(super) fn find<'t>(
     }
     let mut path: Vec<Cow<'t, str>> = Vec::new();
     // For each key in the path, the bracket depth outside its value.
-    let mut depths = Vec::new();
+    let mut depths: Vec<usize> = Vec::new();
     let mut depth = 0usize;
     // Brackets before this offset are inside a string of plain text, and so do not count.
     let mut plain_until = 0;
@@ -62,7 +62,9 @@ pub(super) fn find<'t>(
             b'{' | b'[' if !is_plain => depth += 1,
             b'}' | b']' if !is_plain => {
                 depth = depth.saturating_sub(1);
-                if depths.pop_if(|outside| *outside == depth).is_some() {
+                // This bracket closes the value of the path's last key.
+                if depths.last() == Some(&depth) {
+                    depths.pop();
                     path.pop();
                 }
             }
@@ -83,6 +85,8 @@ pub(super) fn find<'t>(
                 {
                     return Err(Unreadable);
                 }
+                // Take a wanted value whole. Descend into any other object or array, whose key then stays in the path.
+                // For any other string, ignore the brackets inside it.
                 if is_wanted(&path) {
                     let (range, value) = value(rest, is_in_object);
                     at = start + range.end;
@@ -184,6 +188,7 @@ struct Quote {
 }
 
 impl Quote {
+    /// The quote at the start of `text`, if there is one.
     fn opening(text: &str) -> Option<Quote> {
         let backslashes = text.bytes().take(BACKSLASHES_MAX).take_while(|byte| *byte == b'\\').count();
         let mark = *text.as_bytes().get(backslashes)?;
@@ -207,6 +212,7 @@ impl Quote {
     /// Unescapes a string's content once for each level of nesting.
     fn unescaped(self, content: &str) -> Cow<'_, str> {
         let mut text = Cow::Borrowed(content);
+        // Each level doubles the length of a quote: `"`, `\"`, `\\\"`.
         for _ in 0..=self.length().ilog2() {
             if let Cow::Owned(plain) = unescaped(&text) {
                 text = Cow::Owned(plain);

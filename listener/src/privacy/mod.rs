@@ -24,7 +24,7 @@ use metlog_formats::{DROPPED, Redactor, UNREADABLE};
 use metlog_logs::files::is_name_of;
 use metlog_model::rotation::{PATH_FIELD, log_names};
 use metlog_model::wire::Message;
-use pattern::{Key, Whole};
+use pattern::{FullMatch, Key};
 use regex::Regex;
 use sha2::Sha256;
 use std::cell::RefCell;
@@ -62,15 +62,15 @@ impl Rule {
     /// message.
     fn applies_to_damaged(&self, message: &Message, file: Option<&str>) -> bool {
         let text = &message.payload;
-        let has = |string: &str| text.contains(&format!("\"{string}\""));
+        let has_quoted = |string: &str| text.contains(&format!("\"{string}\""));
         // Sorted keys put `fields` before `logger` and `type`, so a truncated message may have lost those two keys.
-        let is_cut_off = |key| !matches!(self.target, Target::Message) && has("fields") && !has(key);
-        let allows = |wanted: &Option<String>, key, is: &str| {
-            wanted.as_ref().is_none_or(|wanted| wanted == is || has(wanted) || is_cut_off(key))
+        let is_cut_off = |key| !matches!(self.target, Target::Message) && has_quoted("fields") && !has_quoted(key);
+        let may_match = |wanted: &Option<String>, key, actual: &str| {
+            wanted.as_ref().is_none_or(|wanted| wanted == actual || has_quoted(wanted) || is_cut_off(key))
         };
         text.starts_with('{')
-            && allows(&self.r#type, "type", &message.r#type)
-            && (allows(&self.logger, "logger", &message.logger) || self.covers_logger(&message.logger, file))
+            && may_match(&self.r#type, "type", &message.r#type)
+            && (may_match(&self.logger, "logger", &message.logger) || self.covers_logger(&message.logger, file))
             && !is_json(text)
     }
 }
@@ -137,7 +137,7 @@ struct CompiledRule {
 /// Finds a rule's [`Target`]. Patterns for tokens and keys are rebuilt to match whole strings, so nothing slips by.
 #[derive(Debug)]
 enum Matcher {
-    Tokens(Whole),
+    Tokens(FullMatch),
     Fields(Key),
     Payload(Regex),
     Message,
@@ -203,7 +203,7 @@ impl Redactor for Rules {
 impl CompiledRule {
     fn new(rule: Rule) -> CompiledRule {
         let matcher = match &rule.target {
-            Target::Tokens(pattern) => Matcher::Tokens(Whole::new(pattern)),
+            Target::Tokens(pattern) => Matcher::Tokens(FullMatch::new(pattern)),
             Target::Fields(pattern) => Matcher::Fields(Key::new(pattern)),
             Target::Payload(pattern) => Matcher::Payload(pattern.clone()),
             Target::Message => Matcher::Message,
@@ -244,8 +244,8 @@ impl CompiledRule {
                 unescape(&mut message.payload)?;
                 let values = pattern.find_iter(&message.payload).map(|found| found.as_str().to_owned()).collect();
                 redact_copies(message, values, Within::Payload)?;
-                let put = |found: &regex::Captures<'_>| rule.action.replacement(&found[0]).unwrap_or_default();
-                message.payload = pattern.replace_all(&message.payload, put).into_owned();
+                let replace = |found: &regex::Captures<'_>| rule.action.replacement(&found[0]).unwrap_or_default();
+                message.payload = pattern.replace_all(&message.payload, replace).into_owned();
             }
         }
         Ok(())
@@ -273,7 +273,7 @@ fn redact_fields(message: &mut Message, key: &Key, action: &Action) -> Result<()
 }
 
 /// The tokens that match, if the payload is broken Metlog JSON.
-fn tokens_in_damaged(payload: &str, pattern: &Whole) -> Result<Vec<String>, &'static str> {
+fn tokens_in_damaged(payload: &str, pattern: &FullMatch) -> Result<Vec<String>, &'static str> {
     if !payload.contains("\"tokens\"") || is_json(payload) {
         return Ok(Vec::new());
     }
@@ -302,7 +302,7 @@ impl nested::Taken for Inside<'_> {
 
 /// True if the text matches, or is JSON with a key or value that matches. `depth` counts the JSON strings around the
 /// text.
-fn matches_within(pattern: &Whole, text: &str, depth: usize) -> Result<bool, nested::Unreadable> {
+fn matches_within(pattern: &FullMatch, text: &str, depth: usize) -> Result<bool, nested::Unreadable> {
     /// Collects the texts, so that the JSON reader's recursion is over before they are searched.
     struct Texts(RefCell<Vec<String>>);
     impl nested::Taken for Texts {
@@ -326,13 +326,18 @@ fn matches_within(pattern: &Whole, text: &str, depth: usize) -> Result<bool, nes
     if depth == JSON_IN_STRINGS_MAX {
         return Err(nested::Unreadable);
     }
-    texts.0.take().iter().try_fold(false, |found, inner| Ok(found || matches_within(pattern, inner, depth + 1)?))
+    for inner in texts.0.take() {
+        if matches_within(pattern, &inner, depth + 1)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// A visitor that reads JSON without removing anything.
-struct Nothing;
+struct KeepAll;
 
-impl nested::Taken for Nothing {
+impl nested::Taken for KeepAll {
     fn covers(&self, _: &str, _: &str, _: &str) -> bool {
         false
     }
@@ -346,14 +351,14 @@ impl nested::Taken for Nothing {
 fn is_json(text: &str) -> bool {
     nested::may_nest(text)
         && (serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
-            || matches!(nested::rewritten("", text, &Nothing), Ok(Some(_))))
+            || matches!(nested::rewritten("", text, &KeepAll), Ok(Some(_))))
 }
 
 /// Normalises the escape sequences in a JSON object or array. Such text is stored verbatim, so an escape sequence could
 /// otherwise hide a match from a rule.
 fn unescape(text: &mut String) -> Result<(), &'static str> {
     if text.contains('\\')
-        && let Some(rewritten) = nested::rewritten("", text, &Nothing).map_err(|_| UNREADABLE)?
+        && let Some(rewritten) = nested::rewritten("", text, &KeepAll).map_err(|_| UNREADABLE)?
     {
         *text = rewritten.text;
     }
@@ -383,10 +388,10 @@ fn rewrite(pairs: &mut Vec<(String, String)>, matches: impl Fn(&str) -> bool, ac
         if !matches(key) {
             return true;
         }
-        let put = action.replacement(value);
+        let replacement = action.replacement(value);
         former.push(std::mem::take(value));
-        let Some(put) = put else { return false };
-        *value = put;
+        let Some(replacement) = replacement else { return false };
+        *value = replacement;
         true
     });
     former

@@ -17,22 +17,23 @@ const SIZE_BYTES_MAX: usize = 64 << 20;
 /// A pattern that must match a whole string. A pattern that fails to compile matches everything, since hiding too much
 /// is safer than hiding too little.
 #[derive(Debug)]
-pub(super) struct Whole(Option<Regex>);
+pub(super) struct FullMatch(Option<Regex>);
 
-impl Whole {
-    pub fn new(configured: &Regex) -> Whole {
-        Whole::between(r"\A", configured, r"\z")
+impl FullMatch {
+    pub fn new(configured: &Regex) -> FullMatch {
+        FullMatch::between(r"\A", configured, r"\z")
     }
 
-    fn between(before: &str, configured: &Regex, after: &str) -> Whole {
+    /// Compiles the configured pattern, without its anchors, between the patterns `before` and `after`.
+    fn between(before: &str, configured: &Regex, after: &str) -> FullMatch {
         let build = || -> Result<Regex, Box<dyn std::error::Error>> {
             let inner = unanchored(configured.as_str())?;
             let all = format!("{before}(?:{inner}){after}");
             Ok(RegexBuilder::new(&all).size_limit(SIZE_BYTES_MAX).build()?)
         };
-        let made = build()
+        let regex = build()
             .inspect_err(|error| tracing::error!("privacy: `{configured}` is treated as matching everything: {error}"));
-        Whole(made.ok())
+        FullMatch(regex.ok())
     }
 
     pub fn matches(&self, text: &str) -> bool {
@@ -47,11 +48,15 @@ impl Whole {
 /// appears twice. `headers.cookie` also covers `headers[0].cookie`, in a list of such objects. Whitespace around a key
 /// and control characters in a key are ignored.
 #[derive(Debug)]
-pub(super) struct Key(Whole);
+pub(super) struct Key(FullMatch);
 
 impl Key {
     pub fn new(configured: &Regex) -> Key {
-        Key(Whole::between(r"\A(?:(?:fields|tag)\.)*", configured, r"(?:#[0-9]+)*(?s:[.\[].*)?\z"))
+        // Any number of `fields.` and `tag.`
+        let prefixes = r"\A(?:(?:fields|tag)\.)*";
+        // Numbers of repetitions such as `#2`, and then any nested path that begins with `.` or `[`
+        let suffixes = r"(?:#[0-9]+)*(?s:[.\[].*)?\z";
+        Key(FullMatch::between(prefixes, configured, suffixes))
     }
 
     pub fn matches(&self, key: &str) -> bool {
@@ -75,9 +80,9 @@ fn without_indices(key: &str) -> String {
     let mut plain = String::with_capacity(key.len());
     while let Some((before, after)) = rest.split_once('[') {
         plain.push_str(before);
-        let digits = after.trim_start_matches(|c: char| c.is_ascii_digit());
-        match digits.strip_prefix(']') {
-            Some(behind) if digits.len() < after.len() => rest = behind,
+        let after_digits = after.trim_start_matches(|c: char| c.is_ascii_digit());
+        match after_digits.strip_prefix(']') {
+            Some(after_index) if after_digits.len() < after.len() => rest = after_index,
             _ => {
                 plain.push('[');
                 rest = after;
@@ -122,7 +127,7 @@ mod tests {
     }
 
     fn check(pattern: &str, text: &str, expected: bool) {
-        assert_eq!(Whole::new(&regex(pattern)).matches(text), expected, "{pattern:?} {text:?}");
+        assert_eq!(FullMatch::new(&regex(pattern)).matches(text), expected, "{pattern:?} {text:?}");
     }
 
     #[test]
@@ -161,6 +166,6 @@ mod tests {
 
     #[test]
     fn what_cannot_be_made_matches_everything() {
-        assert!(Whole(None).matches("anything"));
+        assert!(FullMatch(None).matches("anything"));
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! **Invariant.** The screen passes a record only if the rules leave its wanted parts as they are. It knows how the
 //! rules treat plain texts, and leaves every record with JSON in a text to the rules themselves.
-use super::{Action, CompiledRule, Matcher, Nothing, Rules, copies, file_among, members};
+use super::{Action, CompiledRule, KeepAll, Matcher, Rules, copies, file_among, members};
 use metlog_formats::Redactor;
 use metlog_formats::metlog_json::nested;
 use metlog_logs::files::{Redact, Redaction, WantedParts};
@@ -15,9 +15,10 @@ use metlog_logs::record::Record;
 use std::cell::Cell;
 
 /// A set of a record's texts: one bit for each field by its index, and [`PAYLOAD`].
-type Texts = u64;
+type TextSet = u64;
+/// A set has bits for this many fields. The last bit stands for the payload.
 const FIELDS_MAX: usize = 63;
-const PAYLOAD: Texts = 1 << FIELDS_MAX;
+const PAYLOAD: TextSet = 1 << FIELDS_MAX;
 /// The most values that one rule may cover in a record that passes. More values could overlap each other so often that
 /// the message is refused.
 const VALUES_MAX: usize = 3;
@@ -39,29 +40,31 @@ impl Redaction for Rules {
     }
 }
 
-/// What follows from a record's keys alone.
+/// A sequence of field keys, and what follows from those keys alone. The lines of a log mostly share a few shapes.
 struct Shape {
     keys: Vec<String>,
-    wanted: Texts,
+    /// The texts that the scan returns.
+    wanted: TextSet,
     /// For each rule, the fields that it names.
-    covered: Vec<Texts>,
+    covered: Vec<TextSet>,
     /// Whether such a record always needs the rules themselves.
-    is_special: bool,
+    needs_rules: bool,
 }
 
 impl Shape {
     fn new(record: &Record, rules: &Rules, wanted: &WantedParts) -> Shape {
         let keys = Vec::from_iter(record.fields.iter().map(|(key, _)| key.to_owned()));
         let fields_where = |test: &dyn Fn(&String) -> bool| {
-            keys.iter().enumerate().map(|(at, key)| Texts::from(test(key)) << at).sum::<Texts>()
+            keys.iter().enumerate().map(|(at, key)| TextSet::from(test(key)) << at).sum::<TextSet>()
         };
         let covered = Vec::from_iter(rules.rules.iter().map(|compiled| match &compiled.matcher {
             Matcher::Fields(pattern) => fields_where(&|key| pattern.matches(key)),
             _ => 0,
         }));
         let wanted_fields = fields_where(&|key| is_wanted(key, wanted));
-        let is_special = keys.iter().any(|key| key == LIST_FIELD || key == ORIGINAL_FIELD || key.len() > KEY_BYTES_MAX);
-        Shape { wanted: wanted_fields | if wanted.payload { PAYLOAD } else { 0 }, covered, is_special, keys }
+        let needs_rules =
+            keys.iter().any(|key| key == LIST_FIELD || key == ORIGINAL_FIELD || key.len() > KEY_BYTES_MAX);
+        Shape { wanted: wanted_fields | if wanted.payload { PAYLOAD } else { 0 }, covered, needs_rules, keys }
     }
 
     fn fits(&self, record: &Record) -> bool {
@@ -76,19 +79,19 @@ struct Screen<'r> {
     wanted: &'r WantedParts,
     shapes: Vec<Shape>,
     /// Whether a mask could turn a plain text into JSON.
-    has_marked_mask: bool,
+    mask_has_json_chars: bool,
 }
 
 impl<'r> Screen<'r> {
     fn new(rules: &'r Rules, wanted: &'r WantedParts) -> Screen<'r> {
-        let has_marked_mask = rules.rules.iter().any(|compiled| match &compiled.rule.action {
-            Action::Mask(mask) => has_marks(mask.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(mask)),
+        let mask_has_json_chars = rules.rules.iter().any(|compiled| match &compiled.rule.action {
+            Action::Mask(mask) => has_json_chars(without_brackets(mask)),
             Action::Drop | Action::Hash(_) => false,
         });
-        Screen { rules, wanted, shapes: Vec::new(), has_marked_mask }
+        Screen { rules, wanted, shapes: Vec::new(), mask_has_json_chars }
     }
 
-    /// The index of the record's shape.
+    /// The index of the record's shape, which is added if it is new.
     fn find_shape(&mut self, record: &Record) -> usize {
         if let Some(at) = self.shapes.iter().position(|shape| shape.fits(record)) {
             return at;
@@ -98,34 +101,39 @@ impl<'r> Screen<'r> {
         self.shapes.len() - 1
     }
 
+    /// True if the rules cannot change the record's wanted parts, so that the record needs no rewriting.
     fn passes(&mut self, record: &Record) -> bool {
-        if self.has_marked_mask || record.fields.len() > FIELDS_MAX {
+        if self.mask_has_json_chars || record.fields.len() > FIELDS_MAX {
             return false;
         }
         let at = self.find_shape(record);
         let shape = &self.shapes[at];
-        if shape.is_special {
+        if shape.needs_rules {
             return false;
         }
         let rules = self.rules.rules.iter().zip(&shape.covered);
-        let mut last_first = rules.rev().filter(|(compiled, _)| may_reach(compiled, record)).peekable();
-        if last_first.peek().is_none() {
+        let mut rules_in_reverse = rules.rev().filter(|(compiled, _)| may_apply(compiled, record)).peekable();
+        if rules_in_reverse.peek().is_none() {
             return true;
         }
-        let Some(marked) = marked_texts(record) else { return false };
+        let Some(with_json_chars) = texts_with_json_chars(record) else { return false };
         // A rule sees what the earlier rules have left, so the texts that it takes values from must stay unchanged too.
-        let mut watched = shape.wanted;
-        // The fields that were parsed from a payload change with it.
-        let may_be_source = shape.wanted & !PAYLOAD != 0 && (marked & PAYLOAD != 0 || ends_with_pair(&record.payload));
+        let mut must_not_change = shape.wanted;
+        // The payload may be the *source* that fields were parsed from. Those fields change with the payload.
+        let wants_fields = shape.wanted & !PAYLOAD != 0;
+        let may_be_source = wants_fields && (with_json_chars & PAYLOAD != 0 || ends_with_pair(&record.payload));
         let source = if may_be_source { PAYLOAD } else { 0 };
         let mut changes_source = false;
-        for (compiled, &covered) in last_first {
-            let Some(changed) = changed_texts(compiled, covered, record, watched | source) else { return false };
-            if changed & watched != 0 {
+        for (compiled, &covered) in rules_in_reverse {
+            let Some(changed) = changed_texts(compiled, covered, record, must_not_change | source) else {
+                return false;
+            };
+            if changed & must_not_change != 0 {
                 return false;
             }
             changes_source |= changed & source != 0;
-            watched |= marked | covered | if matches!(compiled.matcher, Matcher::Payload(_)) { PAYLOAD } else { 0 };
+            must_not_change |=
+                with_json_chars | covered | if matches!(compiled.matcher, Matcher::Payload(_)) { PAYLOAD } else { 0 };
         }
         !(changes_source && self.has_wanted_field(&record.payload))
     }
@@ -134,6 +142,11 @@ impl<'r> Screen<'r> {
     fn has_wanted_field(&self, payload: &str) -> bool {
         payload.contains(['"', '=']) && fields_within(payload).iter().any(|(key, _)| is_wanted(key, self.wanted))
     }
+}
+
+/// Turns a mask such as `[redacted]` into `redacted`.
+fn without_brackets(mask: &str) -> &str {
+    mask.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(mask)
 }
 
 fn is_wanted(key: &String, wanted: &WantedParts) -> bool {
@@ -147,7 +160,7 @@ fn ends_with_pair(text: &str) -> bool {
 }
 
 /// False if the rule is for other messages. Broken JSON may have been meant as any message.
-fn may_reach(compiled: &CompiledRule, record: &Record) -> bool {
+fn may_apply(compiled: &CompiledRule, record: &Record) -> bool {
     let rule = &compiled.rule;
     let file = rule.logger.as_ref().and_then(|_| file_among(record.fields.iter()));
     rule.applies_to(&record.r#type, &record.logger, file) || record.payload.contains('{')
@@ -155,19 +168,19 @@ fn may_reach(compiled: &CompiledRule, record: &Record) -> bool {
 
 /// Whether a text has a quote or an opening bracket, without which it holds no JSON, whole or broken.
 #[inline]
-fn has_marks(text: &str) -> bool {
+fn has_json_chars(text: &str) -> bool {
     // Branch-free, so that the compiler vectorises the loop.
     text.bytes().fold(false, |found, byte| found | (byte == b'"') | (byte == b'\'') | (byte == b'{') | (byte == b'['))
 }
 
-/// The record's texts for which [`has_marks`] holds. Returns `None` if one of them holds JSON.
-fn marked_texts(record: &Record) -> Option<Texts> {
-    let mut marked = 0;
+/// The record's texts for which [`has_json_chars`] holds. Returns `None` if one of them holds JSON.
+fn texts_with_json_chars(record: &Record) -> Option<TextSet> {
+    let mut with_json_chars = 0;
     for (at, (_, value)) in record.fields.iter().enumerate() {
-        marked |= Texts::from(has_marks(value)) << at;
+        with_json_chars |= TextSet::from(has_json_chars(value)) << at;
     }
-    marked |= if has_marks(&record.payload) { PAYLOAD } else { 0 };
-    texts_in(record, marked).all(|(_, text)| is_plain(text)).then_some(marked)
+    with_json_chars |= if has_json_chars(&record.payload) { PAYLOAD } else { 0 };
+    texts_in(record, with_json_chars).all(|(_, text)| is_plain(text)).then_some(with_json_chars)
 }
 
 /// Whether a text is no JSON, and has no member of broken JSON either.
@@ -177,22 +190,27 @@ fn is_plain(text: &str) -> bool {
         has_member.set(true);
         false
     });
-    searched.is_ok() && !has_member.get() && nested::rewritten("", text, &Nothing) == Ok(None)
+    searched.is_ok() && !has_member.get() && nested::rewritten("", text, &KeepAll) == Ok(None)
 }
 
 /// Each of the texts in a set, with its bit.
-fn texts_in(record: &Record, mut set: Texts) -> impl Iterator<Item = (Texts, &str)> {
+fn texts_in(record: &Record, mut set: TextSet) -> impl Iterator<Item = (TextSet, &str)> {
     std::iter::from_fn(move || {
-        let at = Some(set).filter(|set| *set != 0)?.trailing_zeros() as usize;
+        if set == 0 {
+            return None;
+        }
+        let at = set.trailing_zeros() as usize;
+        // Clear the lowest bit.
         set &= set - 1;
-        Some((1 << at, if at == FIELDS_MAX { record.payload.as_str() } else { record.fields.iter().nth(at)?.1 }))
+        let text = if at == FIELDS_MAX { record.payload.as_str() } else { record.fields.iter().nth(at)?.1 };
+        Some((1 << at, text))
     })
 }
 
 /// Those of the `examined` texts that the rule may change, in a record of plain texts. `covered` are the fields that
 /// the rule names. Returns `None` if the rule may do more, such as refuse the message.
-fn changed_texts(compiled: &CompiledRule, covered: Texts, record: &Record, examined: Texts) -> Option<Texts> {
-    let with_copies = |value: &str| -> Texts {
+fn changed_texts(compiled: &CompiledRule, covered: TextSet, record: &Record, examined: TextSet) -> Option<TextSet> {
+    let with_copies = |value: &str| -> TextSet {
         let has_copy = |text: &str| text.len() >= value.len() && copies::forms(value).any(|form| text.contains(&*form));
         texts_in(record, examined).filter(|(_, text)| !value.is_empty() && has_copy(text)).map(|(bit, _)| bit).sum()
     };

@@ -49,9 +49,9 @@ impl Rules {
                 && !pattern.is_match(line)
             {
                 for found in pattern.find_iter(text).filter(|found| !found.is_empty()) {
-                    let put = rule.action.replacement(found.as_str()).unwrap_or_default();
+                    let replacement = rule.action.replacement(found.as_str()).unwrap_or_default();
                     for form in copies::forms(found.as_str()) {
-                        whole.payload = whole.payload.replace(&*form, &put);
+                        whole.payload = whole.payload.replace(&*form, &replacement);
                     }
                 }
             }
@@ -83,9 +83,9 @@ impl Rules {
     /// Updates the fields that were parsed from the payload, after rules have changed the payload. Each such field gets
     /// the value that the new payload has, or is removed. `received` is the message before the rules.
     fn follow_payload(&self, received: &Message, message: &mut Message) {
-        let left: HashSet<_> = fields_within(&message.payload).into_iter().collect();
+        let new_pairs: HashSet<_> = fields_within(&message.payload).into_iter().collect();
         let mut changed: HashSet<_> = fields_within(&received.payload).into_iter().collect();
-        changed.retain(|pair| !left.contains(pair));
+        changed.retain(|pair| !new_pairs.contains(pair));
         let is_changed = |(key, value): &&(String, String)| {
             // A rule may leave a line that cannot be parsed. A value is then safe to keep only if all its occurrences
             // are still in the payload.
@@ -93,15 +93,15 @@ impl Rules {
             let is_intact = || value.is_empty() || count(&message.payload) >= count(&received.payload).max(1);
             changed.contains(&(without_repetition(key).to_owned(), value.clone()))
                 && !self.names_field(key, received)
-                && !(left.is_empty() && is_intact())
+                && !(new_pairs.is_empty() && is_intact())
         };
-        let keys: HashSet<_> = received.fields.iter().filter(is_changed).map(|(key, _)| key).collect();
-        let values: HashMap<_, _> = left.iter().map(|(key, value)| (key, value)).collect();
+        let changed_keys: HashSet<_> = received.fields.iter().filter(is_changed).map(|(key, _)| key).collect();
+        let new_values: HashMap<_, _> = new_pairs.iter().map(|(key, value)| (key, value)).collect();
         message.fields.retain_mut(|field| {
-            if !keys.contains(&field.0) || left.contains(&*field) {
+            if !changed_keys.contains(&field.0) || new_pairs.contains(&*field) {
                 return true;
             }
-            let Some(value) = values.get(&field.0) else { return false };
+            let Some(value) = new_values.get(&field.0) else { return false };
             field.1.clone_from(value);
             true
         });
@@ -110,7 +110,8 @@ impl Rules {
     /// True if a rule replaces the whole value of this field.
     fn names_field(&self, name: &str, message: &Message) -> bool {
         let file = file_of(message);
-        let mut rules = self.rules.iter().filter(|it| it.rule.applies_to(&message.r#type, &message.logger, file));
+        let mut rules =
+            self.rules.iter().filter(|compiled| compiled.rule.applies_to(&message.r#type, &message.logger, file));
         rules.any(|compiled| matches!(&compiled.matcher, Matcher::Fields(key) if key.matches(name)))
     }
 }
@@ -139,9 +140,9 @@ fn cover_item(list: List<'_>, compiled: &CompiledRule, item: &mut Message) -> Re
     let action = &compiled.rule.action;
     match &compiled.matcher {
         Matcher::Payload(pattern) => {
-            let put = |found: &regex::Captures<'_>| action.replacement(&found[0]).unwrap_or_default();
+            let replace = |found: &regex::Captures<'_>| action.replacement(&found[0]).unwrap_or_default();
             for (_, value) in item.fields.iter_mut().filter(|(key, _)| key != LIST_FIELD) {
-                *value = pattern.replace_all(value, put).into_owned();
+                *value = pattern.replace_all(value, replace).into_owned();
             }
         }
         Matcher::Fields(key) => {
@@ -149,16 +150,16 @@ fn cover_item(list: List<'_>, compiled: &CompiledRule, item: &mut Message) -> Re
             let covers_attributes = list.path == OTLP_LIST && is_covered("attributes.value.stringValue");
             // Skip the keys that the rule matches directly: it is applied to those later, and no value may be hashed
             // twice.
-            let is_due = |name: &str| (covers_attributes || is_covered(name)) && !key.matches(name);
-            let mut values = rewrite(&mut item.fields, |name| name != LIST_FIELD && is_due(name), action);
+            let needs_rewrite = |name: &str| (covers_attributes || is_covered(name)) && !key.matches(name);
+            let mut values = rewrite(&mut item.fields, |name| name != LIST_FIELD && needs_rewrite(name), action);
             if list.text_key.is_some_and(is_covered) {
-                let put = action.replacement(&item.payload).unwrap_or_default();
-                values.push(std::mem::replace(&mut item.payload, put));
+                let replacement = action.replacement(&item.payload).unwrap_or_default();
+                values.push(std::mem::replace(&mut item.payload, replacement));
             } else if item.payload.starts_with('{') && list.path != OTLP_LIST {
-                let is_wanted = |path: &[std::borrow::Cow<'_, str>]| is_due(&path.join("."));
+                let is_wanted = |path: &[std::borrow::Cow<'_, str>]| needs_rewrite(&path.join("."));
                 let places = members::find(&item.payload, is_wanted).map_err(|_| UNREADABLE)?;
-                let put = |(range, value): Place<'_>| (range, action.replacement(&value).unwrap_or_default());
-                if let Some(payload) = copies::replaced(&item.payload, places.into_iter().map(put)) {
+                let replace = |(range, value): Place<'_>| (range, action.replacement(&value).unwrap_or_default());
+                if let Some(payload) = copies::replaced(&item.payload, places.into_iter().map(replace)) {
                     item.payload = payload;
                 }
             }

@@ -62,22 +62,24 @@ impl Rules {
         others: &mut [&mut String],
     ) -> Result<Message, &'static str> {
         let file = file_among(row.own.iter().chain(row.shared.iter()).copied());
+        // The field rules that apply to any of the types and loggers in the scope.
         let rules = Vec::from_iter(self.rules.iter().filter_map(|compiled| {
             let Matcher::Fields(key) = &compiled.matcher else { return None };
             let applies_to =
                 |logger: &&str| scope.types.iter().any(|r#type| compiled.rule.applies_to(r#type, logger, file));
             scope.loggers.iter().any(applies_to).then_some((key, &compiled.rule.action))
         }));
+        // Find the written values that a rule changes. A value that is already a hash is not hashed again.
         let mut secrets = Vec::new();
         for field in written {
-            let mut left = Some(field.value.to_owned());
+            let mut cleaned = Some(field.value.to_owned());
             for (key, action) in rules.iter().filter(|(key, _)| key.matches(field.key)) {
                 if !hashes_in(field, written, row.r#type, key, action)?.contains(&field.value) {
-                    left = left.and_then(|text| action.replacement(&text));
+                    cleaned = cleaned.and_then(|text| action.replacement(&text));
                 }
             }
-            if left.as_deref() != Some(field.value) {
-                secrets.push((field.value, left));
+            if cleaned.as_deref() != Some(field.value) {
+                secrets.push((field.value, cleaned));
             }
         }
         let mut message = row.to_message();
@@ -85,26 +87,26 @@ impl Rules {
         let sources = written.iter().map(|field| field.source);
         let texts = fields.clone().map(|(_, value)| value).chain(sources).chain([row.payload]);
         let lines = lines_with(texts, &secrets);
-        let left = |text: &str| without_secrets_or_copies(text, &secrets, &lines);
-        message.payload = left(row.payload).unwrap_or_default();
-        message.fields = fields.filter_map(|(key, value)| Some((key.to_owned(), left(value)?))).collect();
+        let clean = |text: &str| without_secrets_or_copies(text, &secrets, &lines);
+        message.payload = clean(row.payload).unwrap_or_default();
+        message.fields = fields.filter_map(|(key, value)| Some((key.to_owned(), clean(value)?))).collect();
         if scope.loggers.first() != Some(&row.logger) {
             // An intake rule may have taken the logger from a field.
-            message.logger = left(row.logger).unwrap_or_default();
+            message.logger = clean(row.logger).unwrap_or_default();
         }
         // Add the other texts as temporary fields, so that the searches below include them.
         let own_fields = message.fields.len();
-        message.fields.extend(others.iter().map(|text| (String::new(), left(text).unwrap_or_default())));
+        message.fields.extend(others.iter().map(|text| (String::new(), clean(text).unwrap_or_default())));
         cover_inside(&mut message, written, &secrets, &rules)?;
         // Treat the message as a line: whatever its type, the payload may be the text that the fields were taken from.
         let r#type = std::mem::replace(&mut message.r#type, copies::LINE_TYPE.to_owned());
-        for (value, put) in secrets {
-            let action = put.map_or(Action::Drop, Action::Mask);
+        for (value, replacement) in secrets {
+            let action = replacement.map_or(Action::Drop, Action::Mask);
             let found = CoveredValues { values: vec![value.to_owned()], within: Within::Tokens, action: &action };
             copies::redact(&mut message, found).map_err(|_| UNREADABLE)?;
         }
-        for (text, (_, left)) in others.iter_mut().zip(message.fields.drain(own_fields..)) {
-            **text = left;
+        for (text, (_, cleaned)) in others.iter_mut().zip(message.fields.drain(own_fields..)) {
+            **text = cleaned;
         }
         Ok(Message { r#type, ..message })
     }
@@ -122,20 +124,20 @@ impl Rules {
         let file = file_among(row.own.iter().chain(row.shared.iter()).copied());
         for compiled in &self.rules {
             let has_applied = compiled.rule.applies_to(&message.r#type, former_logger, file);
-            let is_due = if has_applied {
+            let is_needed = if has_applied {
                 has_new_payload && matches!(compiled.matcher, Matcher::Payload(_))
             } else {
                 compiled.rule.applies_to(&message.r#type, &message.logger, file)
             };
-            if !is_due {
+            if !is_needed {
                 continue;
             }
             compiled.apply(message)?;
             // The written fields were hashed already, so undo the second hash.
             if matches!(compiled.rule.action, Action::Hash(_)) {
                 for hash in &hashes {
-                    let twice = compiled.rule.action.replacement(hash).unwrap_or_default();
-                    replace_everywhere(message, &twice, hash);
+                    let double_hash = compiled.rule.action.replacement(hash).unwrap_or_default();
+                    replace_everywhere(message, &double_hash, hash);
                 }
             }
         }
@@ -151,19 +153,20 @@ fn replace_everywhere(message: &mut Message, from: &str, to: &str) {
     message.payload = message.payload.replace(from, to);
 }
 
-/// Like [`without`], but also recognises a copy of a secret, or of one of the `lines`, that is elsewhere in memory.
+/// Like [`without_secrets`], but also recognises a copy of a secret, or of one of the `lines`, that is elsewhere in
+/// memory.
 fn without_secrets_or_copies(text: &str, secrets: &[Secret<'_>], lines: &[(&str, String)]) -> Option<String> {
-    let mut left = without(text, secrets)?;
-    if left != text {
-        return Some(left);
+    let mut cleaned = without_secrets(text, secrets)?;
+    if cleaned != text {
+        return Some(cleaned);
     }
-    if let Some((_, put)) = secrets.iter().find(|(value, _)| *value == text && !text.is_empty()) {
-        return put.clone();
+    if let Some((_, replacement)) = secrets.iter().find(|(value, _)| *value == text && !text.is_empty()) {
+        return replacement.clone();
     }
     for (line, rewritten) in lines {
-        left = left.replace(*line, rewritten);
+        cleaned = cleaned.replace(*line, rewritten);
     }
-    Some(left)
+    Some(cleaned)
 }
 
 /// The words of a text that may be hashes.
@@ -181,8 +184,8 @@ fn new_hashes(message: &Message, row: &Row<'_>) -> BTreeSet<String> {
 /// The texts that contain a secret among other text, each with its rewritten form. The longest texts come first.
 fn lines_with<'a>(texts: impl Iterator<Item = &'a str>, secrets: &[Secret<'_>]) -> Vec<(&'a str, String)> {
     let others = texts.filter(|text| secrets.iter().all(|(value, _)| !value.contains(*text)));
-    let left = others.filter_map(|text| Some((text, without(text, secrets)?)));
-    let mut lines = Vec::from_iter(left.filter(|(text, left)| left.as_str() != *text));
+    let cleaned = others.filter_map(|text| Some((text, without_secrets(text, secrets)?)));
+    let mut lines = Vec::from_iter(cleaned.filter(|(text, cleaned)| cleaned.as_str() != *text));
     lines.sort_by_key(|(text, _)| Reverse(text.len()));
     lines
 }
@@ -196,7 +199,7 @@ fn cover_inside(
 ) -> Result<(), &'static str> {
     let mut changes: Vec<(String, String)> = Vec::new();
     for field in written {
-        let Some(before) = without(field.value, secrets) else { continue };
+        let Some(before) = without_secrets(field.value, secrets) else { continue };
         let before = changes.iter().fold(before, |text, (before, after)| text.replace(before, after));
         let mut after = before.clone();
         for (key, action) in rules.iter().filter(|(key, _)| !key.matches(field.key)) {
@@ -252,15 +255,15 @@ fn redacted(r#type: &str, field: Option<&str>, text: &str, key: &Key, action: &A
 
 /// Replaces the parts of a text that overlap a secret in memory. Returns `None` if the text is itself a secret that is
 /// removed.
-fn without(text: &str, secrets: &[Secret<'_>]) -> Option<String> {
-    if secrets.iter().any(|(value, put)| put.is_none() && std::ptr::eq(*value, text)) {
+fn without_secrets(text: &str, secrets: &[Secret<'_>]) -> Option<String> {
+    if secrets.iter().any(|(value, replacement)| replacement.is_none() && std::ptr::eq(*value, text)) {
         return None;
     }
     let start = text.as_ptr().addr();
-    let overlap = |(value, put): &Secret<'_>| {
+    let overlap = |(value, replacement): &Secret<'_>| {
         let from = value.as_ptr().addr().max(start);
         let to = (value.as_ptr().addr() + value.len()).min(start + text.len());
-        (from < to).then(|| (from - start..to - start, put.clone().unwrap_or_default()))
+        (from < to).then(|| (from - start..to - start, replacement.clone().unwrap_or_default()))
     };
     let mut places = Vec::from_iter(secrets.iter().filter_map(overlap));
     places.sort_by_key(|(range, _)| (range.start, Reverse(range.end)));

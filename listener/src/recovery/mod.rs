@@ -111,6 +111,7 @@ pub fn open(
     let first = list.front().map(|segment| &segment.head.begin);
     let mut receipts =
         receipts::for_sinks(saved_receipts, sinks, store, list.front().map(|front| front.number), first, now);
+    // The new segment's number is above every number in the journal and in the receipts.
     let known = list.iter().map(|segment| segment.number).chain(receipts.sinks.values().copied());
     let number = known.max().unwrap_or_default() + 1;
     for last in receipts.sinks.values_mut() {
@@ -118,7 +119,9 @@ pub fn open(
     }
     damage::log_gaps(&list.iter().map(|segment| segment.number).collect::<Vec<_>>(), &receipts, store);
     let mut segments = Segments { list: VecDeque::new(), receipts, store };
-    let mut last = StartState::new(config, options, StateAt::default(), Totals::default(), now);
+    let mut start_state = StartState::new(config, options, StateAt::default(), Totals::default(), now);
+    // Go from the newest segment to the oldest, since the first record of a segment says how the previous one ended.
+    // `following` holds that record and the number of its segment.
     let mut following: Option<(Begin, u64)> = None;
     for found in list.into_iter().rev() {
         let begin = (found.head.begin.clone(), found.number);
@@ -128,16 +131,17 @@ pub fn open(
             None => {
                 let (segment, end) =
                     replay_newest_segment(config, options, &folder, found, is_delivered, now, &mut damage)?;
-                last = end;
+                start_state = end;
                 segment
             }
         };
         segments.list.push_front(segment);
         following = Some(begin);
     }
-    let open_values = last.open_values();
-    damage::reconcile(&mut last.totals, open_values, damage.healed, &mut segments);
-    begin(config, &folder, number, segments, last, reserve, now).map(|found| (found, damage))
+    let open_values = start_state.open_values();
+    damage::reconcile(&mut start_state.totals, open_values, damage.healed, &mut segments);
+    let recovered = begin_segment(config, &folder, number, segments, start_state, reserve, now)?;
+    Ok((recovered, damage))
 }
 
 /// The new segment's start state.
@@ -173,26 +177,28 @@ impl StartState {
 }
 
 /// Writes the state and the first record of the new segment, and removes the segments that every sink has.
-fn begin(
+fn begin_segment(
     config: &Config,
     folder: &Path,
     number: u64,
     mut segments: Segments,
-    mut last: StartState,
+    mut start_state: StartState,
     reserve: Reserve,
     now: i64,
 ) -> io::Result<Recovered> {
-    let state =
-        StateAt { aggregate: last.closer.state(&last.ordered.aggregator.cut()), senders: last.ordered.senders.clone() };
+    let state = StateAt {
+        aggregate: start_state.closer.state(&start_state.ordered.aggregator.cut()),
+        senders: start_state.ordered.senders.clone(),
+    };
     // Write the state first, so that it exists whenever the segment's file does.
     let state_bytes = reserve.with(|| state_file::write(folder, number, &state))?;
     let record = Begin {
-        context: last.ordered.context.clone(),
+        context: start_state.ordered.context.clone(),
         by_start: true,
-        totals: last.totals.clone(),
-        open_values: last.open_values(),
-        window_end: last.ordered.aggregator.window_end(),
-        window_serial: last.ordered.aggregator.window_serial(),
+        totals: start_state.totals.clone(),
+        open_values: start_state.open_values(),
+        window_end: start_state.ordered.aggregator.window_end(),
+        window_serial: start_state.ordered.aggregator.window_serial(),
         receipts: segments.receipts.clone(),
     };
     let other_bytes = segments.list.iter().map(|segment| segment.bytes).sum::<u64>() + state_bytes;
@@ -212,7 +218,14 @@ fn begin(
         }
         journal.removed(retired.bytes);
     }
-    Ok(Recovered { journal, ordered: last.ordered, closer: last.closer, totals: last.totals, segments, reserve })
+    Ok(Recovered {
+        journal,
+        ordered: start_state.ordered,
+        closer: start_state.closer,
+        totals: start_state.totals,
+        segments,
+        reserve,
+    })
 }
 
 /// The readable segments, oldest first. Files that never became segments are removed; completely unreadable ones are
@@ -283,15 +296,18 @@ fn is_unused(path: &Path) -> io::Result<bool> {
     };
     // The file is unused if the write was cut short, or a power cut left zeros. Any other content once was data.
     let framing = reader.framing();
-    let mut is_cut = None;
+    // Decided from the first piece, which has the record's header.
+    let mut is_cut_short = None;
     let mut is_zero = true;
     reader.read_range(torn.clone(), |piece| {
         let is_short = |length: usize| torn.end - torn.start < length as u64;
-        is_cut.get_or_insert_with(|| framing.begins(piece) && length_of(piece).is_none_or(is_short));
+        if is_cut_short.is_none() {
+            is_cut_short = Some(framing.begins(piece) && length_of(piece).is_none_or(is_short));
+        }
         is_zero = is_zero && piece.iter().all(|byte| *byte == 0);
         Ok(())
     })?;
-    Ok(is_cut == Some(true) || is_zero)
+    Ok(is_cut_short == Some(true) || is_zero)
 }
 
 /// Loads a segment that has a successor. Its number of accepted messages is the difference between the two segments'
@@ -409,12 +425,12 @@ fn replay_newest_segment(
     }
     let state = replayed.state();
     let Replayed { totals, facts, .. } = replayed;
-    let last = StartState::new(config, options, state, totals, now);
+    let start_state = StartState::new(config, options, state, totals, now);
     let sealed = Some(Sealed {
-        serial: last.ordered.aggregator.window_serial(),
-        until: last.ordered.aggregator.window_end(),
+        serial: start_state.ordered.aggregator.window_serial(),
+        until: start_state.ordered.aggregator.window_end(),
         by_start: true,
     });
     collected.content.facts = facts;
-    Ok((Segment { content: collected.content, sealed, bytes, has_state, ..Segment::new(number, path) }, last))
+    Ok((Segment { content: collected.content, sealed, bytes, has_state, ..Segment::new(number, path) }, start_state))
 }

@@ -129,6 +129,8 @@ fn undelivered(reason: impl ToString) -> Redelivered {
     Redelivered { file: PathBuf::new(), stored: 0, left: Some(reason.to_string()) }
 }
 
+/// Offers one segment to the sinks that lack it, and deletes its files once all have it. The caller fills in the
+/// outcome's path.
 async fn redeliver_segment(
     config: &Config,
     configured_name: &str,
@@ -140,7 +142,7 @@ async fn redeliver_segment(
     let folder = config.data.join("set_aside");
     let note = Note::read(&folder, number);
     let mut collected = replay::Collected::default();
-    let facts = match replay::segment(&folder, number, note.as_ref().map(|note| note.sealed), &mut collected) {
+    let readable = match replay::segment(&folder, number, note.as_ref().map(|note| note.sealed), &mut collected) {
         Ok(replayed) => replayed.facts,
         Err(error) => return Ok(undelivered(error)),
     };
@@ -152,15 +154,16 @@ async fn redeliver_segment(
     // A segment without a note (its metadata file) was never counted, so its messages do not change the ledger.
     // Messages that an earlier run counted as stored are not counted again.
     let (counted, already_stored) = note.as_ref().map_or((0, 0), |note| (note.messages, note.stored));
-    let recovered = facts.saturating_sub(already_stored).min(counted);
+    let recovered = readable.saturating_sub(already_stored).min(counted);
     let mut stored = 0;
     let is_for_store = note.as_ref().is_none_or(|note| receipts::is_same_store(&note.sink, store.name()));
     if is_for_store {
         let cold = Cold::in_folder(&folder, number, note.as_ref().map(|note| note.sealed));
-        let mut written = write(store, &batch, &cold, facts, History::SetAside).await;
+        let mut written = write(store, &batch, &cold, readable, History::SetAside).await;
+        // The number is taken by other rows in the store, so use the name for recovered data.
         if matches!(written, Err(Unstored::Reused)) {
             let renamed = Batch { listener: recovered_name(&config.name).into(), ..batch.clone() };
-            written = write(store, &renamed, &cold, facts, History::Recovered).await;
+            written = write(store, &renamed, &cold, readable, History::Recovered).await;
         }
         if let Err(error) = written {
             return Ok(undelivered(error));
@@ -264,14 +267,15 @@ async fn redeliver_newer_records(
     let batch = Batch { listener, segment: number, rows: found.rows, windows: found.windows };
     let next = &replayed.ordered.aggregator;
     let sealed = replay::Sealed { until: next.window_end(), serial: next.window_serial(), by_start: true };
-    if let Err(error) =
-        write(store, &batch, &Cold::stateless(file, number, sealed)?, replayed.facts, History::Recovered).await
-    {
+    let cold = Cold::stateless(file, number, sealed)?;
+    if let Err(error) = write(store, &batch, &cold, replayed.facts, History::Recovered).await {
         return Ok(undelivered(error));
     }
     let records = replayed.records;
     let key = format!("{}.newer", journal::file_name(number));
-    if receipts.recovered.insert(key, replayed.facts).is_none() {
+    // An earlier run may have counted the file, and then failed to delete it.
+    let is_uncounted = receipts.recovered.insert(key, replayed.facts).is_none();
+    if is_uncounted {
         receipts.recovered_records += records;
         receipts.recovered_more += replayed.facts.saturating_sub(records);
         receipts.stored += replayed.facts;

@@ -42,12 +42,12 @@ impl Rules {
         let former_payload = row.payload;
         // True once a rule has dropped the row's first lines, but kept an exception or crash that followed them (see
         // `joined`).
-        let mut is_cut = false;
+        let mut is_only_failure = false;
         // Only lines from logs can have a failure joined to them; a client's own message is never split, whatever its
         // text. Lines that a shipper has joined are recognised by their type.
         let may_be_joined = is_from_log || row.r#type == LINE_TYPE;
         for (filter, rule) in &self.message_rules {
-            let decide = |seen: &Row<'_>| rule.drops_row(filter, seen, is_cut, may_be_joined);
+            let decide = |seen: &Row<'_>| rule.drops_row(filter, seen, is_only_failure, may_be_joined);
             let decision = match &verdict {
                 Verdict::Covered(message) => {
                     decide(&Row { received_at: row.received_at, constants: row.constants, ..Row::of(message) })
@@ -61,9 +61,14 @@ impl Rules {
             }
             if rule.drops {
                 joined::keep_failure(row);
-                is_cut = true;
-            } else if !rule.apply(row, &mut |field| written.extend(self.privacy.may_cover(&field).then_some(field))) {
-                continue;
+                is_only_failure = true;
+            } else {
+                // Collect the written fields that a privacy rule may cover.
+                let is_changed =
+                    rule.apply(row, &mut |field| written.extend(self.privacy.may_cover(&field).then_some(field)));
+                if !is_changed {
+                    continue;
+                }
             }
             if written.is_empty() {
                 verdict = Verdict::Changed;
@@ -93,14 +98,22 @@ impl Rules {
 
 impl Rule {
     /// Returns `None` if `filter` does not select the row, and otherwise whether this rule drops the whole row. A
-    /// dropping rule spares a *failure*: an exception or crash in the row's later lines. `is_cut` means that an earlier
-    /// rule has already reduced the row to such a failure.
+    /// dropping rule spares a *failure*: an exception or crash in the row's later lines. `is_only_failure` means that
+    /// an earlier rule has already reduced the row to such a failure.
     #[inline]
-    fn drops_row(&self, filter: &RowFilter, row: &Row<'_>, is_cut: bool, may_be_joined: bool) -> Option<bool> {
-        if !filter.matches(row) || (self.drops && is_cut && !filter.matches(&joined::without_own_fields(row))) {
+    fn drops_row(&self, filter: &RowFilter, row: &Row<'_>, is_only_failure: bool, may_be_joined: bool) -> Option<bool> {
+        if !filter.matches(row) {
             return None;
         }
-        Some(self.drops && (is_cut || !may_be_joined || !joined::has_other_failure(row, filter)))
+        if !self.drops {
+            return Some(false);
+        }
+        if is_only_failure {
+            // The row's own fields came from the lines that were dropped, so they must not select the failure.
+            return filter.matches(&joined::without_own_fields(row)).then_some(true);
+        }
+        let spares_failure = may_be_joined && joined::has_other_failure(row, filter);
+        Some(!spares_failure)
     }
 
     /// Changes the row, and calls `on_write` with each field that is written. Returns false if the row is unchanged.
@@ -202,6 +215,7 @@ fn remove(row: &mut Row<'_>, key: &str) -> bool {
     row.own.len() + row.shared.len() < count
 }
 
+/// Sets one of the row's own fields, which replaces any shared field with the same key.
 fn put<'a>(row: &mut Row<'a>, key: &'a str, value: &'a str) {
     match row.own.iter_mut().find(|(known, _)| *known == key) {
         Some((_, old_value)) => *old_value = value,

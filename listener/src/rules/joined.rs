@@ -66,6 +66,7 @@ pub(super) fn without_own_fields<'a>(row: &Row<'a>) -> Row<'a> {
 /// Cuts the payload down to the failure that was joined to the row, and raises the severity to at least error.
 pub(super) fn keep_failure(row: &mut Row<'_>) {
     row.payload = failure_in(row.payload).unwrap_or(row.payload);
+    // As in syslog, a higher number is less severe.
     if row.severity.number() > Severity::ERROR.number() {
         row.severity = Severity::ERROR;
     }
@@ -75,6 +76,7 @@ pub(super) fn keep_failure(row: &mut Row<'_>) {
 /// end of a line, the payload keeps the lines after it. Otherwise a failure in those lines goes into a field.
 pub(super) fn replace_payload<'a>(row: &mut Row<'a>, text: &'a str) {
     let former = std::mem::replace(&mut row.payload, text);
+    // If `text` is a slice of the former payload, its address gives its offset there.
     let start = text.as_ptr().addr().checked_sub(former.as_ptr().addr());
     let after = start.and_then(|start| former.get(start + text.len()..));
     if let Some((start, after)) = start.zip(after)

@@ -24,6 +24,7 @@ const NUMBERS_BYTES_MAX: usize = 128;
 const TOO_LONG: &str = "too_long_after_rules";
 
 impl<'r> Rewriter<'r> {
+    /// An empty row with the batch's time and constant fields.
     fn row<'a>(&self) -> Row<'a>
     where
         'r: 'a,
@@ -59,6 +60,7 @@ impl<'r> Rewriter<'r> {
                 }
                 Verdict::Refused(reason) => Err(reason),
             };
+            // Remove the original frame. Any replacement has been added above.
             splice.cut();
             if let Err(reason) = outcome {
                 rejected.push((reason, 1));
@@ -155,6 +157,7 @@ impl<'r> Rewriter<'r> {
     }
 }
 
+/// Overwrites `row` with a wire message and its shared fields, reusing the row's buffers.
 #[inline]
 fn fill<'a>(row: &mut Row<'a>, view: &MessageView<'a>, shared: &'a [Pair<'a>]) {
     row.timestamp = view.timestamp;
@@ -168,11 +171,13 @@ fn fill<'a>(row: &mut Row<'a>, view: &MessageView<'a>, shared: &'a [Pair<'a>]) {
     row.tokens.clear();
     row.tokens.extend(view.tokens);
     row.own.clear();
+    // The fields are a flat sequence: key, value, key, value.
     let mut texts = view.fields;
     row.own.extend(std::iter::from_fn(|| Some((texts.next()?, texts.next()?))));
     row.shared = Cow::Borrowed(shared);
 }
 
+/// The keys and values of the map at index `at`.
 fn pairs(maps: &MapArray, at: usize) -> impl Iterator<Item = Pair<'_>> {
     let keys = maps.keys().as_string::<i32>();
     let values = maps.values().as_string::<i32>();
@@ -203,6 +208,7 @@ fn size(row: &Row<'_>) -> usize {
 /// Collects rows in datagrams of the format `streams`.
 struct Output<'h> {
     hostname: &'h str,
+    /// The capacity of each datagram.
     bytes: usize,
     writer: Writer,
     /// For each stream of the input, its index in the writer, once the stream has been written.
@@ -213,6 +219,7 @@ struct Output<'h> {
 impl<'h> Output<'h> {
     /// Creates the output for rows that took about `bytes` bytes, in this many streams.
     fn new(bytes: usize, hostname: &'h str, streams: usize) -> Output<'h> {
+        // Leave a quarter more room, for what the rules add.
         let bytes = bytes + bytes / 4 + NUMBERS_BYTES_MAX + hostname.len();
         let writer = Writer::new(Encoder::new(bytes, 0, 0, hostname, "", None));
         let rewritten = Rewritten { is_taken: true, ..Rewritten::default() };
@@ -238,11 +245,12 @@ impl<'h> Output<'h> {
         }
     }
 
+    /// Adds a row to the current datagram; false if the row does not fit.
     fn try_push(&mut self, row: &Row<'_>, stream: Option<usize>) -> bool {
-        let mut find = || self.writer.stream(row.shared.iter().copied());
+        let mut write_stream = || self.writer.stream(row.shared.iter().copied());
         let stream = match stream {
-            Some(stream) => *self.streams[stream].get_or_insert_with(find),
-            None => find(),
+            Some(stream) => *self.streams[stream].get_or_insert_with(write_stream),
+            None => write_stream(),
         };
         let draft = draft(row, (self.hostname, 0));
         self.writer.push(&draft, row.tokens.iter().copied(), row.own.iter().copied(), stream).is_ok()

@@ -43,6 +43,7 @@ impl From<Redacted> for Rewritten {
 pub struct Rewriter<'r> {
     pub(super) rules: &'r Rules,
     pub(super) constants: &'r [(String, String)],
+    /// The batch's time of receipt, in the form that decoders take.
     pub(super) at: Entry,
     pub(super) buffers: &'r mut Buffers,
     /// How many rows each rule has dropped.
@@ -100,9 +101,11 @@ impl<'r> Rewriter<'r> {
         }
     }
 
+    /// Applies the rules, but not the privacy rules, to a datagram; `None` if the datagram stays as it is.
     fn apply(&mut self, code: u8, datagram: &[u8]) -> Option<Rewritten> {
         let has_message_rules = !self.rules.message_rules.is_empty();
         match edit::kind(code, datagram) {
+            // A wire datagram can hold both spans and messages.
             Kind::Wire => {
                 let Some(mut rewritten) = self.rewrite_spans(code, datagram) else {
                     return self.rewrite_wire(code, datagram);

@@ -32,12 +32,16 @@ impl Rewriter<'_> {
         let mut former_services = HashMap::<String, Vec<String>>::new();
         // After a rule changes spans, they are decoded again, so that the next rule sees the change.
         while rules.len() > 0 {
-            let bytes =
-                rewritten.as_ref().map_or(Some(datagram), |rewritten| rewritten.kept.first().map(Vec::as_slice));
-            let Some((bytes, batch)) = bytes.and_then(|bytes| Some((bytes, self.spans_of(code, bytes)?))) else {
-                break;
+            let bytes = match &rewritten {
+                None => datagram,
+                Some(rewritten) => {
+                    let Some(kept) = rewritten.kept.first() else { break };
+                    kept.as_slice()
+                }
             };
+            let Some(batch) = self.spans_of(code, bytes) else { break };
             let Ok(spans) = Spans::new(&batch) else { break };
+            // A span's *fate* says whether the span is kept, dropped or replaced.
             let mut fates = Vec::from_iter(spans.iter().map(|_| Fate::Keep));
             let mut rejected = Vec::new();
             for (rule, service_privacy) in rules.by_ref() {
@@ -103,6 +107,7 @@ impl Rewriter<'_> {
     }
 }
 
+/// The indices of the spans that a rule selects.
 fn selected(rule: &Rule, batch: &RecordBatch) -> Vec<usize> {
     rule.filter.select(batch).map(|selected| selected.values().set_indices().collect()).unwrap_or_default()
 }
@@ -130,9 +135,9 @@ fn change(
         return Ok(Fate::Keep);
     }
     let mut data = otlp::traces([span]);
-    let covered = match span_in(&mut data).filter(|_| !written.is_empty()) {
-        Some(otlp_span) => Some(cover(otlp_span, &row, &written, privacy, former_services)?),
-        None => None,
+    let covered = match span_in(&mut data) {
+        Some(otlp_span) if !written.is_empty() => Some(cover(otlp_span, &row, &written, privacy, former_services)?),
+        _ => None,
     };
     let row = covered.as_ref().map_or(row, Row::of);
     if let Some(otlp_span) = span_in(&mut data) {
@@ -153,7 +158,10 @@ fn change(
         attributes.insert(0, KeyValue { key: service::FIELD.to_owned(), value: string(service) });
     }
     let rejected = if service_privacy.is_empty() { Vec::new() } else { redact::traces(service_privacy, &mut data) };
-    rejected.first().map_or(Ok(Fate::Replace(data)), |(reason, _)| Err(*reason))
+    match rejected.first() {
+        Some((reason, _)) => Err(*reason),
+        None => Ok(Fate::Replace(data)),
+    }
 }
 
 /// Applies privacy rules to the `written` fields, and removes the covered values from the span's events, links and
@@ -198,6 +206,7 @@ fn add_strings<'v>(value: Option<&'v mut AnyValue>, texts: &mut Vec<&'v mut Stri
     }
 }
 
+/// The span in OTLP data that has only one.
 fn span_in(data: &mut TracesData) -> Option<&mut proto::Span> {
     data.resource_spans.first_mut()?.scope_spans.first_mut()?.spans.first_mut()
 }

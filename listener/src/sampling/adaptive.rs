@@ -26,7 +26,7 @@ pub const POLL_SECONDS: f64 = 60.0;
 /// Steps per polling interval.
 const POLL_STEPS: usize = 6;
 /// Weight of the previous estimate in the moving average of traffic; the newest step weighs most.
-const MEMORY: f64 = 0.5;
+const PREVIOUS_WEIGHT: f64 = 0.5;
 /// A probability is left unchanged if the sampled traffic is within this fraction of the target.
 const TOLERANCE: f64 = 0.15;
 /// The maximum factor by which a probability rises per step. Decreases are unbounded, since they are urgent.
@@ -130,7 +130,7 @@ impl Adaptive {
     pub fn count(&mut self, service: &str, operation: &str, spans: u64, probability: Option<f64>) {
         let step = self.step;
         let initial = self.goal.initial_probability;
-        let Some(service) = self.service(service) else {
+        let Some(service) = self.find_or_add_service(service) else {
             self.uncounted += spans;
             return;
         };
@@ -154,7 +154,7 @@ impl Adaptive {
     pub fn strategy(&mut self, service: &str) -> Strategy {
         let goal = self.goal;
         let step = self.step;
-        let listed = match self.service(service) {
+        let listed = match self.find_or_add_service(service) {
             Some(service) => {
                 service.polls[0] = service.polls[0].saturating_add(1);
                 service.heard = step;
@@ -170,7 +170,8 @@ impl Adaptive {
         Strategy { pick: Pick::Probability(goal.initial_probability), operations: Some(operations) }
     }
 
-    fn service(&mut self, name: &str) -> Option<&mut Service> {
+    /// Returns `None` if the service is new, and there is no room for another.
+    fn find_or_add_service(&mut self, name: &str) -> Option<&mut Service> {
         if !self.services.contains_key(name) {
             if self.services.len() >= SERVICES_MAX {
                 return None;
@@ -282,19 +283,23 @@ impl Operation {
         let gap = f64::from(std::mem::take(&mut self.empty_steps)) * STEP_SECONDS;
         let observed = traces / STEP_SECONDS;
         let is_sudden_rise = |previous: f64| observed >= 2.0 * previous && traces * effective >= CERTAIN_TRACES;
-        let Some(previous) = self.traffic.filter(|previous| *previous > 0.0 && !is_sudden_rise(*previous)) else {
+        let previous = self.traffic.unwrap_or_default();
+        let keeps_history = previous > 0.0 && !is_sudden_rise(previous);
+        if !keeps_history {
             self.traffic = Some(observed);
             self.seconds = STEP_SECONDS;
             self.low_steps = 0;
             return;
-        };
+        }
         let expected_per_second = previous * effective;
         let is_low = observed < LOW * previous && expected_per_second * STEP_SECONDS >= GAP_TRACES_MAX;
         self.low_steps = if is_low { self.low_steps.saturating_add(1) } else { 0 };
         if is_low && self.low_steps <= LOW_STEPS_IGNORED {
             return;
         }
-        let remembered = MEMORY * self.seconds.max(2.0 * STEP_SECONDS);
+        // Average the previous estimate and this step, each weighted by the seconds that it stands for. This step also
+        // stands for the part of the gap before it that may be chance.
+        let remembered = PREVIOUS_WEIGHT * self.seconds.max(2.0 * STEP_SECONDS);
         self.seconds = remembered + STEP_SECONDS + gap.min(GAP_TRACES_MAX / expected_per_second);
         self.traffic = Some((remembered * previous + traces) / self.seconds);
     }

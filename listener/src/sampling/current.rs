@@ -86,6 +86,7 @@ pub(super) fn read(file: &std::path::Path, probability: f64) -> Result<Strategie
     Strategies::from_json(&text, probability).map_err(with_path)
 }
 
+/// Loads the saved state of adaptive sampling, or starts afresh if that fails.
 fn load(goal: Goal, file: &std::path::Path) -> Adaptive {
     let saved = match std::fs::read(file) {
         Ok(saved) => saved,

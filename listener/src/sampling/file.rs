@@ -133,6 +133,7 @@ fn per_operation(pick: Pick, listed: Vec<(String, f64)>) -> Option<Operations> {
     (!listed.is_empty()).then_some(Operations { default_probability, lower_bound_per_second: 0.0, listed })
 }
 
+/// Converts an entry's `type` and `param`. `name` describes the entry in errors and warnings.
 fn pick(name: &str, r#type: &str, param: f64, warnings: &mut Vec<String>) -> Result<Pick, StrategiesError> {
     match r#type {
         "probabilistic" => Ok(Pick::Probability(probability(name, param)?)),
@@ -153,6 +154,7 @@ fn probability(name: &str, param: f64) -> Result<f64, StrategiesError> {
     }
 }
 
+/// The probability of each operation. If an operation is listed twice, its first entry counts.
 fn operations(
     name: &str,
     entries: &[OperationEntry],

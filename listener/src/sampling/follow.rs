@@ -19,6 +19,7 @@ impl Sampling {
     pub(crate) async fn follow(self: Arc<Self>, subscribe: impl FnOnce() -> Live) {
         let mut ticks = interval(Duration::from_secs_f64(STEP_SECONDS));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // The first tick completes at once.
         ticks.tick().await;
         // Rows are broadcast only while there is a subscriber, so do not subscribe for fixed strategies.
         let mut live = self.adaptive.is_some().then(subscribe);

@@ -26,6 +26,7 @@ impl Listener {
     }
 }
 
+/// The first [`LISTED_MAX`] problems, and a line that counts the rest.
 fn abridged(problems: Vec<String>) -> impl Iterator<Item = String> {
     let omitted = problems.len().saturating_sub(LISTED_MAX);
     let summary = (omitted > 0).then(|| format!("and {omitted} more: see /api/files"));

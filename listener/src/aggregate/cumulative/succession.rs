@@ -43,10 +43,12 @@ pub(super) struct History {
     pub(super) peak_rate: Option<f64>,
 }
 
+/// The first number of a total: a sum's value, or a histogram's count.
 fn count(numbers: &[f64]) -> f64 {
     numbers.first().copied().unwrap_or_default()
 }
 
+/// The growth per ns.
 fn rate(amount: f64, since: u64, until: u64) -> f64 {
     amount / until.saturating_sub(since).max(1) as f64
 }
