@@ -96,7 +96,7 @@ def test_generated_queries_give_the_results_of_one_server(cluster, kind, count):
         tally["are spread"] += is_spread
         is_remote = work.coordinated == {"forced": 1} and "forced" not in work.reads
         tally["read all objects remotely, in one attempt"] += is_remote
-        if is_spread and not local_parts and not is_remote:
+        if is_spread and not is_remote and not any("scan" in line or "recursive" in line for line in local_parts):
             faults.append(f"{sql}\nwas to run remotely in one attempt: {work}")
     print(f"\nof {len(statements)} {kind}:", *(f"{n:5} {what}" for what, n in tally.most_common()), sep="\n")
     assert not faults, "\n\n".join(faults)
@@ -116,8 +116,9 @@ def test_a_filter_above_computed_hot_rows_can_be_planned(cluster):
         "select (timestamp at time zone 'UTC')::date, count(distinct (timestamp at time zone 'UTC')::time) "
         "from messages where severity <= 3 and (severity <= 6 or fields['n']::int > 5) group by 1 having count(*) > 1"
     )
+    expected = sorted(cluster.listener.rows(sql))
     with cluster.watch(cluster.servers["forced"]) as work:
-        assert sorted(cluster.servers["forced"].rows(sql)) == sorted(cluster.listener.rows(sql))
+        assert sorted(cluster.servers["forced"].rows(sql)) == expected
     assert_remote(work)
 
 
@@ -242,7 +243,8 @@ def test_a_damaged_object_marks_the_result_as_on_one_server(binary, tmp_path):
 def test_a_repeated_query_reads_no_object_again(binary, tmp_path, cache):
     with Cluster(binary, tmp_path) as cluster:
         # A server keeps no aggregates of fewer than eight small objects.
-        cluster.store(over_hours(MESSAGES, 100))
+        cluster.store(over_hours(MESSAGES[:150], 50))
+        cluster.store(over_hours(MESSAGES[150:], 50))
         servers = [cluster.add_server(name, query=PATIENT + cache) for name in "abc"]
         cluster.wait_until_joined()
         with cluster.watch(servers[0]) as work:
@@ -273,11 +275,13 @@ def test_a_large_group_and_a_large_join_are_shuffled_and_spill(binary, tmp_path)
                 assert forced.rows(sql) == expected
             assert_remote(work)
 
-        # The other servers have spilled, since the queries fail once those servers may not.
+        # The other servers have spilled, since the coordinator is left alone once those servers may not.
         for server in others:
             server.stop()
             server.config.write_text(server.config.read_text().replace(small, f"{small}spill_max = 0\n"))
             server.start()
         cluster.wait_until_joined()
         for sql in statements:
-            assert "query.memory" in str(forced.ask(sql).error), sql
+            with cluster.watch(forced) as work:
+                assert forced.rows(sql) == expected
+            assert work.reads["forced"], sql

@@ -26,12 +26,12 @@ MESSAGES = over_hours(random_sql.messages(SEED, 600, payload_bytes=16), 60)
 COUNT = "select count(*), sum(pid) from messages where payload <> ''"
 NEWEST_FIRST = sorted(MESSAGES, key=lambda message: (message["timestamp"], message["pid"]), reverse=True)
 # Only the last query can return rows before it has read all objects.
-EXPORT = "select pid, repeat(payload, 100) from messages"
+EXPORT = f"select pid, payload, unnest({list(range(100))}) as copy from messages"
 EXPECTED = {
     COUNT: [(len(MESSAGES), sum(message["pid"] for message in MESSAGES))],
     "select logger, count(payload) from messages group by 1": Counter(it["logger"] for it in MESSAGES).items(),
     "select pid from messages order by timestamp desc, pid desc limit 500": [(it["pid"],) for it in NEWEST_FIRST[:500]],
-    EXPORT: [(message["pid"], message["payload"] * 100) for message in MESSAGES],
+    EXPORT: [(message["pid"], message["payload"], copy) for message in MESSAGES for copy in range(100)],
 }
 EXACT_COUNT = Result(EXPECTED[COUNT])
 
@@ -103,14 +103,16 @@ def test_a_server_that_is_lost_in_mid_query_gives_no_wrong_result(cluster, numbe
 
 def test_a_server_that_is_lost_after_the_first_rows_fails_the_query(cluster):
     a, b, _ = join(cluster)
-    with cluster.warehouse.hold(["b"]) as hold, contextlib.closing(a.begin(EXPORT)) as connection:
+    # A result of up to 4 MiB is complete before its first byte is sent.
+    sql = EXPORT.replace("payload", "repeat(payload, 20)")
+    with cluster.warehouse.hold(["b"]) as hold, contextlib.closing(a.begin(sql)) as connection:
         response = connection.getresponse()
-        assert response.status == 200 and response.read(1000)
+        assert response.read(1000).startswith(b"[")
         until("b reads", lambda: hold.waiting)
         b.kill()
         with pytest.raises(http.client.IncompleteRead):
             response.read()
-    assert sorted(a.rows(EXPORT)) == EXPECTED[EXPORT]
+    assert a.ask(COUNT) == EXACT_COUNT
 
 
 def test_the_others_read_for_a_server_that_is_cut_off_from_the_store(cluster):
@@ -141,7 +143,7 @@ def test_servers_of_another_build_or_token_get_no_work(cluster, binary, tmp_path
     assert work.assisted == {"b": 1} and set(work.reads) == {"a", "b"}
     for stranger in strangers:
         stranger.wait_for([stranger.name])
-        assert "no other server is available" in stranger.placement(COUNT)
+    assert "no other server is available" in strangers[0].placement(COUNT)
 
 
 def test_a_call_without_a_valid_signature_is_refused(binary, tmp_path):

@@ -30,7 +30,7 @@ ACCESS = "".join(
 
 
 def over_hours(messages, hours):
-    """The messages with new times. Storing them gives so many objects that each server has several."""
+    """The messages with new times. A listener stores an object for each of up to 64 hours."""
     times = (FIRST_TIME + timedelta(hours=at % hours, seconds=at // hours) for at in range(len(messages)))
     return [message | {"timestamp": time.isoformat()} for message, time in zip(messages, times, strict=True)]
 
@@ -105,8 +105,9 @@ class Server(RemoteMetlog):
     def __init__(self, binary, directory, warehouse, name, **options):
         self.name = name
         directory.mkdir()
-        credentials = warehouse.options() | {"access_key_id": name}
-        super().__init__(binary, directory, warehouse.url, credentials, name=name, token="root", **options)
+        # A read that the store holds back must not time out.
+        store = warehouse.options() | {"access_key_id": name, "timeout": "10m"}
+        super().__init__(binary, directory, warehouse.url, store, name=name, token="root", **options)
 
     def begin(self, sql, token="root"):
         """Sends a query. Closing the returned connection cancels the query."""
