@@ -122,6 +122,23 @@ def test_a_filter_above_computed_hot_rows_can_be_planned(cluster):
     assert_remote(work)
 
 
+@pytest.mark.parametrize("first, second", [("few", "web"), ("web", "few")])
+def test_a_union_keeps_the_constant_of_each_of_its_parts(cluster, first, second):
+    part = "select {} as k, payload from messages where logger = '{}'"
+    union = f"{part.format(1, first)} union all {part.format(2, second)}"
+    sql = f"select first_value(payload order by k), last_value(payload order by k) from ({union})"
+    loggers = {message["payload"]: message["logger"] for message in MESSAGES}
+    with cluster.watch(cluster.servers["forced"]) as work:
+        [payloads] = cluster.servers["forced"].rows(sql)
+    assert [loggers[payload] for payload in payloads] == [first, second]
+    assert_remote(work)
+
+
+def test_a_count_without_groups_is_computed_where_its_rows_are(cluster):
+    sql = "select count(*) from messages where payload like '%a%'"
+    assert "on 3 servers: a partial aggregate" in cluster.servers["forced"].placement(sql)
+
+
 def test_an_error_on_another_server_is_the_usual_error(cluster):
     forced = cluster.servers["forced"]
     # Only one row fails, and that row is stored.

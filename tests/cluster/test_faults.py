@@ -115,10 +115,11 @@ def test_a_server_that_is_lost_after_the_first_rows_fails_the_query(cluster):
     assert a.ask(COUNT) == EXACT_COUNT
 
 
-def test_the_others_read_for_a_server_that_is_cut_off_from_the_store(cluster):
+@pytest.mark.parametrize("fault", ["cut_off", "denied"])
+def test_the_others_read_for_a_server_that_cannot_read_the_store(cluster, fault):
     a, _, _ = join(cluster, query=f'{UNCACHED}time_max = "10m"\n')
     with cluster.watch(a) as work:
-        cluster.warehouse.cut_off.add("c")
+        getattr(cluster.warehouse, fault).add("c")
         assert a.ask(COUNT) == EXACT_COUNT
     assert work.assisted["c"] == 1
     assert "warehouse" in a.servers()["c"]["problem"]

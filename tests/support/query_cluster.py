@@ -59,7 +59,9 @@ class Warehouse(StubStore):
     def __init__(self):
         super().__init__("s3")
         self.reads = Counter()
+        # The servers whose requests all fail, and those that may do anything but read messages.
         self.cut_off = set()
+        self.denied = set()
         self.current_hold = None
 
     def dispatch(self, request: Request) -> Response:
@@ -69,6 +71,8 @@ class Warehouse(StubStore):
         if request.method == "GET" and re.search(r"/warehouse/(merged/)?messages/.*\.parquet$", request.path):
             with self.lock:
                 self.reads[name] += 1
+            if name in self.denied:
+                return 403, {}, b"AccessDenied"
             if hold := self.current_hold:
                 hold.wait(name)
         return super().dispatch(request)
