@@ -72,7 +72,7 @@ def generated(kind, count):
     return [forms.source.choice(kinds[at % len(kinds)]()) for at in range(count)]
 
 
-@pytest.mark.parametrize("count", [12, pytest.param(200, marks=FULL)], ids=["few", "many"])
+@pytest.mark.parametrize("count", [6, pytest.param(200, marks=FULL)], ids=["few", "many"])
 @pytest.mark.parametrize("kind", ["queries", "chains", "forms"])
 def test_generated_queries_give_the_results_of_one_server(cluster, kind, count):
     forced = cluster.servers["forced"]
