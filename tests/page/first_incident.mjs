@@ -72,7 +72,7 @@ async function findDeploy() {
   await follow(page, page.locator("#services tbody th a").first());
   const versions = await page.locator("#versions tbody tr").evaluateAll((rows) => rows.map((row) => [...row.querySelectorAll("th, td > a")].map((it) => it.textContent)));
   assert.deepEqual(versions.map((cells) => cells.slice(0, 3)), [["1.5.0", "20", "50 %"], ["1.4.0", "20", "0 %"]], "one click names the version");
-  const [slow, fast] = versions.map(([, , , p50]) => parseFloat(p50));
+  const [slow, fast] = versions.map(([, , , p50]) => parseFloat(p50.replaceAll(",", "")));
   assert.ok(slow >= 495 && fast < slow, `it is slower: ${versions}`);
   assert.match(await page.locator("#most-frequent-errors td.pattern").innerText(), /^ConnectionError at notes\.py:\d+\s+no free connection$/);
   assert.equal(await page.locator("#request-time figure").getAttribute("data-marked"), "notes 1.5.0");

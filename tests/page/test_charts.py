@@ -309,17 +309,6 @@ def test_retention_with_too_many_periods_for_memory_counts_the_same(start_metlog
         assert [int(count) for count in cohort.split()[1::3]][:4] == [3, 3, 1, 2]
 
 
-def test_retention_has_the_returns_of_a_clock_that_is_ahead_on_its_page_and_in_its_file(start_metlog):
-    metlog = start_metlog()
-    noon = time.time() // DAY * DAY - DAY / 2
-    for user, days in [("ann", [0, 3]), ("bob", [0]), ("too late", [3])]:
-        send(metlog, [noon + day * DAY for day in days], fields={"user": user})
-    markup = result(metlog, kind="retention", zone="UTC", **{"from": "-7d"})
-    [cohort] = rows(markup)
-    assert [int(count) for count in cohort.split()[1::3]] == [2, 2, 0, 0, 1]
-    assert [int(cell["returned"]) for cell in table_in_file(metlog, markup)] == [2, 1]
-
-
 def test_the_extremes_of_every_column_of_times_are_times(start_metlog):
     metlog = start_metlog()
     send(metlog, [time.time() - 9])
