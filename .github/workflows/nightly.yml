@@ -44,7 +44,7 @@ jobs:
           - page clients pytest openapi engines graphite kills tracers flight iceberg otlp alerts statsd notebook
           - path manual manual-full mesh kafka carbon s3
           - pytest-full prometheus
-          - views logs fleet warehouse queries metrics
+          - views logs fleet warehouse queries metrics cluster
           - deploy
           - hive trino spark
           - attacks directions fabric fuzz

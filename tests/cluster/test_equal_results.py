@@ -139,6 +139,13 @@ def test_a_count_without_groups_is_computed_where_its_rows_are(cluster):
     assert "on 3 servers: a partial aggregate" in cluster.servers["forced"].placement(sql)
 
 
+def test_a_filter_that_cannot_be_encoded_runs_on_the_coordinator(cluster):
+    forced = cluster.servers["forced"]
+    sql = "select count(*) from messages where pid > (select avg(pid) from messages)"
+    assert "cannot be encoded" in forced.placement(sql)
+    assert forced.rows(sql) == cluster.listener.rows(sql)
+
+
 def test_an_error_on_another_server_is_the_usual_error(cluster):
     forced = cluster.servers["forced"]
     # Only one row fails, and that row is stored.
