@@ -19,16 +19,14 @@ pub struct Cluster {
 /// Binds `fleet.listen`, and announces the server in the warehouse. Returns `None` unless `query.distributed` is set.
 ///
 /// # Errors
-/// If the fleet has no token, or its address or certificate is unusable.
+/// If the fleet's address or certificate is unusable.
 pub async fn join(config: &Config, warehouse: &Store, reloader: &Reloader) -> Result<Option<Cluster>, Failure> {
     if !config.query.is_distributed {
         return Ok(None);
     }
-    let unsigned =
-        || Failure::usage("query.distributed: servers sign their calls, so set fleet.token and fleet.networks");
-    let peers = config.fleet.as_ref().map(|fleet| &fleet.peers).filter(|peers| peers.token.is_some());
-    let servers = Servers::new(peers.ok_or_else(unsigned)?.clone(), warehouse.clone()).map_err(Failure::failed)?;
-    let port = fleet::bind(config).await?.ok_or_else(unsigned)?;
+    // A configuration with `query.distributed` is only valid with a fleet that has a token.
+    let (Some(settings), Some(port)) = (&config.fleet, fleet::bind(config).await?) else { return Ok(None) };
+    let servers = Servers::new(settings.peers.clone(), warehouse.clone()).map_err(Failure::failed)?;
     fleet::follow_certificate(&port, reloader);
     let unreadable = |error| Failure::failed(format!("query.distributed: cannot read this program's file: {error}"));
     let build = build_identity().map_err(unreadable)?;

@@ -13,7 +13,6 @@ use serde_json::Value;
 use std::io;
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, OnceLock};
-use tokio::sync::OnceCell;
 
 /// Sets a worker up for distributed queries. This is a [`metlog_engine::distribution::JoinCluster`].
 ///
@@ -35,7 +34,6 @@ impl Cluster for Joined {
             thresholds: self.thresholds,
             attempt: Arc::new(attempt),
             member: OnceLock::new(),
-            servers: OnceCell::new(),
             notes: Mutex::default(),
         })
     }
@@ -57,8 +55,6 @@ struct Coordination {
     attempt: Arc<Attempt>,
     /// Small queries never need one.
     member: OnceLock<Arc<Member>>,
-    /// This server, and those that have lent a worker.
-    servers: OnceCell<Vec<Peer>>,
     /// The lines for EXPLAIN, of all plans so far.
     notes: Mutex<Vec<String>>,
 }
@@ -76,18 +72,17 @@ impl Coordination {
     }
 
     async fn borrow(&self) -> io::Result<Vec<Peer>> {
-        let member = self.member();
         let terms = serde_json::to_vec(self.attempt.terms())?;
-        let servers = self.ask_for_servers(Request::Borrow { loan: member.loan.clone() }, &terms).await?;
-        Ok(member.servers.get_or_init(|| servers).clone())
+        self.ask_for_servers(Request::Borrow { loan: self.member().loan.clone() }, &terms).await
     }
 
     async fn spread_plan(&self, plan: Plan) -> Result<Plan> {
         if !has_large_scan(&plan, self.thresholds) || !self.attempt.has_current_listings() {
             return Ok(plan);
         }
-        let servers = self.servers.get_or_try_init(|| self.borrow()).await?;
-        Planner::new(self.member(), servers, self.thresholds).spread(&plan)
+        let member = self.member();
+        let servers = member.servers.get_or_try_init(|| self.borrow()).await?;
+        Ok(Planner::new(member, servers, self.thresholds).spread(&plan))
     }
 
     async fn explain_plan(&self, plan: Plan) -> Result<String> {
@@ -96,7 +91,7 @@ impl Coordination {
         }
         let servers = self.ask_for_servers(Request::Peers, &[]).await?;
         let mut planner = Planner::new(self.member(), &servers, self.thresholds);
-        planner.spread(&plan)?;
+        planner.spread(&plan);
         let mut notes = self.notes.lock();
         notes.append(&mut planner.notes);
         if notes.is_empty() {

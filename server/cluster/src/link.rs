@@ -1,7 +1,7 @@
 //! The socket between a server and one of its workers, on which both sides make requests.
 //!
 //! This is not the channel that carries the worker's result, so a client that reads slowly holds up no other server.
-use crate::packet::{pack, unpack};
+use crate::packet::{HEAD_BYTES_MAX, pack, unpack};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{SinkExt, StreamExt};
@@ -16,9 +16,6 @@ use tokio::net::UnixStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
-
-/// What a message on the link may have beyond the message between servers that it carries.
-const HEAD_BYTES_MAX: usize = 64 << 10;
 
 /// The process of a server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

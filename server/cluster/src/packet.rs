@@ -5,6 +5,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io;
 
+/// The room that a message leaves for its head.
+pub(crate) const HEAD_BYTES_MAX: usize = 64 << 10;
+
 /// JSON in its compact form never contains this byte.
 const END_OF_HEAD: u8 = b'\n';
 

@@ -15,10 +15,10 @@ use crate::memory::pool::QueryMemory;
 use crate::memory::spill::SpillSpace;
 use crate::output::batch_bytes;
 use crate::permissions::Permissions;
-use crate::plan::distribution::{Attempt, Distribution, RemoteFailure, Terms};
+use crate::plan::distribution::{Attempt, Distribution, LocalPasses, RemoteFailure, Terms};
 use crate::plan::failed_cast::RowSearch;
 use crate::plan::workarounds::physical::joins::HeldSides;
-use crate::plan::{aggregate_cache, buckets, explain, guards, iox, steps, workarounds};
+use crate::plan::{explain, guards, iox, steps, workarounds};
 use crate::plan::{newest_first, orderings, rollups, single_stage, spilling, window_batches, window_memory};
 use crate::scan::objects::estimate::HasJoin;
 use crate::scan::snapshot::{Snapshot, Sources};
@@ -175,9 +175,14 @@ impl Run {
         *state.config_mut() = config.with_extension(Arc::clone(&self.batch));
     }
 
-    fn uses_buckets(&self) -> bool {
-        // Buckets hold states beside a table, which a query that has already run out of memory has no room for.
-        self.can_spill && !self.prefers_spilling
+    fn local_passes(&self, state: &SessionState) -> LocalPasses {
+        LocalPasses {
+            aggregates: Arc::clone(&self.engine.aggregates),
+            gaps: self.gaps.clone(),
+            threads: state.config().target_partitions(),
+            // Buckets hold states beside a table, which a query that has already run out of memory has no room for.
+            uses_buckets: self.can_spill && !self.prefers_spilling,
+        }
     }
 
     /// Gives an attempt's session a coordinator. A restricted reader's barrier exists only in this process.
@@ -204,8 +209,7 @@ impl Run {
             context: self.context(state)?,
             state: Arc::clone(&self.engine.state),
             store,
-            aggregates: Arc::clone(&self.engine.aggregates),
-            uses_buckets: self.uses_buckets(),
+            local_passes: self.local_passes(state),
         })
     }
 
@@ -293,7 +297,7 @@ impl Run {
         state: &mut SessionState,
         sources: &Arc<Sources>,
     ) -> Result<Arc<dyn ExecutionPlan>, Error> {
-        let Run { engine, permissions, gaps, .. } = self;
+        let Run { engine, permissions, .. } = self;
         let optimized = rollups::apply(optimized, state, sources, permissions)?;
         let optimized = rollups::counts::apply(optimized, state, sources).await?;
         let optimized = guards::apply(optimized, state)?;
@@ -314,9 +318,7 @@ impl Run {
             Some(_) => placement::place(plan, &optimized, written, state, sources).await?,
             None => plan,
         };
-        let plan = aggregate_cache::apply(plan, &engine.aggregates, gaps, state.config().target_partitions())?;
-        let plan = if self.uses_buckets() { buckets::apply(plan)? } else { plan };
-        Ok(window_batches::apply(plan)?)
+        Ok(window_batches::apply(self.local_passes(state).apply(plan)?)?)
     }
 
     fn spilling_state(&self) -> SessionState {

@@ -239,8 +239,7 @@ impl Failed {
     }
 
     pub(crate) fn error(self) -> Error {
-        let kind = ErrorKind::ALL.into_iter().find(|kind| kind.name() == self.kind).unwrap_or(ErrorKind::Internal);
-        Error { position: self.position, ..Error::new(kind, self.message) }
+        Error { position: self.position, ..Error::new(ErrorKind::from_name(&self.kind), self.message) }
     }
 }
 

@@ -51,6 +51,11 @@ impl ErrorKind {
         ErrorKind::Internal,
     ];
 
+    /// The kind with this [name](ErrorKind::name). An unknown name is a defect, and so gives [`ErrorKind::Internal`].
+    pub fn from_name(name: &str) -> ErrorKind {
+        ErrorKind::ALL.into_iter().find(|kind| kind.name() == name).unwrap_or(ErrorKind::Internal)
+    }
+
     /// Its name in an error's JSON.
     pub const fn name(self) -> &'static str {
         match self {

@@ -63,10 +63,16 @@ impl<'p> Planner<'p> {
         Planner { member, servers, thresholds, notes: Vec::new() }
     }
 
-    /// A plan with the same rows and properties, to run on the coordinator.
-    pub(crate) fn spread(&mut self, plan: &Plan) -> Result<Plan> {
-        let placed = self.place(plan)?;
-        self.gathered(placed, plan)
+    /// A plan with the same rows and properties, to run on the coordinator. A plan that DataFusion or the library
+    /// refuses to cut stays as it is.
+    pub(crate) fn spread(&mut self, plan: &Plan) -> Plan {
+        match self.place(plan).and_then(|placed| self.gathered(placed, plan)) {
+            Ok(spread) => spread,
+            Err(error) => {
+                self.notes = vec![format!("on this server: the plan cannot be cut into stages: {error}")];
+                Arc::clone(plan)
+            }
+        }
     }
 
     fn gathered(&self, placed: Placed, like: &Plan) -> Result<Plan> {

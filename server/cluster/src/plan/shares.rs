@@ -6,9 +6,6 @@ use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// Opening an object costs about as much as reading this many bytes.
-const OPEN_BYTES: u64 = 64 << 10;
-
 /// Groups and joins are shuffled if they read this many times the bytes that make a scan worth spreading.
 const SHUFFLE_FACTOR: u64 = 8;
 
@@ -32,7 +29,7 @@ impl Thresholds {
 
     /// Why a scan with this limit gains nothing from other servers.
     pub(super) fn why_local(self, scan: StoredScan<'_>, limit: Option<usize>) -> Option<String> {
-        let cost: u64 = scan.objects().map(|object| object.size + OPEN_BYTES).sum();
+        let cost = scan.cost_in_bytes();
         if cost == 0 || cost < self.scan_bytes {
             return Some("it is below `query.distribute_from`".to_owned());
         }

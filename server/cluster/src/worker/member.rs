@@ -26,16 +26,16 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
-use tokio::sync::{oneshot, watch};
+use std::sync::{Arc, Weak};
+use tokio::sync::{OnceCell, oneshot, watch};
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
 pub(crate) struct Member {
     pub(crate) codec: Codec,
     pub(crate) loan: String,
-    /// Only the coordinator knows the servers.
-    pub(crate) servers: OnceLock<Vec<Peer>>,
+    /// The coordinator's server, and those that have lent a worker. Only the coordinator knows them.
+    pub(crate) servers: OnceCell<Vec<Peer>>,
     process: Arc<Process>,
     attempt: Arc<Attempt>,
     /// This worker's place among the servers. A lent worker learns it from its first task.
@@ -74,7 +74,7 @@ impl Member {
             Member {
                 codec: Codec::new(Arc::clone(&attempt)),
                 loan,
-                servers: OnceLock::new(),
+                servers: OnceCell::new(),
                 process,
                 attempt,
                 place: AtomicUsize::new(0),

@@ -1,5 +1,6 @@
 //! One partition of a task on its way to another worker: batches become chunks, each of which answers one call.
 use super::Rows;
+use crate::packet::HEAD_BYTES_MAX;
 use arrow::array::RecordBatch;
 use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
@@ -13,9 +14,6 @@ use tokio::time::timeout;
 
 /// Batches that are ready at once share a chunk, until it has this many bytes.
 const CHUNK_BYTES: usize = 1 << 20;
-
-/// A chunk leaves this much of a message for the message's head.
-const HEAD_BYTES: usize = 64 << 10;
 
 /// A call is answered after this long even without rows, so that the caller can tell a busy worker from a frozen one.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
@@ -70,10 +68,11 @@ async fn next_chunk(rows: &mut Rows) -> Result<Chunk> {
         let mut writer = StreamWriter::try_new(&mut bytes, &batch.schema())?;
         writer.write(&batch)?;
         writer.finish()?;
-        if bytes.len() > MESSAGE_BYTES_MAX - HEAD_BYTES {
+        if bytes.len() > MESSAGE_BYTES_MAX - HEAD_BYTES_MAX {
             return exec_err!("a batch of {} bytes is too large to send to another server", bytes.len());
         }
-        match (bytes.len() < CHUNK_BYTES).then(|| rows.next().now_or_never()).flatten() {
+        let ready = if bytes.len() < CHUNK_BYTES { rows.next().now_or_never() } else { None };
+        match ready {
             Some(ready) => next = ready,
             None => return Ok(Chunk { bytes, is_last: false }),
         }

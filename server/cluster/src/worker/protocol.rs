@@ -77,10 +77,7 @@ impl Failure {
             }
             Failure::Memory(message) => DataFusionError::ResourcesExhausted(message),
             Failure::Gone(why) => object_store::Error::NotFound { path: String::new(), source: why.into() }.into(),
-            Failure::Query { kind, message } => {
-                let kind = ErrorKind::ALL.into_iter().find(|known| known.name() == kind);
-                Error::new(kind.unwrap_or(ErrorKind::Internal), message).into()
-            }
+            Failure::Query { kind, message } => Error::new(ErrorKind::from_name(&kind), message).into(),
         }
     }
 }

@@ -6,6 +6,7 @@
 //! The last chunk, and one in which the time range begins or ends, are cut further into [`blocks`].
 use super::part::Part;
 use super::window::Overlap;
+use crate::scan::objects::OPEN_BYTES;
 use std::ops::Range;
 
 /// A scan with fewer objects and fewer bytes than these costs too little to be worth an entry.
@@ -21,8 +22,6 @@ const CHUNKS_MAX: usize = 1_024;
 const CHUNK_BYTES_MAX: u64 = 64 << 20;
 /// A thread reads one chunk at a time, so smaller ones would leave few requests in flight.
 const CHUNK_BYTES_MIN: u64 = 2 << 20;
-/// Opening an object costs about as much as reading this many bytes.
-const OPEN_BYTES: u64 = 64 << 10;
 
 /// The chunks of a scan's parts, small enough to keep `threads` busy; `None` if the scan is too small or too large to
 /// cache.

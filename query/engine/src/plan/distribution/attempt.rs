@@ -1,7 +1,5 @@
 //! One process's part in one attempt at a distributed query: its memory, its view of the store, and its caches.
-use super::Plan;
-use crate::plan::aggregate_cache::{self, AggregateCache};
-use crate::plan::buckets;
+use super::{LocalPasses, Plan};
 use crate::plan::statistics::{Scanned, scanned};
 use crate::scan::objects::share::ScanParts;
 use crate::scan::store::QueryStore;
@@ -28,8 +26,7 @@ pub struct Attempt {
     /// The engine's own state, with the options that all calls of functions share.
     pub(crate) state: Arc<SessionState>,
     pub(crate) store: Arc<QueryStore>,
-    pub(crate) aggregates: Arc<AggregateCache>,
-    pub(crate) uses_buckets: bool,
+    pub(crate) local_passes: LocalPasses,
 }
 
 impl Attempt {
@@ -61,9 +58,7 @@ impl Attempt {
     /// # Errors
     /// Only if DataFusion rejects a rebuilt node, which would be a defect.
     pub fn finish(&self, plan: Plan) -> Result<Plan> {
-        let threads = self.state.config().target_partitions();
-        let plan = aggregate_cache::apply(plan, &self.aggregates, &self.store.gaps, threads)?;
-        if self.uses_buckets { buckets::apply(plan) } else { Ok(plan) }
+        self.local_passes.apply(plan)
     }
 
     /// What a finished plan has read so far.

@@ -5,11 +5,13 @@
 //! [`Attempt`] of its own, in which it runs the parts that it is sent.
 mod attempt;
 mod expressions;
+mod local;
 
 pub use crate::functions::short_circuit::sealed::{SealedOutline, SealedParts};
 pub use crate::scan::objects::share::{ScanOutline, ScanParts, StoredScan};
 pub use attempt::{Attempt, Terms};
 pub use expressions::{OwnExpression, is_same_function, sound_groups, unlisted_functions, without_sound_groups};
+pub(crate) use local::LocalPasses;
 
 use crate::plan::statistics::Scanned;
 use datafusion::error::Result;

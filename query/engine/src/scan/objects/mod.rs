@@ -54,6 +54,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use url::Url;
 
+/// Opening an object costs about as much as reading this many bytes.
+pub(crate) const OPEN_BYTES: u64 = 64 << 10;
+
 /// The only URL that plans use; see [`OnlyStore`].
 const URL: &str = "metlog://warehouse";
 

@@ -2,7 +2,7 @@
 //!
 //! The receiver lists nothing. It reads exactly the versions of the objects that the sender's snapshot has.
 use super::join_keys::is_dynamic;
-use super::{Object, ObjectScan, Reading, TimeBounds, count_pieces};
+use super::{OPEN_BYTES, Object, ObjectScan, Reading, TimeBounds, count_pieces};
 use crate::scan::predicate::terms::Clause;
 use crate::scan::store::QueryStore;
 use chrono::DateTime;
@@ -96,6 +96,11 @@ impl<'p> StoredScan<'p> {
     /// The objects that it reads.
     pub fn objects(self) -> impl ExactSizeIterator<Item = &'p ObjectMeta> {
         self.0.objects().iter().map(|object| &object.meta)
+    }
+
+    /// The size of the scan's objects, plus an allowance for opening each.
+    pub fn cost_in_bytes(self) -> u64 {
+        self.objects().map(|object| object.size + OPEN_BYTES).sum()
     }
 
     /// True if the scan has a filter.
