@@ -1,7 +1,13 @@
 //! A TOML file as written: its tables, read key by key, and every problem found in them.
 //!
 //! A **section** is a table in the file. Its reader requests keys one by one; any key never requested is unknown. A
-//! problem never stops the reading, so one run reports them all.
+//! problem never stops the reading, so one run reports them all:
+//!
+//! ```text
+//! [listener]      let mut listener = document.root().section("listener");
+//! statsd = 3      listener.read("statsd", value::text);   line 2, listener.statsd: must be a string, not the number 3
+//! colour = "red"  listener.finish();                      line 3, listener.colour: unknown key, expected one of: ...
+//! ```
 //!
 //! This crate is internal: its API may change in any release.
 pub mod value;
@@ -33,6 +39,7 @@ impl Problem {
         Problem { line: 0, column: 0, key: String::new(), message }
     }
 
+    /// A problem at the byte offset `at` in the file's `text`.
     fn new(text: &str, at: usize, key: String, message: String) -> Problem {
         let before = &text[..text.floor_char_boundary(at)];
         let line_start = before.rfind('\n').map_or(0, |newline| newline + 1);
@@ -84,17 +91,7 @@ impl<'t> Document<'t> {
     /// # Errors
     /// If the text is not valid TOML.
     pub fn parse(text: &'t str) -> Result<Document<'t>, Problem> {
-        let root = DeTable::parse(text).map_err(|error| {
-            let at = error.span().map_or(0, |span| span.start);
-            let mut problem = Problem::new(text, at, String::new(), error.message().trim().replace('\n', ", "));
-            // Text that is copied from a web page often has these spaces, and an editor does not show them.
-            if text.lines().nth(problem.line - 1).is_some_and(|line| line.contains('\u{a0}')) {
-                problem
-                    .message
-                    .push_str("; the line has a no-break space (U+00A0), which TOML does not take for a space");
-            }
-            problem
-        })?;
+        let root = DeTable::parse(text).map_err(|error| syntax_problem(text, &error))?;
         Ok(Document { text, root: root.into_inner(), notes: RefCell::default() })
     }
 
@@ -118,22 +115,25 @@ impl<'t> Document<'t> {
         let mut table = Some(&self.root);
         let mut value = None;
         for name in path.split('.') {
-            value = table.into_iter().flatten().find(|(key, _)| key.get_ref() == name).map(|(_, it)| it.get_ref());
+            let Some(parent) = table else { return false };
+            value = parent.iter().find(|(key, _)| key.get_ref() == name).map(|(_, value)| value.get_ref());
             table = value.and_then(DeValue::as_table);
         }
-        value.is_some_and(|value| match value {
-            DeValue::Table(table) => !table.is_empty(),
-            DeValue::Array(list) => !list.is_empty(),
-            other => other.as_str() != Some(""),
-        })
+        match value {
+            None => false,
+            Some(DeValue::Table(table)) => !table.is_empty(),
+            Some(DeValue::Array(list)) => !list.is_empty(),
+            Some(other) => other.as_str() != Some(""),
+        }
     }
 
-    /// Records a conflict between individually valid values. It is reported at the first of `keys` present in the file;
-    /// if none is, the defaults conflict, which a test rules out.
+    /// Records a conflict between individually valid values. The conflict is reported at the first of `keys` that the
+    /// file sets, or at the start of the file if it sets none of the keys.
     pub fn conflict(&self, keys: &[&str], message: impl Into<String>) {
         let mut notes = self.notes.borrow_mut();
-        let typed = keys.iter().find_map(|key| notes.places.get(*key).map(|place| (*key, place.start)));
-        let (key, start) = typed.unwrap_or((keys.first().copied().unwrap_or_default(), 0));
+        let first_present = keys.iter().find_map(|key| notes.places.get(*key).map(|place| (*key, place.start)));
+        let first_key = keys.first().copied().unwrap_or_default();
+        let (key, start) = first_present.unwrap_or((first_key, 0));
         notes.problems.push(Problem::new(self.text, start, key.to_owned(), message.into()));
     }
 
@@ -156,13 +156,28 @@ impl<'t> Document<'t> {
     }
 }
 
+/// The problem to report for a file that is not valid TOML.
+fn syntax_problem(text: &str, error: &toml::de::Error) -> Problem {
+    let at = error.span().map_or(0, |span| span.start);
+    let mut problem = Problem::new(text, at, String::new(), error.message().trim().replace('\n', ", "));
+    // Text that is copied from a web page often has no-break spaces, which an editor shows as ordinary spaces.
+    if text.lines().nth(problem.line - 1).is_some_and(|line| line.contains('\u{a0}')) {
+        problem.message.push_str("; the line has a no-break space (U+00A0), which TOML does not take for a space");
+    }
+    problem
+}
+
 /// One table in the file. If it is absent, every key has its default.
 #[derive(Debug)]
 pub struct Section<'d> {
     document: &'d Document<'d>,
+    /// The table's full path, such as `privacy.rules[3]`; empty for the root.
     path: String,
+    /// The bytes of the file at which a problem with an absent key is reported: the table's header, or its parent's.
     at: Range<usize>,
+    /// `None` if the file has no such table.
     table: Option<&'d DeTable<'d>>,
+    /// The keys that were requested from this section. [`Section::finish`] reports all other keys as unknown.
     asked: Vec<&'static str>,
 }
 
@@ -172,7 +187,7 @@ impl<'d> Section<'d> {
         self.entry(key).is_some()
     }
 
-    /// The full path of one of its keys.
+    /// The full path of one of the section's keys.
     pub fn path_of(&self, key: &str) -> String {
         if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) }
     }
@@ -229,23 +244,24 @@ impl<'d> Section<'d> {
     pub fn sections(&mut self, key: &'static str) -> Vec<Section<'d>> {
         let path = self.path_of(key);
         let Some(value) = self.take(key) else { return Vec::new() };
-        let tables = value.get_ref().as_array().into_iter().flat_map(|array| array.iter());
-        let found: Vec<_> = tables.map(|value| (value.get_ref().as_table(), value.span())).collect();
-        if value.get_ref().as_array().is_none() || found.iter().any(|(table, _)| table.is_none()) {
-            self.document.problem(
-                path.clone(),
-                value.span().start,
-                format!("must be an array of tables: `[[{path}]]`"),
-            );
+        let array = value.get_ref().as_array();
+        let mut sections = Vec::new();
+        if let Some(items) = array {
+            for (index, item) in items.iter().enumerate() {
+                sections.push(Section {
+                    document: self.document,
+                    path: format!("{path}[{index}]"),
+                    at: item.span(),
+                    table: item.get_ref().as_table(),
+                    asked: Vec::new(),
+                });
+            }
         }
-        let section = |(i, (table, at))| Section {
-            document: self.document,
-            path: format!("{path}[{i}]"),
-            at,
-            table,
-            asked: Vec::new(),
-        };
-        found.into_iter().enumerate().map(section).collect()
+        if array.is_none() || sections.iter().any(|section| section.table.is_none()) {
+            let message = format!("must be an array of tables: `[[{path}]]`");
+            self.document.problem(path, value.span().start, message);
+        }
+        sections
     }
 
     /// A table with user-defined keys and string values; `read` converts each pair.
@@ -268,8 +284,10 @@ impl<'d> Section<'d> {
 
     /// Records a problem at a key, or at the table if the key is absent.
     pub fn problem(&self, key: &str, message: impl Into<String>) {
-        let typed = self.entry(key).map(|(_, value)| value.span());
-        let at = typed.unwrap_or_else(|| self.at.clone()).start;
+        let at = match self.entry(key) {
+            Some((_, value)) => value.span().start,
+            None => self.at.start,
+        };
         self.document.problem(self.path_of(key), at, message.into());
     }
 
@@ -288,15 +306,15 @@ impl<'d> Section<'d> {
     /// Finishes the section: any key not requested is unknown.
     pub fn finish(self) {
         for (key, _) in self.table.into_iter().flat_map(|table| table.iter()) {
-            let typed: &str = key.get_ref();
-            if self.asked.contains(&typed) {
+            let name: &str = key.get_ref();
+            if self.asked.contains(&name) {
                 continue;
             }
-            let message = match nearest(typed, &self.asked) {
+            let message = match nearest(name, &self.asked) {
                 Some(known) => format!("unknown key, did you mean `{known}`?"),
                 None => format!("unknown key, expected one of: {}", self.asked.join(", ")),
             };
-            self.document.problem(self.path_of(typed), key.span().start, message);
+            self.document.problem(self.path_of(name), key.span().start, message);
         }
     }
 
@@ -307,24 +325,25 @@ impl<'d> Section<'d> {
         }
         let path = self.path_of(key);
         let mut notes = self.document.notes.borrow_mut();
-        notes.asked.insert(without_positions(&path));
+        notes.asked.insert(without_indices(&path));
         let (_, value) = self.entry(key)?;
         notes.places.insert(path, value.span());
         Some(value)
     }
 
     fn key_span(&self, key: &str) -> Option<Range<usize>> {
-        self.entry(key).map(|(key, _)| key)
+        self.entry(key).map(|(span, _)| span)
     }
 
+    /// Looks up a key without requesting it. Returns the bytes of the file that the key takes, and the key's value.
     fn entry(&self, key: &str) -> Option<(Range<usize>, &'d Spanned<DeValue<'d>>)> {
-        let (typed, value) = self.table?.iter().find(|(typed, _)| typed.get_ref() == key)?;
-        Some((typed.span(), value))
+        let (name, value) = self.table?.iter().find(|(name, _)| name.get_ref() == key)?;
+        Some((name.span(), value))
     }
 }
 
-/// `privacy.rules[3].type` is the key `privacy.rules[].type`.
-fn without_positions(path: &str) -> String {
+/// Removes the array indices from a path: `privacy.rules[3].type` becomes `privacy.rules[].type`.
+fn without_indices(path: &str) -> String {
     let mut parts = path.split('[');
     let mut out = parts.next().unwrap_or_default().to_owned();
     for part in parts {

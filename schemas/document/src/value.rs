@@ -12,13 +12,13 @@ use toml::de::DeValue;
 pub enum ValueError {
     #[error("must not be empty")]
     Empty,
-    /// It has the wrong type or form. `found` describes it, as in "the number 3".
+    /// The value has the wrong type or form. `found` describes the value, as in "the number 3".
     #[error("must be {expected}, not {found}")]
     Unexpected { expected: Cow<'static, str>, found: String },
-    /// It has the wrong type or form, and is not repeated, because it may be a secret.
+    /// The value has the wrong type or form. The message leaves the value out, because it may be a secret.
     #[error("must be {expected}")]
     Malformed { expected: &'static str },
-    /// A duration or a size is out of bounds. All three are written with their units.
+    /// A duration or a size is out of bounds. All three fields are written with their units.
     #[error("must be from {least} to {most}, not {found}")]
     OutOfRange { least: String, most: String, found: String },
     #[error("must be one of {choices}, not {found}{}", suggestion(.meant.as_deref()))]
@@ -27,7 +27,7 @@ pub enum ValueError {
     Contains { what: &'static str },
     #[error("is longer than {bytes_max} bytes")]
     TooLong { bytes_max: usize },
-    /// It breaks a rule that only its own key has.
+    /// The value breaks a rule that only its own key has.
     #[error("{rule}")]
     Constraint { rule: &'static str },
     /// One item of a list, or a short value, is wrong. `rule` continues the sentence that the item begins.
@@ -36,7 +36,7 @@ pub enum ValueError {
     /// TOML reads `a.b = "x"` as a table `a`, which is rarely meant where strings are expected.
     #[error("must be a string, not a table; put a key with dots in quotes")]
     DottedKey,
-    /// The key takes either a duration, which this is not, or the word "never".
+    /// The key takes a duration or the word "never", and the value is neither. Holds the error of the duration.
     #[error("{0}; or \"never\"")]
     NorNever(Box<ValueError>),
     /// The crate that uses the value has a parser of its own, which refused it.
@@ -119,11 +119,14 @@ pub fn list<T>(value: &DeValue<'_>, read: fn(&DeValue<'_>) -> Result<T, ValueErr
     }
 }
 
-/// The name that was probably meant.
+/// The similarity, from 0 to 1, above which a name is suggested for a misspelt one.
+const LIKENESS_MIN: f64 = 0.75;
+
+/// The one of `names` that was probably meant, if any is similar to the text that the user typed.
 pub fn nearest<'n>(typed: &str, names: &[&'n str]) -> Option<&'n str> {
     let likeness = |name: &str| strsim::jaro_winkler(typed, name);
     let best = names.iter().copied().max_by(|a, b| likeness(a).total_cmp(&likeness(b)))?;
-    (likeness(best) > 0.75).then_some(best)
+    (likeness(best) > LIKENESS_MIN).then_some(best)
 }
 
 /// The end of a message that names what was probably meant.

@@ -32,7 +32,9 @@ fn sum(text: &str, mut length_of: impl FnMut(&str) -> Option<i64>) -> Option<i64
     loop {
         let (count, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
         let (unit, after) = after.split_at(after.find(|c: char| c.is_ascii_digit()).unwrap_or(after.len()));
-        sum = sum.checked_add(count.parse::<i64>().ok()?.checked_mul(length_of(unit)?)?)?;
+        let count: i64 = count.parse().ok()?;
+        let term = count.checked_mul(length_of(unit)?)?;
+        sum = sum.checked_add(term)?;
         rest = after;
         if rest.is_empty() {
             return Some(sum);

@@ -1,5 +1,5 @@
-//! The listeners of a warehouse, as `/api/fleet`, the table `listeners` and the overview show them, and its servers, as
-//! `/api/fleet/servers` does.
+//! The status of a *fleet*, the processes that share a warehouse. `/api/fleet`, the table `listeners` and the overview
+//! show the listeners, and `/api/fleet/servers` shows the servers.
 //!
 //! The field names are a stable API. A missing field reads as its default, so that versions can be mixed.
 use crate::status::Ledger;
@@ -134,7 +134,7 @@ impl ListenerRow {
 #[serde(default)]
 #[non_exhaustive]
 pub struct ServerWork {
-    /// The attempts at its own queries that it has spread over several servers.
+    /// The attempts at the server's own queries that it has spread over several servers.
     pub coordinated: u64,
     /// The attempts at other servers' queries that it has lent a worker to.
     pub assisted: u64,
@@ -197,7 +197,9 @@ impl ServersStatus {
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.error.clone());
         for ServerRow { name, address, problem, .. } in &self.servers {
-            warnings.extend(problem.as_ref().map(|problem| format!("{name} at {address} gets no work: {problem}")));
+            if let Some(problem) = problem {
+                warnings.push(format!("{name} at {address} gets no work: {problem}"));
+            }
         }
         warnings
     }

@@ -62,9 +62,13 @@ impl Partition {
         if (date, hour) == (UNKNOWN_PARTITION, UNKNOWN_PARTITION) {
             return Some(Partition::Unknown);
         }
-        let mut date = date.splitn(3, '-').map(|part| part.parse::<i64>().ok());
-        let days = days_from_civil(date.next()??, date.next()??, date.next()??);
-        Some(Partition::Hour(Hour(days.checked_mul(24)?.checked_add(hour.parse().ok()?)?)))
+        let mut parts = date.splitn(3, '-');
+        let year: i64 = parts.next()?.parse().ok()?;
+        let month: i64 = parts.next()?.parse().ok()?;
+        let day: i64 = parts.next()?.parse().ok()?;
+        let midnight = days_from_civil(year, month, day).checked_mul(24)?;
+        let hour_of_day: i64 = hour.parse().ok()?;
+        Some(Partition::Hour(Hour(midnight.checked_add(hour_of_day)?)))
     }
 }
 

@@ -212,6 +212,7 @@ pub fn last_end(ends: &[i32]) -> usize {
 pub fn repeat_ends(ends: &mut Vec<i32>, other: &[i32], times: usize) {
     let start = last_end(ends) as i32;
     let step = last_end(other) as i32;
+    // The offset at which each copy begins.
     let bases = (0..times as i32).map(|nth| start.wrapping_add(step.wrapping_mul(nth)));
     match other {
         [] => (),
@@ -236,6 +237,7 @@ fn repeat_bytes(bytes: &mut Vec<u8>, other: &[u8], times: usize) {
 /// steady traffic, nothing is copied.
 pub fn take_values<T: Copy>(column: &mut Vec<T>) -> Vec<T> {
     let len = column.len();
+    // The next batch gets an eighth more room. A vector with more than a quarter to spare is cloned, which shrinks it.
     let next_capacity = (len + len / 8).min(RESERVED_BYTES_MAX / size_of::<T>());
     let content = std::mem::replace(column, Vec::with_capacity(next_capacity));
     if content.capacity() <= len + len / 4 { content } else { content.clone() }
@@ -249,6 +251,7 @@ pub fn offsets(ends: &mut Vec<i32>) -> Result<OffsetBuffer<i32>, ArrowError> {
     // Unlike `all`, a fold has no early exit, so the compiler can vectorise the check.
     let is_sorted = offsets.iter().zip(&*ends).fold(true, |is_sorted, (start, end)| is_sorted & (start <= end));
     ends.clear();
+    // The buffer is kept for the next batch, but with room for at most four times as many values as this batch had.
     ends.shrink_to((4 * offsets.len()).min(RESERVED_BYTES_MAX / size_of::<i32>()));
     if !is_sorted {
         return Err(ArrowError::OffsetOverflowError(offsets.len()));

@@ -3,7 +3,7 @@
 //! A caller starts a row with `MessageRows::begin`, fills it in any order, and commits it. The values go into the
 //! columns at once. If a row is never committed, its values are removed when the next row begins.
 use crate::column::timestamp_type;
-use crate::packed::{KeySet, Packed, list, map, take_values};
+use crate::packed::{KeySet, Packed, last_end, list, map, take_values};
 use crate::streams::{StreamColumn, StreamId, with_type_of};
 use arrow::array::{ArrayRef, Int32Array, Int64Array, RecordBatch, TimestampMicrosecondArray};
 use arrow::datatypes::SchemaRef;
@@ -33,6 +33,8 @@ const TEXTS: usize = 5;
 /// The indexes of the columns `tokens` and `fields`.
 const TOKENS_AT: usize = 7;
 const FIELDS_AT: usize = 9;
+/// A duplicate key gets the first free suffix from `#2` that is below this number, or else one from the row's counter.
+const FIRST_COUNTED_SUFFIX: usize = 10;
 
 /// Builds a [`RecordBatch`] for the `messages` table.
 #[derive(Debug, Default)]
@@ -124,7 +126,7 @@ impl MessageRows {
             severity: Severity::default(),
             pid: 0,
             keys: KeySet::default(),
-            next_suffix: 10,
+            next_suffix: FIRST_COUNTED_SUFFIX,
             own_fields: 0..0,
             stream: None,
         }
@@ -136,8 +138,8 @@ impl MessageRows {
         for column in &mut self.texts {
             column.truncate(rows);
         }
-        self.tokens.truncate(self.tokens_end.last().map_or(0, |end| *end as usize));
-        let fields = self.fields_end.last().map_or(0, |end| *end as usize);
+        self.tokens.truncate(last_end(&self.tokens_end));
+        let fields = last_end(&self.fields_end);
         self.keys.truncate(fields);
         self.values.truncate(fields);
     }
@@ -281,6 +283,7 @@ impl Row<'_> {
         }
         // The streams are moved out for a moment, so that the row can be changed while they are read.
         let streams = std::mem::take(streams);
+        // A constant is a field that the listener adds to every row, unless the row already has its key.
         for (key, value, is_constant) in streams.fields(stream) {
             if !is_constant {
                 self.field(key, value);
@@ -293,7 +296,7 @@ impl Row<'_> {
 
     #[cold]
     fn insert_duplicate(&mut self, key: &str) {
-        let mut is_inserted = (2..10).any(|number| self.insert_key(&format!("{key}#{number}")));
+        let mut is_inserted = (2..FIRST_COUNTED_SUFFIX).any(|number| self.insert_key(&format!("{key}#{number}")));
         while !is_inserted {
             is_inserted = self.insert_key(&format!("{key}#{}", self.next_suffix));
             self.next_suffix += 1;
@@ -341,13 +344,13 @@ impl Row<'_> {
 
     /// The indexes of this row's fields in the columns of keys and values.
     fn fields(&self) -> std::ops::Range<usize> {
-        self.rows.fields_end.last().map_or(0, |end| *end as usize)..self.rows.keys.len()
+        last_end(&self.rows.fields_end)..self.rows.keys.len()
     }
 
     /// The row as an owned message.
     pub fn to_message(&self, received_at: i64) -> Message {
         let text = |column| self.get(column).to_owned();
-        let first_token = self.rows.tokens_end.last().map_or(0, |end| *end as usize);
+        let first_token = last_end(&self.rows.tokens_end);
         let owned = |strings: &Packed, at| strings.text(at).unwrap_or_default().to_owned();
         Message {
             timestamp: self.timestamp.unwrap_or(received_at),

@@ -48,6 +48,10 @@ impl Hour {
 
 /// Converts a Gregorian date to days since 1970-01-01. Source: Howard Hinnant, "chrono-compatible low-level date
 /// algorithms".
+///
+/// The algorithm starts each year on 1 March, so that a leap day is a year's last day. An *era* is 400 years, or
+/// 146,097 days, after which the calendar repeats. 1970-01-01 is day 719,468 after 0000-03-01. Counted from March, the
+/// month with the index `m` begins on day `(153 * m + 2) / 5` of the year.
 pub const fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };
     let era = year.div_euclid(400);
@@ -62,12 +66,13 @@ pub const fn civil_from_days(days: i64) -> (i64, i64, i64) {
     let days = days + 719_468;
     let era = days.div_euclid(146_097);
     let day_of_era = days.rem_euclid(146_097);
+    // Leap days are taken out before dividing: one in 4 years (1,460 days), except in 100 years, but again in 400.
     let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted = (5 * day_of_year + 2) / 153;
-    let month = if shifted < 10 { shifted + 3 } else { shifted - 9 };
+    let months_since_march = (5 * day_of_year + 2) / 153;
+    let month = if months_since_march < 10 { months_since_march + 3 } else { months_since_march - 9 };
     let year = year_of_era + era * 400 + if month <= 2 { 1 } else { 0 };
-    (year, month, day_of_year - (153 * shifted + 2) / 5 + 1)
+    (year, month, day_of_year - (153 * months_since_march + 2) / 5 + 1)
 }
 
 /// Formats a timestamp in µs as RFC 3339: `2026-01-02T03:04:05.000006Z`.

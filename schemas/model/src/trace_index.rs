@@ -87,11 +87,14 @@ pub fn current<T>(objects: Vec<T>, path: impl Fn(&T) -> &IndexPath) -> (Vec<T>, 
     // If the store denies deletes, objects of all levels accumulate. The highest levels are checked first, because
     // those few objects cover nearly all others.
     merged.sort_by(|one, other| one.listener.cmp(&other.listener).then(other.level.cmp(&one.level)));
-    objects.into_iter().partition(|object| {
-        let path = path(object);
-        let first = merged.partition_point(|merged| merged.listener < path.listener);
-        !merged[first..].iter().take_while(|merged| merged.listener == path.listener).any(|merged| merged.covers(path))
-    })
+    objects.into_iter().partition(|object| !is_covered(path(object), &merged))
+}
+
+/// True if one of the `merged` objects, which must be sorted by listener, covers the object at `path`.
+fn is_covered(path: &IndexPath, merged: &[IndexPath]) -> bool {
+    let first = merged.partition_point(|other| other.listener < path.listener);
+    let mut same_listener = merged[first..].iter().take_while(|other| other.listener == path.listener);
+    same_listener.any(|other| other.covers(path))
 }
 
 /// Chooses a listener's oldest objects to merge next, and returns them with the path of the result; `None` if no merge

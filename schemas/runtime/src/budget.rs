@@ -99,7 +99,8 @@ impl Budget {
     /// refusal and returns `None`.
     pub fn reserve(&self, purpose: Use, bytes: u64) -> Option<Reservation> {
         let mut reservation = Reservation { budget: self.clone(), purpose, bytes: 0 };
-        reservation.grow(bytes).then_some(reservation)
+        let is_granted = reservation.grow(bytes);
+        if is_granted { Some(reservation) } else { None }
     }
 
     /// Reserves bytes even if that exceeds the budget. This is for work that must not be refused, because finishing the

@@ -22,12 +22,15 @@ impl Description {
     /// In a debug build, unless the routes are exactly the described paths.
     pub fn register<Router, Handlers, const N: usize>(
         self,
-        router: Router,
+        mut router: Router,
         add: impl Fn(Router, &str, Handlers) -> Router,
         routes: [(&str, Handlers); N],
     ) -> Router {
         debug_assert_eq!(self.mismatches(&routes.each_ref().map(|(path, _)| *path)), [""; 0]);
-        routes.into_iter().fold(router, |router, (path, handlers)| add(router, path, handlers))
+        for (path, handlers) in routes {
+            router = add(router, path, handlers);
+        }
+        router
     }
 
     /// The paths that have a route but no description, or a description but no route. A route that ends in a wildcard
@@ -35,14 +38,18 @@ impl Description {
     fn mismatches(self, routes: &[&str]) -> Vec<String> {
         let json = self.to_json();
         let described: Vec<&String> = json["paths"].as_object().into_iter().flat_map(|paths| paths.keys()).collect();
-        let serves = |route: &str, path: &str| match route.split_once("{*") {
-            Some((prefix, _)) => path.starts_with(prefix),
-            None => route == path,
-        };
         let undescribed = routes.iter().filter(|route| !described.iter().any(|path| serves(route, path)));
         let unrouted = described.iter().filter(|path| !routes.iter().any(|route| serves(route, path)));
         let undescribed = undescribed.map(|route| format!("{route} has no description"));
         undescribed.chain(unrouted.map(|path| format!("{path} has no route"))).collect()
+    }
+}
+
+/// True if a route serves a path. `/b/{*rest}` ends in a wildcard, and serves `/b/{id}`.
+fn serves(route: &str, path: &str) -> bool {
+    match route.split_once("{*") {
+        Some((prefix, _)) => path.starts_with(prefix),
+        None => route == path,
     }
 }
 

@@ -106,6 +106,7 @@ pub fn is_byte(word: u64, byte: u8) -> u64 {
 /// be marked falsely, so only the first mark is reliable.
 #[inline(always)]
 pub fn is_below(word: u64, limit: u8) -> u64 {
+    // Subtracting `limit` from a smaller byte wraps and sets its high bit. `!word` excludes bytes of 128 and more.
     word.wrapping_sub(u64::from_ne_bytes([limit; 8])) & !word & u64::from_ne_bytes([0x80; 8])
 }
 

@@ -420,10 +420,17 @@ pub fn secret(text: &str) -> Result<Vec<u8>, &'static str> {
     let Some(digits) = text.strip_prefix("hex:") else {
         return if text.is_empty() { Err("must not be empty") } else { Ok(text.as_bytes().to_vec()) };
     };
-    let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
+    decode_hex(digits).ok_or("after `hex:` must come pairs of hexadecimal digits")
+}
+
+/// Decodes one or more pairs of hexadecimal digits; `None` for any other text.
+fn decode_hex(digits: &str) -> Option<Vec<u8>> {
     let is_hex = digits.len() % 2 == 0 && !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_hexdigit());
-    let bytes: Option<Vec<u8>> = digits.as_bytes().chunks(2).map(byte).collect();
-    bytes.filter(|_| is_hex).ok_or("after `hex:` must come pairs of hexadecimal digits")
+    if !is_hex {
+        return None;
+    }
+    let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
+    digits.as_bytes().chunks(2).map(byte).collect()
 }
 
 impl std::fmt::Debug for SigningKey {

@@ -245,6 +245,7 @@ fn type_name(engine: Engine, r#type: &DataType, path: &str) -> Result<String, Un
     let unknown = || UnknownType { column: path.to_owned(), r#type: r#type.to_string(), dialect: engine.name() };
     let inner = |field: &Field| type_name(engine, field.data_type(), &format!("{path}.{}", field.name()));
     let is_standard = matches!(engine, Engine::Trino | Engine::Duckdb | Engine::Datafusion);
+    // Chooses between a type's name in the engines that follow Hive, and its name in standard SQL.
     let either = |hive: &str, standard: &str| Ok(if is_standard { standard } else { hive }.to_owned());
     match r#type {
         DataType::Boolean => either("BOOLEAN", "BOOLEAN"),
@@ -276,15 +277,16 @@ fn type_name(engine: Engine, r#type: &DataType, path: &str) -> Result<String, Un
             Ok(if is_standard { format!("MAP({key}, {value})") } else { format!("MAP<{key}, {value}>") })
         }
         DataType::Struct(parts) => {
-            let part = |part: &FieldRef| {
-                let name = inner(part)?;
-                Ok(if is_standard {
-                    format!("{} {name}", sql::identifier(part.name()))
+            let mut declarations = Vec::new();
+            for part in parts.iter() {
+                let part_type = inner(part)?;
+                declarations.push(if is_standard {
+                    format!("{} {part_type}", sql::identifier(part.name()))
                 } else {
-                    format!("`{}`: {name}", part.name())
-                })
-            };
-            let parts = parts.iter().map(part).collect::<Result<Vec<_>, UnknownType>>()?.join(", ");
+                    format!("`{}`: {part_type}", part.name())
+                });
+            }
+            let parts = declarations.join(", ");
             Ok(match engine {
                 Engine::Trino => format!("ROW({parts})"),
                 _ if is_standard => format!("STRUCT({parts})"),

@@ -55,12 +55,13 @@ impl Layout<'_> {
                 Layout::Bounds(bounds) => (false, bounds.partition_point(|bound| *bound < value) as i32),
                 Layout::Scale(_) if value == 0.0 => continue,
                 Layout::Scale(scale) => {
+                    // The index is the logarithm of the magnitude to the scale's base, rounded up, minus 1.
                     (value < 0.0, ((value.abs().log2() * f64::from(scale).exp2()).ceil() - 1.0) as i32)
                 }
             };
-            match buckets.last_mut().filter(|(last, _)| *last == key) {
-                Some((_, sum)) => *sum = sum.saturating_add(*count as u64),
-                None => buckets.push((key, *count as u64)),
+            match buckets.last_mut() {
+                Some((last_key, sum)) if *last_key == key => *sum = sum.saturating_add(*count as u64),
+                _ => buckets.push((key, *count as u64)),
             }
         }
         buckets.sort_unstable();
@@ -89,6 +90,7 @@ fn position((is_negative, index): (bool, i32)) -> i64 {
 pub(super) fn pack(buckets: &Buckets) -> Vec<f64> {
     let mut bytes = Vec::new();
     let mut put = |number: u64| varint::put(number, &mut bytes);
+    // The position that the next bucket has unless a jump precedes it.
     let mut next = 0;
     for (key, count) in buckets {
         let distance = position(*key) - next;
@@ -100,12 +102,14 @@ pub(super) fn pack(buckets: &Buckets) -> Vec<f64> {
         put(*count);
         next += distance + 1;
     }
-    let double = |chunk: &[u8]| {
-        let mut double = [0, 0, 0, 0, 0, 0, 0, HIGH_BYTE];
-        double[..chunk.len()].copy_from_slice(chunk);
-        f64::from_le_bytes(double)
-    };
-    bytes.chunks(BYTES_PER_DOUBLE).map(double).collect()
+    bytes.chunks(BYTES_PER_DOUBLE).map(double_from_bytes).collect()
+}
+
+/// Stores up to [`BYTES_PER_DOUBLE`] bytes in a double, padded with zeros.
+fn double_from_bytes(bytes: &[u8]) -> f64 {
+    let mut double = [0, 0, 0, 0, 0, 0, 0, HIGH_BYTE];
+    double[..bytes.len()].copy_from_slice(bytes);
+    f64::from_le_bytes(double)
 }
 
 /// Decodes the output of `pack`. The zeros that pad the last double are read as jumps by 0, which change nothing.
@@ -119,6 +123,7 @@ pub(super) fn unpack(doubles: &[f64]) -> Buckets {
     while let Some(count) = take() {
         if count == JUMP {
             let distance = take().unwrap_or_default();
+            // This undoes the zigzag encoding, which maps 0, -1, 1, -2 to 0, 1, 2, 3.
             next = next.wrapping_add((distance >> 1).cast_signed() ^ -(distance & 1).cast_signed());
         } else {
             // This is the inverse of `position`.

@@ -1,7 +1,9 @@
 //! Extra data in a row of `metrics` from which PromQL restores what the sender originally sent.
 //!
-//! A cumulative OTLP point reports a total, but its row's columns hold only the increase since the previous point. The
-//! rest is stored in the map column `percentiles`, under keys that start with [`PREFIX`]. For a counter:
+//! A *point* is one measurement of a series in OTLP, OpenTelemetry's protocol. A *cumulative* point reports a running
+//! total, but its row's columns hold only the increase since the previous point. The rest is stored in the map column
+//! `percentiles`, under keys that start with [`PREFIX`]. The first such key is always the series' [`Description`].
+//! Three successive points of a counter are stored like this:
 //!
 //! ```text
 //! sent total   column count   entries in percentiles, after the description
@@ -21,8 +23,11 @@
 //! | `otlp.total_buckets.N` | the point's buckets as sent, packed into doubles |
 //! | `otlp.buckets.N` | the buckets of the increase, packed, if they cannot be recovered from the sketch |
 //!
-//! A statsd timer's row records only its [`TimerTypes`], inside its sketch. `docs/internals/design.md` explains why
-//! none of this data has columns of its own.
+//! The map's values are doubles, so a histogram's bucket counts are *packed* into several doubles, numbered by `N`. A
+//! row's *sketch* is the column that summarises the distribution of its values.
+//!
+//! A statsd timer's row has none of these keys, and records only its [`TimerTypes`], inside its sketch.
+//! `docs/internals/design.md` explains why none of this data has columns of its own.
 mod buckets;
 pub mod sketch;
 
@@ -39,6 +44,7 @@ pub const PREFIX: &str = "otlp.";
 /// period divides an hour, so no row's total depends on a row in another hourly partition.
 pub const TOTALS_PERIOD: i64 = 900 * SECOND;
 
+// The keys in `percentiles`, which the table at the top of this file describes.
 const RESTART: &str = "otlp.restart";
 const MISSING: &str = "otlp.missing";
 const END: &str = "otlp.end";
@@ -64,6 +70,7 @@ pub enum MetricType {
     Summary,
 }
 
+/// Each type's name in a description's key. The order is that of [`MetricType`], whose variants index this array.
 const TYPES: [(MetricType, &str); 6] = [
     (MetricType::Gauge, "gauge"),
     (MetricType::Counter, "counter"),
@@ -88,6 +95,7 @@ pub enum Origin {
     Unit,
 }
 
+/// Each origin's letter in a description's key. The order is that of [`Origin`], whose variants index this array.
 const ORIGINS: [(Origin, char); 5] = [
     (Origin::Point, 'p'),
     (Origin::TypedPoint, 'n'),
@@ -101,15 +109,28 @@ const ORIGINS: [(Origin, char); 5] = [
 pub struct TagSource {
     /// The part of the request that the tag comes from.
     pub origin: Origin,
-    /// True if another tag had the same key, so that this tag's key got a suffix such as `#2`.
+    /// True if the tag was renamed: another tag had the same key, so this tag's key got a suffix such as `#2`.
     pub is_numbered: bool,
+}
+
+impl TagSource {
+    /// Parses a tag's letter in the key of a [`Description`].
+    fn from_letter(letter: char) -> Option<TagSource> {
+        let &(origin, _) = ORIGINS.iter().find(|(_, known)| known.eq_ignore_ascii_case(&letter))?;
+        Some(TagSource { origin, is_numbered: letter.is_ascii_uppercase() })
+    }
 }
 
 /// What the points of a series have in common, besides their name and tags.
 ///
-/// A description is stored as a key of `percentiles`, such as `otlp.histogram.cumulative.prru.0.5,1.0`. The parts are
-/// the metric's type, `cumulative` or `interval`, one letter for each tag's origin (a capital if the tag was renamed),
-/// and `numbers`.
+/// A description is stored as a key of `percentiles`, such as `otlp.histogram.cumulative.prru.0.5,1.0`:
+///
+/// ```text
+/// histogram    the metric's type
+/// cumulative   `cumulative` or `interval`
+/// prru         a letter for each tag's origin, here point, resource, resource, unit; a capital for a renamed tag
+/// 0.5,1.0      `numbers`, here the bounds of the buckets
+/// ```
 #[derive(Debug, Clone, PartialEq)]
 pub struct Description {
     /// The metric's type.
@@ -118,7 +139,7 @@ pub struct Description {
     pub is_cumulative: bool,
     /// The source of each of the row's tags, in the tags' order.
     pub tags: Vec<TagSource>,
-    /// A histogram's bounds, a summary's ranks, or only the scale of an exponential histogram.
+    /// A histogram's bounds, the ranks of a summary's quantiles, or only the scale of an exponential histogram.
     pub numbers: Vec<f64>,
 }
 
@@ -127,7 +148,10 @@ pub struct Description {
 pub fn numbers_text(numbers: &[f64]) -> String {
     let mut text = String::new();
     for number in numbers {
-        let _ = write!(text, "{}{number:?}", if text.is_empty() { "" } else { "," });
+        if !text.is_empty() {
+            text.push(',');
+        }
+        let _ = write!(text, "{number:?}");
     }
     text
 }
@@ -159,17 +183,14 @@ impl Description {
         let name = parts.next()?;
         let &(metric_type, _) = TYPES.iter().find(|(_, known)| *known == name)?;
         let is_cumulative = parts.next()? == "cumulative";
-        let source = |letter: char| {
-            let &(origin, _) = ORIGINS.iter().find(|(_, known)| known.eq_ignore_ascii_case(&letter))?;
-            Some(TagSource { origin, is_numbered: letter.is_ascii_uppercase() })
-        };
-        let tags = parts.next()?.chars().map(source).collect::<Option<_>>()?;
+        let tags = parts.next()?.chars().map(TagSource::from_letter).collect::<Option<_>>()?;
         let numbers = parts.next()?.split_terminator(',').map(|text| text.parse().ok()).collect::<Option<_>>()?;
         Some(Description { metric_type, is_cumulative, tags, numbers })
     }
 
     /// True if the description with this key is cumulative. This is faster than parsing the whole key.
     pub fn is_of_cumulative(key: &str) -> bool {
+        // The key begins with `otlp.TYPE.cumulative.` or `otlp.TYPE.interval.`.
         key.split('.').nth(2) == Some("cumulative")
     }
 
@@ -179,7 +200,7 @@ impl Description {
     }
 }
 
-/// How a reader gets the values that were sent from a row.
+/// How a row is linked to the values that its point was sent with, and so how a reader restores those values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Link {
     /// If the point is not cumulative, the values are the row's columns. Otherwise they are the row's increase plus the

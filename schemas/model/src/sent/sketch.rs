@@ -100,10 +100,10 @@ impl Bins {
     /// The quantile at the rank `share`, from 0 to 1: the smallest bin value that at least this share of all values do
     /// not exceed. NaN if there are no bins.
     pub fn quantile(&self, share: f64) -> f64 {
-        let mut missing = (share * self.count()).ceil();
+        let mut remaining = (share * self.count()).ceil();
         for (value, count) in &self.bins {
-            missing -= count;
-            if missing <= 0.0 {
+            remaining -= count;
+            if remaining <= 0.0 {
                 return *value;
             }
         }
@@ -124,6 +124,7 @@ pub fn weighted_sum(sum: f64, count: f64, samples: f64, sketch: Option<&[u8]>) -
     }
     let Some(totals) = sketch.and_then(|sketch| Reader(sketch).totals()) else { return scaled };
     let from_sketch = totals.sum / totals.count * count;
+    // The tolerance allows for the rounded weights, in proportion to the range of values, and for floating-point error.
     let rounding = 1.5 * (totals.max - totals.min) + 1e-9 * scaled.abs();
     if (from_sketch - scaled).abs() > rounding { from_sketch } else { scaled }
 }
@@ -160,6 +161,7 @@ impl Reader<'_> {
         let mut gamma = None;
         while let Some(flag) = self.byte() {
             match flag {
+                // `Bins` keeps neither the total count nor the sum, so these two blocks are skipped.
                 COUNT => _ = self.count()?,
                 SUM => _ = self.double()?,
                 MIN => *min = self.double()?,
@@ -201,7 +203,7 @@ impl Reader<'_> {
     }
 
     /// Reads a variable-length number, and calls `visit` with each byte's index and data bits.
-    fn groups(&mut self, mut visit: impl FnMut(u32, u64)) -> Option<()> {
+    fn visit_number_bytes(&mut self, mut visit: impl FnMut(u32, u64)) -> Option<()> {
         for index in 0..NUMBER_BYTES_MAX {
             let byte = self.byte()?;
             let is_last = index + 1 == NUMBER_BYTES_MAX;
@@ -216,14 +218,15 @@ impl Reader<'_> {
     /// Reads a variable-length integer, whose lowest bits come first.
     fn unsigned(&mut self) -> Option<u64> {
         let mut number = 0;
-        self.groups(|index, bits| number |= bits << (7 * index)).map(|()| number)
+        self.visit_number_bytes(|index, bits| number |= bits << (7 * index))?;
+        Some(number)
     }
 
     /// Reads a count in sketches-java's variable-length encoding of doubles, which is short for small integers. The
     /// encoder adds 1.0, subtracts the bit pattern of 1.0, rotates left by 6 bits, and writes the highest bits first.
     fn count(&mut self) -> Option<f64> {
         let mut rotated = 0_u64;
-        self.groups(|index, bits| {
+        self.visit_number_bytes(|index, bits| {
             let is_last = index + 1 == NUMBER_BYTES_MAX;
             let shift = if is_last { 0 } else { u64::BITS - 7 * (index + 1) };
             rotated |= bits << shift;

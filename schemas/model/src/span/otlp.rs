@@ -11,6 +11,7 @@ use std::collections::HashMap;
 /// Spans as OTLP, grouped by resource and scope in order of first appearance.
 pub fn traces<'b>(spans: impl IntoIterator<Item = read::Span<'b>>) -> TracesData {
     let mut data = TracesData::default();
+    // These maps give the index in the output of each resource and scope seen so far, keyed by its protobuf encoding.
     let mut resources = HashMap::new();
     let mut scopes = HashMap::new();
     for span in spans {
@@ -60,11 +61,9 @@ pub fn span(stored: read::Span<'_>) -> Span {
     let extra_number = |key| stored.extra(key).and_then(|number| number.parse().ok());
     let code: i32 = extra_number("otlp.status").unwrap_or(stored.status().number());
     let status = Status { message: stored.status_message().to_owned(), code };
-    let is_given = status != Status::default() || stored.presence() & presence::STATUS != 0;
-    let parent_span_id = match stored.presence() & presence::ZERO_PARENT {
-        0 => id(stored.parent_span_id()),
-        _ => vec![0; 8],
-    };
+    let has_status = status != Status::default() || stored.presence() & presence::STATUS != 0;
+    let parent_span_id =
+        if stored.presence() & presence::ZERO_PARENT == 0 { id(stored.parent_span_id()) } else { vec![0; 8] };
     Span {
         trace_id: id(stored.trace_id()),
         span_id: id(stored.span_id()),
@@ -80,7 +79,7 @@ pub fn span(stored: read::Span<'_>) -> Span {
         dropped_events_count: stored.dropped_events(),
         links: stored.links().map(link).collect(),
         dropped_links_count: stored.dropped_links(),
-        status: is_given.then_some(status),
+        status: has_status.then_some(status),
         flags: stored.flags(),
     }
 }

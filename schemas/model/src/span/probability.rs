@@ -19,6 +19,7 @@ pub fn probability_of_trace_state(state: &str) -> Option<f64> {
         if digits.is_empty() || digits.len() > THRESHOLD_DIGITS || !digits.bytes().all(|b| b.is_ascii_hexdigit()) {
             return None;
         }
+        // The threshold omits trailing zeros, which the shift restores at 4 bits for each digit.
         let rejected = u64::from_str_radix(digits, 16).ok()? << (4 * (THRESHOLD_DIGITS - digits.len()));
         return Some(((1_u64 << 56) - rejected) as f64 / (1_u64 << 56) as f64);
     }

@@ -7,7 +7,6 @@ use arrow::array::{
 };
 use arrow::datatypes::Schema;
 use arrow::error::ArrowError;
-use std::borrow::Cow;
 use std::ops::Range;
 
 /// A value as it was sent.
@@ -42,7 +41,8 @@ pub struct Attribute<'b> {
     pub value: Stored<'b>,
 }
 
-/// Attribute sets, one per row.
+/// Attribute sets, one per row. A set is stored as a map of texts, a string with a letter for the type of each value,
+/// and a list of the values that cannot be restored from their text.
 #[derive(Debug)]
 struct Sets {
     map: MapArray,
@@ -94,6 +94,7 @@ impl<'b> Iterator for Attributes<'b> {
         let key = self.keys.value(at);
         let text = self.values.value(at);
         let letter = self.types.split_off_first().copied().unwrap_or(letter::STR);
+        // A capital letter marks a duplicate key, which the map holds with a suffix, as in `retries#2`.
         let key = if letter.is_ascii_uppercase() { key.rsplit_once('#').map_or(key, |(key, _)| key) } else { key };
         // In a file written by another program, a value may not match its type letter. The value is then read as a
         // string.
@@ -116,10 +117,10 @@ impl<'b> Iterator for Attributes<'b> {
 }
 
 /// Columns by name, with the table's types.
-struct Columns<'b>(Cow<'b, [(String, ArrayRef)]>);
+struct Columns(Vec<(String, ArrayRef)>);
 
-impl Columns<'_> {
-    fn from_batch(batch: &RecordBatch, schema: &Schema) -> Result<Columns<'static>, ArrowError> {
+impl Columns {
+    fn from_batch(batch: &RecordBatch, schema: &Schema) -> Result<Columns, ArrowError> {
         let mut columns = Vec::new();
         for field in schema.fields() {
             let column = batch.column_by_name(field.name());
@@ -127,10 +128,10 @@ impl Columns<'_> {
             let column = arrow::compute::cast(column.ok_or_else(missing)?, field.data_type())?;
             columns.push((field.name().clone(), column));
         }
-        Ok(Columns(columns.into()))
+        Ok(Columns(columns))
     }
 
-    fn from_struct(array: &StructArray) -> Columns<'static> {
+    fn from_struct(array: &StructArray) -> Columns {
         Columns(array.column_names().into_iter().map(str::to_owned).zip(array.columns().iter().cloned()).collect())
     }
 

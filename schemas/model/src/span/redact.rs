@@ -15,8 +15,8 @@ use crate::wire::Message;
 use prost::Message as _;
 use std::collections::HashMap;
 
-// Programs may use `together` and `Left`, so both stay available as aliases.
-#[doc(hidden)]
+// Programs may use `together` and `Left`, so both stay available as aliases. `together` is hidden from the
+// documentation because the function that it re-exports is.
 pub use redact_fields as together;
 #[doc(hidden)]
 pub type Left = RedactedValues;
@@ -43,6 +43,7 @@ type RedactedValues = HashMap<(String, String), Option<String>>;
 ///
 /// # Errors
 /// Why the whole message must be refused.
+#[doc(hidden)]
 pub fn redact_fields(
     rules: &dyn Redactor,
     mut message: Message,
@@ -156,7 +157,10 @@ impl<'r> SpanRules<'r> {
                 false
             }
         });
-        refusal.map_or(Ok(()), Err)
+        match refusal {
+            Some(reason) => Err(reason),
+            None => Ok(()),
+        }
     }
 
     /// Redacts one attribute in place. Returns false if the attribute must be removed.

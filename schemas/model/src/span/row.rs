@@ -197,13 +197,13 @@ impl<'r> SpanRow<'r> {
 
     /// Adds format-specific data, such as `jaeger.flags`.
     pub fn extra(&mut self, key: &str, value: &str) -> &mut Self {
-        self.part(|rows| rows.extras.push(key, Value::Str(value)).is_ok())
+        self.add_part(|rows| rows.extras.push(key, Value::Str(value)).is_ok())
     }
 
     /// Adds an attribute.
     #[inline(always)]
     pub fn attribute(&mut self, key: &str, value: Value<'_>) -> &mut Self {
-        self.part(
+        self.add_part(
             #[inline(always)]
             |rows| rows.attributes.push(key, value).is_ok(),
         )
@@ -211,7 +211,7 @@ impl<'r> SpanRow<'r> {
 
     /// Adds an event; its attributes follow.
     pub fn event(&mut self, unix_nanos: u64, name: &str, dropped_attributes: u32) -> &mut Self {
-        self.part(|rows| {
+        self.add_part(|rows| {
             let events = &mut rows.events;
             events.close();
             events.numbers.push(unix_nanos.cast_signed());
@@ -223,7 +223,7 @@ impl<'r> SpanRow<'r> {
 
     /// Adds an attribute to the last event. Does nothing if the span has no event.
     pub fn event_attribute(&mut self, key: &str, value: Value<'_>) -> &mut Self {
-        self.part(|rows| rows.events.open_len() == 0 || rows.events.attributes.push(key, value).is_ok())
+        self.add_part(|rows| rows.events.open_len() == 0 || rows.events.attributes.push(key, value).is_ok())
     }
 
     /// Adds a link; its attributes follow. Ids of any length are kept unchanged.
@@ -232,7 +232,7 @@ impl<'r> SpanRow<'r> {
             self.refusal = Some(Refusal::TooLarge);
             return self;
         }
-        self.part(|rows| {
+        self.add_part(|rows| {
             let links = &mut rows.links;
             links.close();
             let [trace_ids, span_ids, states] = &mut links.texts;
@@ -249,13 +249,13 @@ impl<'r> SpanRow<'r> {
 
     /// Adds an attribute to the last link. Does nothing if the span has no link.
     pub fn link_attribute(&mut self, key: &str, value: Value<'_>) -> &mut Self {
-        self.part(|rows| rows.links.open_len() == 0 || rows.links.attributes.push(key, value).is_ok())
+        self.add_part(|rows| rows.links.open_len() == 0 || rows.links.attributes.push(key, value).is_ok())
     }
 
     /// Calls `push` to add an attribute, event, link or extra, unless the span is already refused or too large. `push`
     /// returns false for an invalid nested value.
     #[inline(always)]
-    fn part(&mut self, push: impl FnOnce(&mut SpanRows) -> bool) -> &mut Self {
+    fn add_part(&mut self, push: impl FnOnce(&mut SpanRows) -> bool) -> &mut Self {
         self.parts += 1;
         if self.parts > SPAN_PARTS_MAX {
             self.refusal = Some(Refusal::TooLarge);

@@ -43,8 +43,12 @@ impl Shared {
             return;
         }
         for (key, value) in constants {
-            if self.attributes.open_value(key).is_none() {
-                self.is_given |= self.attributes.push(key, Value::Str(value)).is_ok();
+            if self.attributes.open_value(key).is_some() {
+                continue;
+            }
+            // A resource that the sender left out exists once it has a constant attribute.
+            if self.attributes.push(key, Value::Str(value)).is_ok() {
+                self.is_given = true;
             }
         }
         self.attributes.close();

@@ -68,6 +68,7 @@ pub(super) fn write_value(value: Value<'_>, to: &mut Vec<u8>) -> Option<()> {
 /// Appends an integer.
 #[inline]
 pub(super) fn write_int(number: i64, to: &mut Vec<u8>) {
+    // The digits are written from the end of a buffer that fits any `u64`.
     let mut digits = [0_u8; 20];
     let mut rest = number.unsigned_abs();
     let mut at = digits.len();
@@ -165,7 +166,9 @@ fn field<'a>(bytes: &mut &'a [u8]) -> Option<(u64, Field<'a>)> {
         }
         _ => return None,
     };
-    (tag >> 3 != 0).then_some((tag >> 3, field))
+    let number = tag >> 3;
+    // Protobuf has no field with the number 0.
+    if number == 0 { None } else { Some((number, field)) }
 }
 
 /// Appends an `AnyValue` as compact JSON. Bytes become base64, and numbers that JSON cannot represent become strings.
@@ -177,6 +180,7 @@ pub(super) fn write_any(mut bytes: &[u8], depth: usize, to: &mut Vec<u8>) -> Opt
         return None;
     }
     let start = to.len();
+    // An `AnyValue` without a value is `null`. The loop replaces this text if it finds a value.
     to.extend_from_slice(b"null");
     while !bytes.is_empty() {
         let (number, value) = field(&mut bytes)?;

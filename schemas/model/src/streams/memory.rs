@@ -1,4 +1,5 @@
-//! Measures the memory of batches that may be compact. Arrow would count a dictionary once for each batch that uses it.
+//! Measures the memory of batches that may be *compact*, which means that their rows share texts through Arrow
+//! dictionaries. Arrow's own measure would count a dictionary once for each batch that uses it.
 use super::texts::TextColumn;
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::UInt32Type;
@@ -6,8 +7,9 @@ use std::sync::{Arc, Weak};
 
 /// Measures the batches of one collection, such as a segment.
 ///
-/// A dictionary counts once, and for no more than the rows would take with copies of their texts. The builder's cache
-/// has the same dictionary, and counts all of it. So a few samples of many known series do not fill a segment.
+/// A dictionary counts once, and for no more than the rows would take with copies of their texts. The row builder's
+/// cache holds the same dictionary, and already counts its full size. Without this cap, a few samples would fill a
+/// journal segment if their dictionary had many other series.
 #[derive(Debug, Clone, Default)]
 pub struct Meter {
     dictionaries: Vec<Dictionary>,
@@ -18,6 +20,7 @@ pub struct Meter {
 struct Dictionary {
     /// Identifies the dictionary, without keeping its texts alive.
     texts: Weak<dyn Array>,
+    /// The part of the dictionary's memory that no batch has counted yet.
     uncounted_bytes: usize,
 }
 
@@ -36,7 +39,7 @@ impl Meter {
         let mut measured = Measured { held: 0, shared: 0 };
         let mut last_indexes = None;
         for column in batch.columns() {
-            let Some((shared, view)) = column.as_dictionary_opt::<UInt32Type>().zip(TextColumn::new(column)) else {
+            let (Some(shared), Some(view)) = (column.as_dictionary_opt::<UInt32Type>(), TextColumn::new(column)) else {
                 measured.held += column.get_array_memory_size();
                 measured.shared += super::shared_column_bytes(column);
                 continue;

@@ -140,6 +140,7 @@ impl<'a> Entries<'a> {
         self.range(row).map(|at| (self.keys.value(at), self.values.value(at))).collect()
     }
 
+    /// The memory of a row's entries: their text, and an offset for each key and each value.
     fn bytes(&self, row: usize) -> usize {
         let range = self.range(row);
         let text = |texts: &StringArray| texts.value_offsets()[range.end] - texts.value_offsets()[range.start];

@@ -39,7 +39,7 @@ pub trait RowBuilder: Any + Send + Debug {
         0
     }
 
-    /// Lowers the limit of [`RowBuilder::cache_bytes`], from the end of the batch on. The rows do not depend on it.
+    /// Lowers the limit of [`RowBuilder::cache_bytes`], from the end of the batch on. The limit affects no row.
     fn limit_cache(&mut self, _bytes_max: usize) {}
 }
 

@@ -287,6 +287,7 @@ impl MetricRows {
         let _ = self.tags.append(true);
         self.hostname.append_value(row.hostname);
         self.text_bytes += row.name.len() + row.hostname.len();
+        // If the sender gave no minimum or maximum, its quantiles at the ranks 0 and 1 are used instead.
         let numbers = [row.count, row.sum, row.min.or(at_rank(0.0)), row.max.or(at_rank(1.0)), row.value];
         for (builder, number) in self.numbers.iter_mut().zip(numbers) {
             builder.append_option(number);
@@ -295,6 +296,7 @@ impl MetricRows {
         self.sketch.append_option(row.sketch.as_deref());
         self.samples.append_option(row.samples);
         self.start.push(row.start);
+        // Of `sum_squares`, `std` and `median`, the quantiles give only the median.
         for (builder, number) in self.timer_statistics.iter_mut().zip([None, None, at_rank(0.5)]) {
             builder.append_option(number);
         }
@@ -312,6 +314,7 @@ impl MetricRows {
         if let Some(point) = point {
             self.push_sent(row.tags, &tags, point);
         }
+        // This ends the row's map, which is null if it has no entries.
         let _ = self.percentiles.append(!names.is_empty() || point.is_some());
     }
 

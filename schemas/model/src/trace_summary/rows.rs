@@ -70,7 +70,7 @@ fn by_trace(batches: &[Spans<'_>]) -> Vec<SpanRef> {
             let id = spans.traces.value(row as usize);
             let next = numbers.len() as u32;
             let trace = match previous {
-                Some((previous, trace)) if previous == id => trace,
+                Some((previous_id, trace)) if previous_id == id => trace,
                 _ => *numbers.entry(id).or_insert(next),
             };
             previous = Some((id, trace));
@@ -132,6 +132,14 @@ impl<'a> Spans<'a> {
     }
 }
 
+/// The earliest span without a parent among the spans of a summary.
+#[derive(Clone, Copy)]
+struct Root<'a> {
+    start: i64,
+    service: &'a str,
+    name: &'a str,
+}
+
 /// Builds a batch of summaries.
 #[derive(Default)]
 struct Rows<'a> {
@@ -153,8 +161,7 @@ impl<'a> Rows<'a> {
         let mut start = i64::MAX;
         let mut end = i64::MIN;
         let mut errors = 0;
-        // The start, service and name of the earliest span without a parent.
-        let mut root: Option<(i64, &str, &str)> = None;
+        let mut root: Option<Root<'_>> = None;
         self.outline.clear();
         for span_ref in part {
             let spans = &batches[span_ref.batch as usize];
@@ -162,15 +169,15 @@ impl<'a> Rows<'a> {
             let parent = spans.parents.value(row);
             let service = spans.services.value(row);
             let flags = spans.flags(row);
-            let begin = spans.starts.value(row);
+            let span_start = spans.starts.value(row);
             time = time.min(spans.times.value(row));
-            start = start.min(begin);
+            start = start.min(span_start);
             end = end.max(spans.end(row));
             if flags & ERROR != 0 {
                 errors += 1;
             }
-            if parent.is_empty() && root.is_none_or(|(earliest, ..)| begin < earliest) {
-                root = Some((begin, service, spans.names.value(row)));
+            if parent.is_empty() && root.is_none_or(|root| span_start < root.start) {
+                root = Some(Root { start: span_start, service, name: spans.names.value(row) });
             }
             self.outline.push(spans.ids.value(row), parent, service, flags);
         }
@@ -179,8 +186,8 @@ impl<'a> Rows<'a> {
         for (column, number) in self.numbers.iter_mut().zip([start, end, part.len() as i64, errors]) {
             column.append_value(number);
         }
-        self.root_services.append_option(root.map(|(_, service, _)| service));
-        self.root_names.append_option(root.map(|(.., name)| name));
+        self.root_services.append_option(root.map(|root| root.service));
+        self.root_names.append_option(root.map(|root| root.name));
         let (shape, ids) = self.outline.finish();
         self.shapes.append_value(shape);
         self.ids.append_value(ids);

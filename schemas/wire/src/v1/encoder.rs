@@ -52,6 +52,11 @@ pub struct DoesNotFit {
     pub never: bool,
 }
 
+/// A frame begins with the length of its body, as a `u16`.
+const LENGTH_BYTES: usize = 2;
+/// A body that is too long for a `u16` has the length 0, followed by the real length as a `u32`.
+const LONG_LENGTH_BYTES: usize = 4;
+
 // The header begins with four numbers of 8 bytes (`sender`, `sequence`, `opened_at`, `dropped`) and a pid of 4 bytes.
 const HEADER_NUMBERS_BYTES: usize = 4 * 8 + 4;
 const SENDER_AT: usize = PREAMBLE_BYTES;
@@ -191,7 +196,7 @@ impl Encoder {
         room.bytes(&[0, 0])?;
         put(self.opened_at, &mut room)?;
         let written = size - room.free.len();
-        let length = u16::try_from(written - 2).ok()?;
+        let length = u16::try_from(written - LENGTH_BYTES).ok()?;
         *self.bytes.get_mut(start..)?.first_chunk_mut()? = length.to_le_bytes();
         Some(start + written)
     }
@@ -215,7 +220,7 @@ impl Encoder {
         let size = room.free.len();
         // The flags, and a placeholder for the length, are written straight into the buffer. Building them in a stack
         // array would be slower, because the processor would read the array back before all of its writes had finished.
-        *room.take(3)?.first_chunk_mut()? = [0, 0, flags];
+        *room.take(LENGTH_BYTES + 1)?.first_chunk_mut()? = [0, 0, flags];
         room.varint(zigzag(draft.timestamp.saturating_sub(self.opened_at)))?;
         room.name(draft.r#type)?;
         if let Some(logger) = draft.logger {
@@ -239,7 +244,9 @@ impl Encoder {
             room.text(value)?;
         }
         let written = size - room.free.len();
-        let Ok(length) = u16::try_from(written - 2) else { return self.lengthen(start + 2, written - 2) };
+        let Ok(length) = u16::try_from(written - LENGTH_BYTES) else {
+            return self.lengthen(start + LENGTH_BYTES, written - LENGTH_BYTES);
+        };
         *self.bytes.get_mut(start..)?.first_chunk_mut()? = length.to_le_bytes();
         Some(start + written)
     }
@@ -248,15 +255,16 @@ impl Encoder {
     /// it and the frame's body, which begins at `start`. Returns the frame's new end.
     #[cold]
     fn lengthen(&mut self, start: usize, length: usize) -> Option<usize> {
-        let frame = self.bytes.get_mut(..self.capacity)?.get_mut(start..start + 4 + length)?;
-        frame.copy_within(..length, 4);
+        let frame = self.bytes.get_mut(..self.capacity)?.get_mut(start..start + LONG_LENGTH_BYTES + length)?;
+        frame.copy_within(..length, LONG_LENGTH_BYTES);
         *frame.first_chunk_mut()? = u32::try_from(length).ok()?.to_le_bytes();
-        Some(start + 4 + length)
+        Some(start + LONG_LENGTH_BYTES + length)
     }
 
     /// Fills in the values known only at send time, signs, and returns the bytes to send. The messages remain until
     /// [`Encoder::clear`].
     pub fn finish(&mut self, sequence: u64, dropped: u64) -> &[u8] {
+        // The three numbers follow each other in the header, and take 8 bytes each.
         for (i, value) in [sequence, self.opened_at.cast_unsigned(), dropped].into_iter().enumerate() {
             self.bytes[SEQUENCE_AT + 8 * i..SEQUENCE_AT + 8 * (i + 1)].copy_from_slice(&value.to_le_bytes());
         }

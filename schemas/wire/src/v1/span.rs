@@ -167,6 +167,7 @@ pub(super) fn read<'a>(body: &'a [u8], header: &Header<'a>) -> Result<SpanView<'
     let trace_id = reader.array()?;
     let span_id = reader.array()?;
     let parent_span_id = reader.array()?;
+    // The start is sent in ns relative to `opened_at`, which is in µs.
     let start = header.opened_at.saturating_mul(1_000).saturating_add(unzigzag(reader.varint()?));
     let duration_nanos = unzigzag(reader.varint()?);
     let trace_flags = reader.varint_u32()?;

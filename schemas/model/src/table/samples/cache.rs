@@ -1,9 +1,9 @@
 //! The series that a builder of samples remembers, so that their texts are made once and held once.
 //!
 //! Batches share the texts of the series as Arrow dictionaries. An Arrow array cannot grow, so sharing a new series
-//! means copying the texts of all series. Until that pays, a batch with a new series gets a copy of the texts in each
-//! row. The dictionaries are rebuilt once such copies have taken as many bytes as the dictionaries will, so they never
-//! cost more than the rows would without them.
+//! means rebuilding the dictionaries, which copies the texts of all series. That is too slow to do for each new series,
+//! so a batch with a new series gets a copy of the texts in each row instead. Once those copies add up to the size of
+//! all series' texts, the dictionaries are rebuilt. Rebuilding thus never costs more than the copies would.
 use crate::key_numbers::KeyNumbers;
 use crate::packed::Packed;
 use arrow::array::{Array, ArrayRef, DictionaryArray, StringArray, UInt32Array};
@@ -24,7 +24,7 @@ pub(super) struct SeriesCache {
     copied_bytes: usize,
 }
 
-/// One text of every series.
+/// One text column, such as `name`, with a value for every series.
 #[derive(Debug, Default)]
 struct Texts {
     /// The texts of the first series, which batches share.
