@@ -1,7 +1,8 @@
 //! Finds out whether a datagram would be rejected, without journaling it or changing any state.
 use metlog_formats::{AcceptAll, Decoded, Entry, Scratch};
 
-/// The rejection reasons, if no part of a datagram would be accepted; found by decoding it and discarding the output.
+/// Decodes a datagram of the format `code`, and discards the output. Returns each rejection reason with its count, or
+/// `None` if any part of the datagram would be accepted, or no part rejected.
 pub fn rejections(code: u8, datagram: &[u8]) -> Option<Vec<(&'static str, u64)>> {
     let mut scratch = Scratch::default();
     let mut decoded = Decoded::default();

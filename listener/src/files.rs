@@ -83,6 +83,7 @@ pub type Next = Arc<Mutex<Option<config::Options>>>;
 pub struct Files {
     next: Next,
     pipeline: Arc<Pipeline>,
+    /// The number of the pipeline's worker that journals the lines.
     worker: usize,
     end: Arc<AtomicBool>,
     status: Arc<Mutex<FilesStatus>>,
@@ -104,6 +105,7 @@ pub struct Files {
     notices: VecDeque<String>,
     /// Why the last scan failed.
     scan_failure: Option<String>,
+    /// True if the files are read to their ends once, instead of being followed.
     reads_once: bool,
     /// Whether the settings come from a command line, so that advice names options instead of keys.
     has_options: bool,
@@ -190,10 +192,15 @@ impl Files {
             if self.reads_once && is_journaled && !has_more {
                 self.finish();
             }
-            let until = Instant::now() + if has_more { Duration::ZERO } else { self.follower.rest() };
-            while Instant::now() < until && !self.is_interrupted() {
-                std::thread::sleep(until.saturating_duration_since(Instant::now()).min(SLEEP_MAX));
-            }
+            self.sleep(if has_more { Duration::ZERO } else { self.follower.rest() });
+        }
+    }
+
+    /// Sleeps for `duration`, or until there are new settings or the listener stops.
+    fn sleep(&self, duration: Duration) {
+        let until = Instant::now() + duration;
+        while Instant::now() < until && !self.is_interrupted() {
+            std::thread::sleep(until.saturating_duration_since(Instant::now()).min(SLEEP_MAX));
         }
     }
 
@@ -235,6 +242,7 @@ impl Files {
         input.and_then(|input| self.fields.get(input)).map_or(&[], Vec::as_slice)
     }
 
+    /// True if the listener is stopping, or new settings are waiting.
     fn is_interrupted(&self) -> bool {
         self.has_ended() || self.next.lock().is_some()
     }
@@ -257,19 +265,9 @@ impl Files {
             if self.has_ended() || !self.pipeline.ingest.has_room_for_files(0) {
                 return false;
             }
-            let mut now = clock::wall();
+            let now = clock::wall();
             let input = self.follower.next_input();
-            while has_more && self.bulk.bytes() < bytes_max {
-                // All messages of a record have the same constant fields.
-                let next = self.follower.next_input();
-                if next != input && self.fields_of(next) != self.fields_of(input) {
-                    break;
-                }
-                has_more = self.follower.step_over(bytes_max / STEP_FRACTION, &mut now, &mut |parsed| match parsed {
-                    Parsed::Text(record) | Parsed::Json(record, _) => self.bulk.push(record),
-                    Parsed::Statistic(text) => self.bulk.push_datagram(text.as_bytes()),
-                });
-            }
+            has_more = self.fill_record(input, bytes_max, now);
             if !self.journal(input) {
                 return false;
             }
@@ -282,6 +280,24 @@ impl Files {
             }
         }
         true
+    }
+
+    /// Reads lines into `bulk`, starting with `input`, until `bulk` has `bytes_max` or the constant fields change.
+    /// Returns true if there is more to read.
+    fn fill_record(&mut self, input: Option<usize>, bytes_max: usize, mut now: i64) -> bool {
+        let mut has_more = true;
+        while has_more && self.bulk.bytes() < bytes_max {
+            // All messages of a record have the same constant fields.
+            let next = self.follower.next_input();
+            if next != input && self.fields_of(next) != self.fields_of(input) {
+                break;
+            }
+            has_more = self.follower.step_over(bytes_max / STEP_FRACTION, &mut now, &mut |parsed| match parsed {
+                Parsed::Text(record) | Parsed::Json(record, _) => self.bulk.push(record),
+                Parsed::Statistic(text) => self.bulk.push_datagram(text.as_bytes()),
+            });
+        }
+        has_more
     }
 
     /// Journals the messages that were read, and the positions; false if the listener stops first.
@@ -324,15 +340,7 @@ impl Files {
         self.notices.drain(..self.notices.len().saturating_sub(NOTICES_MAX));
         self.logged = problems.clone();
         let mut problems = Vec::from_iter(problems);
-        for (parser, (name, throttle)) in self.follower.parsers().iter().zip(&mut self.inputs) {
-            for remark in parser.warnings() {
-                let problem = format!("{name}: {}", options_as_keys(&remark.to_string()));
-                if throttle.admits(&remark, Instant::now()) {
-                    tracing::warn!("listener.files: {problem}");
-                }
-                problems.push(problem);
-            }
-        }
+        problems.extend(self.parser_warnings());
         problems.extend(self.missing_levels());
         let undated = self.follower.undated().into_iter().map(undated_row).collect();
         let check_interval_ms = self.follower.rest().as_millis() as u64;
@@ -349,6 +357,22 @@ impl Files {
         };
     }
 
+    /// The parsers' warnings about lines, which are also logged at a limited rate.
+    fn parser_warnings(&mut self) -> Vec<String> {
+        let mut problems = Vec::new();
+        for (parser, (name, throttle)) in self.follower.parsers().iter().zip(&mut self.inputs) {
+            for remark in parser.warnings() {
+                let problem = format!("{name}: {}", options_as_keys(&remark.to_string()));
+                if throttle.admits(&remark, Instant::now()) {
+                    tracing::warn!("listener.files: {problem}");
+                }
+                problems.push(problem);
+            }
+        }
+        problems
+    }
+
+    /// How each log is parsed, with advice that names either command-line options or configuration keys.
     fn plans(&self) -> Vec<LogPlan> {
         let mut plans = self.follower.plans();
         if !self.has_options {

@@ -20,6 +20,7 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tower::ServiceExt;
 
+/// The subject under which a failure to start the thread for log files is reported.
 const THREAD_OF_FILES: Subject = (Level::Failure, "thread of files");
 
 /// The state of the inputs that survives a change of their settings.
@@ -28,10 +29,11 @@ pub struct Inputs {
     routes: Arc<Mutex<Router>>,
     /// The active series of Prometheus's remote write and scraping.
     pub series: Arc<ActiveSeries>,
+    /// The recent documents of `/submit`, by which a retry is recognised.
     repeats: Repeats,
     /// The pipeline's worker for log files and systemd's journal.
     logs_worker: usize,
-    /// Set once log files are followed.
+    /// The slot through which the thread for log files gets new settings; `None` until that thread has started.
     next_files: Mutex<Option<files::Next>>,
     /// The tasks that accept connections on sockets inherited from systemd. Those sockets outlive this process.
     accepting: Mutex<Vec<AbortHandle>>,
@@ -114,6 +116,7 @@ impl Listener {
         self.inner.tls.shared()
     }
 
+    /// Starts accepting connections at the addresses of `listener.http`, and at those of the protocols' servers.
     pub(crate) fn serve_requests(
         &self,
         http: Vec<(SocketAddr, TcpListener)>,

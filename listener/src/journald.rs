@@ -84,15 +84,8 @@ impl Journald {
         for positions in self.pipeline.outbox.checkpoints.wait_for_stored(&self.end) {
             self.reader.catch_up(positions.journald());
         }
-        // Check that `journalctl` can run. Without new entries, nothing else would reveal a failure.
-        loop {
-            let outcome = self.read(Command::new("journalctl").arg("--version").stdin(Stdio::null()), |_, _| true);
-            let Err(error) = outcome else { break };
-            if self.has_ended() {
-                return;
-            }
-            self.report(PROGRAM, [error.to_string()]);
-            self.sleep(PAUSE_MAX);
+        if !self.wait_for_journalctl() {
+            return;
         }
         self.clear_problems(PROGRAM);
         while let Some(files) = self.read_new_entries() {
@@ -108,6 +101,20 @@ impl Journald {
             }
         }
         self.store();
+    }
+
+    /// Waits until `journalctl` can run; false if the listener stops first. Without new entries, nothing else would
+    /// reveal a failure.
+    fn wait_for_journalctl(&mut self) -> bool {
+        loop {
+            let outcome = self.read(Command::new("journalctl").arg("--version").stdin(Stdio::null()), |_, _| true);
+            let Err(error) = outcome else { return true };
+            if self.has_ended() {
+                return false;
+            }
+            self.report(PROGRAM, [error.to_string()]);
+            self.sleep(PAUSE_MAX);
+        }
     }
 
     fn has_ended(&self) -> bool {

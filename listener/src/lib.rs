@@ -3,8 +3,8 @@
 //!
 //! `intake` passes what arrives to the `pipeline`, which writes it to the `journal`, and decodes it into rows and into
 //! the statsd windows of `aggregate`. `delivery` hands sealed segments and closed windows to the sinks. `recovery`
-//! reads the data directory at start-up, `status` reports on the listener, and `stop` has the order of shutdown.
-//! `gateway` stores the segments of other listeners.
+//! reads the data directory at start-up, and `status` reports on the listener. `start` and `stop` have the order of
+//! start-up and shutdown. `gateway` stores the segments of other listeners.
 //!
 //! These terms are used throughout the crate:
 //!
@@ -38,6 +38,7 @@ mod retries;
 pub mod rules;
 mod scheduling;
 pub mod senders;
+mod start;
 mod status;
 mod stop;
 mod threads;
@@ -93,8 +94,6 @@ pub use undated::Undated;
 /// The version of `arrow` that this crate's API uses. The version follows DataFusion's, so use this re-export.
 pub use arrow;
 
-use clock::SystemClock;
-use config::{Config, Options};
 use delivery::{Reports, SinkStates};
 use gateway::Gateway;
 use inputs::Inputs;
@@ -102,19 +101,14 @@ use intake::SocketState;
 use intake::ending::Barrier;
 use intake::scrape::Scrapers;
 use intake::tls::PortTls;
-use metlog_sink::{Role, Sink};
 use parking_lot::Mutex;
 use pipeline::Pipeline;
 use problems::Problems;
 use recovery::Damage;
-use sampling::Sampling;
-use scheduling::Urgency;
 use std::fs::File;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use threads::Threads;
-use tokio::runtime::Handle;
 
 /// How often windows, segments and batches are checked.
 const TICK: Duration = Duration::from_millis(10);
@@ -194,118 +188,6 @@ impl std::fmt::Debug for Listener {
 }
 
 impl Listener {
-    /// Reads the data folder, binds the sockets and starts accepting messages. Sinks run on `runtime`.
-    ///
-    /// # Errors
-    /// [`StartError`]; nothing is left running.
-    pub fn start(config: Config, sinks: Vec<Box<dyn Sink>>, runtime: &Handle) -> Result<Listener, StartError> {
-        Listener::start_with(config, Options::default(), sinks, runtime)
-    }
-
-    /// Like [`Listener::start`], with more settings.
-    ///
-    /// # Errors
-    /// [`StartError`]; nothing is left running.
-    pub fn start_with(
-        config: Config,
-        options: Options,
-        mut sinks: Vec<Box<dyn Sink>>,
-        runtime: &Handle,
-    ) -> Result<Listener, StartError> {
-        let mut stores = sinks.iter().filter(|sink| sink.role() == Role::Store);
-        let (Some(store), None) = (stores.next(), stores.next()) else { return Err(StartError::Store) };
-        let relay = store.relay().filter(|_| !config.http.is_empty());
-        let gateway = relay.map(|relay| Gateway::new(relay, Vec::new(), &config.budget));
-        let store = store.name();
-        let names: Vec<&'static str> = sinks.iter().map(|sink| sink.name()).collect();
-        let data = |source| StartError::Data { folder: config.data.clone(), source };
-        let sampling = Arc::new(Sampling::open(&config.sampling, &config.data).map_err(StartError::Sampling)?);
-        let tls = PortTls::load(config.tls.as_ref()).map_err(|error| StartError::Tls(error.to_string()))?;
-        let folder_lock = recovery::lock(&config.data).map_err(data)?;
-        let mut left_out = Vec::new();
-        let sources = intake::bind_all(&config, &options, &mut left_out).map_err(StartError::Bind)?;
-        let http = inputs::bind_http(&config.http).map_err(StartError::Bind)?;
-        let servers = intake::server::bind_all(&config, &mut left_out).map_err(StartError::Bind)?;
-        left_out.extend(unused_sockets());
-        for warning in &left_out {
-            tracing::warn!("{warning}");
-        }
-        let (found, damage) = recovery::open(&config, &options, &names, store, clock::wall()).map_err(data)?;
-        let queues = delivery::open_queues(&config, &mut sinks).map_err(data)?;
-        let clock = Arc::new(SystemClock::default());
-        // Workers are numbered in this order: one for each socket, those for requests, and one for logs.
-        let logs_worker = sources.len() + intake::submit::WORKERS;
-        let first_request_worker = sources.len();
-        let mut pipeline = Pipeline::new(config, logs_worker + 1, found, clock);
-        pipeline.outbox.set_queues(queues);
-        pipeline.sealer.saves_memory = options.saves_memory;
-        if options.drops_rows {
-            pipeline.sealer.drop_rows();
-        }
-        pipeline.syncer.is_off.store(options.is_temporary, Ordering::Relaxed);
-        let pipeline = Arc::new(pipeline);
-        pipeline.ingest.admission.replace(&pipeline.config, &options.rules);
-        let states = SinkStates::default();
-        let intake = Threads::default();
-        let submit = Submit::new(&pipeline, first_request_worker, intake.end_flag(), sampling.clone(), &options);
-        let active = pipeline.active.clone();
-        let following = runtime.spawn(sampling.follow(move || active.subscribe()));
-        let problems = Arc::<Problems>::default();
-        let inputs = Inputs::new(&options, logs_worker, pipeline.memory.label_cache.clone());
-        let mut inner = Inner {
-            sockets: Vec::new(),
-            addresses: sources.iter().map(|source| (source.socket.key.to_owned(), source.address.clone())).collect(),
-            sinks: states.clone(),
-            files: Arc::default(),
-            scrapers: Scrapers::new(submit.clone(), inputs.series.clone(), problems.clone(), runtime),
-            problems,
-            damage,
-            ledger_at_start: pipeline.ledger(),
-            barrier: Barrier::default(),
-            submit,
-            intake,
-            datagrams: Threads::default(),
-            clock: Threads::default(),
-            deliveries: Mutex::new(vec![following]),
-            inputs,
-            tls,
-            gateway,
-            reports: Mutex::default(),
-            left_out,
-            _lock: folder_lock,
-            pipeline: pipeline.clone(),
-        };
-        let started = inner.start_clock().and_then(|()| inner.start_intake(sources));
-        if let Err(error) = started.and_then(|()| inner.start_logs(&options, runtime)) {
-            for delivery in inner.deliveries.lock().iter() {
-                delivery.abort();
-            }
-            for threads in inner.threads() {
-                threads.end();
-            }
-            return Err(StartError::Thread(error));
-        }
-        for mut sink in sinks {
-            if let Some(reporter) = sink.as_forward().and_then(|forward| forward.reporter()) {
-                *inner.reports.lock() = Some(Reports::start(reporter, pipeline.clone(), runtime));
-            }
-            let task = runtime.spawn(delivery::deliver(
-                pipeline.outbox.clone(),
-                pipeline.syncer.clone(),
-                sink,
-                states.clone(),
-            ));
-            inner.deliveries.lock().push(task);
-        }
-        inner.addresses.extend(http.iter().map(|(address, _)| ("http".to_owned(), address.to_string())));
-        inner.addresses.extend(servers.iter().map(|bound| (bound.server.key.to_owned(), bound.address.to_string())));
-        let listener = Listener { inner: Arc::new(inner) };
-        listener.replace_tokens(pipeline.config.submit.clone(), options.gateway_tokens.clone());
-        listener.serve_requests(http, servers, runtime).map_err(StartError::Bind)?;
-        listener.set_scrape_jobs(options.scrape);
-        Ok(listener)
-    }
-
     /// Serves Zipkin's read API at the addresses its clients send to (`zipkin` in the configuration). Takes effect
     /// once; the routes do their own access control.
     pub fn serve_zipkin_reads(&self, routes: axum::Router) {
@@ -374,50 +256,7 @@ impl Listener {
 }
 
 impl Inner {
-    /// Starts the periodic work: ticks, syncs, and background tasks.
-    fn start_clock(&self) -> std::io::Result<()> {
-        let interval = self.pipeline.config.journal.sync_interval;
-        self.repeat("clock", Urgency::Urgent, |pipeline| {
-            pipeline.tick();
-            std::thread::sleep(TICK);
-            pipeline.rest();
-        })?;
-        self.repeat("sync", Urgency::Normal, move |pipeline| {
-            pipeline.syncer.wait_for_request(interval);
-            pipeline.syncer.sync();
-        })?;
-        self.repeat("windows", Urgency::Background, |pipeline| pipeline.background.make())?;
-        self.repeat("files", Urgency::Normal, |pipeline| pipeline.background.write())
-    }
-
-    /// Starts a thread that calls `work` in a loop until the listener closes.
-    fn repeat(&self, name: &str, urgency: Urgency, work: impl Fn(&Pipeline) + Send + 'static) -> std::io::Result<()> {
-        let pipeline = self.pipeline.clone();
-        let end = self.clock.end_flag();
-        let thread = std::thread::Builder::new().name(name.into()).spawn(move || {
-            urgency.apply();
-            while !end.load(Ordering::Relaxed) {
-                work(&pipeline);
-            }
-        })?;
-        self.clock.add(thread);
-        Ok(())
-    }
-
     fn threads(&self) -> [&Threads; 3] {
         [&self.intake, &self.datagrams, &self.clock]
-    }
-
-    fn start_intake(&mut self, sources: Vec<intake::Source>) -> std::io::Result<()> {
-        for (worker, source) in sources.into_iter().enumerate() {
-            let state = source.state();
-            self.sockets.extend(state.clone());
-            // Only datagram sockets have a state.
-            let threads = if state.is_some() { &self.datagrams } else { &self.intake };
-            let end = self.barrier.add_reader(threads.end_flag());
-            let thread = source.start(self.pipeline.ingest.clone(), worker, state, end, &self.tls)?;
-            threads.add(thread);
-        }
-        Ok(())
     }
 }

@@ -30,10 +30,11 @@ impl Positions {
     pub fn apply(&mut self, bytes: &[u8]) {
         let map = Arc::make_mut(&mut self.0);
         for (key, value) in Positions::decode(bytes) {
-            match value {
-                "" => map.remove(&key),
-                value => map.insert(key, value.into()),
-            };
+            if value.is_empty() {
+                map.remove(&key);
+            } else {
+                map.insert(key, value.into());
+            }
         }
     }
 

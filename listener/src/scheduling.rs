@@ -33,7 +33,10 @@ impl Urgency {
     /// Sets the urgency of the calling thread, unless the operator chose another scheduling policy.
     #[allow(unsafe_code, reason = "neither std nor nix wraps these calls; see `only_the_calling_thread_changes`")]
     pub fn apply(self) {
-        let Some(mut attributes) = current().filter(|now| now.sched_policy == libc::SCHED_OTHER as u32) else { return };
+        let Some(mut attributes) = current() else { return };
+        if attributes.sched_policy != libc::SCHED_OTHER as u32 {
+            return;
+        }
         match self {
             Urgency::Urgent => attributes.sched_runtime = URGENT_SLICE_NANOS,
             Urgency::Normal => return,
@@ -49,6 +52,7 @@ impl Urgency {
     }
 }
 
+/// The scheduling attributes of the calling thread.
 #[allow(unsafe_code, reason = "as above")]
 fn current() -> Option<libc::sched_attr> {
     // SAFETY: the struct holds only integers, and the kernel writes no more than its size.

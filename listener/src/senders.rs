@@ -54,7 +54,9 @@ pub(crate) struct Sender {
     pub lost: u64,
     pub late: u64,
     pub duplicates: u64,
+    /// The number of messages that the sender reports having dropped itself.
     pub dropped: u64,
+    /// When the sender was first and last heard from, in µs since 1970.
     pub first_seen: i64,
     pub last_seen: i64,
     /// Datagrams with an implausible sequence number.
@@ -179,6 +181,7 @@ impl Senders {
         }
     }
 
+    /// Forgets the senders that have been silent longest, if there is no room for another.
     fn make_room(&mut self) {
         if self.senders.len() < SENDERS_MAX {
             return;
@@ -259,14 +262,17 @@ impl Sender {
         self.seen[word] & bit != 0
     }
 
+    /// The counts `[lost datagrams, dropped messages]`.
     fn losses(&self) -> [u64; 2] {
         [self.lost, self.dropped]
     }
 
+    /// Calls `observe` if the sender's [losses](Sender::losses) differ from `before`.
     fn report_change(&self, before: [u64; 2], observe: impl FnOnce(&str, LossChange)) {
-        let now = self.losses();
-        if now != before {
-            observe(&self.logger, [0, 1].map(|at| (i128::from(now[at]) - i128::from(before[at])) as f64));
+        if self.losses() != before {
+            let [lost_before, dropped_before] = before;
+            let difference = |now: u64, before: u64| (i128::from(now) - i128::from(before)) as f64;
+            observe(&self.logger, [difference(self.lost, lost_before), difference(self.dropped, dropped_before)]);
         }
     }
 
@@ -280,6 +286,7 @@ impl Sender {
     /// Counts the numbers before `sequence` as lost. `sequence` must not be below the next expected number.
     fn skip_to(&mut self, sequence: u64) {
         self.lost = self.lost.saturating_add(sequence - self.next);
+        // The bitmap is a ring, so clear the bits that the skipped numbers take over from older ones.
         for passed in self.next.max(sequence.saturating_sub(SEEN))..sequence {
             let (word, bit) = seen_bit(passed);
             self.seen[word] &= !bit;
@@ -301,6 +308,7 @@ impl Sender {
         }
     }
 
+    /// Records the arrival of a sequence number, and decides whether its datagram is new, late or a duplicate.
     fn enter(&mut self, sequence: u64) -> Verdict {
         let (word, bit) = seen_bit(sequence);
         if sequence >= self.next {

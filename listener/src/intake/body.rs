@@ -118,6 +118,7 @@ pub async fn collect<E>(
         let frame = frame.map_err(read_error)?;
         let needed = bytes.len() + frame.len();
         if needed > bytes.capacity() {
+            // Leave room for as much again, so that the buffer seldom grows.
             let capacity = (2 * needed).min(expected).max(needed);
             reserve(capacity)?;
             bytes.reserve_exact(capacity - bytes.len());

@@ -26,7 +26,7 @@ const LOOKBACK: Duration = Duration::from_secs(300);
 /// The maximum number of ended series that are remembered. Further series are ended again with each of their points.
 const REMEMBERED_MAX: usize = 100_000;
 /// For each input, the maximum number of former sets of fields whose series are still being ended.
-const LISTS_MAX: usize = 4;
+const FORMER_SETS_MAX: usize = 4;
 /// An old series ends this long before the new point, so that the new point wins if both have the same labels.
 const EARLIER_NANOS: u64 = 1_000_000;
 
@@ -94,7 +94,7 @@ impl FormerFields {
         if *history.current != *current {
             let fields = std::mem::replace(&mut history.current, current.into());
             history.former.insert(0, Former { fields, replaced_at: Instant::now(), ended: HashSet::new() });
-            history.former.truncate(LISTS_MAX);
+            history.former.truncate(FORMER_SETS_MAX);
         }
         let mut requests = Vec::new();
         for former in &mut history.former {

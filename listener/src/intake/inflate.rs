@@ -45,7 +45,10 @@ impl Encoding {
 
     /// The encoding of an HTTP body; `None` if it is unknown.
     pub fn from_headers(headers: &HeaderMap) -> Option<Encoding> {
-        Encoding::from_name(headers.get(header::CONTENT_ENCODING).map_or(Ok(""), |name| name.to_str()).ok()?)
+        match headers.get(header::CONTENT_ENCODING) {
+            Some(name) => Encoding::from_name(name.to_str().ok()?),
+            None => Some(Encoding::Identity),
+        }
     }
 }
 

@@ -171,9 +171,10 @@ impl Source {
                     arrivals,
                 )
             }),
+            // A datagram socket needs the statistics from `Source::state`.
             (SourceKind::Datagrams(_), None) => Err(std::io::ErrorKind::InvalidInput.into()),
             (SourceKind::Lines(listener), _) => {
-                let tls = tls.for_input(socket.key).filter(|_| socket.transport == Transport::TcpLines);
+                let tls = if socket.transport == Transport::TcpLines { tls.for_input(socket.key) } else { None };
                 thread.spawn(move || {
                     if let Err(error) = stream::accept(&ingest, worker, &socket, listener, end, tls.as_ref(), arrivals)
                     {

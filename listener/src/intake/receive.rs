@@ -4,7 +4,7 @@ use super::arrivals::Arrivals;
 use super::bind::{self, Bound};
 use super::ending::Ending;
 use crate::config::scale::scaled;
-use crate::pipeline::{Ingest, Source};
+use crate::pipeline::{Ingest, Inlet, Source};
 use nix::cmsg_space;
 use nix::errno::Errno;
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, MultiHeaders, SockaddrStorage, recvmmsg};
@@ -23,7 +23,8 @@ const BATCH_AT_REST: usize = 32;
 const RECORD_BYTES: usize = 128 * 1024;
 /// Room for the largest datagram, or for several coalesced by the kernel.
 const DATAGRAM_BYTES: usize = 65_536;
-/// Distance between buffers. A power of two would map all their starts to the same cache sets.
+/// Distance between buffers: a datagram plus an odd number (33) of 64-byte cache lines. A power of two would map the
+/// starts of all buffers to the same cache sets.
 const STRIDE_BYTES: usize = DATAGRAM_BYTES + 33 * 64;
 
 /// Pause after a small batch, so that the next is larger: a system call, a record and a wake-up per datagram cost more
@@ -64,6 +65,25 @@ struct Part {
     arrived_at: Option<i64>,
 }
 
+impl Part {
+    /// The received bytes, within the `memory` that holds all slots.
+    fn content<'m>(&self, memory: &'m [u8]) -> &'m [u8] {
+        let start = self.slot * STRIDE_BYTES;
+        &memory[start..start + self.bytes]
+    }
+
+    /// The part's datagrams, each with its sender.
+    fn datagrams<'m>(&self, memory: &'m [u8]) -> impl Iterator<Item = (&'m [u8], Source)> {
+        let source = self.source;
+        split(self.content(memory), self.segment).map(move |datagram| (datagram, source))
+    }
+
+    /// The number of the [`ARRIVAL_STEP`] in which the part arrived, if the kernel reported the time.
+    fn arrival_step(&self) -> Option<i64> {
+        self.arrived_at.map(|at| at / ARRIVAL_STEP)
+    }
+}
+
 /// Puts the statsd values that waited in a socket while the process was suspended into the windows in which they
 /// arrived, instead of the current window.
 struct CatchUp {
@@ -94,7 +114,7 @@ impl CatchUp {
 /// Receives datagrams from one socket into the pipeline, until asked to stop.
 pub fn receive(
     ingest: &Ingest,
-    inlet: crate::pipeline::Inlet<'static>,
+    inlet: Inlet<'static>,
     code: u8,
     bound: &Bound,
     state: &SocketState,
@@ -154,37 +174,48 @@ pub fn receive(
                 continue;
             }
         }
-        let datagrams = |part: &Part| {
-            let start = part.slot * STRIDE_BYTES;
-            let source = part.source;
-            split(&memory[start..start + part.bytes], part.segment).map(move |datagram| (datagram, source))
-        };
-        for part in parts.iter().filter(|part| part.is_truncated) {
-            let start = part.slot * STRIDE_BYTES;
-            let bytes = &memory[start..start + part.bytes];
-            ingest.reject("datagram_too_long", metlog_formats::count(code, bytes), part.source, bytes);
-        }
-        parts.retain(|part| !part.is_truncated);
-        // Unless the thread is catching up, every step is `None`, and only size splits the batch into records.
-        let step = |part: &Part| late_reader.and(part.arrived_at).map(|at| at / ARRIVAL_STEP);
-        for record in parts.chunk_by(|a, b| step(a) == step(b)).flat_map(records) {
+        reject_truncated(ingest, code, &mut parts, &memory);
+        // Unless the thread is catching up, only size splits the batch into records.
+        let may_share_record = |a: &Part, b: &Part| late_reader.is_none() || a.arrival_step() == b.arrival_step();
+        for record in parts.chunk_by(may_share_record).flat_map(records) {
             wait_for_window(record[0].arrived_at);
-            let datagrams = record.iter().flat_map(datagrams);
-            let Some(arrivals) = &mut arrivals else {
-                ingest.take(inlet, code, datagrams);
-                continue;
-            };
-            let now = crate::clock::wall();
-            arrivals.clear();
-            for (message, source) in datagrams {
-                arrivals.push(message, source, now, &ingest.undated);
-            }
-            ingest.take(inlet, code, arrivals.datagrams());
+            journal_record(ingest, inlet, code, record, &memory, arrivals.as_mut());
         }
         if parts.len() < BATCH_AT_REST && bound.is_patient && !must_not_block {
             std::thread::sleep(PAUSE);
         }
     }
+}
+
+/// Counts the messages of truncated datagrams as rejected, and removes those datagrams from `parts`.
+fn reject_truncated(ingest: &Ingest, code: u8, parts: &mut Vec<Part>, memory: &[u8]) {
+    for part in parts.iter().filter(|part| part.is_truncated) {
+        let bytes = part.content(memory);
+        ingest.reject("datagram_too_long", metlog_formats::count(code, bytes), part.source, bytes);
+    }
+    parts.retain(|part| !part.is_truncated);
+}
+
+/// Passes the datagrams of one record to the pipeline. With `arrivals`, each first gets its time and sender.
+fn journal_record(
+    ingest: &Ingest,
+    inlet: Inlet<'static>,
+    code: u8,
+    record: &[Part],
+    memory: &[u8],
+    arrivals: Option<&mut Arrivals>,
+) {
+    let datagrams = record.iter().flat_map(|part| part.datagrams(memory));
+    let Some(arrivals) = arrivals else {
+        ingest.take(inlet, code, datagrams);
+        return;
+    };
+    let now = crate::clock::wall();
+    arrivals.clear();
+    for (message, source) in datagrams {
+        arrivals.push(message, source, now, &ingest.undated);
+    }
+    ingest.take(inlet, code, arrivals.datagrams());
 }
 
 /// Receives one batch with one system call. Returns the number of datagrams that the kernel dropped since the last
@@ -267,6 +298,7 @@ fn newly_dropped(bound: &Bound, state: &SocketState, total: u32) -> u64 {
 /// Splits datagrams coalesced by the kernel: all but the last have `segment` bytes. An empty datagram counts too.
 fn split(bytes: &[u8], segment: usize) -> impl Iterator<Item = &[u8]> {
     let segment = if segment == 0 { bytes.len().max(1) } else { segment };
+    // `chunks` yields nothing for an empty datagram.
     let empty = bytes.is_empty().then_some(bytes);
     bytes.chunks(segment).chain(empty)
 }

@@ -7,7 +7,7 @@ use super::submit::TOO_LONG;
 use super::tls::Tls;
 use crate::pipeline::{Ingest, IngestOutcome, Inlet, Source, Trust};
 use metlog_formats::syslog::{Flow, Frame, Framer};
-use metlog_runtime::budget::Use;
+use metlog_runtime::budget::{Reservation, Use};
 use parking_lot::Mutex;
 use socket2::Socket;
 use std::io::{self, Read};
@@ -38,6 +38,8 @@ const READ_TIMEOUT: Duration = Duration::from_millis(100);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// At shutdown, data the kernel has already received is still read, for at most this long if the sender never pauses.
 const DRAIN_TIME: Duration = Duration::from_millis(500);
+/// How often the socket is checked for new connections.
+const ACCEPT_POLL: Duration = Duration::from_millis(10);
 /// Failed TLS handshakes are logged at most this often.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
@@ -53,64 +55,114 @@ pub fn accept(
     arrivals: Option<Arrivals>,
 ) -> io::Result<()> {
     let connection_bytes = CONNECTION_BYTES + if arrivals.is_some() { 2 * BATCH_BYTES as u64 } else { 0 };
-    let inlet = Inlet::for_input(worker, socket.key);
-    let code = socket.code;
-    let name = socket.name;
     listener.set_nonblocking(true)?;
-    let open = Arc::new(AtomicUsize::new(0));
-    let connections_max = Limits::default().connections;
+    let port = Arc::new(Port {
+        ingest: Arc::clone(ingest),
+        inlet: Inlet::for_input(worker, socket.key),
+        code: socket.code,
+        name: socket.name,
+        tls: tls.cloned(),
+        arrivals,
+        open: AtomicUsize::new(0),
+        connections_max: Limits::default().connections,
+        warned_at: Mutex::new(None),
+    });
     let turned_away = TurnedAway::default();
-    let warned_at = Arc::new(Mutex::new(None));
     while !end.is_due() {
         let is_awaited = end.is_awaited();
         match listener.accept() {
-            Ok((stream, peer)) if open.load(Ordering::Relaxed) < connections_max => {
-                let bytes = if open.load(Ordering::Relaxed) < GUARANTEED { 0 } else { connection_bytes };
-                let Some(room) = ingest.budget().reserve(Use::Intake, bytes) else {
-                    turned_away.note(name, peer.as_socket());
-                    continue;
-                };
-                let ingest = ingest.clone();
-                let end = end.clone();
-                let open_in_thread = open.clone();
-                let warned_at = warned_at.clone();
-                open.fetch_add(1, Ordering::Relaxed);
-                let peer = peer.as_socket();
-                let tls = tls.cloned();
-                let frames = arrivals.clone().map(|arrivals| (Framer::default(), arrivals));
-                let thread = std::thread::Builder::new().name(name.into()).stack_size(STACK_BYTES);
-                let spawned = thread.spawn(move || {
-                    let has_many_connections = || open_in_thread.load(Ordering::Relaxed) > connections_max / 2;
-                    let _room = room;
-                    let mut intake =
-                        Lines { ingest: &ingest, inlet, code, name, source: peer, end, warned_at: &warned_at };
-                    if let Err(error) = intake.serve(stream, tls.as_ref(), frames, has_many_connections) {
-                        tracing::debug!("{name} from {peer:?}: {error}");
-                    }
-                    open_in_thread.fetch_sub(1, Ordering::Relaxed);
-                });
-                if spawned.is_err() {
-                    open.fetch_sub(1, Ordering::Relaxed);
+            Ok((stream, peer)) if port.open_connections() < port.connections_max => {
+                let bytes = if port.open_connections() < GUARANTEED { 0 } else { connection_bytes };
+                match ingest.budget().reserve(Use::Intake, bytes) {
+                    Some(memory) => port.spawn_reader(stream, peer.as_socket(), end.clone(), memory),
+                    None => turned_away.note(port.name, peer.as_socket()),
                 }
             }
-            Ok((_, peer)) => turned_away.note(name, peer.as_socket()),
+            Ok((_, peer)) => turned_away.note(port.name, peer.as_socket()),
             // The socket does not block, so an error usually means that no connection is waiting.
             Err(_) if is_awaited => end.caught_up(),
-            Err(_) => std::thread::sleep(Duration::from_millis(10)),
+            Err(_) => std::thread::sleep(ACCEPT_POLL),
         }
     }
     // A sender must not get a connection that nobody will read.
     drop(listener);
-    while open.load(Ordering::Relaxed) > 0 {
+    while port.open_connections() > 0 {
         std::thread::sleep(Duration::from_millis(1));
     }
     Ok(())
 }
 
+/// The state that the connections of one listening socket share.
+struct Port {
+    ingest: Arc<Ingest>,
+    inlet: Inlet<'static>,
+    /// The journal's record code for the socket's format.
+    code: u8,
+    name: &'static str,
+    tls: Option<Tls>,
+    /// For syslog, an empty batch that each connection copies.
+    arrivals: Option<Arrivals>,
+    /// The number of open connections.
+    open: AtomicUsize,
+    connections_max: usize,
+    /// When a failed handshake was last logged.
+    warned_at: Mutex<Option<Instant>>,
+}
+
+impl Port {
+    fn open_connections(&self) -> usize {
+        self.open.load(Ordering::Relaxed)
+    }
+
+    /// Starts the thread that reads a connection. The thread holds `memory` until the connection has ended.
+    fn spawn_reader(self: &Arc<Self>, stream: Socket, peer: Source, end: Ending, memory: Reservation) {
+        self.open.fetch_add(1, Ordering::Relaxed);
+        let frames = self.arrivals.clone().map(|arrivals| (Framer::default(), arrivals));
+        let port = Arc::clone(self);
+        let thread = std::thread::Builder::new().name(self.name.into()).stack_size(STACK_BYTES);
+        let spawned = thread.spawn(move || {
+            let _memory = memory;
+            port.read_connection(stream, peer, end, frames);
+        });
+        if spawned.is_err() {
+            self.open.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+
+    fn read_connection(&self, stream: Socket, peer: Source, end: Ending, frames: Option<Frames>) {
+        let has_many_connections = || self.open_connections() > self.connections_max / 2;
+        let mut lines = Lines {
+            ingest: &self.ingest,
+            inlet: self.inlet,
+            code: self.code,
+            name: self.name,
+            source: peer,
+            end,
+            warned_at: &self.warned_at,
+        };
+        if let Err(error) = lines.serve(stream, self.tls.as_ref(), frames, has_many_connections) {
+            tracing::debug!("{} from {peer:?}: {error}", self.name);
+        }
+        self.open.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 /// The state of a syslog connection, whose input is split into single messages, and not just at the last newline.
 type Frames = (Framer, Arrivals);
 
-/// One connection.
+/// True if a connection that has been `idle` for so long must be closed.
+fn has_timed_out(idle: Duration, is_syslog: bool, has_many_connections: impl Fn() -> bool) -> bool {
+    (idle >= IDLE && !is_syslog) || (idle >= IDLE_WHEN_MANY && has_many_connections())
+}
+
+/// True if a pause of length `idle` ends the syslog message in `pending`. A pause can do so only after a newline. In
+/// the middle of a line, more input is sure to come.
+fn pause_ends_message(frames: Option<&Frames>, idle: Duration, pending: &[u8]) -> bool {
+    let Some((framer, _)) = frames else { return false };
+    idle >= framer.pause() && pending.ends_with(b"\n")
+}
+
+/// The reader of one connection.
 struct Lines<'p> {
     ingest: &'p Ingest,
     inlet: Inlet<'static>,
@@ -197,20 +249,13 @@ impl Lines<'_> {
                         self.end.caught_up();
                     }
                     let idle = last_read.elapsed();
-                    let is_syslog = frames.is_some();
-                    let has_timed_out =
-                        (idle >= IDLE && !is_syslog) || (idle >= IDLE_WHEN_MANY && has_many_connections());
-                    if is_ending || has_timed_out {
+                    if is_ending || has_timed_out(idle, frames.is_some(), &has_many_connections) {
                         return self.finish(&buffer[..filled], frames.as_mut(), Flow::Paused);
                     }
-                    // A pause in the input can end a syslog message only after a newline. In the middle of a line, more
-                    // input is sure to come.
-                    match &frames {
-                        Some((framer, _)) if idle >= framer.pause() && buffer[..filled].ends_with(b"\n") => {
-                            Flow::Paused
-                        }
-                        _ => continue,
+                    if !pause_ends_message(frames.as_ref(), idle, &buffer[..filled]) {
+                        continue;
                     }
+                    Flow::Paused
                 }
                 Err(error) => {
                     self.finish(&buffer[..filled], frames.as_mut(), Flow::Paused)?;

@@ -94,7 +94,8 @@ impl PortTls {
 
     /// The TLS setup for the addresses with this key in `[listener]`; `None` if they are plain.
     pub fn for_input(&self, key: &str) -> Option<Tls> {
-        self.tls.clone().filter(|_| !self.plain.iter().any(|plain| plain == key))
+        let is_plain = self.plain.iter().any(|plain| plain == key);
+        if is_plain { None } else { self.tls.clone() }
     }
 }
 

@@ -23,10 +23,12 @@ use tokio::sync::watch;
 
 /// The most bytes of a response that are read.
 const RESPONSE_BYTES_MAX: usize = checkpoint::DIRECTORIES_MAX * protocol::Checkpoint::BYTES_MAX;
+/// The explanation of a 404 from a gateway's address.
 const NO_GATEWAY: &str = "it is not a gateway: upgrade it, give it [[listener.gateway.tokens]], and use the address of \
                           its `listener.http`";
 /// The text by which `rustls` reports a server certificate that is marked as a certificate authority's.
 const AUTHORITY_ERROR: &str = "CaUsedAsEndEntity";
+/// The explanation that replaces [`AUTHORITY_ERROR`].
 const AUTHORITY: &str = "its certificate is marked as an authority's, as `openssl req -x509` does by default, and cannot \
                          identify a server: make it with `-addext basicConstraints=CA:FALSE`";
 
@@ -180,17 +182,19 @@ impl Gateways {
 
     /// Asks each gateway whether it accepts the token, and which warehouse it has.
     pub(super) async fn check_each(&self) -> Vec<(String, Checked)> {
-        let ask_all = || {
-            let ask = |gateway| exchange(self.request(Method::GET, gateway, "").timeout(REMOTE_TIMEOUT), 0);
-            join_all((0..self.urls.len()).map(ask))
-        };
-        let mut checked = self.compare(ask_all().await);
+        let mut checked = self.compare(self.ask_all().await);
         // Ask again after a mismatch. If the warehouse had no ID, each gateway has just created one, and only now sees
         // the IDs of the others.
         if checked.iter().any(|(_, checked)| matches!(checked, Checked::OtherWarehouse(_))) {
-            checked = self.compare(ask_all().await);
+            checked = self.compare(self.ask_all().await);
         }
         checked
+    }
+
+    /// Sends a check to all gateways at once, and returns their responses in the order of `urls`.
+    async fn ask_all(&self) -> Vec<Result<Done, Failure>> {
+        let ask = |gateway| exchange(self.request(Method::GET, gateway, "").timeout(REMOTE_TIMEOUT), 0);
+        join_all((0..self.urls.len()).map(ask)).await
     }
 
     /// Judges each gateway's response to a check. The first gateway that names its warehouse is the reference for the

@@ -93,6 +93,7 @@ impl UrlTemplate {
         }
         match Url::parse(&example) {
             Ok(url) if !matches!(url.scheme(), "http" | "https") => Err(format!("`{shown}` is not http or https")),
+            // If the example's host is not in the template, a placeholder was replaced in the host.
             Ok(url) if !text.contains(url.host_str().unwrap_or_default()) => {
                 Err(format!("`{shown}`: the host cannot contain a placeholder"))
             }

@@ -101,7 +101,7 @@ impl Intake {
             return refused(denied);
         }
         let source = peer_of(&request);
-        let (body, items, room) = match read_items(&self.submit, request).await {
+        let ReadBody { body, items, room } = match read_items(&self.submit, request).await {
             Ok(read) => read,
             Err(failure) => return failure.into_response(),
         };
@@ -146,11 +146,17 @@ impl Intake {
 }
 
 /// A request's body and a copy of each message, with their memory reservation.
-async fn read_items(submit: &Submit, request: Request) -> Result<(Vec<u8>, Vec<Vec<u8>>, Room), Failure> {
+struct ReadBody {
+    body: Vec<u8>,
+    items: Vec<Vec<u8>>,
+    room: Room,
+}
+
+async fn read_items(submit: &Submit, request: Request) -> Result<ReadBody, Failure> {
     let (body, mut room) = Body::read(submit, request, BODY_BYTES_MAX).await?;
     let text = body.into_text(&mut room)?;
     let items = split_within(&text, ITEMS_MAX, &mut room)?.into_iter().map(<[u8]>::to_vec).collect();
-    Ok((text, items, room))
+    Ok(ReadBody { body: text, items, room })
 }
 
 /// 201 with the id. Rejections are reported in headers, since the body is the id.
@@ -200,7 +206,10 @@ fn ending(logger: &str, id: Option<&str>) -> Vec<u8> {
 /// later. The suffix cannot repair text with a missing bracket, since it starts with a comma and a quote.
 fn with_ending(mut item: Vec<u8>, ending: &[u8]) -> Vec<u8> {
     let end = item.trim_ascii_end().len();
-    let Some(inner) = item[..end].strip_suffix(b"}").filter(|_| metlog_json::is_json(&item)) else { return item };
+    let Some(inner) = item[..end].strip_suffix(b"}") else { return item };
+    if !metlog_json::is_json(&item) {
+        return item;
+    }
     let kept = inner.trim_ascii_end().len();
     let is_empty = item[..kept].trim_ascii() == b"{";
     item.truncate(kept);
@@ -213,9 +222,12 @@ fn with_ending(mut item: Vec<u8>, ending: &[u8]) -> Vec<u8> {
 
 /// A random UUID, version 4.
 fn new_id() -> String {
+    // The bits of `xxxxxxxx-xxxx-Vxxx-Nxxx-xxxxxxxxxxxx` that are not random: V is the version, and the top two bits of
+    // N are the variant.
+    const FIXED_MASK: u128 = 0x00000000_0000_f000_c000_000000000000;
+    const VERSION_AND_VARIANT: u128 = 0x00000000_0000_4000_8000_000000000000;
     let random = u128::from_be_bytes(rand::random::<[u8; 16]>());
-    // Set the bits that mark a UUID of version 4 and the standard variant.
-    let uuid = random & !(0xf000 << 64) & !(0xc000 << 48) | 0x4000 << 64 | 0x8000 << 48;
+    let uuid = (random & !FIXED_MASK) | VERSION_AND_VARIANT;
     let hex = format!("{uuid:032x}");
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }

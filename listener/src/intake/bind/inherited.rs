@@ -28,7 +28,8 @@ pub fn inherit_sockets() {
     SOCKETS.get_or_init(|| {
         let number = |name| std::env::var(name).ok()?.parse::<u32>().ok();
         // Check the process ID, since child processes inherit the variables too.
-        let count = number("LISTEN_FDS").filter(|_| number("LISTEN_PID") == Some(std::process::id())).unwrap_or(0);
+        let is_for_this_process = number("LISTEN_PID") == Some(std::process::id());
+        let count = if is_for_this_process { number("LISTEN_FDS").unwrap_or(0) } else { 0 };
         (FIRST_DESCRIPTOR..).take(count as usize).map_while(adopt).filter_map(Inherited::new).collect()
     });
 }

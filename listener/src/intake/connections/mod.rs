@@ -43,6 +43,15 @@ const HTTP2_HEADERS_BYTES_MAX: u32 = 16 << 10;
 /// One port may use this fraction of the file descriptors. There are about a dozen ports, and the journal needs
 /// descriptors too.
 const PORT_FRACTION: usize = 20;
+// The bounds of a port's default number of connections.
+const CONNECTIONS_MIN: usize = 16;
+const CONNECTIONS_MAX: usize = 512;
+/// The descriptor limit that is assumed if the system does not report one.
+const DESCRIPTORS_ASSUMED: usize = 1_024;
+/// Refused connections are logged at most this often.
+const WARN_EVERY: Duration = Duration::from_secs(10);
+/// The pause after a connection could not be accepted, such as for lack of descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Limits on clients.
 #[derive(Debug, Clone, Copy)]
@@ -59,14 +68,15 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        let connections = (descriptor_limit() / PORT_FRACTION).clamp(16, 512);
+        let connections = (descriptor_limit() / PORT_FRACTION).clamp(CONNECTIONS_MIN, CONNECTIONS_MAX);
         let half_a_minute = Duration::from_secs(30);
         Limits { connections, head: half_a_minute, body: half_a_minute, unread: half_a_minute }
     }
 }
 
 pub(crate) fn descriptor_limit() -> usize {
-    getrlimit(Resource::RLIMIT_NOFILE).map_or(1_024, |(soft, _)| usize::try_from(soft).unwrap_or(usize::MAX))
+    getrlimit(Resource::RLIMIT_NOFILE)
+        .map_or(DESCRIPTORS_ASSUMED, |(soft, _)| usize::try_from(soft).unwrap_or(usize::MAX))
 }
 
 /// Raises the file descriptor limit as far as the system allows, and returns it.
@@ -74,6 +84,7 @@ pub fn raise_descriptor_limit() -> usize {
     if let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE)
         && soft < hard
     {
+        // Ask for at most 2^20 descriptors, the default ceiling of Linux.
         let _ = setrlimit(Resource::RLIMIT_NOFILE, hard.min(1 << 20), hard);
     }
     descriptor_limit()
@@ -91,7 +102,7 @@ impl TurnedAway {
     pub fn note(&self, what: &str, peer: Option<SocketAddr>) {
         let count = self.count.fetch_add(1, Ordering::Relaxed) + 1;
         let mut logged_at = self.logged_at.lock();
-        if logged_at.is_none_or(|at| at.elapsed() > Duration::from_secs(10)) {
+        if logged_at.is_none_or(|at| at.elapsed() > WARN_EVERY) {
             *logged_at = Some(Instant::now());
             self.count.store(0, Ordering::Relaxed);
             let peer = peer.map_or_else(String::new, |peer| format!(", most recently from {peer}"));
@@ -177,7 +188,7 @@ async fn accept_each<F>(
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::debug!("{name}: {error}");
-                sleep(Duration::from_millis(50)).await;
+                sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };

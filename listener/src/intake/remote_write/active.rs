@@ -118,12 +118,13 @@ impl Admission<'_> {
     /// ends with a staleness marker.
     fn track(
         &self,
-        Tracked { series, rewritten, minute, .. }: &mut Tracked,
+        tracked: &mut Tracked,
         id: u64,
         stored_as: Option<u64>,
         ends: bool,
         newest: i64,
     ) -> Result<(), &'static str> {
+        let Tracked { series, rewritten, minute, .. } = tracked;
         let is_active = newest >= self.active_since;
         // The samples of two counters in one series would look like a reset at every scrape.
         let holder = stored_as.and_then(|stored_as| rewritten.get(&stored_as));
@@ -147,10 +148,10 @@ impl Admission<'_> {
         // An old staleness marker does not end a series that has newer samples.
         if let Some(stored_as) = stored_as {
             if ends && !series.contains_key(&id) {
-                rewritten.remove(&stored_as)
+                rewritten.remove(&stored_as);
             } else {
-                rewritten.insert(stored_as, Holder { series: id, minute: *minute })
-            };
+                rewritten.insert(stored_as, Holder { series: id, minute: *minute });
+            }
         }
         Ok(())
     }
@@ -187,7 +188,8 @@ impl Receiver for Admission<'_> {
         }
         let mut known = self.active.known.lock();
         let Parsed { id, label_bytes } = known.valid.find(encoded)?;
-        self.track(&mut known, id, None, ends, newest).ok().map(|()| label_bytes)
+        self.track(&mut known, id, None, ends, newest).ok()?;
+        Some(label_bytes)
     }
 
     fn wants_metadata(&mut self, metadata: [&str; 4]) -> bool {

@@ -63,7 +63,9 @@ async fn respond(submit: &Submit, config: &SubmitConfig, active: Arc<ActiveSerie
 fn version(headers: &HeaderMap) -> Option<Version> {
     let Some(declared) = headers.get(header::CONTENT_TYPE) else { return Some(Version::First) };
     let mut parts = declared.to_str().ok()?.split(';').map(str::trim);
-    parts.next().filter(|kind| kind.eq_ignore_ascii_case("application/x-protobuf"))?;
+    if !parts.next()?.eq_ignore_ascii_case("application/x-protobuf") {
+        return None;
+    }
     let proto = parts.filter_map(|part| part.split_once('=')).find(|(name, _)| name.eq_ignore_ascii_case("proto"));
     match proto.map(|(_, message)| message.trim_matches('"')) {
         None | Some("prometheus.WriteRequest") => Some(Version::First),
@@ -79,7 +81,7 @@ async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request)
         return Ok((0, refusal(StatusCode::NOT_FOUND, why)));
     }
     let version = version(request.headers()).ok_or(Failure::Unsupported(CONTENT_TYPES))?;
-    // vmagent prefers zstd.
+    // Snappy is the protocol's default. zstd is accepted too, because vmagent prefers it.
     let encoding = request.headers_mut().entry(header::CONTENT_ENCODING).or_insert(HeaderValue::from_static("snappy"));
     if !["snappy", "zstd"].iter().any(|name| encoding.as_bytes().eq_ignore_ascii_case(name.as_bytes())) {
         return Err(Failure::Unsupported("the content encoding must be snappy or zstd"));
@@ -99,21 +101,17 @@ async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request)
         };
         submit.submit_request(CODE, source, room, |samples| !samples.is_empty(), make).await
     };
-    let totals = journaled.await.inspect_err(|failure| {
-        if let Some(reason) = failure.reason("remote_write_too_long", "remote_write_unreadable") {
-            submit.refuse(reason, source, b"");
-        }
-    })?;
-    let mut problems = Vec::new();
-    if let Some(prepared) = outcome.get() {
-        for ((reason, count), (_, name)) in prepared.counts.rejected.iter().zip(&prepared.examples) {
-            submit.ingest.reject(reason, *count, source, name.as_bytes());
-            // 1.0 does not specify exemplars, and its senders cannot tell a partial write from a failed one.
-            if *reason != EXEMPLAR || version != Version::First {
-                problems.push(format!("{count} {reason}, first in `{name}`: {}", explain(reason, series_max)));
-            }
-        }
+    let journaled = journaled.await;
+    if let Err(failure) = &journaled
+        && let Some(reason) = failure.reason("remote_write_too_long", "remote_write_unreadable")
+    {
+        submit.refuse(reason, source, b"");
     }
+    let totals = journaled?;
+    let problems = match outcome.get() {
+        Some(prepared) => report_rejections(submit, prepared, version, source, series_max),
+        None => Vec::new(),
+    };
     let response = if problems.is_empty() {
         StatusCode::NO_CONTENT.into_response()
     } else {
@@ -121,6 +119,25 @@ async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request)
         refusal(StatusCode::BAD_REQUEST, &message)
     };
     Ok((totals.accepted, response))
+}
+
+/// Counts the rejected samples of a request, and returns a description of each problem for the response.
+fn report_rejections(
+    submit: &Submit,
+    prepared: &Prepared,
+    version: Version,
+    source: Source,
+    series_max: usize,
+) -> Vec<String> {
+    let mut problems = Vec::new();
+    for ((reason, count), (_, name)) in prepared.counts.rejected.iter().zip(&prepared.examples) {
+        submit.ingest.reject(reason, *count, source, name.as_bytes());
+        // 1.0 does not specify exemplars, and its senders cannot tell a partial write from a failed one.
+        if *reason != EXEMPLAR || version != Version::First {
+            problems.push(format!("{count} {reason}, first in `{name}`: {}", explain(reason, series_max)));
+        }
+    }
+    problems
 }
 
 /// Decodes a request. Returns the record of samples to journal, and the counts of rejected samples. Metadata is

@@ -12,7 +12,8 @@ pub(super) struct Parsed {
     pub label_bytes: usize,
 }
 
-/// A full cache takes no more series. Emptying it instead would leave a sender with too many series without any hit.
+/// The cache, which takes no more series once it is full. If a full cache were emptied instead, a sender with more
+/// series than fit would never find any of them.
 #[derive(Debug, Default)]
 pub(super) struct ValidLabels {
     /// For each series' encoded labels, its index in `parsed`.

@@ -108,7 +108,9 @@ impl Fetcher {
     async fn clients(&self) -> Result<Clients, Error> {
         let files = tls_files(&self.job)?;
         let mut built = self.clients.lock().await;
-        if let Some((_, clients)) = built.as_ref().filter(|(known, _)| *known == files) {
+        if let Some((built_from, clients)) = &*built
+            && *built_from == files
+        {
             return Ok(clients.clone());
         }
         let pooled = self.builder(&files)?.build()?;
@@ -186,7 +188,10 @@ impl Fetcher {
             // Each step inflates a few KiB, so the limits are checked before a small page has become a huge one.
             let mut rest = &chunk[..];
             while !rest.is_empty() {
-                let taken = gzip.write(rest).ok().filter(|taken| *taken > 0).ok_or(Error::Gzip)?;
+                let taken = gzip.write(rest).map_err(|_| Error::Gzip)?;
+                if taken == 0 {
+                    return Err(Error::Gzip);
+                }
                 rest = &rest[taken..];
                 append(&std::mem::take(gzip.get_mut()))?;
             }

@@ -74,7 +74,9 @@ impl Scrapers {
         let mut tasks = self.tasks.lock();
         let Some(tasks) = tasks.as_mut() else { return };
         // Free the tasks of targets that were removed earlier, and have ended.
-        while tasks.try_join_next().is_some() {}
+        while let Some(ended) = tasks.try_join_next() {
+            drop(ended);
+        }
         let mut running = self.targets.running.lock();
         let mut previous = std::mem::take(&mut *running);
         for fetcher in jobs.into_iter().map(|job| Arc::new(Fetcher::new(job))) {
@@ -115,7 +117,9 @@ impl Scrapers {
 impl Targets {
     fn report(&self, labels: &Labels, findings: Findings) {
         let mut running = self.running.lock();
-        if let Some(target) = running.get_mut(labels).filter(|target| target.findings != findings) {
+        if let Some(target) = running.get_mut(labels)
+            && target.findings != findings
+        {
             target.findings = findings;
             self.publish(&running);
         }

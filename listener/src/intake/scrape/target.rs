@@ -84,8 +84,10 @@ pub fn now() -> i64 {
 impl Plan {
     /// The first planned scrape time after `time`. Each target has its own phase, which a restart does not change.
     fn next_after(&self, time: i64) -> i64 {
+        // Scrapes are planned at `phase` plus any multiple of the interval. The phase is a 32-bit hash of the labels.
         let phase = BuildHasherDefault::<DefaultHasher>::default().hash_one(&self.target.labels) >> 32;
-        time + self.interval() - (time - phase.cast_signed()).rem_euclid(self.interval())
+        let since_last_planned = (time - phase.cast_signed()).rem_euclid(self.interval());
+        time + self.interval() - since_last_planned
     }
 
     /// The planned time of the next scrape, given the time of the last scrape.
@@ -257,7 +259,7 @@ impl Scraper {
             journal_metadata(submit, &prepared, admission, None)?;
             let record = std::mem::take(&mut prepared.samples);
             let _ = sender.send((prepared, page));
-            let records = (!record.is_empty()).then_some(record.as_slice());
+            let records = if record.is_empty() { None } else { Some(record.as_slice()) };
             submit.journal(CODE, records.into_iter(), None, Trust::Authorised)
         };
         self.submit.sync_with(room, journal).await?;

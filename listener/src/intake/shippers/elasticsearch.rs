@@ -37,6 +37,7 @@ fn error_response(failure: &Failure) -> Response {
 
 async fn serve(intake: &Intake, request: Request) -> Result<Response, Failure> {
     allow(&intake.submit, &intake.config, &request)?;
+    // The decoded parts of the path, after the leading `elasticsearch`.
     let parts = request.uri().path().split('/').filter(|part| !part.is_empty()).skip(1);
     let parts: Vec<String> = parts.map(|part| percent_decode_str(part).decode_utf8_lossy().into_owned()).collect();
     let path: Vec<&str> = parts.iter().map(String::as_str).collect();

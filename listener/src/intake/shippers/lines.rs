@@ -62,7 +62,8 @@ pub async fn respond(submit: &Submit, request: Request, options: (Options, Keys)
     if parser.counts.truncated > 0 {
         tracing::warn!("/api/messages: {} lines were cut to the longest that a row holds", parser.counts.truncated);
     }
-    let rejected = rejected.iter().map(|rejection| rejection.count).chain(counts.rejected.values().copied()).sum();
+    let rejected_by_decoder: u64 = rejected.iter().map(|rejection| rejection.count).sum();
+    let rejected = rejected_by_decoder + counts.rejected();
     // A listener that requires signatures rejects every line, since lines of text cannot be signed.
     if counts.rejected.contains_key("unsigned") {
         errors = (0..LISTED_MAX.min(rejected as usize)).map(|index| (index, "unsigned")).collect();

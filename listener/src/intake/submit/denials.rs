@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 
 /// Each reason is logged at most this often.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// How much of a request's path is logged.
+const PATH_CHARS_MAX: usize = 100;
 
 /// When each reason was last logged.
 #[derive(Debug, Default)]
@@ -23,7 +25,7 @@ impl Denials {
         if logged_at.get(reason(denied)).is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             logged_at.insert(reason(denied), Instant::now());
             let sender = peer_of(request).map(|peer| format!(" from {}", peer.ip())).unwrap_or_default();
-            let path: String = request.uri().path().chars().take(100).collect();
+            let path: String = request.uri().path().chars().take(PATH_CHARS_MAX).collect();
             tracing::warn!("listener.http: refused a request{sender} to {path:?}: {}", denied.message());
         }
         Err(denied)

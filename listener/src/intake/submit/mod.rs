@@ -158,11 +158,13 @@ pub struct Submit {
     constants: Option<Arc<[(String, String)]>>,
     /// One permit for each byte that concurrent requests may use.
     memory: Arc<Semaphore>,
+    /// One permit for each thread that may journal requests.
     threads: Arc<Semaphore>,
     pub(super) uploads: Arc<Uploads>,
     pub(super) turns: Arc<Turns>,
     pub(super) denials: Arc<Denials>,
     pub(super) former_fields: Arc<FormerFields>,
+    /// Set once the listener stops accepting requests.
     end: Arc<AtomicBool>,
     sampling: Arc<Sampling>,
     /// The read API served at the addresses that Zipkin clients send to.
@@ -182,6 +184,7 @@ impl Submit {
         let bytes_max = scaled(&pipeline.config.budget, BYTES_MAX);
         let memory = Arc::new(Semaphore::new(bytes_max));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let threads = if is_small(&pipeline.config.budget) { WORKERS } else { (2 * cores).max(THREADS_MIN) };
         Submit {
             ingest: pipeline.ingest.clone(),
             syncer: pipeline.syncer.clone(),
@@ -191,11 +194,7 @@ impl Submit {
             input: None,
             constants: None,
             memory,
-            threads: Arc::new(Semaphore::new(if is_small(&pipeline.config.budget) {
-                WORKERS
-            } else {
-                (2 * cores).max(THREADS_MIN)
-            })),
+            threads: Arc::new(Semaphore::new(threads)),
             uploads: Arc::new(Uploads::new(bytes_max)),
             turns: Arc::new(Turns::new(bytes_max)),
             denials: Arc::default(),
@@ -296,7 +295,7 @@ impl Submit {
             return Err(Failure::NotStoring);
         }
         let (Unsynced { outcome, position, window }, mut room) = self.append_and_sync(room, journal).await?;
-        let Some((storing, position)) = self.storing.as_ref().zip(position) else { return Ok(outcome) };
+        let (Some(storing), Some(position)) = (&self.storing, position) else { return Ok(outcome) };
         // Free the request's memory for others, but keep one permit so that a stop still waits for the response.
         let _in_flight = room.permit.split(1);
         drop(room);
@@ -426,7 +425,7 @@ impl Submit {
         Ok(Room { submit: self.clone(), permit, reservation })
     }
 
-    /// Waits until no requests are in flight.
+    /// Waits until no requests are in flight, which is when all permits for memory are free.
     pub(crate) async fn finished(&self) {
         let _ = self.memory.acquire_many(self.bytes_max() as u32).await;
     }

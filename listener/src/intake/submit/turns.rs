@@ -37,8 +37,10 @@ impl Turns {
         let headers = request.headers();
         let length = headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
         let ratio = if headers.contains_key(header::CONTENT_ENCODING) { COMPRESSION_RATIO } else { 1 };
-        let length = length.filter(|_| is_fluent_bit(headers));
-        let bytes = length.map(|length| length.saturating_mul(ratio).min(self.bytes_max) as u32);
+        let bytes = match length {
+            Some(length) if is_fluent_bit(headers) => Some(length.saturating_mul(ratio).min(self.bytes_max) as u32),
+            _ => None,
+        };
         async move {
             // A request of another client, or of unknown length, needs no permit.
             let bytes = bytes?;

@@ -4,7 +4,8 @@ use super::{REQUEST_BYTES_MAX, RequestFormat, Unreadable, take};
 use crate::intake::connections::service::{Server, Service, Stream};
 use crate::intake::failure::Failure;
 use crate::intake::inflate::Encoding;
-use crate::intake::submit::Submit;
+use crate::intake::submit::uploads::Upload;
+use crate::intake::submit::{Room, Submit};
 use futures::FutureExt;
 use metlog_formats::scribe;
 use metlog_formats::thrift::write::{Writer, call, code};
@@ -97,30 +98,30 @@ async fn serve(mut stream: Stream, peer: SocketAddr, submit: Submit) -> std::io:
         let upload = submit.uploads.begin(Some(peer.ip()));
         let frame = timeout(CALL_TIMEOUT, read(&mut stream, length, &mut room, upload)).await??;
         let Some(frame) = frame else { return Err(std::io::Error::other("not enough memory for the call")) };
-        let (response, head) = match method(&frame) {
+        let response = match method(&frame) {
             Err(error) => {
-                submit.refuse(LOG.unreadable, Some(peer), &frame[..frame.len().min(256)]);
+                submit.refuse(LOG.unreadable, Some(peer), &frame[..frame.len().min(HEAD_BYTES)]);
                 return Err(std::io::Error::other(error.reason()));
             }
-            Ok(Method::Unknown) => (Reply::Exception(UNKNOWN_METHOD, "unknown method".to_owned()), frame),
-            Ok(Method::Log { start, end }) => {
-                let list = frame[start..end].to_vec();
-                let response = match take(&submit, LOG, Encoding::Identity, list, Some(peer), room).await {
-                    // Reply OK even if some entries were rejected: those are counted, and a retry would be rejected
-                    // too.
-                    Ok(_) => Reply::Result(OK),
-                    Err(Failure::Unavailable(_) | Failure::NotStoring) => Reply::Result(TRY_LATER),
-                    Err(failure @ Failure::OverBudget) => Reply::Exception(PROTOCOL_ERROR, failure.to_string()),
-                    Err(_) => Reply::Exception(PROTOCOL_ERROR, "bad arguments".to_owned()),
-                };
-                (response, frame)
-            }
+            Ok(Method::Unknown) => Reply::Exception(UNKNOWN_METHOD, "unknown method".to_owned()),
+            Ok(Method::Log { start, end }) => journal_entries(&submit, frame[start..end].to_vec(), peer, room).await,
         };
-        reply(&mut stream, &head, response).await?;
+        reply(&mut stream, &frame, response).await?;
     }
 }
 
-/// Bytes kept from the head of a call when the rest is skipped.
+/// Journals the list of entries of a `Log` call, and returns the reply.
+async fn journal_entries(submit: &Submit, list: Vec<u8>, peer: SocketAddr, room: Room) -> Reply {
+    match take(submit, LOG, Encoding::Identity, list, Some(peer), room).await {
+        // Reply OK even if some entries were rejected: those are counted, and a retry would be rejected too.
+        Ok(_) => Reply::Result(OK),
+        Err(Failure::Unavailable(_) | Failure::NotStoring) => Reply::Result(TRY_LATER),
+        Err(failure @ Failure::OverBudget) => Reply::Exception(PROTOCOL_ERROR, failure.to_string()),
+        Err(_) => Reply::Exception(PROTOCOL_ERROR, "bad arguments".to_owned()),
+    }
+}
+
+/// Bytes kept from the head of a call that is skipped or unreadable.
 const HEAD_BYTES: usize = 256;
 
 /// Skips a frame of this length, and returns its first bytes, which a reply needs.
@@ -140,8 +141,8 @@ async fn skip_frame(stream: &mut Stream, length: usize) -> std::io::Result<Vec<u
 async fn read(
     stream: &mut Stream,
     length: usize,
-    room: &mut crate::intake::submit::Room,
-    mut upload: crate::intake::submit::uploads::Upload<'_>,
+    room: &mut Room,
+    mut upload: Upload<'_>,
 ) -> std::io::Result<Option<Vec<u8>>> {
     let mut frame = Vec::new();
     while frame.len() < length {
@@ -153,7 +154,10 @@ async fn read(
         frame.resize(at + step, 0);
         stream.read_exact(&mut frame[at..]).await?;
     }
-    Ok(room.grow(COPIES * length).is_ok().then_some(frame))
+    if room.grow(COPIES * length).is_err() {
+        return Ok(None);
+    }
+    Ok(Some(frame))
 }
 
 enum Method {

@@ -110,6 +110,7 @@ impl Connection {
                 return Ok(());
             };
             let may_appear = matches!(code, Code::UnknownTopicOrPartition | Code::LeaderNotAvailable);
+            // Give up early enough to report this error, instead of the timeout of another request.
             if !may_appear || self.time_left() < METADATA_PAUSE * 3 {
                 return Err(KafkaError::MetadataFetch(code));
             }

@@ -29,6 +29,7 @@ const TRANSACTION_RECORDS: usize = 50_000;
 /// How often an idle connection is polled. librdkafka queues its log lines and errors until then.
 const IDLE_POLL: Duration = Duration::from_secs(1);
 
+/// Work that runs on the producer's thread.
 type Job = Box<dyn FnOnce(&mut Worker) + Send>;
 
 /// Creates the sink, which connects on first use.
@@ -43,6 +44,7 @@ pub fn open(config: Config) -> Result<Box<dyn Sink>, String> {
     Ok(Box::new(Kafka { jobs }))
 }
 
+/// The sink, which passes each call to the producer's thread.
 struct Kafka {
     jobs: mpsc::Sender<Job>,
 }
@@ -81,6 +83,7 @@ impl Sink for Kafka {
     }
 }
 
+/// The state of the producer's thread.
 struct Worker {
     config: Config,
     connection: Option<Connection>,

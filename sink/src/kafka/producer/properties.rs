@@ -59,7 +59,7 @@ fn common_config(config: &Config) -> ClientConfig {
 /// The producer's configuration, with `id` as its transactional ID.
 pub fn producer(config: &Config, id: &str) -> ClientConfig {
     let mut client = common_config(config);
-    if client.get("compression.type").or(client.get("compression.codec")).is_none() {
+    if client.get("compression.type").is_none() && client.get("compression.codec").is_none() {
         client.set("compression.type", "lz4");
     }
     // Use the Java client's partitioner, so that topics of other producers can be joined by key.

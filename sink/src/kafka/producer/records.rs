@@ -38,8 +38,10 @@ impl Record {
             }
             Format::TraceReport => {
                 let report: Value = serde_json::from_slice(&value).map_err(|e| ArrowError::JsonError(e.to_string()))?;
-                let pair = report["fromHostAddr"].as_str().zip(report["toHostAddr"].as_str());
-                pair.filter(|_| !topic.key.is_empty()).map(|(source, target)| format!("{source}/{target}"))
+                match (report["fromHostAddr"].as_str(), report["toHostAddr"].as_str()) {
+                    (Some(source), Some(target)) if !topic.key.is_empty() => Some(format!("{source}/{target}")),
+                    _ => None,
+                }
             }
         };
         Ok(Record { key, value, rows: 1 })
@@ -173,6 +175,7 @@ fn trace_reports(rows: &RecordBatch) -> Result<Vec<Vec<u8>>, ArrowError> {
     for row in 0..rows.num_rows() {
         let [source, target, kind] = [source, target, kind].map(|column| Value::from(column.value(row)));
         // Distributed-trace defines this field as a uint32 of nanoseconds, omitted if there is no measurement.
+        // `rtt_sum` is in µs, and `checked_div` gives `None` for a count of 0.
         let nanos = (i128::from(rtt_sum.value(row)) * 1_000).checked_div(rtt_count.value(row).into());
         let timing = nanos.map(|nanos| format!(r#""responseTiming":{},"#, u32::try_from(nanos).unwrap_or(u32::MAX)));
         let report = format!(

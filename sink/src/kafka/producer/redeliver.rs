@@ -21,7 +21,8 @@ impl Worker {
         let mut failure = None;
         for file in to_redeliver(&self.config.set_aside)? {
             let result = match (self.read(&file), failure.clone()) {
-                (Err(error), _) | (Ok(_), Some(error)) => Err(error),
+                (Err(unreadable), _) => Err(unreadable),
+                (Ok(_), Some(earlier_failure)) => Err(earlier_failure),
                 (Ok(SetAsideRecord { topic, id, record }), None) => {
                     let sent = self.send(listener, &topic, &id, &record);
                     failure = sent.clone().err();

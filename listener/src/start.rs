@@ -1,0 +1,278 @@
+//! Starts a listener: opens the data directory and the sockets, builds the pipeline, and starts the threads and tasks.
+use crate::clock::{self, SystemClock};
+use crate::config::{Config, Options};
+use crate::delivery::{self, Reports, SinkStates};
+use crate::gateway::Gateway;
+use crate::inputs::{self, Inputs};
+use crate::intake::bind::inherited::unused_sockets;
+use crate::intake::ending::Barrier;
+use crate::intake::scrape::Scrapers;
+use crate::intake::server::BoundServer;
+use crate::intake::submit::Submit;
+use crate::intake::tls::PortTls;
+use crate::pipeline::Pipeline;
+use crate::problems::Problems;
+use crate::recovery::{self, Damage};
+use crate::sampling::Sampling;
+use crate::scheduling::Urgency;
+use crate::threads::Threads;
+use crate::{Inner, Listener, StartError, TICK, intake};
+use metlog_sink::{Role, Sink};
+use parking_lot::Mutex;
+use std::fs::File;
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tokio::runtime::Handle;
+
+impl Listener {
+    /// Reads the data folder, binds the sockets and starts accepting messages. Sinks run on `runtime`.
+    ///
+    /// # Errors
+    /// [`StartError`]; nothing is left running.
+    pub fn start(config: Config, sinks: Vec<Box<dyn Sink>>, runtime: &Handle) -> Result<Listener, StartError> {
+        Listener::start_with(config, Options::default(), sinks, runtime)
+    }
+
+    /// Like [`Listener::start`], with more settings.
+    ///
+    /// # Errors
+    /// [`StartError`]; nothing is left running.
+    pub fn start_with(
+        config: Config,
+        options: Options,
+        mut sinks: Vec<Box<dyn Sink>>,
+        runtime: &Handle,
+    ) -> Result<Listener, StartError> {
+        let store = find_store(&sinks)?;
+        let gateway = match store.relay() {
+            Some(relay) if !config.http.is_empty() => Some(Gateway::new(relay, Vec::new(), &config.budget)),
+            _ => None,
+        };
+        let store_name = store.name();
+        let names: Vec<&'static str> = sinks.iter().map(|sink| sink.name()).collect();
+        let data_error = |source| StartError::Data { folder: config.data.clone(), source };
+
+        // Acquire the files and sockets before any thread starts.
+        let sampling = Arc::new(Sampling::open(&config.sampling, &config.data).map_err(StartError::Sampling)?);
+        let tls = PortTls::load(config.tls.as_ref()).map_err(|error| StartError::Tls(error.to_string()))?;
+        let folder_lock = recovery::lock(&config.data).map_err(data_error)?;
+        let Sockets { sources, http, servers, left_out } =
+            Sockets::bind(&config, &options).map_err(StartError::Bind)?;
+        let (recovered, damage) =
+            recovery::open(&config, &options, &names, store_name, clock::wall()).map_err(data_error)?;
+        let queues = delivery::open_queues(&config, &mut sinks).map_err(data_error)?;
+
+        // Build the pipeline, and the state around it.
+        let workers = Workers::new(sources.len());
+        let mut pipeline = Pipeline::new(config, workers.count, recovered, Arc::new(SystemClock::default()));
+        pipeline.outbox.set_queues(queues);
+        apply_options(&mut pipeline, &options);
+        let pipeline = Arc::new(pipeline);
+        pipeline.ingest.admission.replace(&pipeline.config, &options.rules);
+        let resources = Resources { sampling, tls, gateway, damage, left_out, folder_lock };
+        let mut inner = Inner::new(&pipeline, resources, &sources, &workers, &options, runtime);
+
+        // Start the threads and the deliveries, and then accept requests.
+        if let Err(error) = inner.start_threads(sources, &options, runtime) {
+            inner.abort_start();
+            return Err(StartError::Thread(error));
+        }
+        inner.start_deliveries(sinks, runtime);
+        inner.addresses.extend(http.iter().map(|(address, _)| ("http".to_owned(), address.to_string())));
+        inner.addresses.extend(servers.iter().map(|bound| (bound.server.key.to_owned(), bound.address.to_string())));
+        let listener = Listener { inner: Arc::new(inner) };
+        listener.replace_tokens(pipeline.config.submit.clone(), options.gateway_tokens.clone());
+        listener.serve_requests(http, servers, runtime).map_err(StartError::Bind)?;
+        listener.set_scrape_jobs(options.scrape);
+        Ok(listener)
+    }
+}
+
+/// The one sink that is the store.
+fn find_store(sinks: &[Box<dyn Sink>]) -> Result<&dyn Sink, StartError> {
+    let mut stores = sinks.iter().filter(|sink| sink.role() == Role::Store);
+    match (stores.next(), stores.next()) {
+        (Some(store), None) => Ok(&**store),
+        _ => Err(StartError::Store),
+    }
+}
+
+/// Applies the options that change how rows are kept and synced.
+fn apply_options(pipeline: &mut Pipeline, options: &Options) {
+    pipeline.sealer.saves_memory = options.saves_memory;
+    if options.drops_rows {
+        pipeline.sealer.drop_rows();
+    }
+    pipeline.syncer.is_off.store(options.is_temporary, Ordering::Relaxed);
+}
+
+/// The sockets of all inputs, bound but not read yet.
+struct Sockets {
+    /// The sockets of protocols without a response, such as statsd.
+    sources: Vec<intake::Source>,
+    http: Vec<(SocketAddr, TcpListener)>,
+    servers: Vec<BoundServer>,
+    /// Warnings about the addresses that are not listened on.
+    left_out: Vec<String>,
+}
+
+impl Sockets {
+    fn bind(config: &Config, options: &Options) -> std::io::Result<Sockets> {
+        let mut left_out = Vec::new();
+        let sources = intake::bind_all(config, options, &mut left_out)?;
+        let http = inputs::bind_http(&config.http)?;
+        let servers = intake::server::bind_all(config, &mut left_out)?;
+        left_out.extend(unused_sockets());
+        for warning in &left_out {
+            // The log shows the target, and these warnings concern the listener as a whole.
+            tracing::warn!(target: "metlog_listener", "{warning}");
+        }
+        Ok(Sockets { sources, http, servers, left_out })
+    }
+}
+
+/// The numbers of the pipeline's workers: first one for each socket, then those for requests, and last one for logs.
+struct Workers {
+    first_for_requests: usize,
+    for_logs: usize,
+    count: usize,
+}
+
+impl Workers {
+    fn new(sockets: usize) -> Workers {
+        let for_logs = sockets + intake::submit::WORKERS;
+        Workers { first_for_requests: sockets, for_logs, count: for_logs + 1 }
+    }
+}
+
+/// What start-up has opened or found before the pipeline exists, and hands over to the listener.
+struct Resources {
+    sampling: Arc<Sampling>,
+    tls: PortTls,
+    gateway: Option<Arc<Gateway>>,
+    damage: Damage,
+    left_out: Vec<String>,
+    folder_lock: File,
+}
+
+impl Inner {
+    fn new(
+        pipeline: &Arc<Pipeline>,
+        resources: Resources,
+        sources: &[intake::Source],
+        workers: &Workers,
+        options: &Options,
+        runtime: &Handle,
+    ) -> Inner {
+        let Resources { sampling, tls, gateway, damage, left_out, folder_lock } = resources;
+        let intake = Threads::default();
+        let submit = Submit::new(pipeline, workers.first_for_requests, intake.end_flag(), sampling.clone(), options);
+        let active = pipeline.active.clone();
+        let sampling_task = runtime.spawn(sampling.follow(move || active.subscribe()));
+        let problems = Arc::<Problems>::default();
+        let inputs = Inputs::new(options, workers.for_logs, pipeline.memory.label_cache.clone());
+        Inner {
+            sockets: Vec::new(),
+            addresses: sources.iter().map(|source| (source.socket.key.to_owned(), source.address.clone())).collect(),
+            sinks: SinkStates::default(),
+            files: Arc::default(),
+            scrapers: Scrapers::new(submit.clone(), inputs.series.clone(), problems.clone(), runtime),
+            problems,
+            damage,
+            ledger_at_start: pipeline.ledger(),
+            barrier: Barrier::default(),
+            submit,
+            intake,
+            datagrams: Threads::default(),
+            clock: Threads::default(),
+            deliveries: Mutex::new(vec![sampling_task]),
+            inputs,
+            tls,
+            gateway,
+            reports: Mutex::default(),
+            left_out,
+            _lock: folder_lock,
+            pipeline: pipeline.clone(),
+        }
+    }
+
+    /// Starts the threads for periodic work, for the sockets and for logs.
+    fn start_threads(
+        &mut self,
+        sources: Vec<intake::Source>,
+        options: &Options,
+        runtime: &Handle,
+    ) -> std::io::Result<()> {
+        self.start_clock()?;
+        self.start_intake(sources)?;
+        self.start_logs(options, runtime)
+    }
+
+    /// Ends the tasks and threads that a failed start has left running.
+    fn abort_start(&self) {
+        for delivery in self.deliveries.lock().iter() {
+            delivery.abort();
+        }
+        for threads in self.threads() {
+            threads.end();
+        }
+    }
+
+    /// Starts one delivery task for each sink. A sink that forwards to gateways also starts the status reports.
+    fn start_deliveries(&self, sinks: Vec<Box<dyn Sink>>, runtime: &Handle) {
+        let pipeline = &self.pipeline;
+        for mut sink in sinks {
+            if let Some(reporter) = sink.as_forward().and_then(|forward| forward.reporter()) {
+                *self.reports.lock() = Some(Reports::start(reporter, pipeline.clone(), runtime));
+            }
+            let delivering =
+                delivery::deliver(pipeline.outbox.clone(), pipeline.syncer.clone(), sink, self.sinks.clone());
+            let task = runtime.spawn(delivering);
+            self.deliveries.lock().push(task);
+        }
+    }
+
+    /// Starts the periodic work: ticks, syncs, and background tasks.
+    fn start_clock(&self) -> std::io::Result<()> {
+        let interval = self.pipeline.config.journal.sync_interval;
+        self.repeat("clock", Urgency::Urgent, |pipeline| {
+            pipeline.tick();
+            std::thread::sleep(TICK);
+            pipeline.rest();
+        })?;
+        self.repeat("sync", Urgency::Normal, move |pipeline| {
+            pipeline.syncer.wait_for_request(interval);
+            pipeline.syncer.sync();
+        })?;
+        self.repeat("windows", Urgency::Background, |pipeline| pipeline.background.make())?;
+        self.repeat("files", Urgency::Normal, |pipeline| pipeline.background.write())
+    }
+
+    /// Starts a thread that calls `work` in a loop until the listener closes.
+    fn repeat(&self, name: &str, urgency: Urgency, work: impl Fn(&Pipeline) + Send + 'static) -> std::io::Result<()> {
+        let pipeline = self.pipeline.clone();
+        let end = self.clock.end_flag();
+        let thread = std::thread::Builder::new().name(name.into()).spawn(move || {
+            urgency.apply();
+            while !end.load(Ordering::Relaxed) {
+                work(&pipeline);
+            }
+        })?;
+        self.clock.add(thread);
+        Ok(())
+    }
+
+    fn start_intake(&mut self, sources: Vec<intake::Source>) -> std::io::Result<()> {
+        for (worker, source) in sources.into_iter().enumerate() {
+            let state = source.state();
+            self.sockets.extend(state.clone());
+            // Only datagram sockets have a state.
+            let threads = if state.is_some() { &self.datagrams } else { &self.intake };
+            let end = self.barrier.add_reader(threads.end_flag());
+            let thread = source.start(self.pipeline.ingest.clone(), worker, state, end, &self.tls)?;
+            threads.add(thread);
+        }
+        Ok(())
+    }
+}
