@@ -110,7 +110,9 @@ impl Containers {
         let mut problems = Vec::new();
         for log in logs {
             let Some((directory, _)) = container_of(log) else { continue };
-            self.0.extend(before.remove_entry(directory));
+            if let Some((directory, container)) = before.remove_entry(directory) {
+                self.0.insert(directory, container);
+            }
             let known = self.0.get(directory);
             let is_new = known.is_none();
             if known.is_none_or(|container| container.stamp.is_none()) {
@@ -140,9 +142,15 @@ impl Container {
             return Ok(());
         }
         let invalid = || io::Error::other("it is not a container's configuration");
-        let file = if metadata.is_file() { File::open(path)? } else { return Err(invalid()) };
+        if !metadata.is_file() {
+            return Err(invalid());
+        }
+        let file = File::open(path)?;
         let Document { name, config } = serde_json::from_reader(BufReader::new(file)).map_err(|_| invalid())?;
-        let name = Some(name.trim_start_matches('/')).filter(|name| !name.is_empty()).ok_or_else(invalid)?;
+        let name = name.trim_start_matches('/');
+        if name.is_empty() {
+            return Err(invalid());
+        }
         *self = Container { stamp, fields: fields(name, id, config.unwrap_or_default()), problem: None };
         Ok(())
     }
@@ -202,7 +210,7 @@ pub fn why_unread(log: &Path) -> Option<Unread> {
     }
     let mut container = Container::default();
     let is_named = container.refresh(&directory.join(CONFIG_FILE), id).is_ok();
-    let name = container.fields.get("container").filter(|_| is_named).unwrap_or(id);
+    let name = if is_named { container.fields.get("container").unwrap_or(id) } else { id };
     Some(Unread::OtherDriver(format!(
         "the container {name} is not read, because its logging driver is {driver}: use json-file, or exclude \"{id}*\""
     )))

@@ -119,8 +119,9 @@ fn may_be_object(item: &str) -> bool {
 fn has_text_after_array(start: &str) -> bool {
     let line = start.trim_start_matches('\u{feff}').trim_ascii_start().lines().next().unwrap_or_default();
     let mut values = serde_json::Deserializer::from_str(line).into_iter::<IgnoredAny>();
-    let rest = values.next().and_then(Result::ok).map(|_| line[values.byte_offset()..].trim_ascii_start());
-    rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with(',') && !first_item(rest).is_some_and(may_be_object))
+    let Some(Ok(_)) = values.next() else { return false };
+    let rest = line[values.byte_offset()..].trim_ascii_start();
+    !rest.is_empty() && !rest.starts_with(',') && !first_item(rest).is_some_and(may_be_object)
 }
 
 /// What to do with the next *unit* of input: a byte, or a code unit of UTF-16.
@@ -142,12 +143,15 @@ pub enum Step {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
+    /// Before the first character that belongs to the line.
     Start,
+    /// In a line that is not an object of an array.
     Text,
     Object,
     /// After a line break in an object.
     Indentation,
     String,
+    /// After a backslash in a string.
     Escape,
 }
 

@@ -112,6 +112,7 @@ impl Encoding {
                 };
             }
             Encoding::Latin1 => {
+                // Only the bytes from 0x80 to 0x9f differ from the Unicode character with the same number.
                 let special = |byte: u8| WINDOWS_1252.chars().nth(usize::from(byte.checked_sub(0x80)?));
                 return (bytes.into_iter().map(|byte| special(byte).unwrap_or(char::from(byte))).collect(), None);
             }
@@ -121,8 +122,10 @@ impl Encoding {
         let (pairs, odd) = bytes.as_chunks::<2>();
         // An odd last byte becomes a lone surrogate, which is decoded as U+FFFD.
         let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).chain(odd.iter().map(|_| 0xd800)).collect();
-        let lossy = |_| (String::from_utf16_lossy(&units), Some(Vec::new()));
-        String::from_utf16(&units).map_or_else(lossy, |text| (text, None))
+        match String::from_utf16(&units) {
+            Ok(text) => (text, None),
+            Err(_) => (String::from_utf16_lossy(&units), Some(Vec::new())),
+        }
     }
 }
 
@@ -317,7 +320,8 @@ pub(crate) fn is_compressed(start: &[u8]) -> io::Result<bool> {
     // In bzip2, a digit for the block size is followed by the signature of a block or of the end of the stream.
     let is_bzip2 = start.starts_with(b"BZh") && matches!(start.get(4..10), Some(b"1AY&SY" | b"\x17rE8P\x90"));
     let other = UNSUPPORTED.iter().find(|(signature, _)| start.starts_with(signature)).map(|(_, name)| *name);
-    match other.or(is_bzip2.then_some("bzip2")) {
+    let unsupported = if is_bzip2 { Some("bzip2") } else { other };
+    match unsupported {
         Some(name) => Err(io::Error::new(
             ErrorKind::Unsupported,
             format!("{name} is not supported: convert the file to plain UTF-8, gzip or zstd"),

@@ -97,7 +97,8 @@ impl Packer {
     /// Takes the open batch, unless it is empty.
     pub fn close(&mut self) -> Option<Batch> {
         self.open_bytes = 0;
-        Some(std::mem::take(&mut self.open)).filter(|batch| !batch.is_empty())
+        let batch = std::mem::take(&mut self.open);
+        if batch.is_empty() { None } else { Some(batch) }
     }
 
     /// Encodes and signs a batch, as one datagram or else as fragments. Returns `None` if the batch cannot be encoded,
@@ -164,7 +165,9 @@ impl Bulk {
     fn put(&mut self, record: &Record) -> bool {
         let draft = self.origin.draft(record);
         let tokens = record.tokens.iter().map(String::as_str);
-        let Some(shared) = record.fields.shared().filter(|_| self.has_streams) else {
+        let shared = if self.has_streams { record.fields.shared() } else { None };
+        let Some(shared) = shared else {
+            // Stream 0 stands for no shared fields.
             return self.writer.push(&draft, tokens, record.fields.iter(), 0).is_ok();
         };
         let stream = match &self.last_stream {

@@ -67,9 +67,13 @@ impl Record {
             }
             logger.clone_into(&mut self.logger);
         }
-        let own = std::mem::replace(&mut self.hostname, hostname.map(str::to_owned));
-        if let Some(own) = own.filter(|own| !own.is_empty() && Some(own.as_str()) != hostname) {
-            self.fields.push("hostname", &own);
+        let stated = self.hostname.take();
+        self.hostname = hostname.map(str::to_owned);
+        if let Some(stated) = stated
+            && !stated.is_empty()
+            && Some(stated.as_str()) != hostname
+        {
+            self.fields.push("hostname", &stated);
         }
     }
 

@@ -109,9 +109,13 @@ impl Stream {
                 }
                 Ok(true)
             }
-            end => {
+            Ok(None) => {
                 self.planner.flush(Settled::ALL, &mut output);
-                end.map(|_| false)
+                Ok(false)
+            }
+            Err(error) => {
+                self.planner.flush(Settled::ALL, &mut output);
+                Err(error)
             }
         }
     }

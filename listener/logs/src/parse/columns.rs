@@ -91,12 +91,12 @@ impl Line {
             return (Some(named), None);
         }
         let scale = known.or(self.planned_scale).filter(|scale| scale.read(number).is_some());
-        let usual = || match number {
-            60..100 if self.is_pino => Scale::Pino.read(number),
-            -8 | -4 | 0 | 8 if is_like_slog(fields) => Scale::Slog.read(number),
-            _ => severity::read(value),
+        let severity = match known.or(scale) {
+            Some(scale) => scale.read(number),
+            None if self.is_pino && (60..100).contains(&number) => Scale::Pino.read(number),
+            None if matches!(number, -8 | -4 | 0 | 8) && is_like_slog(fields) => Scale::Slog.read(number),
+            None => severity::read(value),
         };
-        let severity = known.or(scale).map_or_else(usual, |scale| scale.read(number));
         (severity, Some(Numbered { value: number, scale, scale_is_undecided: known.is_none() }))
     }
 
@@ -380,17 +380,22 @@ pub fn extract(
     }
     found.has_message = is_rendered || message_rank <= AMBIGUOUS + 1;
 
-    // IDs have no column in a record. They stay fields, under one key and in lower case.
-    for (key, column) in [("trace_id", Column::TraceId), ("span_id", Column::SpanId)] {
-        if taken[column as usize] != NO_FIELD {
-            let (_, id) = record.fields.at(taken[column as usize]);
-            id.clone_into(scratch);
-            scratch.make_ascii_lowercase();
-            record.fields.push(key, scratch);
-        }
-    }
+    push_ids(&mut record.fields, &taken, scratch);
     record.fields.remove(&taken);
     ColumnValues { taken, ..found }
+}
+
+/// Adds the `taken` trace and span IDs under one key each, in lower case. A record has no columns for IDs.
+#[inline(always)]
+fn push_ids(fields: &mut Fields, taken: &[usize; COLUMNS], scratch: &mut String) {
+    for (key, column) in [("trace_id", Column::TraceId), ("span_id", Column::SpanId)] {
+        if taken[column as usize] != NO_FIELD {
+            let (_, id) = fields.at(taken[column as usize]);
+            id.clone_into(scratch);
+            scratch.make_ascii_lowercase();
+            fields.push(key, scratch);
+        }
+    }
 }
 
 /// Reads a time, together with a date or zone that the line has in other fields.
@@ -420,7 +425,8 @@ fn with_date<'v>(time: &'v str, fields: &Fields, scratch: &'v mut String) -> &'v
     let is_zone = |zone: &&str| zone.starts_with(['+', '-']) || zones::abbreviations().any(|known| known == *zone);
     let zone = fields.get("tz").or_else(|| fields.get("timezone")).filter(is_zone);
     scratch.clear();
-    scratch.extend([date, " ", time, " ", zone.filter(|_| !time.contains(['+', '-', 'Z'])).unwrap_or_default()]);
+    let zone = if time.contains(['+', '-', 'Z']) { "" } else { zone.unwrap_or_default() };
+    scratch.extend([date, " ", time, " ", zone]);
     scratch
 }
 
@@ -436,7 +442,14 @@ fn implied_severity(fields: &Fields, is_row: bool) -> Option<Severity> {
         // Datadog has the severity in `status`.
         return severity_by_name(fields.get("status")?);
     }
-    fields.iter().find_map(|(name, value)| severity_by_name(value).filter(|_| may_hold_severity(name)))
+    for (name, value) in fields.iter() {
+        if let Some(severity) = severity_by_name(value)
+            && may_hold_severity(name)
+        {
+            return Some(severity);
+        }
+    }
+    None
 }
 
 /// Reads only the name of a severity. Any other value, including a number or `fine`, is an outcome like `ok`.

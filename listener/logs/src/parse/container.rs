@@ -114,7 +114,9 @@ fn envelope(time: &str, stream: &str) -> Option<Envelope> {
 pub fn kubernetes_fields(path: &Path) -> Fields {
     static LAYOUTS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         let layouts = [
+            // /var/log/pods/NAMESPACE_POD_UID/CONTAINER/0.log
             r"(^|/)pods/(?<namespace>[^_/]+)_(?<pod>[^_/]+)_[^_/]+/(?<container>[^/]+)/[0-9]+\.log[^/]*$",
+            // /var/log/containers/POD_NAMESPACE_CONTAINER-ID.log
             r"(^|/)(?<pod>[^_/]+)_(?<namespace>[^_/]+)_(?<container>[^_/]+)-[0-9a-f]{64}\.log$",
         ];
         layouts.into_iter().map(|layout| Regex::new(layout).expect("a constant pattern is valid")).collect()

@@ -9,10 +9,11 @@ use std::time::{Duration, Instant};
 const REPORT_EVERY: Duration = Duration::from_secs(60);
 const _: () = assert!(LINE_BYTES_MAX == 2 << 20, "a remark names the limit");
 
-/// The verbs of remarks, in the singular and in the plural.
-const HAS: (&str, &str) = ("has", "have");
-const IS: (&str, &str) = ("is", "are");
-const DOES: (&str, &str) = ("does", "do");
+/// The verb of a remark, in the singular and in the plural.
+type Verb = (&'static str, &'static str);
+const HAS: Verb = ("has", "have");
+const IS: Verb = ("is", "are");
+const DOES: Verb = ("does", "do");
 
 /// How many lines were parsed in each way, or had each problem. Lines that were joined count as one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -168,8 +169,9 @@ impl Tally {
 
     /// Adds the difference between two tallies of one parser.
     pub fn add_between(&mut self, mut before: Tally, mut after: Tally) {
-        for ((own, before), after) in self.numbers().into_iter().zip(before.numbers()).zip(after.numbers()) {
-            *own += *after - *before;
+        let changes = before.numbers().into_iter().zip(after.numbers());
+        for (total, (before, after)) in self.numbers().into_iter().zip(changes) {
+            *total += *after - *before;
         }
     }
 
@@ -252,7 +254,7 @@ impl Seen {
 }
 
 /// Makes a remark of each (count, verb, text) whose count is above zero.
-fn remarks<const N: usize>(all: [(u64, (&'static str, &'static str), &'static str); N]) -> Vec<Remark> {
+fn remarks<const N: usize>(all: [(u64, Verb, &'static str); N]) -> Vec<Remark> {
     all.into_iter().filter(|(lines, ..)| *lines > 0).map(|(lines, verb, rest)| Remark { lines, verb, rest }).collect()
 }
 

@@ -14,6 +14,7 @@ thread_local! {
 
 /// Replaces `fields` with the members of an object; `None` if the text is anything else. `path` is scratch space.
 pub fn flatten(text: &str, path: &mut String, fields: &mut Fields) -> Option<()> {
+    // The last attempt is for escapes of half a UTF-16 pair, such as `\ud83d`, which jiter refuses.
     read_simple(text, fields)
         .or_else(|| flatten_valid(text, path, fields))
         .or_else(|| flatten_valid(&without_lone_surrogates(text)?, path, fields))
@@ -39,6 +40,7 @@ fn find_simple_members(line: &[u8], spans: &mut Vec<Span>) -> Option<()> {
         if line.get(key.end + 1) != Some(&b':') {
             return None;
         }
+        // The value follows the closing quote of its key, and the colon.
         let start = after_space(line, key.end + 2);
         let is_string = line.get(start) == Some(&b'"');
         let value = if is_string { simple_string(line, start)? } else { simple_word(line, start)? };

@@ -195,7 +195,9 @@ pub(crate) struct Source {
 impl Source {
     /// Adds the fields of the Docker container whose log is at `path`, unless the log already has Kubernetes' fields.
     pub fn add_docker(&mut self, containers: &mut docker::Containers, path: &Path) {
-        if let Some(fields) = containers.fields(path).filter(|_| self.fields.is_empty()) {
+        if let Some(fields) = containers.fields(path)
+            && self.fields.is_empty()
+        {
             self.service = fields.get(docker::SERVICE).map(str::to_owned);
             self.fields.clone_from(fields);
         }

@@ -19,6 +19,7 @@ pub use repeated::{LastKeys, LastTime};
 use super::container;
 use super::head::{Head, Shown, without_colours};
 use super::options::Format;
+use super::table::Table;
 use super::time::{Moment, Stamp};
 use super::{Context, Parser, Previous, Source, Stated, Text, short};
 use clues::Found;
@@ -33,7 +34,7 @@ impl Parser {
     /// Fills the record. `now` is the runtime's time if the text has one.
     fn read(&mut self, text: &Text, source: &Source, previous: &mut Previous, now: i64) -> Found {
         let is_in_container = text.runtime_time().is_some();
-        let container = text.container(source).filter(|_| self.format != Format::Lines);
+        let container = if self.format == Format::Lines { None } else { text.container(source) };
         let takes_logger = self.logger.is_none() && container.is_none() && !source.is_name_configured;
         let before = previous.timestamp;
         let shown = previous.shown;
@@ -50,36 +51,38 @@ impl Parser {
         }
         self.begin_record(container.unwrap_or(&source.name));
 
-        // `stated` is the time and severity of a line in some format, and `None` for plain text.
-        let format = if is_in_container { Format::Auto } else { self.format };
-        let table = source.table.as_ref().filter(|_| self.reads_tables());
+        let table = match &source.table {
+            Some(table) if self.reads_tables() => Some(table),
+            _ => None,
+        };
         // The counts before this line, which show whether reading the line has raised them.
         let invalid_times = self.counts.without_time;
         let unknown_severities = self.counts.without_severity;
-        let matched = self.read_pattern(format, &text.lines, table, container, context);
-        let stated = matched.or_else(|| self.read_row(table?, &text.lines, context)).or_else(|| {
-            let (_, stated) = self.read_as(format, &text.lines, context, &mut previous.shown)?;
-            self.assign_to(container);
-            Some(stated)
-        });
+        // `stated` is the time and severity of a line in some format, and `None` for plain text.
+        let stated = self.read_in_any_format(text, table, container, context, &mut previous.shown);
         // The joiner does not look for a head in the lines of a table.
         let head = if table.is_some() && stated.is_none() {
             Head::with_places(&text.lines, &self.times, &context.plan.places)
         } else {
             text.head
         };
-        let (time, severity) = stated.unwrap_or_else(|| self.read_plain(text, head, previous, context));
+        let (mut time, severity) = stated.unwrap_or_else(|| self.read_plain(text, head, previous, context));
 
         // A line that has no time yet may have one at a planned place, in a `key=TIME` pair, or as a time of day.
         // Even a line of logfmt may have its time at a place: auditd writes the time inside a value.
-        let placed = head.filter(|head| head.is_placed() && stated.is_some());
-        let time = time.or_else(|| self.time_in_head(placed?, &text.lines, context));
+        if time.is_none()
+            && stated.is_some()
+            && let Some(head) = head
+            && head.is_placed()
+        {
+            time = self.time_in_head(head, &text.lines, context);
+        }
         let may_have_pairs = time.is_none()
             && !is_dated
             && !head.is_some_and(|head| head.has_time())
             && matches!(self.format_name, "text" | "syslog");
         let paired = if may_have_pairs { self.time_in_pairs(&text.lines, context) } else { None };
-        let mut time = time.or(paired);
+        time = time.or(paired);
         let clock = if time.is_none() && !is_dated { self.find_clock(head, &text.lines) } else { None };
         if let Some(stamp) = clock.and_then(|clock| self.date_clock(clock, source, previous, context)) {
             self.counts.without_time = invalid_times;
@@ -88,6 +91,7 @@ impl Parser {
 
         // Whether the time and severity are the line's own. Plain text without a head only inherits them.
         let is_own = stated.is_some() || head.is_some() || paired.is_some() || plan.has_json_after_header;
+        let own_time = if is_own { time } else { None };
         if self.record.hostname.as_ref().is_some_and(String::is_empty) {
             self.record.hostname = None;
         }
@@ -97,8 +101,8 @@ impl Parser {
                 line: text.first_line().to_owned(),
                 head,
                 format: self.format_name,
-                time: time.filter(|_| is_own),
-                severity: severity.filter(|_| is_own),
+                time: own_time,
+                severity: if is_own { severity } else { None },
                 has_clock: clock.is_some(),
                 number: self.number,
                 is_in_container,
@@ -112,25 +116,43 @@ impl Parser {
             *previous = Previous { timestamp, severity, in_stack_trace: false, ..*previous };
         }
         self.is_local = time.is_some_and(|time| time.is_local);
-        self.seen.last_time = time.filter(|_| is_own);
+        self.seen.last_time = own_time;
         if let (Some(days), Some(dated)) = (&mut self.days, self.seen.last_time.filter(|time| !time.lacks_date)) {
             days.push_dated(dated.micros);
         }
         self.record.timestamp = self.timestamp(timestamp, invalid_times, previous, context);
         self.record.severity = severity.unwrap_or(Severity::default().number());
-        // Colour codes would split the words that people search for.
-        if self.needs_colours_removed {
-            self.record.fields.remove_colours();
-            if let Cow::Owned(payload) = without_colours(&self.record.payload) {
-                self.record.payload = payload;
-            }
-        }
+        self.remove_colours();
 
         let has_level = severity.is_some() && !self.is_severity_inferred;
         let is_counted = self.counts.without_severity > unknown_severities;
         self.more.with_level += u64::from(has_level);
         self.more.without_level += u64::from(severity.is_none() && !is_counted && !text.lines.is_empty());
         Found { head, time, lacks_time: time.is_none() && !is_dated, lacks_level: !has_level }
+    }
+
+    /// Tries the user's pattern, then the table, and then the allowed formats. Returns `None` for plain text.
+    #[inline]
+    fn read_in_any_format(
+        &mut self,
+        text: &Text,
+        table: Option<&Table>,
+        container: Option<&str>,
+        context: Context<'_>,
+        shown: &mut Shown,
+    ) -> Option<Stated> {
+        let format = if context.is_in_container { Format::Auto } else { self.format };
+        if let Some(stated) = self.read_pattern(format, &text.lines, table, container, context) {
+            return Some(stated);
+        }
+        if let Some(table) = table
+            && let Some(stated) = self.read_row(table, &text.lines, context)
+        {
+            return Some(stated);
+        }
+        let (_, stated) = self.read_as(format, &text.lines, context, shown)?;
+        self.assign_to(container);
+        Some(stated)
     }
 
     /// Resets the record, and what the parser knows about the last message. `source_name` is the default logger.
@@ -154,6 +176,17 @@ impl Parser {
         self.is_severity_inferred = false;
         if let Some(observed) = &mut self.observed {
             observed.push(Observed::default());
+        }
+    }
+
+    /// Removes the colour codes that the record may still have. They would split the words that people search for.
+    #[inline]
+    fn remove_colours(&mut self) {
+        if self.needs_colours_removed {
+            self.record.fields.remove_colours();
+            if let Cow::Owned(payload) = without_colours(&self.record.payload) {
+                self.record.payload = payload;
+            }
         }
     }
 

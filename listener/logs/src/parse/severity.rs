@@ -92,8 +92,8 @@ pub fn from_unlikely_word(text: &str) -> Option<Severity> {
         lengths
     });
     let initial = text.bytes().next().filter(u8::is_ascii_alphabetic)?.to_ascii_lowercase();
-    let length = 1_u32.checked_shl(u32::try_from(text.len()).ok()?)?;
-    if LENGTHS[usize::from(initial - b'a')] & length == 0 { None } else { from_word(text) }
+    let length_bit = 1_u32.checked_shl(u32::try_from(text.len()).ok()?)?;
+    if LENGTHS[usize::from(initial - b'a')] & length_bit == 0 { None } else { from_word(text) }
 }
 
 /// Reads the label that begins a message, as in `Error: no space`. A column such as `imap(ann): ` may come first.
@@ -101,8 +101,11 @@ pub fn from_label(line: &str) -> Option<Severity> {
     let (first, rest) = line.split_once(' ').unwrap_or((line, ""));
     // Punctuation or padding shows that the first word is a column, and not the start of a sentence.
     let is_column = first.contains([':', ')', ']']) || rest.starts_with(' ');
-    let second = rest.trim_start_matches(' ').split(' ').next().filter(|_| is_column);
-    from_esxi_tag(first).or_else(|| from_marked_word(first)).or_else(|| from_marked_word(second?))
+    let found = from_esxi_tag(first).or_else(|| from_marked_word(first));
+    if found.is_some() || !is_column {
+        return found;
+    }
+    from_marked_word(rest.trim_start_matches(' ').split(' ').next()?)
 }
 
 /// Reads `Error:`, `shop.ERROR:`, `[error]` or `#ERROR#`.

@@ -34,7 +34,9 @@ impl Given<'_> {
         if let Some(path) = self.path {
             fields.push(PATH_FIELD, path);
         }
-        if let Some(service) = self.service.filter(|_| fields.get(SERVICE_FIELD).is_none()) {
+        if let Some(service) = self.service
+            && fields.get(SERVICE_FIELD).is_none()
+        {
             fields.push(SERVICE_FIELD, service);
         }
     }
@@ -77,8 +79,10 @@ pub(super) struct Shared([Option<Cached>; STREAMS.len()]);
 
 impl Shared {
     /// Adds the common fields to a line's fields. The cached copy is shared, unless the line has one of the same keys.
-    pub fn add(&mut self, given: Given<'_>, fields: &mut Fields) {
-        let given = Given { service: given.service.filter(|_| fields.get(SERVICE_FIELD).is_none()), ..given };
+    pub fn add(&mut self, mut given: Given<'_>, fields: &mut Fields) {
+        if given.service.is_some() && fields.get(SERVICE_FIELD).is_some() {
+            given.service = None;
+        }
         let stream = given.envelope.map_or(0, |envelope| envelope.stream);
         let slot = &mut self.0[stream];
         if slot.as_ref().is_some_and(|cached| !cached.matches(given)) {

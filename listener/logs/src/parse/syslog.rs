@@ -23,7 +23,10 @@ pub fn read(
     times: &TimeReader,
     record: &mut Record,
 ) -> Option<(Stated, Shown)> {
-    let found = Some(syslog::parse(line)).filter(Line::has_header)?;
+    let found = syslog::parse(line);
+    if !found.has_header() {
+        return None;
+    }
     let shown = if is_certain || found.priority.is_some() { Shown::Syslog } else { shown_by(line, &found, context)? };
     found.text.clone_into(&mut record.payload);
     if !found.application.is_empty() {
@@ -37,12 +40,14 @@ pub fn read(
     let severity = found.severity().or(level).map(Severity::number);
     record.pid = found.pid();
     found.fields(|key, value| record.fields.push(key, value));
+    // A container runtime's time is better than one without a zone.
     let stated = found.time.filter(|time| !context.is_in_container || time.utc().is_some());
     let time = stated.and_then(|stated| times.read_syslog(stated, context.now, context.before));
     let has_year = |word: &str| word.bytes().take_while(u8::is_ascii_digit).count() == 4;
     let lacks_year = !found.timestamp.split(' ').any(has_year);
     let time = time.map(|time| Stamp { is_local: time.is_local, lacks_year, ..Stamp::new(time.micros) });
-    Some(((time.filter(|time| time::storable(time.micros).is_some()), severity), shown))
+    let time = time.filter(|time| time::storable(time.micros).is_some());
+    Some(((time, severity), shown))
 }
 
 /// Decides whether a line without a priority is syslog, and returns the file's layout if so. The shape alone is not

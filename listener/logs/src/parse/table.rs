@@ -269,11 +269,15 @@ impl<'t> Iterator for Cells<'t> {
 
     fn next(&mut self) -> Option<Cow<'t, str>> {
         let text = self.rest?;
-        self.quoted(text).or_else(|| {
-            let parts = text.split_once(self.separator);
-            self.rest = parts.map(|(_, rest)| rest);
-            Some(parts.map_or(text, |(cell, _)| cell).trim().into())
-        })
+        if let Some(cell) = self.quoted(text) {
+            return Some(cell);
+        }
+        let Some((cell, rest)) = text.split_once(self.separator) else {
+            self.rest = None;
+            return Some(text.trim().into());
+        };
+        self.rest = Some(rest);
+        Some(cell.trim().into())
     }
 }
 

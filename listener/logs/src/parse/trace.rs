@@ -123,7 +123,7 @@ impl Trace {
     /// line.
     pub fn after(self, first: Opening<'_>, next: Opening<'_>, guess: Guess) -> Option<Trace> {
         let line = next.line.trim_ascii_end();
-        let join_in = |state| Some(Trace { state, follows_blank: false, is_continued: true, ..self });
+        let join_in = |state| Some(self.joined_in(state));
         // First, the lines that are decided by where they stand or by how they are indented.
         match self.state {
             State::RustPanic => return join_in(State::Frames),
@@ -147,7 +147,14 @@ impl Trace {
             };
         }
 
-        // Then come the known parts of stack traces.
+        self.after_headless(first, line, guess)
+    }
+
+    /// Like [`Trace::after`], for a `line` that has neither a head nor an indentation.
+    #[inline]
+    fn after_headless(self, first: Opening<'_>, line: &str, guess: Guess) -> Option<Trace> {
+        let join_in = |state| Some(self.joined_in(state));
+        // First, the known parts of stack traces.
         let name = first_word(line);
         let is_raised = is_dotted_name(name) && (name.len() == line.len() || line[name.len()..].starts_with(": "));
         let is_in_trace = self.state != State::None;
@@ -190,6 +197,12 @@ impl Trace {
         if is_text && !has_clock(line) { self.join_on_guess(first) } else { None }
     }
 
+    /// The trace after one more line has been joined, which leads to `state`.
+    #[inline]
+    fn joined_in(self, state: State) -> Trace {
+        Trace { state, follows_blank: false, is_continued: true, ..self }
+    }
+
     /// Whether the record ends with a line such as `Error: …` and some text, and no frames have confirmed the join yet.
     pub fn awaits_frames(self) -> bool {
         self.state == State::Named
@@ -217,7 +230,10 @@ impl Trace {
         };
         let is_frame = matches!(self.state, State::Thrown | State::Named)
             && ["at ", "from ", "... "].iter().any(|start| text.starts_with(start));
-        (!starts_message).then_some(match self.state {
+        if starts_message {
+            return None;
+        }
+        Some(match self.state {
             _ if is_frame => State::Frames,
             State::None if is_syntax_error(next.line) => State::Python,
             state => state,
@@ -302,7 +318,9 @@ fn crash(line: &str) -> Option<State> {
     } else if is_node_source(line) {
         Some(State::NodeSource)
     } else {
-        ruby_frame(line).is_some_and(|method| method.contains("': ") && line.ends_with(')')).then_some(State::Thrown)
+        // Ruby reports a crash as `cart.rb:3:in 'pay': no card (RuntimeError)`.
+        let is_ruby_crash = ruby_frame(line).is_some_and(|method| method.contains("': ") && line.ends_with(')'));
+        is_ruby_crash.then_some(State::Thrown)
     }
 }
 

@@ -115,12 +115,15 @@ impl Relay {
     /// Parses a JSON object. Returns `None` if the text is anything else. `index` is the default logger, as a file's
     /// name would be.
     pub fn document(&mut self, text: &str, index: &str, now: i64) -> Option<Parsed<'_>> {
-        let text = Some(text.trim_ascii()).filter(|text| text.starts_with('{'))?;
+        let text = text.trim_ascii();
+        if !text.starts_with('{') {
+            return None;
+        }
         let json = || Single::new(Options { format: Format::Json, ..self.options.clone() }, self.keys.clone());
         let mut read = self.documents.get_or_insert_with(json).read(text, now, false, &mut self.record);
         // The parser has kept the text whole and found no fields, so the text is an empty object or no JSON at all.
-        if read.is_whole && self.record.fields.is_empty() {
-            serde_json::from_str::<IgnoredAny>(text).ok()?;
+        if read.is_whole && self.record.fields.is_empty() && serde_json::from_str::<IgnoredAny>(text).is_err() {
+            return None;
         }
         if self.is_wrapper(text, read) {
             let has_own_time = self.record.timestamp != now;

@@ -47,6 +47,7 @@ impl Single {
             }
         };
         let mut output = self.parser.output(&mut previous, now, &mut each);
+        // Any end offset above 0 will do: the joiner only checks that the line has not been passed on before.
         self.joiner.push_str(text, (), 1, &mut output);
         self.joiner.flush(Settled::ALL, &mut output);
         std::mem::swap(&mut self.parser.record, record);

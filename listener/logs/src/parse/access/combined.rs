@@ -21,28 +21,17 @@ pub fn read<'l>(line: &'l str, value: &mut String, record: &mut Record) -> Optio
             record.fields.push(key, value);
         }
     };
-    // `who` is the text before the time: the client, ident and user.
-    let (who, rest) = split_at(line, b'[')?;
-    // The first `[` may open an IPv6 address instead of the timestamp.
-    let (who, rest) = who.strip_suffix(' ').map(|who| (who, rest)).or_else(|| line.split_once(" ["))?;
+    let (who, rest) = split_before_time(line)?;
     let (time, rest) = split_at(rest, b']').filter(|(time, _)| time.bytes().any(|byte| byte == b'/'))?;
     let rest = rest.strip_prefix(' ')?;
-    let (before, last) = split_last_word(who)?;
-    let (hosts, ident, user) = match before.strip_suffix(" -") {
-        Some(hosts) => (hosts, "-", last),
-        // A user name may contain spaces.
-        None => match who.split_once(" - ") {
-            Some((hosts, user)) => (hosts, "-", user),
-            None => before.rsplit_once(' ').map(|(hosts, ident)| (hosts, ident, last))?,
-        },
-    };
+    let Requester { hosts, ident, user } = Requester::parse(who)?;
     let (status, rest) = split_at(unquote(rest, &mut record.payload)?.strip_prefix(' ')?, b' ')?;
     let (bytes, mut rest) = split_at(rest, b' ').unwrap_or((rest, ""));
     let is_number = |text: &str| text == "-" || text.parse::<u64>().is_ok();
     if !is_number(status) || !is_number(bytes) {
         return None;
     }
-    origin(hosts, &mut add)?;
+    add_hosts(hosts, &mut add)?;
     // Nobody runs identd any more, so servers often log the virtual host in the ident column.
     add(if ident.contains('.') { "vhost" } else { "ident" }, ident);
     add("user", user);
@@ -66,6 +55,41 @@ pub fn read<'l>(line: &'l str, value: &mut String, record: &mut Record) -> Optio
         add_duration(duration(rest), &mut record.fields);
     }
     Some(time)
+}
+
+/// Splits a line at the ` [` that opens its time.
+#[inline(always)]
+fn split_before_time(line: &str) -> Option<(&str, &str)> {
+    let (before, rest) = split_at(line, b'[')?;
+    match before.strip_suffix(' ') {
+        Some(before) => Some((before, rest)),
+        // The first `[` opens an IPv6 address instead of the time.
+        None => line.split_once(" ["),
+    }
+}
+
+/// The columns before the time, such as `10.0.0.1 - ann`.
+struct Requester<'l> {
+    /// The client or a list of forwarded addresses, optionally after a virtual host.
+    hosts: &'l str,
+    ident: &'l str,
+    user: &'l str,
+}
+
+impl<'l> Requester<'l> {
+    #[inline(always)]
+    fn parse(text: &'l str) -> Option<Requester<'l>> {
+        let (before, last) = split_last_word(text)?;
+        if let Some(hosts) = before.strip_suffix(" -") {
+            return Some(Requester { hosts, ident: "-", user: last });
+        }
+        // A user name may contain spaces.
+        if let Some((hosts, user)) = text.split_once(" - ") {
+            return Some(Requester { hosts, ident: "-", user });
+        }
+        let (hosts, ident) = before.rsplit_once(' ')?;
+        Some(Requester { hosts, ident, user: last })
+    }
 }
 
 /// Finds the request's duration, in milliseconds, among the extra words at the end of a line. Tries a named value
@@ -98,7 +122,7 @@ fn bare_duration(word: &str) -> Option<f64> {
 
 /// Adds the fields for the text before the ident column: a client or a list of forwarded addresses, optionally after a
 /// virtual host. Returns `None` for any other text.
-fn origin(text: &str, add: &mut impl FnMut(&str, &str)) -> Option<()> {
+fn add_hosts(text: &str, add: &mut impl FnMut(&str, &str)) -> Option<()> {
     let is_allowed = |byte: u8| {
         byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b':' | b'-' | b'_' | b'%' | b'[' | b']' | b'*')
     };

@@ -79,7 +79,9 @@ fn status_and_duration(key: &str, value: &str, fields: &Fields) -> Option<(u16, 
 /// Adds `method`, `path` and `status` to the fields of a W3C log, and returns the request in `scratch`.
 pub fn complete_w3c<'s>(fields: &mut Fields, scratch: &'s mut String) -> Option<&'s str> {
     for (own, usual) in [("cs-method", "method"), ("cs-uri-stem", "path"), ("sc-status", STATUS)] {
-        if let Some(value) = fields.get(own).filter(|_| fields.get(usual).is_none()) {
+        if let Some(value) = fields.get(own)
+            && fields.get(usual).is_none()
+        {
             value.clone_into(scratch);
             fields.push(usual, scratch);
         }

@@ -18,8 +18,9 @@ pub struct Pattern {
     unit: Unit,
 }
 
-/// The known layouts. The first pattern that matches a line is used.
+/// The known layouts, each below an example of what it matches. The first pattern that matches a line is used.
 pub static PATTERNS: [Pattern; 8] = [
+    // http TIME app/shop 10.0.0.1:2817 10.0.0.2:80 0.001 0.25 0.001 200 200 34 512 "GET / HTTP/1.1"
     Pattern {
         name: "AWS load balancer",
         regex: concat!(
@@ -32,6 +33,7 @@ pub static PATTERNS: [Pattern; 8] = [
         durations: &["request_processing_time", "target_processing_time", "response_processing_time"],
         unit: Unit::Seconds,
     },
+    // tls 2.0 2025-03-04T05:06:07 net/shop g3d4 10.0.0.1:2817 10.0.0.2:443 250 2 34 512
     Pattern {
         name: "AWS network load balancer",
         regex: concat!(
@@ -42,6 +44,7 @@ pub static PATTERNS: [Pattern; 8] = [
         durations: &["duration"],
         unit: Unit::Milliseconds,
     },
+    // OWNER_ID shop [04/Mar/2025:05:06:07 +0000] 10.0.0.1 ann 3E57 REST.GET.OBJECT a "GET /a" 200 - 512 512 7
     Pattern {
         name: "Amazon S3",
         regex: concat!(
@@ -52,6 +55,7 @@ pub static PATTERNS: [Pattern; 8] = [
         durations: &["duration"],
         unit: Unit::Milliseconds,
     },
+    // [2025-03-04T05:06:07.123Z] "GET / HTTP/1.1" 200 - 34 512 250 249 "-" "curl" "cc21" "shop" "10.0.0.2:80"
     Pattern {
         name: "Envoy",
         regex: concat!(
@@ -64,6 +68,7 @@ pub static PATTERNS: [Pattern; 8] = [
         durations: &["duration"],
         unit: Unit::Milliseconds,
     },
+    // 10.0.0.1:2817 [04/Mar/2025:05:06:07.123] www shop/web1 1/0/2/9/12 200 512 - - ---- 1/1/1/1/0 0/0 "GET /"
     Pattern {
         name: "HAProxy",
         regex: concat!(
@@ -74,6 +79,7 @@ pub static PATTERNS: [Pattern; 8] = [
         durations: &["duration"],
         unit: Unit::Milliseconds,
     },
+    // [pid: 7|app: 0|req: 1/1] 10.0.0.1 () {30 vars} [TIME] GET / => generated 5 bytes in 2 msecs (HTTP/1.1 200)
     Pattern {
         name: "uWSGI",
         regex: concat!(
@@ -84,6 +90,7 @@ pub static PATTERNS: [Pattern; 8] = [
         durations: &["duration"],
         unit: Unit::Milliseconds,
     },
+    // [GIN] 2025/03/04 - 05:06:07 | 200 |   1.25ms |   10.0.0.1 | GET      "/cart"
     Pattern {
         name: "Gin",
         regex: concat!(
@@ -93,6 +100,9 @@ pub static PATTERNS: [Pattern; 8] = [
         durations: &["duration"],
         unit: Unit::Milliseconds,
     },
+    // # User@Host: ann[ann] @ web1 [10.0.0.1]
+    // # Query_time: 2.5  Lock_time: 0.001 Rows_sent: 1  Rows_examined: 900
+    // SET timestamp=1741064767;
     Pattern {
         name: "MySQL's slow log",
         regex: concat!(
@@ -133,11 +143,11 @@ pub fn read<'t>(text: &'t str, groups: &mut Groups, fields: &mut Fields) -> Opti
     let pattern = &PATTERNS[at];
     let groups = groups.0[at].get_or_insert_with(|| regex.capture_locations());
     regex.captures_read(groups, text)?;
-    let group =
-        |at: usize| groups.get(at).map(|(start, end)| &text[start..end]).filter(|value| !matches!(*value, "" | "-"));
-    let value = |name: &str| group(regex.capture_names().position(|known| known == Some(name))?);
-    for (at, name) in regex.capture_names().enumerate().filter_map(|(at, name)| Some((at, name?))) {
-        match (name, group(at)) {
+    let groups = &*groups;
+    let value = |name: &str| group_text(text, groups, regex.capture_names().position(|known| known == Some(name))?);
+    for (at, name) in regex.capture_names().enumerate() {
+        let Some(name) = name else { continue };
+        match (name, group_text(text, groups, at)) {
             ("time" | "utc" | "epoch" | "duration", _) | (_, None) => (),
             ("request", Some(request)) => add_request(request, fields),
             (name, Some(value)) => fields.push(name, value),
@@ -150,11 +160,23 @@ pub fn read<'t>(text: &'t str, groups: &mut Groups, fields: &mut Fields) -> Opti
     Some(Matched { name: pattern.name, time: value("time").or(utc), is_utc: utc.is_some(), epoch: value("epoch") })
 }
 
+/// The text of the group with this index. Returns `None` if the group is unmatched, empty, or the placeholder `-`.
+fn group_text<'t>(text: &'t str, groups: &CaptureLocations, index: usize) -> Option<&'t str> {
+    let (start, end) = groups.get(index)?;
+    match &text[start..end] {
+        "" | "-" => None,
+        value => Some(value),
+    }
+}
+
 /// Adds the method, path and protocol of a request such as `GET /cart HTTP/1.1`.
 fn add_request(request: &str, fields: &mut Fields) {
     for (key, mut value) in parts_of(request).into_iter().flatten() {
         // A proxy may log the whole URL.
-        if let Some((_, address)) = value.split_once("://").filter(|_| key == "path" && !value.starts_with('/')) {
+        if key == "path"
+            && !value.starts_with('/')
+            && let Some((_, address)) = value.split_once("://")
+        {
             let (host, path) = address.split_at(address.find('/').unwrap_or(address.len()));
             fields.push("vhost", host);
             value = path;

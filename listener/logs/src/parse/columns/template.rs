@@ -13,14 +13,21 @@ const PLACEHOLDERS_MAX: usize = 100;
 /// Replaces the record's payload with its rendered template. Returns false if the record has no template.
 pub fn render(record: &mut Record) -> bool {
     let Record { fields, payload, .. } = record;
-    // The compact format has the properties at the top level, and the other format in an object.
-    let compact = fields.get("@mt").map(|template| (template, ""));
-    let Some((mut rest, prefix)) = compact.or_else(|| Some((fields.get("MessageTemplate")?, "Properties."))) else {
+    // Serilog's compact format has the properties at the top level. Its other format has them under `Properties`.
+    let (template, prefix) = if let Some(template) = fields.get("@mt") {
+        (template, "")
+    } else if let Some(template) = fields.get("MessageTemplate") {
+        (template, "Properties.")
+    } else {
         return false;
     };
+    let mut rest = template;
     payload.clear();
     for _ in 0..PLACEHOLDERS_MAX {
-        let Some(at) = rest.find(['{', '}']).filter(|_| payload.len() < LINE_BYTES_MAX) else { break };
+        if payload.len() >= LINE_BYTES_MAX {
+            break;
+        }
+        let Some(at) = rest.find(['{', '}']) else { break };
         payload.push_str(&rest[..at]);
         let (brace, after_brace) = rest[at..].split_at(1);
         if let Some(after) = after_brace.strip_prefix(brace) {
@@ -45,12 +52,15 @@ pub fn render(record: &mut Record) -> bool {
 /// the placeholder, or `None` if the line has no such property.
 fn placeholder<'f, 't>(text: &'t str, fields: &'f Fields, prefix: &str) -> Option<(Cow<'f, str>, &'t str)> {
     let (inside, after) = text.split_once('}')?;
+    // `@` and `$` say how a value was captured. A format follows `:`, and an alignment follows `,`.
     let name = inside.trim_start_matches(['@', '$']).split([':', ',']).next()?;
     Some((property(fields, prefix, name)?, after))
 }
 
 /// The value of a property. An object or a list is reassembled from its flattened fields, such as `Ids[0]`.
 fn property<'f>(fields: &'f Fields, prefix: &str, name: &str) -> Option<Cow<'f, str>> {
+    // The fields whose keys begin with the name. `path` is the rest of a key: empty for a plain value, `[0]` for an
+    // item of a list, and `.city` for a member of an object.
     let parts = fields.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.strip_prefix(name)?, value)));
     if let Some((_, value)) = parts.clone().find(|(path, _)| path.is_empty()) {
         return Some(value.into());

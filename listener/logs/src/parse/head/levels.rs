@@ -24,16 +24,26 @@ pub fn level_after_namesake<'t>(column: &str, rest: &'t str) -> Option<(Severity
         return None;
     }
     let next = skip(rest, is_separator);
-    in_capitals(next).filter(|(_, after)| COMMON.contains(&&next[..next.len() - after.len()]))
+    let (severity, after) = in_capitals(next)?;
+    let next_name = &next[..next.len() - after.len()];
+    COMMON.contains(&next_name).then_some((severity, after))
 }
 
 /// Reads a level that is preceded only by groups in square brackets, as in `[main] [cart] WARN`.
 pub fn level_after_brackets(mut text: &str) -> Option<(Severity, &str)> {
     loop {
-        if let Some(found) = in_brackets(text).or_else(|| bare_level(text).filter(|_| !text.starts_with("level="))) {
+        if let Some(found) = in_brackets(text) {
             return Some(found);
         }
-        text = after_brackets(text).filter(|_| text.starts_with('['))?.trim_start_matches(' ');
+        if !text.starts_with("level=")
+            && let Some(found) = bare_level(text)
+        {
+            return Some(found);
+        }
+        if !text.starts_with('[') {
+            return None;
+        }
+        text = after_brackets(text)?.trim_start_matches(' ');
     }
 }
 
@@ -79,12 +89,22 @@ fn marked_by_punctuation(text: &str) -> Option<(Severity, &str)> {
 pub fn in_brackets(text: &str) -> Option<(Severity, &str)> {
     let rest = after_brackets(text)?;
     let inside = text[1..text.len() - rest.len() - 1].trim_ascii();
-    let last = inside.rsplit([':', '/']).next().filter(|_| !inside.starts_with('/') && !inside.contains("//"));
-    let last = last.filter(|name| name.len() >= 3 && split_letters(name).1.is_empty());
-    // These two level names are also common names of threads and loggers.
-    let last = last.filter(|name| !matches!(*name, "config" | "exception")).and_then(severity::read);
-    let first = || in_capitals(inside).filter(|(_, more)| more.starts_with([' ', '/'])).map(|(severity, _)| severity);
-    Some((last.or_else(first)?, rest))
+    if let Some(severity) = level_at_end(inside) {
+        return Some((severity, rest));
+    }
+    let (severity, after_level) = in_capitals(inside)?;
+    after_level.starts_with([' ', '/']).then_some((severity, rest))
+}
+
+/// Reads the level that ends a text such as `warn`, `core:warn` or `main/WARN`. A path or a URL has no level.
+fn level_at_end(text: &str) -> Option<Severity> {
+    if text.starts_with('/') || text.contains("//") {
+        return None;
+    }
+    let name = text.rsplit([':', '/']).next()?;
+    let is_word = name.len() >= 3 && name.bytes().all(|byte| byte.is_ascii_alphabetic());
+    // The level names `config` and `exception` are also common names of threads and loggers.
+    if is_word && !matches!(name, "config" | "exception") { severity::read(name) } else { None }
 }
 
 /// Finds a PostgreSQL label such as `ERROR:  `, which ends with two spaces. Returns the text before the label, the

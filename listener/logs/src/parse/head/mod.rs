@@ -132,7 +132,10 @@ impl Head {
         for part in layout.parts {
             let at = text.len() - rest.len();
             rest = match part {
-                Part::Time => head.take_time(rest, at, if at == 0 { first_time } else { time_at(rest, times) }?),
+                Part::Time => {
+                    let time = if at == 0 { first_time } else { time_at(rest, times) };
+                    head.take_time(rest, at, time?)
+                }
                 part => head.take(*part, rest, at)?,
             };
         }
@@ -235,7 +238,10 @@ impl Head {
         let Span { start, end, .. } = self.time.filter(|time| !time.has_date)?;
         let text = examined(lines);
         let word_before = text.get(..start)?.split_whitespace().next_back().unwrap_or_default();
-        text.get(start..end).filter(|_| !word_before.starts_with(|c: char| c.is_ascii_digit())).map(read)
+        if word_before.starts_with(|c: char| c.is_ascii_digit()) {
+            return None;
+        }
+        text.get(start..end).map(read)
     }
 
     /// The time together with a following number that may be its offset, as in `05:06:07 +07 app started`. The number
@@ -279,7 +285,7 @@ impl Head {
             Part::Time => return None,
             Part::TimeLike(shape) => {
                 let time = Span { start: 0, end: shape.len(), has_date: true };
-                return is_like(text, shape).then(|| self.take_time(text, at, time));
+                return if is_like(text, shape) { Some(self.take_time(text, at, time)) } else { None };
             }
             Part::End => {
                 return Some(text.trim_start_matches([' ', ']']))
@@ -308,8 +314,10 @@ impl Head {
             text = skip(text, is_separator);
             if let Some((severity, rest)) = in_brackets(text).or_else(|| bare_level(text)) {
                 let column = &text[..text.len() - rest.len()];
-                return level_after_namesake(column, rest)
-                    .or_else(|| self.accept_level(column).then_some((severity, rest)));
+                if let Some(real_level) = level_after_namesake(column, rest) {
+                    return Some(real_level);
+                }
+                return if self.accept_level(column) { Some((severity, rest)) } else { None };
             }
             if let Some(rest) = after_brackets(text) {
                 text = rest;
@@ -321,6 +329,7 @@ impl Head {
                 ["- ", "|", "\t"].iter().any(|delimiter| rest.trim_start_matches(' ').starts_with(delimiter))
                     || rest.starts_with('[')
                     || (rest.starts_with(':') && !rest.starts_with(": "));
+            // A name such as `shop.Cart` or `cartWorker` is not a word of a sentence.
             let is_qualified = word.trim_end_matches('.').contains(['.', '_', '/', '@', '=', '-', '#'])
                 || word.as_bytes().windows(2).any(|pair| pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase());
             self.words += u8::from(!is_delimited && (!is_qualified || self.is_like_go));
@@ -339,8 +348,8 @@ impl Head {
     /// start of a sentence, such as `error rate is low`.
     fn level_as_word<'t>(&mut self, text: &'t str) -> Option<(Severity, &'t str)> {
         let (name, rest) = split_letters(text);
-        let severity = common_in_any_case(name).filter(|_| rest.starts_with([' ', ':']))?;
-        if level_after_namesake(name, rest).is_some() {
+        let severity = common_in_any_case(name)?;
+        if !rest.starts_with([' ', ':']) || level_after_namesake(name, rest).is_some() {
             return None;
         }
         let is_column = rest.starts_with(": ") || rest.starts_with("  ");
@@ -391,14 +400,15 @@ pub fn is_usual_request(line: &str) -> bool {
     fn after_word(bytes: &[u8]) -> Option<&[u8]> {
         short::find(bytes, |word| short::is_byte(word, b' ')).map(|space| &bytes[space + 1..])
     }
-    // A hyphen after four characters shows a date instead of an address.
-    let may_be_address = |bytes: &&[u8]| matches!(bytes, [b'0'..=b'9' | b':', ..]) && bytes.get(4) != Some(&b'-');
-    let address = Some(line.as_bytes()).filter(may_be_address);
-    let time = address.and_then(|address| after_word(after_word(address)?.strip_prefix(b"- ")?));
     const TIME_BYTES: usize = "[04/Mar/2025:05:06:07 +0000".len();
-    time.is_some_and(|time| {
-        matches!(time, [b'[', _, _, b'/', ..]) && time.get(TIME_BYTES..TIME_BYTES + 3) == Some(b"] \"")
-    })
+    let bytes = line.as_bytes();
+    // A hyphen after four characters shows a date instead of an address.
+    if !matches!(bytes, [b'0'..=b'9' | b':', ..]) || bytes.get(4) == Some(&b'-') {
+        return false;
+    }
+    let Some([b'-', b' ', from_user @ ..]) = after_word(bytes) else { return false };
+    let Some(time) = after_word(from_user) else { return false };
+    matches!(time, [b'[', _, _, b'/', ..]) && time.get(TIME_BYTES..TIME_BYTES + 3) == Some(b"] \"")
 }
 
 /// The start of a message, without padding and colours.
@@ -433,7 +443,10 @@ fn is_like(text: &str, shape: &str) -> bool {
 
 /// Finds a time at the start of the text, or directly after a leading `[`.
 fn time_at(text: &str, times: &TimeReader) -> Option<Span> {
-    let time = times.find_at(text, 0).or_else(|| times.find_at(text, text.starts_with('[').then_some(1)?))?;
+    let time = match times.find_at(text, 0) {
+        None if text.starts_with('[') => times.find_at(text, 1)?,
+        found => found?,
+    };
     Some(if times.format.is_some() { time } else { with_offset_in_hours(text, time) })
 }
 

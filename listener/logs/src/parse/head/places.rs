@@ -137,6 +137,7 @@ fn may_start_time(bytes: &[u8], start: usize) -> bool {
 /// The key and the time of each `key=TIME` in the first line of a text. Unlike [`times`], searches the whole line.
 pub fn paired_times<'t>(text: &'t str, reader: &'t TimeReader) -> impl Iterator<Item = (&'t str, &'t str)> {
     let line = text.lines().next().unwrap_or_default();
+    // The offset after the previous `=`, before which the next key cannot begin.
     let mut from = 0;
     memchr::memchr_iter(b'=', line.as_bytes()).filter_map(move |at| {
         let before = &line[from..=at];
@@ -207,10 +208,16 @@ fn level(found: Column<'_>, is_before_time: bool, column: u8) -> Option<Level<'_
     let last = inside.rsplit([':', '=', '"', '.']).next()?;
     let first = inside.split(['/', ':']).next()?;
     // `cart.c` and `C:\logs` have no level, and neither has `/error`.
-    let is_whole = |name: &&str| name.len() > 1 || *name == inside || inside[name.len()..].starts_with('/');
-    let last = Some(last).filter(|name| name.len() > 1 && !found.text.contains('/'));
-    let first = Some(first).filter(is_whole).filter(|_| !found.text.starts_with('/'));
-    let (name, severity) = last.into_iter().chain(first).find_map(|name| Some((name, severity::from_word(name)?)))?;
+    let last_may_be_level = last.len() > 1 && !found.text.contains('/');
+    let is_whole = first.len() > 1 || first == inside || inside[first.len()..].starts_with('/');
+    let first_may_be_level = is_whole && !found.text.starts_with('/');
+    let (name, severity) = if last_may_be_level && let Some(severity) = severity::from_word(last) {
+        (last, severity)
+    } else if first_may_be_level {
+        (first, severity::from_word(first)?)
+    } else {
+        return None;
+    };
     let place = LevelPlace { is_before_time, column, is_letter: name.len() == 1 };
     let has_key = ["level=", "severity="].iter().any(|key| inside.starts_with(key));
     Some(Level { place, severity, name, is_enclosed: found.is_enclosed || has_key, is_label: found.is_label })
@@ -233,6 +240,7 @@ fn columns(mut rest: &str) -> impl Iterator<Item = Column<'_>> {
     std::iter::from_fn(move || {
         let text = rest.trim_start_matches(is_between);
         let first = text.chars().next().filter(|c| *c != '\n')?;
+        // The length of the column if it is a group in brackets, and otherwise the length of its word.
         let group = super::after_brackets(text).map(|after| text.len() - after.len());
         let is_end = |c: char| is_between(c) || matches!(c, '[' | '\n');
         let word = || text[first.len_utf8()..].find(is_end).map_or(text.len(), |at| at + first.len_utf8());

@@ -290,11 +290,10 @@ impl<P: Copy> Joiner<P> {
         if self.titles.last().is_some_and(|line| line.end <= settled.records) {
             self.release_titles(output);
         }
-        // Flush the channel with the older record first.
+        // Flush the channel with the older record first. A channel without a record counts as the older one.
         let first_end = |at: usize| self.channels[at].record.as_ref().map(|(held, _)| held.first_end);
-        // `first` is the index of that channel. A channel without a record counts as the older one.
-        let first = usize::from(first_end(1) < first_end(0));
-        for at in [first, 1 - first] {
+        let order = if first_end(1) < first_end(0) { [1, 0] } else { [0, 1] };
+        for at in order {
             self.channels[at].flush(settled, &self.source, output);
         }
     }
@@ -318,22 +317,10 @@ impl<P> Channel<P> {
             line.text.head = Head::with_places(text, &parser.times, &source.plan.places);
         }
         let opening = Opening { line: text, head: line.text.head.as_ref() };
-        let guess = match parser.format {
-            _ if parser.pattern.is_some() => Guess::Never,
-            // A container's output mixes all that its programs print.
-            _ if line.text.envelope.is_some() || line.text.prefix.is_some() => Guess::Cautiously,
-            Format::Auto if output.previous.shown == Shown::Nothing && source.plan.places.times.is_empty() => {
-                Guess::Cautiously
-            }
-            Format::Auto => Guess::Always,
-            _ => Guess::Never,
-        };
+        let guess = allowed_guess(&line.text, source, parser, output.previous);
         if let Some((held, trace)) = &mut self.record
             && held.text.container(source) == line.text.container(source)
-            && let Some(next) = match multiline {
-                Multiline::Start(pattern) => (!pattern.is_match(text)).then_some(*trace),
-                _ => trace.after(held.opening(), opening, guess),
-            }
+            && let Some(next) = held.state_after(*trace, opening, multiline, guess)
         {
             if held.text.lines.len() + text.len() >= LINE_BYTES_MAX {
                 self.pass_record(source, output);
@@ -408,6 +395,7 @@ impl<P> Channel<P> {
         let doubtful = std::mem::take(&mut held.doubtful);
         let cuts = uncaught.map_or(doubtful, |cut| vec![*cut]);
         for (at, envelope) in cuts {
+            // Offsets refer to the text before any cut. The line break at a cut belongs to neither message.
             let lines = held.text.lines.split_off(at - removed_bytes)[1..].to_owned();
             removed_bytes = at + 1;
             held.trim_blank_lines();
@@ -447,6 +435,16 @@ impl<P> Held<P> {
         self.end = line.end;
     }
 
+    /// The state of this record once the `next` line is joined to it, or `None` if that line starts a new record.
+    #[inline]
+    fn state_after(&self, trace: Trace, next: Opening<'_>, multiline: &Multiline, guess: Guess) -> Option<Trace> {
+        match multiline {
+            Multiline::Start(pattern) if pattern.is_match(next.line) => None,
+            Multiline::Start(_) => Some(trace),
+            _ => trace.after(self.opening(), next, guess),
+        }
+    }
+
     fn opening(&self) -> Opening<'_> {
         Opening { line: self.text.first_line(), head: self.text.head.as_ref() }
     }
@@ -463,6 +461,19 @@ impl<P> Held<P> {
     fn finish(self, source: &Source, output: &mut Output<'_>) {
         self.pass(source, output);
         output.parser.reuse(self.text.lines);
+    }
+}
+
+/// Which messages this `line` may continue on a guess.
+#[inline]
+fn allowed_guess(line: &Text, source: &Source, parser: &Parser, previous: &Previous) -> Guess {
+    match parser.format {
+        _ if parser.pattern.is_some() => Guess::Never,
+        // A container's output mixes all that its programs print.
+        _ if line.envelope.is_some() || line.prefix.is_some() => Guess::Cautiously,
+        Format::Auto if previous.shown == Shown::Nothing && source.plan.places.times.is_empty() => Guess::Cautiously,
+        Format::Auto => Guess::Always,
+        _ => Guess::Never,
     }
 }
 

@@ -26,8 +26,9 @@ impl<P> Held<P> {
         let Output { parser, previous, now, each, progress, stall } = output;
         // Of a record that is split into several messages, only the first may stall: the record's lines cannot be
         // pushed again once a part has been passed on.
-        let progress = progress.filter(|_| before.passed[stream] < self.end);
-        match parser.parse(&self.text, source, previous, *now, progress.map(|progress| (progress, self.end))) {
+        let is_first_part = before.passed[stream] < self.end;
+        let watch = if is_first_part { progress.map(|progress| (progress, self.end)) } else { None };
+        match parser.parse(&self.text, source, previous, *now, watch) {
             Ok(parsed) if self.is_skipped(parsed, &before, *now) => parser.reset_to(tally),
             Ok(parsed) => each(parsed),
             Err(clue) => {

@@ -81,7 +81,7 @@ impl Parser {
 
         let needs_time = time.is_none() && !context.is_dated;
         let (inner_time, inner_severity) = self.unpack(if needs_time { Outer::Undated } else { Outer::Dated }, context);
-        let time = time.or(inner_time.filter(|_| needs_time));
+        let time = if needs_time { inner_time } else { time };
         // Programs that forward output to syslog give every line one of these priorities, so the inner level wins.
         let defaults = [Severity::NOTICE, Severity::INFORMATIONAL].map(Severity::number);
         let chosen_priority = priority.filter(|priority| !defaults.contains(priority));

@@ -118,7 +118,8 @@ impl Inner {
             return Found { time: time.and_then(read_time), severity: severity.map(Severity::number), number: None };
         };
         // After a time, the layouts have already decided whether a word such as `ALERT` is a level.
-        let severity = Shown::Prose.severity(&head).filter(|_| start == 0 || !head.is_bare());
+        let may_be_level = start == 0 || !head.is_bare();
+        let severity = if may_be_level { Shown::Prose.severity(&head) } else { None };
         let severity = severity.or_else(|| severity::from_cisco_tag(line));
         let time = if outer == Outer::Undated { head.read_time(line, read_time).flatten() } else { None };
         Found { time, severity: severity.map(Severity::number), number: None }

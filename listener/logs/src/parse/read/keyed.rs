@@ -90,14 +90,7 @@ impl Parser {
         }
 
         if let Some((observed, fields)) = observed {
-            let key = |column: Column| fields.iter().nth(found.taken[column as usize]).map(|(key, _)| key.to_owned());
-            observed.keyed = Some(Keyed {
-                time_key: key(Column::Time).or(time_key.cloned()),
-                severity_key: key(Column::Severity).or(severity_key.cloned()),
-                message_key: key(Column::Message),
-                has_message: found.has_message,
-                fields,
-            });
+            observed.keyed = Some(keys_used(fields, &found, time_key, severity_key));
         }
         self.number = found.number;
         self.is_keyed = true;
@@ -106,9 +99,24 @@ impl Parser {
         if found.has_message && found.severity.is_none() && (table.is_some() || plan.has_inner_lines) {
             let needs_time = found.time.is_none() && !context.is_dated && self.counts.without_time == invalid_times;
             let (time, severity) = self.unpack(if needs_time { Outer::Undated } else { Outer::Dated }, context);
-            found.time = found.time.or(time.filter(|_| needs_time));
+            if needs_time {
+                found.time = time;
+            }
             found.severity = severity;
         }
         found
+    }
+}
+
+/// Records which of a line's `fields` supplied its columns. `time_key` and `severity_key` are the plan's keys, if the
+/// line needed them.
+fn keys_used(fields: Fields, found: &ColumnValues, time_key: Option<&String>, severity_key: Option<&String>) -> Keyed {
+    let key = |column: Column| fields.iter().nth(found.taken[column as usize]).map(|(key, _)| key.to_owned());
+    Keyed {
+        time_key: key(Column::Time).or(time_key.cloned()),
+        severity_key: key(Column::Severity).or(severity_key.cloned()),
+        message_key: key(Column::Message),
+        has_message: found.has_message,
+        fields,
     }
 }

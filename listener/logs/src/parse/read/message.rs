@@ -6,7 +6,7 @@ use crate::lines::LINE_BYTES_MAX;
 use crate::parse::compose::Prefix;
 use crate::parse::metlog::Kind;
 use crate::parse::shared::Given;
-use crate::parse::{Format, Parsed, Parser, Previous, Progress, Source, Text, short};
+use crate::parse::{Counts, Format, Parsed, Parser, Previous, Progress, Source, Text, short};
 use crate::record::{RECORD_BYTES_MAX, Record, SOURCE_FIELDS_BYTES};
 use metlog_model::wire::limits::NAME_BYTES_MAX;
 
@@ -95,15 +95,7 @@ impl Parser {
         self.more.undated += u64::from(is_undated);
         self.seen.add(self.format_name, (!is_undated).then_some(record.timestamp));
         if record.bytes(NAME_BYTES_MAX) > RECORD_BYTES_MAX - SOURCE_FIELDS_BYTES {
-            // The record is too large. Keep only the line, which contains everything that the fields do.
-            record.fields.clear();
-            record.tokens.clear();
-            record.payload.clone_from(&text.lines);
-            // Decoding at most triples a line's size, so this is an OTLP batch that could not be read as OTLP.
-            if record.payload.len() > 3 * LINE_BYTES_MAX {
-                record.payload.truncate(text.lines.floor_char_boundary(LINE_BYTES_MAX));
-                self.counts.truncated += u64::from(!text.is_truncated);
-            }
+            keep_only_line(record, text, &mut self.counts);
         }
         let is_verbatim = self.format == Format::Lines;
         // Metlog JSON names its own logger and host, and is then passed on as it was written.
@@ -117,7 +109,9 @@ impl Parser {
                 keeps_origin = false;
             } else if record.logger.is_empty() && !logger.is_empty() {
                 logger.clone_into(&mut record.logger);
-                record.hostname.take_if(|name| name.is_empty());
+                if record.hostname.as_ref().is_some_and(String::is_empty) {
+                    record.hostname = None;
+                }
                 keeps_origin = false;
             }
         }
@@ -127,13 +121,26 @@ impl Parser {
         }
         let service =
             self.service.as_deref().or(source.service.as_deref()).or(text.prefix.as_ref().map(Prefix::service));
+        let is_unchanged = keeps_origin && envelope.is_none();
         let given = Given {
             envelope,
-            fields: Some(&source.fields).filter(|_| !is_verbatim),
-            path: source.path.as_deref().filter(|_| !keeps_origin || envelope.is_some()),
-            service: service.filter(|_| !keeps_origin).map(short),
+            fields: if is_verbatim { None } else { Some(&source.fields) },
+            path: if is_unchanged { None } else { source.path.as_deref() },
+            service: if keeps_origin { None } else { service.map(short) },
         };
         self.shared.add(given, &mut record.fields);
-        if keeps_origin && envelope.is_none() { Parsed::Json(record, trimmed) } else { Parsed::Text(record) }
+        if is_unchanged { Parsed::Json(record, trimmed) } else { Parsed::Text(record) }
+    }
+}
+
+/// Shrinks a record that is too large. Keeps only the line, which contains everything that the fields do.
+fn keep_only_line(record: &mut Record, text: &Text, counts: &mut Counts) {
+    record.fields.clear();
+    record.tokens.clear();
+    record.payload.clone_from(&text.lines);
+    // Decoding at most triples a line's size, so this is an OTLP batch that could not be read as OTLP.
+    if record.payload.len() > 3 * LINE_BYTES_MAX {
+        record.payload.truncate(text.lines.floor_char_boundary(LINE_BYTES_MAX));
+        counts.truncated += u64::from(!text.is_truncated);
     }
 }

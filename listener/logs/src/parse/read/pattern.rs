@@ -8,7 +8,7 @@ use super::inner::Outer;
 use crate::parse::head::Head;
 use crate::parse::table::Table;
 use crate::parse::time::Moment;
-use crate::parse::{Context, Format, Parser, Stated, has_names, json, severity, short, split_first};
+use crate::parse::{Context, Counts, Format, Parser, Stated, has_names, json, severity, short, split_first};
 use metlog_model::wire::Severity;
 
 impl Parser {
@@ -63,7 +63,6 @@ impl Parser {
 
         // The payload is the group `payload`, or else the text of a structured line, or else the line.
         let record = &mut self.record;
-        let (mut time, mut severity) = structured.unwrap_or_default();
         let payload = groups.name("payload").map(|found| found.as_str());
         let new_payload = if payload.is_none() && structured.is_none() { Some(line) } else { payload };
         if let Some(payload) = new_payload {
@@ -79,6 +78,29 @@ impl Parser {
             record.payload.push_str(rest);
         }
 
+        let stated = structured.unwrap_or_default();
+        let (time, mut severity) = self.apply_groups(pattern, &groups, lines, stated, &counts_before, context);
+
+        // A payload that the pattern has cut out may be another program's line, with a level of its own.
+        if payload.is_some() && severity.is_none() && format != Format::Lines {
+            severity = self.unpack(Outer::Dated, context).1;
+        }
+        Some((time, severity))
+    }
+
+    /// Stores each group but `payload` in a column or a field. Returns the time and severity of the groups, or else
+    /// those that a structured line has `stated`. `counts_before` are the counts before that line was read.
+    fn apply_groups(
+        &mut self,
+        pattern: &regex::Regex,
+        groups: &regex::Captures<'_>,
+        lines: &str,
+        stated: Stated,
+        counts_before: &Counts,
+        context: Context<'_>,
+    ) -> Stated {
+        let record = &mut self.record;
+        let (mut time, mut severity) = stated;
         for name in pattern.capture_names().flatten() {
             let Some(value) = groups.name(name).map(|found| found.as_str()) else { continue };
             match name {
@@ -106,12 +128,7 @@ impl Parser {
                 field => record.fields.push_preferred(field, value),
             }
         }
-
-        // A payload that the pattern has cut out may be another program's line, with a level of its own.
-        if payload.is_some() && severity.is_none() && format != Format::Lines {
-            severity = self.unpack(Outer::Dated, context).1;
-        }
-        Some((time, severity))
+        (time, severity)
     }
 }
 

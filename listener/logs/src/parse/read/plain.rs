@@ -33,12 +33,15 @@ impl Parser {
         // The joiner has seen only the first line, but a layout may have its level in the second.
         let needs_level = text.lines.contains('\n') && head.is_some_and(|head| head.severity.is_none());
         let head = if needs_level { Head::with_places(&text.lines, &self.times, &context.plan.places) } else { head };
-        let head = head.filter(|_| self.format != Format::Lines);
+        let head = if self.format == Format::Lines { None } else { head };
         let after_time = head.and_then(|head| head.after_leading_time(&text.lines));
 
         // JSON directly after the time is read below, like any other inner line.
         let json_start = if context.plan.has_json_after_header { json::start_in(first) } else { None };
-        let json = json_start.filter(|at| Some(*at) != after_time).map(|at| self.unpack(Outer::Header(at), context));
+        let json = match json_start {
+            Some(at) if json_start != after_time => Some(self.unpack(Outer::Header(at), context)),
+            _ => None,
+        };
         let (json_time, json_severity) = json.unwrap_or_default();
 
         let starts_message = head.is_some() || json.is_some();
@@ -49,14 +52,18 @@ impl Parser {
         self.counts.unparsed += u64::from(!expects_text && !previous.in_stack_trace && !first.is_empty());
 
         let time = head.and_then(|head| self.time_in_head(head, &text.lines, context));
-        let time = time.or(json_time.filter(|_| !context.is_in_container));
-        let inherited_time = previous.timestamp.map(Stamp::new).filter(|_| !starts_message && !context.is_in_container);
+        let time = if context.is_in_container { time } else { time.or(json_time) };
+        let inherits_time = !starts_message && !context.is_in_container;
+        let inherited_time = if inherits_time { previous.timestamp.map(Stamp::new) } else { None };
         if starts_message {
             previous.timestamp = time.map(|time| time.micros);
             // `kubectl logs --timestamps` puts its time before a program's whole line.
-            let inner_start = after_time
-                .filter(|at| json.is_none() && (head_severity.is_none() || is_structured(&text.lines[*at..])));
-            let inner_severity = inner_start.and_then(|at| self.unpack(Outer::Text(at), context).1);
+            let inner_severity = match after_time {
+                Some(at) if json.is_none() && (head_severity.is_none() || is_structured(&text.lines[at..])) => {
+                    self.unpack(Outer::Text(at), context).1
+                }
+                _ => None,
+            };
             let stated = inner_severity.or(head_severity).or(json_severity);
             let stated = stated.or_else(|| severity::from_cisco_tag(first).map(Severity::number));
             // Go's `log` and many scripts write no level, even for a panic.
@@ -69,9 +76,9 @@ impl Parser {
             previous.in_stack_trace = true;
         } else if !has_pattern && !previous.in_stack_trace {
             previous.severity = None;
-            return (inherited_time.filter(|_| first.is_empty()), None);
+            return if first.is_empty() { (inherited_time, None) } else { (None, None) };
         }
-        let severity = previous.severity.filter(|_| starts_message || previous.in_stack_trace);
+        let severity = if starts_message || previous.in_stack_trace { previous.severity } else { None };
         // If lines are joined, the stack trace has ended with this record.
         previous.in_stack_trace &= matches!(self.multiline, Multiline::Off);
         (time.or(inherited_time), severity)

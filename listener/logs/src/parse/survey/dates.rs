@@ -49,7 +49,8 @@ pub fn decide(plan: &mut Plan, messages: &[Observed], written_at: i64) {
     let is_proved = |order: &Choice<Order>| !order.is_guess;
     // Prefer a new proof, then an earlier proof, and then the new guess.
     plan.order = found.filter(is_proved).or(earlier.filter(is_proved)).or(found);
-    plan.last_date = plan.order.filter(|order| order.is_guess).map(|_| last_date);
+    let is_guess = plan.order.is_some_and(|order| order.is_guess);
+    plan.last_date = is_guess.then_some(last_date);
 }
 
 /// The order that best fits the messages' `dates`, each of which comes with its time of day. Among equally good orders,

@@ -45,7 +45,9 @@ pub fn assumptions(plan: &Plan, messages: &[Observed], times: &TimeReader, now: 
     if stamps.iter().any(|stamp| stamp.lacks_date) {
         lines.push("assumed: times without a date are on the days up to the file's last change".to_owned());
     }
-    if let Some(order) = plan.order.filter(|_| stamps.iter().any(|stamp| stamp.unordered.is_some())) {
+    if let Some(order) = plan.order
+        && stamps.iter().any(|stamp| stamp.unordered.is_some())
+    {
         lines.push(format!("{}: dates are {} (--time-format)", verb(order.is_guess), order.value.name()));
     }
     let numbers = messages.iter().filter_map(|message| message.number);
@@ -94,6 +96,7 @@ fn time_place(message: &Observed) -> Option<String> {
 }
 
 fn level_place(plan: &Plan, message: &Observed) -> Option<String> {
+    // A message without a level has no place to describe.
     message.severity?;
     if let Some(keyed) = &message.keyed {
         return Some(keyed.severity_key.as_deref().map_or_else(|| "from the text or other fields".to_owned(), in_key));

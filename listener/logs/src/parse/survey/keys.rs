@@ -87,6 +87,7 @@ fn choose_time_keys(mut undated: Vec<&Keyed>, total: usize, keeper: Timekeeper<'
     let mut chosen = Vec::new();
     while chosen.len() < TIME_KEYS_MAX {
         let candidates = time_candidates(&undated, total, keeper);
+        // Prefer the most fitting name, then the most lines, and then the least nested key.
         let best = candidates
             .iter()
             .min_by_key(|candidate| (candidate.fit, Reverse(candidate.lines), candidate.key.matches('.').count()));
@@ -106,6 +107,7 @@ fn time_candidates<'l>(undated: &[&'l Keyed], total: usize, keeper: Timekeeper<'
     let mut candidates = Vec::new();
     for (key, times) in grouped(times) {
         let Some(fit) = names::fit_for_time(key) else { continue };
+        // A key is common in half of the lines, or in a fifth if its name suggests a time.
         let is_common = if fit == Fit::Unknown { times.len() * 2 >= total } else { times.len() * 5 >= total };
         let is_likely = fit == Fit::Own || (is_common && are_in_order(&times));
         if is_likely && times.len() * 10 >= count_with_key(undated, key) * 9 {
@@ -118,7 +120,8 @@ fn time_candidates<'l>(undated: &[&'l Keyed], total: usize, keeper: Timekeeper<'
 /// Whether a line has times under both keys, and these are a second or more apart.
 fn times_differ(line: &Keyed, key: &str, other_key: &str, keeper: Timekeeper<'_>) -> bool {
     let read = |key: &str| keeper.read(line.fields.get(key)?);
-    read(key).zip(read(other_key)).is_some_and(|(time, other)| (time - other).abs() >= SECOND)
+    let (Some(time), Some(other)) = (read(key), read(other_key)) else { return false };
+    (time - other).abs() >= SECOND
 }
 
 /// Reads a value as a time. A number counts only if its key suggests a time, and it is too large for a duration.
@@ -142,6 +145,7 @@ fn choose_severity_key(lines: &[&Keyed], total: usize) -> Option<String> {
         let mut severities = levels.iter().filter_map(|name| Severity::find(name.trim()));
         let is_telling = severities.any(|severity| [Severity::INFORMATIONAL, Severity::WARNING].contains(&severity));
         let is_named = names::is_for_level(key) && levels.len() * 2 > present;
+        // Levels make up 90% of the values, and are in more than half of all lines.
         let is_evident = is_telling && levels.len() * 10 >= present * 9 && levels.len() * 2 > total;
         if is_named || is_evident {
             candidates.push((key, is_named, levels.len()));

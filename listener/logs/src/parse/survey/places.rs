@@ -67,6 +67,7 @@ pub(super) fn for_times(messages: &[Observed], keeper: Timekeeper<'_>, is_first_
         // Further into a log, lines with times from other days are data that a message quotes, such as a query's rows.
         let is_near = |time: &i64| other_times.iter().any(|other| (time - other).abs() <= DAY);
         let is_quoted = !is_first_sample && has_other_times && !times.iter().any(is_near);
+        // More than 80% of the sightings must be valid times.
         let are_credible = times.len() * 10 > sightings.len() * 8 && are_in_order(&times) && !is_quoted;
         if is_common && are_credible && chosen.len() < TIME_PLACES_MAX {
             for sighting in &sightings {
@@ -96,7 +97,7 @@ fn sightings(message: usize, line: &str, keeper: Timekeeper<'_>) -> Vec<(TimePla
             Some(key) => judge_key(key, prefix),
             None => judge_words(prefix, place),
         };
-        let time = keeper.read(&text[span.start..span.end]).filter(|_| verdict.may_be_own);
+        let time = if verdict.may_be_own { keeper.read(&text[span.start..span.end]) } else { None };
         found.push((place, Sighting { message, time, follows_words: verdict.follows_words }));
     }
     found

@@ -81,7 +81,7 @@ impl<P: Copy> Planner<P> {
 
     /// The offset from which [`Planner::resume`] needs the file's lines, if it needs any.
     pub fn first_open_sample(&self) -> Option<u64> {
-        self.progress.open.first().copied().filter(|_| self.is_active)
+        if self.is_active { self.progress.open.first().copied() } else { None }
     }
 
     /// Brings the open samples up to date, before any line is pushed. `next` yields the file's lines from

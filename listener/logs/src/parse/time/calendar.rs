@@ -118,7 +118,10 @@ impl TimeReader {
         if let Some(format) = &self.format {
             let (parsed, name, rest) = fields(format, text)?;
             let has_date = parsed.day().or(parsed.ordinal()).is_some() || parsed.timestamp().is_some();
-            let time = parsed.to_naive_time().ok().filter(|_| rest.is_empty() && !has_date)?;
+            if has_date || !rest.is_empty() {
+                return None;
+            }
+            let time = parsed.to_naive_time().ok()?;
             let micros = i64::from(time.num_seconds_from_midnight()) * SECOND + i64::from(time.nanosecond() / 1_000);
             return Clock::new(micros, parsed.offset().map(WrittenZone::Offset).or(name.map(WrittenZone::Name)));
         }
@@ -131,7 +134,7 @@ impl TimeReader {
         let date = date.unwrap_or_else(|| self.latest_date(clock, self.last_written(moment.now)));
         let local = DateTime::from_timestamp_micros(date * DAY + clock.micros)?.naive_utc();
         let stamp = self.resolve(local, clock.east.map(WrittenZone::Offset), moment)?;
-        storable(stamp.micros).map(|_| Stamp { lacks_date: true, ..stamp })
+        Some(Stamp { micros: storable(stamp.micros)?, lacks_date: true, ..stamp })
     }
 
     /// The last date, in days since 1970, on which the clock is not after the time `written_by`.

@@ -80,16 +80,17 @@ pub fn scan(text: &str) -> Option<Written<'_>> {
 pub fn epoch_length(text: &str) -> Option<usize> {
     let mut scanner = Scanner { text, at: 0 };
     scanner.byte(b'1')?;
-    let whole = scanner.take(u8::is_ascii_digit).len();
+    let more_digits = scanner.take(u8::is_ascii_digit).len();
     scanner.byte(b'.')?;
-    match (whole, scanner.take(u8::is_ascii_digit).len()) {
+    match (more_digits, scanner.take(u8::is_ascii_digit).len()) {
         // As in `1741064767.123`.
         (9, 3..=9) => (),
         // As in `1.741064767e+09`.
         (0, 6..) => scanner.literal("e+09")?,
         _ => return None,
     }
-    scanner.word_end().map(|()| scanner.at)
+    scanner.word_end()?;
+    Some(scanner.at)
 }
 
 /// Scans `20250304050607`. At the start of a line that could be any number, so [`scan`] does not accept it.
@@ -104,13 +105,27 @@ pub fn fourteen_digits(text: &str) -> Option<Written<'_>> {
 /// The seconds east of UTC, if the text is an offset and nothing else.
 pub fn whole_offset(text: &str) -> Option<i32> {
     let mut scanner = Scanner { text, at: 0 };
-    ["UTC", "GMT"].into_iter().find_map(|name| scanner.literal(name));
+    scanner.skip_any(&["UTC", "GMT"]);
     let WrittenZone::Offset(east) = scanner.offset(1..=4)? else { return None };
     (scanner.at == text.len()).then_some(east)
 }
 
 fn ordered(year: Option<u32>, month: u32, day: u32) -> Date {
     Date::Ordered { year, month, day }
+}
+
+/// Splits a `number` of this many `digits` into a date: MMDD, YYMMDD or YYYYMMDD.
+#[inline]
+fn compact_date(number: u32, digits: usize) -> Option<(Date, Style)> {
+    let (year, style) = match digits {
+        4 => (None, Style::WithoutYear),
+        6 => (Some(with_century(number / 10_000)), Style::CompactWithoutCentury),
+        8 if (1970..2200).contains(&(number / 10_000)) => (Some(number / 10_000), Style::Compact),
+        _ => return None,
+    };
+    let month = number / 100 % 100;
+    let day = number % 100;
+    ((1..=12).contains(&month) && (1..=31).contains(&day)).then_some((ordered(year, month, day), style))
 }
 
 impl<'t> Scanner<'t> {
@@ -133,7 +148,7 @@ impl<'t> Scanner<'t> {
             *year = Some(found);
             zone = before_year.or(zone);
         }
-        // Db2 has dots in its clock, and may append an offset in minutes.
+        // Db2 writes a dot after the two digits of the hour, and may append an offset in minutes.
         if self.text.as_bytes()[start + 2] == b'.' {
             zone = self.attempt(Scanner::offset_in_minutes).or(zone);
         }
@@ -149,7 +164,7 @@ impl<'t> Scanner<'t> {
         self.attempt(Scanner::weekday);
         let (date, _) = self.date().filter(|(_, style)| *style == Style::Full)?;
         let zone = zone.or_else(|| self.attempt(Scanner::zone));
-        // A date that is followed by another clock belongs to the message.
+        // A date that is followed by another clock, as in ` 05:`, belongs to the message.
         let has_clock = self.has_digits_after_next(2) && self.text.as_bytes().get(self.at + 3) == Some(&b':');
         let is_whole = self.peek().is_none_or(|next| b" ]:|,\t\n".contains(&next));
         (is_whole && !has_clock).then_some(Written { date: Some(date), clock, zone, length: self.at })
@@ -193,9 +208,10 @@ impl<'t> Scanner<'t> {
                 let month = self.number(1..=2)?;
                 self.literal("月")?;
                 let day = self.number(1..=2)?;
-                self.literal("日").map(|()| (ordered(Some(first), month, day), Style::Full))
+                self.literal("日")?;
+                Some((ordered(Some(first), month, day), Style::Full))
             }
-            // Four digits before a space may instead be a month and a day, such as the `0304` of glog.
+            // Four digits before a space may be a month and a day, like glog's `0304`. No month reaches 14.
             4 if first >= 1400 || self.peek() != Some(b' ') => {
                 let separator = self.one_of(b"-/. _:")?;
                 let is_number = separator != b' ' && self.peek()?.is_ascii_digit();
@@ -205,17 +221,7 @@ impl<'t> Scanner<'t> {
                 let is_year = !matches!(separator, b' ' | b':') || (1990..2040).contains(&first);
                 is_year.then_some((ordered(Some(first), month, self.number(1..=2)?), Style::Full))
             }
-            digits => {
-                let (year, style) = match digits {
-                    4 => (None, Style::WithoutYear),
-                    6 => (Some(with_century(first / 10_000)), Style::CompactWithoutCentury),
-                    8 if (1970..2200).contains(&(first / 10_000)) => (Some(first / 10_000), Style::Compact),
-                    _ => return None,
-                };
-                let month = first / 100 % 100;
-                let day = first % 100;
-                ((1..=12).contains(&month) && (1..=31).contains(&day)).then_some((ordered(year, month, day), style))
-            }
+            digits => compact_date(first, digits),
         }
     }
 
@@ -232,7 +238,10 @@ impl<'t> Scanner<'t> {
             return Some((ordered(year, month, first), if year.is_some() { Style::Full } else { Style::WithoutYear }));
         }
         let start = self.at;
-        let second = self.number(1..=2).filter(|_| separator != b' ')?;
+        let second = self.number(1..=2)?;
+        if separator == b' ' {
+            return None;
+        }
         let is_padded = digits == 2 && self.at - start == 2;
         let third = self.attempt(|scanner| {
             scanner.byte(separator)?;
@@ -254,7 +263,7 @@ impl<'t> Scanner<'t> {
         let separator = self.one_of(b" -/")?;
         self.spaces();
         let day = self.number(1..=2)?;
-        ["st", "nd", "rd", "th"].into_iter().find_map(|ending| self.literal(ending));
+        self.skip_any(&["st", "nd", "rd", "th"]);
         let year = self.attempt(|scanner| scanner.year_after(separator));
         Some((ordered(year, month, day), if year.is_some() { Style::Full } else { Style::MonthFirst }))
     }
@@ -263,9 +272,11 @@ impl<'t> Scanner<'t> {
     fn year_after(&mut self, separator: u8) -> Option<u32> {
         self.byte(b',');
         self.repeated(separator)?;
-        let short =
-            |scanner: &mut Self| scanner.number(2..=2).filter(|_| separator != b' ' && scanner.peek() == Some(b' '));
-        self.attempt(|scanner| scanner.number(4..=4)).or_else(|| short(self).map(with_century))
+        if let Some(year) = self.attempt(|scanner| scanner.number(4..=4)) {
+            return Some(year);
+        }
+        let year = self.number(2..=2)?;
+        (separator != b' ' && self.peek() == Some(b' ')).then_some(with_century(year))
     }
 
     /// Skips the separator between a date and its clock. Returns whether the separator is a space or a `T`.
@@ -273,7 +284,7 @@ impl<'t> Scanner<'t> {
         let has_century = matches!(style, Style::Full | Style::Compact);
         match self.one_of(if has_century { b" Tt:-_,;|\t" } else { b" -|" })? {
             b' ' if has_century && !self.peek()?.is_ascii_digit() => {
-                ["- ", "@ ", "| ", "at ", "-- "].into_iter().find_map(|word| self.literal(word));
+                self.skip_any(&["- ", "@ ", "| ", "at ", "-- "]);
             }
             b' ' | b'T' | b't' => (),
             b',' if self.peek() == Some(b' ') => (),
@@ -298,7 +309,7 @@ impl<'t> Scanner<'t> {
             }
             _ => return None,
         };
-        let micros = second.and_then(|_| self.attempt(Scanner::fraction)).unwrap_or(0);
+        let micros = if second.is_some() { self.attempt(Scanner::fraction).unwrap_or(0) } else { 0 };
         let second = second.unwrap_or(0);
         let hour = match self.attempt(Scanner::half_of_day) {
             Some(hours_before) => (1..=12).contains(&hour).then_some(hour % 12 + hours_before),
@@ -353,14 +364,16 @@ impl<'t> Scanner<'t> {
 
     /// Scans `am` or `pm`, and returns the hours to add: 0 or 12.
     fn half_of_day(&mut self) -> Option<u32> {
-        self.byte(b' ').or_else(|| self.literal("\u{202f}"));
+        // Java writes a narrow no-break space here.
+        self.skip_any(&[" ", "\u{202f}"]);
         let half = self.one_of(b"aApP")?;
         let has_dots = self.byte(b'.').is_some();
         self.one_of(b"mM")?;
         if has_dots {
             self.byte(b'.');
         }
-        self.word_end().map(|()| if half.eq_ignore_ascii_case(&b'p') { 12 } else { 0 })
+        self.word_end()?;
+        Some(if half.eq_ignore_ascii_case(&b'p') { 12 } else { 0 })
     }
 
     /// Scans the zone and year at the end of `Tue Mar  4 05:06:07 CET 2025`. Without a weekday, the number may begin
@@ -398,7 +411,9 @@ impl<'t> Scanner<'t> {
             return self.offset(if is_apart { 4..=4 } else { 2..=4 });
         }
         let start = self.at;
-        self.peek().filter(u8::is_ascii_uppercase)?;
+        if !self.peek()?.is_ascii_uppercase() {
+            return None;
+        }
         let name = self.take(u8::is_ascii_alphabetic);
         if matches!(name, "UTC" | "GMT")
             && let Some(offset) = self.attempt(|scanner| scanner.offset(1..=4))
@@ -424,7 +439,8 @@ impl<'t> Scanner<'t> {
         self.byte(b' ');
         self.one_of(b"([")?;
         let zone = self.evident_zone()?;
-        self.one_of(b")]").map(|_| zone)
+        self.one_of(b")]")?;
+        Some(zone)
     }
 
     /// Scans a zone in an unusual position, where only an unmistakable zone is accepted.
@@ -447,12 +463,13 @@ impl<'t> Scanner<'t> {
     fn offset(&mut self, digits: RangeInclusive<usize>) -> Option<WrittenZone<'t>> {
         let sign_at = self.at;
         let sign = if self.one_of(b"+-")? == b'-' { -1 } else { 1 };
+        // `number` becomes the offset as HHMM, and `count` is how many digits were written.
         let mut number = self.number(1..=4)?;
         let mut count = self.at - sign_at - 1;
         if count <= 2 {
             let minutes = self.attempt(|scanner| scanner.byte(b':').and_then(|()| scanner.number(2..=2)));
             number = number * 100 + minutes.unwrap_or(0);
-            count += minutes.map_or(0, |_| 2);
+            count += if minutes.is_some() { 2 } else { 0 };
         }
         // Three digits, as in `+530`, are accepted only where the hour may have a single digit.
         let has_valid_length = digits.contains(&count) && (count != 3 || digits.contains(&1));

@@ -219,7 +219,8 @@ impl TimeReader {
     /// Converts a local date and time to UTC, in the written `zone` or else in the reader's zone.
     #[inline]
     fn resolve(&self, local: NaiveDateTime, zone: Option<WrittenZone<'_>>, moment: Moment) -> Option<Stamp> {
-        let micros = match (zone.or(moment.is_utc.then_some(WrittenZone::Offset(0))), moment.better) {
+        let zone = if zone.is_none() && moment.is_utc { Some(WrittenZone::Offset(0)) } else { zone };
+        let micros = match (zone, moment.better) {
             (Some(WrittenZone::Offset(east)), _) => {
                 local.and_utc().timestamp_micros() - i64::from(east) * SECOND_MICROSECONDS
             }
@@ -389,7 +390,8 @@ fn fraction<'t>(text: &'t str, parsed: &mut Parsed) -> Option<&'t str> {
     }
     let nine = digits.bytes().chain(std::iter::repeat(b'0')).take(9);
     let nanoseconds = nine.fold(0, |all, digit| all * 10 + i64::from(digit - b'0'));
-    parsed.set_nanosecond(nanoseconds).ok().map(|()| rest)
+    parsed.set_nanosecond(nanoseconds).ok()?;
+    Some(rest)
 }
 
 /// Reads the leading name or offset into `zone`, and returns the text after it.

@@ -47,7 +47,8 @@ impl Unordered {
             Order::Day => (year, self.second, self.first),
             Order::Year => (Some(with_century(self.first)), self.second, self.third?),
         };
-        NaiveDate::from_ymd_opt(year.unwrap_or(LEAP_YEAR).cast_signed(), month, day).map(|_| (year, month, day))
+        let exists = NaiveDate::from_ymd_opt(year.unwrap_or(LEAP_YEAR).cast_signed(), month, day).is_some();
+        exists.then_some((year, month, day))
     }
 
     /// The interpretations of the date that are existing days.
@@ -58,7 +59,7 @@ impl Unordered {
     /// The interpretation that holds in any file: the only valid one, or day first for a date like `04.03.2025`.
     pub fn certain(self) -> Option<Reading> {
         let only = self.readings().next().filter(|first| self.readings().all(|other| other == *first));
-        only.or_else(|| self.read(Order::Day).filter(|_| self.is_european()))
+        if only.is_none() && self.is_european() { self.read(Order::Day) } else { only }
     }
 
     /// Whether the date has dots and a four-digit year. Such dates hardly ever begin with the month.

@@ -68,6 +68,16 @@ impl<'t> Scanner<'t> {
         Some(())
     }
 
+    /// Consumes the first of these texts that comes next, if any does.
+    #[inline]
+    pub fn skip_any(&mut self, texts: &[&str]) {
+        for text in texts {
+            if self.literal(text).is_some() {
+                return;
+            }
+        }
+    }
+
     /// Consumes and returns the next byte, if it is one of `bytes`.
     #[inline]
     pub fn one_of(&mut self, bytes: &[u8]) -> Option<u8> {
