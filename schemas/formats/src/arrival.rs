@@ -46,7 +46,10 @@ impl<'a> Arrival<'a> {
         let (time, rest) = datagram.strip_prefix(&[MARKER])?.split_first_chunk()?;
         let (zone, rest) = split_text(rest)?;
         let (host, message) = split_text(rest)?;
-        let time = Some(i64::from_le_bytes(*time)).filter(|time| super::decoded::in_range(*time))?;
+        let time = i64::from_le_bytes(*time);
+        if !super::decoded::in_range(time) {
+            return None;
+        }
         Some((Arrival { time, zone, host }, message))
     }
 }

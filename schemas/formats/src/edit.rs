@@ -109,9 +109,11 @@ pub fn take_messages(
     }
     out.rejects.clear();
     let rejected = std::mem::take(&mut out.counts).rejected;
-    let remainder =
-        Redacted { datagram: Some(values).filter(|values| !values.is_empty()), moved: Vec::new(), rejected };
-    (out.rows.of::<MessageRows>().len() > rows_before).then_some(remainder)
+    if out.rows.of::<MessageRows>().len() <= rows_before {
+        return None;
+    }
+    let remainder = if values.is_empty() { None } else { Some(values) };
+    Some(Redacted { datagram: remainder, moved: Vec::new(), rejected })
 }
 
 /// True if the bytes start like a DogStatsD event or service check.
@@ -140,6 +142,7 @@ pub fn edit_spans(code: u8, datagram: &[u8], judge: Judge<'_>) -> Redacted {
     let mut request = Vec::with_capacity(datagram.len());
     let mut replaced = Vec::new();
     let mut has_spans = false;
+    // A replaced span is left out of the copy, and its replacement is appended afterwards.
     let mut is_kept = |span: &[u8]| {
         let fate = judge(otlp_span_id(span));
         has_spans |= !matches!(fate, Fate::Drop);

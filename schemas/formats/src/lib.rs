@@ -135,6 +135,13 @@ pub trait Format {
     fn describe(datagram: &[u8]) -> Result<Vec<Value>, String>;
 }
 
+/// Generates the registry from a list of `module: Format` pairs: the struct [`Scratch`], and functions that pass a
+/// datagram to its format. `$attribute` is a format's optional `#[cfg]`. For example, `count` expands to:
+///
+/// ```text
+/// if code == wire::Wire::CODE && wire::Wire::recognises(datagram) { return wire::Wire::count(datagram); }
+/// … the same for each other format …
+/// ```
 macro_rules! formats {
     ($($(#[$attribute:meta])* $module:ident: $format:ident),* $(,)?) => {
         /// Scratch space for all formats, reused across records.
@@ -261,14 +268,14 @@ macro_rules! formats {
         /// # Errors
         /// If no format can read the datagram, the reason given by the first format that recognises it.
         pub fn describe_any(datagram: &[u8]) -> Result<Vec<Value>, String> {
-            let mut why = None;
+            let mut first_reason = None;
             $($(#[$attribute])* if $module::$format::recognises(datagram) {
                 match $module::$format::describe(datagram) {
                     Ok(values) => return Ok(values),
-                    Err(reason) => { why.get_or_insert(reason); }
+                    Err(reason) => { first_reason.get_or_insert(reason); }
                 }
             })*
-            Err(why.unwrap_or_else(|| unrecognised(datagram).to_owned()))
+            Err(first_reason.unwrap_or_else(|| unrecognised(datagram).to_owned()))
         }
     };
 }

@@ -4,7 +4,6 @@ use super::tags::{self, DerivedColumns};
 use crate::thrift::{Error, FieldType, Protocol, Result};
 use crate::{Decoded, Entry};
 use metlog_model::span::{Refusal, SpanRow, SpanRows, Value};
-use std::borrow::Cow;
 
 const NANOS_PER_MICRO: u64 = 1_000;
 /// The bit of Jaeger's span flags that means "sampled". W3C's trace flags use the same bit.
@@ -120,8 +119,8 @@ fn read_process<'a, P: Protocol<'a>>(mut reader: P, rows: &mut SpanRows) -> Resu
 
 /// Reads a span. Returns false if the span's start time is out of range for a row.
 fn read_span<'a, P: Protocol<'a>>(reader: &mut P, row: &mut SpanRow<'_>) -> Result<bool> {
-    let mut low = 0;
-    let mut high = 0;
+    let mut trace_low = 0;
+    let mut trace_high = 0;
     let mut parent = 0;
     let mut start = 0;
     let mut duration = 0;
@@ -131,8 +130,8 @@ fn read_span<'a, P: Protocol<'a>>(reader: &mut P, row: &mut SpanRow<'_>) -> Resu
     let mut last_field_id = 0;
     while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
-            (span_field::TRACE_ID_LOW, FieldType::I64) => low = reader.i64()?,
-            (span_field::TRACE_ID_HIGH, FieldType::I64) => high = reader.i64()?,
+            (span_field::TRACE_ID_LOW, FieldType::I64) => trace_low = reader.i64()?,
+            (span_field::TRACE_ID_HIGH, FieldType::I64) => trace_high = reader.i64()?,
             (span_field::SPAN_ID, FieldType::I64) => {
                 row.span_id(reader.i64()?.to_be_bytes());
             }
@@ -155,7 +154,7 @@ fn read_span<'a, P: Protocol<'a>>(reader: &mut P, row: &mut SpanRow<'_>) -> Resu
             _ => reader.skip(kind)?,
         }
     }
-    let trace = trace_id(high, low);
+    let trace = trace_id(trace_high, trace_low);
     row.trace_id(trace);
     if let Some(mut references) = references {
         read_references(&mut references, trace, &mut parent, row)?;
@@ -176,6 +175,7 @@ pub(super) fn write_flags(flags: i32, row: &mut SpanRow<'_>) {
     }
 }
 
+/// Joins the two halves in which Jaeger sends a 128-bit trace id.
 fn trace_id(high: i64, low: i64) -> [u8; 16] {
     (u128::from(high.cast_unsigned()) << 64 | u128::from(low.cast_unsigned())).to_be_bytes()
 }
@@ -194,7 +194,7 @@ fn read_references<'a, P: Protocol<'a>>(
     row: &mut SpanRow<'_>,
 ) -> Result<()> {
     if *parent == 0 {
-        *parent = parent_of(&mut reader.clone(), trace)?;
+        *parent = find_parent(&mut reader.clone(), trace)?;
     }
     each_reference(reader, |kind, other_trace, span| {
         let is_parent = kind == Reference::ChildOf && other_trace == trace && span == *parent;
@@ -218,7 +218,7 @@ pub(super) enum Reference {
 }
 
 /// The span id of the first `CHILD_OF` reference in `trace`, or else of the first `FOLLOWS_FROM`, or else 0.
-fn parent_of<'a, P: Protocol<'a>>(reader: &mut P, trace: [u8; 16]) -> Result<i64> {
+fn find_parent<'a, P: Protocol<'a>>(reader: &mut P, trace: [u8; 16]) -> Result<i64> {
     let mut child_of = None;
     let mut follows_from = None;
     each_reference(reader, |kind, other_trace, span| {
@@ -239,8 +239,8 @@ fn each_reference<'a, P: Protocol<'a>>(reader: &mut P, mut visit: impl FnMut(Ref
             continue;
         }
         let mut reference = Reference::ChildOf;
-        let mut low = 0;
-        let mut high = 0;
+        let mut trace_low = 0;
+        let mut trace_high = 0;
         let mut span = 0;
         let mut last_field_id = 0;
         while let Some((id, kind)) = reader.field(&mut last_field_id)? {
@@ -251,13 +251,13 @@ fn each_reference<'a, P: Protocol<'a>>(reader: &mut P, mut visit: impl FnMut(Ref
                         reference = Reference::FollowsFrom;
                     }
                 }
-                (reference_field::TRACE_ID_LOW, FieldType::I64) => low = reader.i64()?,
-                (reference_field::TRACE_ID_HIGH, FieldType::I64) => high = reader.i64()?,
+                (reference_field::TRACE_ID_LOW, FieldType::I64) => trace_low = reader.i64()?,
+                (reference_field::TRACE_ID_HIGH, FieldType::I64) => trace_high = reader.i64()?,
                 (reference_field::SPAN_ID, FieldType::I64) => span = reader.i64()?,
                 _ => reader.skip(kind)?,
             }
         }
-        visit(reference, trace_id(high, low), span);
+        visit(reference, trace_id(trace_high, trace_low), span);
     }
     Ok(())
 }
@@ -284,17 +284,11 @@ fn read_logs<'a, P: Protocol<'a>>(reader: &mut P, row: &mut SpanRow<'_>) -> Resu
             }
         }
         // The row needs the event's name before its attributes, but Jaeger sends the name as the field `event`.
-        let mut name = Cow::Borrowed("");
-        if let Some(fields) = &fields {
-            each_tag(&mut fields.clone(), |key, value| {
-                if let ("event", Value::Str(event)) = (key, value)
-                    && name.is_empty()
-                {
-                    name = event.into();
-                }
-            })?;
-        }
-        row.event(nanos(timestamp).unwrap_or(0), &name, 0);
+        let name = match &fields {
+            Some(fields) => event_name(fields.clone())?,
+            None => "",
+        };
+        row.event(nanos(timestamp).unwrap_or(0), name, 0);
         if let Some(mut fields) = fields {
             each_tag(&mut fields, |key, value| {
                 row.event_attribute(key, value);
@@ -302,6 +296,19 @@ fn read_logs<'a, P: Protocol<'a>>(reader: &mut P, row: &mut SpanRow<'_>) -> Resu
         }
     }
     Ok(())
+}
+
+/// The first non-empty text among a log's fields with the key `event`; empty if there is none.
+fn event_name<'a, P: Protocol<'a>>(mut fields: P) -> Result<&'a str> {
+    let mut name = "";
+    each_tag(&mut fields, |key, value| {
+        if let ("event", Value::Str(event)) = (key, value)
+            && name.is_empty()
+        {
+            name = event;
+        }
+    })?;
+    Ok(name)
 }
 
 /// Visits each tag in a list, with its value as sent. A tag of an unknown type gets a placeholder text as its value.

@@ -13,7 +13,7 @@ pub mod batch_field {
     pub const CLIENT_STATS: i16 = 4;
 }
 
-/// The field of `ClientStats` in which a batch that metlog writes has all dropped spans.
+/// A field of `ClientStats`. When metlog rewrites a batch, this field gets the total of all dropped spans.
 pub mod stats_field {
     pub const FULL_QUEUE_DROPPED_SPANS: i16 = 1;
 }

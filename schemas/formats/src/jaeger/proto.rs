@@ -64,6 +64,15 @@ mod tag_field {
     pub const BINARY: u32 = 7;
 }
 
+/// The values of the enum `ValueType`.
+mod tag_type {
+    pub const STRING: u64 = 0;
+    pub const BOOL: u64 = 1;
+    pub const INT: u64 = 2;
+    pub const DOUBLE: u64 = 3;
+    pub const BINARY: u64 = 4;
+}
+
 /// The only field of a `PostSpansRequest`.
 pub(super) const BATCH: u32 = 1;
 /// The `SpanRefType` of [`Reference::FollowsFrom`].
@@ -223,25 +232,32 @@ fn read_references(span: &[u8], trace: [u8; 16], row: &mut SpanRow<'_>) -> Resul
     let mut child_of = None;
     let mut follows_from = None;
     for reference in each(span, span_field::REFERENCES) {
-        let (kind, other_trace, span) = read_reference(reference)?;
-        if other_trace == trace {
+        let SpanRef { kind, trace_id, span_id } = read_reference(reference)?;
+        if trace_id == trace {
             let found = if kind == Reference::ChildOf { &mut child_of } else { &mut follows_from };
-            found.get_or_insert(span);
+            found.get_or_insert(span_id);
         }
     }
     let parent = child_of.or(follows_from);
     row.parent_span_id(parent.unwrap_or_default());
     for reference in each(span, span_field::REFERENCES) {
-        let (kind, other_trace, span) = read_reference(reference)?;
-        if !(kind == Reference::ChildOf && other_trace == trace && Some(span) == parent) {
-            write_link(kind, &other_trace, &span, row);
+        let SpanRef { kind, trace_id, span_id } = read_reference(reference)?;
+        let is_parent = kind == Reference::ChildOf && trace_id == trace && Some(span_id) == parent;
+        if !is_parent {
+            write_link(kind, &trace_id, &span_id, row);
         }
     }
     Ok(())
 }
 
-/// Reads a reference's kind, trace id and span id.
-fn read_reference(message: &[u8]) -> Result<(Reference, [u8; 16], [u8; 8]), Malformed> {
+/// A reference to another span.
+struct SpanRef {
+    kind: Reference,
+    trace_id: [u8; 16],
+    span_id: [u8; 8],
+}
+
+fn read_reference(message: &[u8]) -> Result<SpanRef, Malformed> {
     let mut kind = Reference::ChildOf;
     let mut trace_id = [0; 16];
     let mut span_id = [0; 8];
@@ -254,9 +270,10 @@ fn read_reference(message: &[u8]) -> Result<(Reference, [u8; 16], [u8; 8]), Malf
             _ => (),
         }
     }
-    Ok((kind, trace_id, span_id))
+    Ok(SpanRef { kind, trace_id, span_id })
 }
 
+/// Reads a `Log` as an event of the span.
 fn read_log(log: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
     let time = each(log, log_field::TIMESTAMP).last().map_or(Ok(0), nanos)?;
     // The row needs the event's name before its attributes, but Jaeger sends the name as the field `event`.
@@ -279,7 +296,7 @@ fn read_log(log: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
 
 fn read_tag(tag: &[u8]) -> Result<(Cow<'_, str>, Value<'_>), Malformed> {
     let mut key = Cow::Borrowed("");
-    let mut r#type = 0;
+    let mut r#type = tag_type::STRING;
     // A tag has a field for each type of value. An omitted value defaults to its type's zero value.
     let mut string = Value::Str("");
     let mut boolean = Value::Bool(false);
@@ -299,8 +316,13 @@ fn read_tag(tag: &[u8]) -> Result<(Cow<'_, str>, Value<'_>), Malformed> {
             _ => (),
         }
     }
-    // The values are in the order of the enum `ValueType`.
-    let values = [string, boolean, int, double, binary];
-    let value = usize::try_from(r#type).ok().and_then(|at| values.get(at).copied());
-    Ok((key, value.unwrap_or(Value::Str("<unknown tag type>"))))
+    let value = match r#type {
+        tag_type::STRING => string,
+        tag_type::BOOL => boolean,
+        tag_type::INT => int,
+        tag_type::DOUBLE => double,
+        tag_type::BINARY => binary,
+        _ => Value::Str("<unknown tag type>"),
+    };
+    Ok((key, value))
 }

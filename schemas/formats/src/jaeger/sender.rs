@@ -27,7 +27,8 @@ struct BatchFields<'a> {
 pub(super) fn note<'a, P: Protocol<'a>>(datagram: &'a [u8], entry: Entry, state: &mut impl InOrder) {
     let Ok(Some(fields)) = read_batch_fields(P::new(datagram)) else { return };
     // Jaeger numbers batches from 1, but the listener expects sequence numbers from 0.
-    let Some(sequence) = fields.number.and_then(|number| u64::try_from(number).ok()?.checked_sub(1)) else { return };
+    let Some(number @ 1..) = fields.number else { return };
+    let sequence = number.cast_unsigned() - 1;
     let header = Header {
         sender: identity(fields.service, fields.uuid),
         sequence,

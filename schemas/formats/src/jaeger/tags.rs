@@ -7,17 +7,25 @@ pub(super) struct DerivedColumns<'a> {
     kind: SpanKind,
     /// The `error` tag.
     error: Option<bool>,
+    /// The `otel.status_code` tag.
     status: Option<Status>,
+    /// The `otel.status_description` tag.
     description: Option<&'a str>,
+    /// The `http.status_message` tag.
     http_message: Option<&'a str>,
+    /// The `http.status_code` tag.
     http_status: Option<i64>,
+    /// The `w3c.tracestate` tag.
     trace_state: Option<&'a str>,
+    /// The `sampler.type` tag.
     sampler: Option<&'a str>,
+    /// The `sampler.param` tag, which is a probability for the samplers `probabilistic` and `const`.
     sampler_param: Option<f64>,
 }
 
 impl<'a> DerivedColumns<'a> {
-    /// Records a tag, if any column depends on that tag. Most keys are ruled out by their first letter.
+    /// Records a tag, if any column depends on that tag. For speed, a key is first compared with the initial
+    /// letters of the keys in [`Self::record`].
     #[inline]
     pub(super) fn observe(&mut self, key: &str, value: Value<'a>) {
         if matches!(key.as_bytes().first(), Some(b's' | b'e' | b'o' | b'h' | b'w')) {

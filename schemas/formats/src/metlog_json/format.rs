@@ -74,11 +74,14 @@ impl Format for MetlogJson {
     fn describe(datagram: &[u8]) -> Result<Vec<Value>, String> {
         let mut decoder = Decoder::default();
         let mut rows = MessageRows::default();
-        let describe = |object| match decoder.decode(object, &mut rows) {
-            Ok(row) => describe::message(&row.to_message(0), row.timestamp),
-            Err(refusal) => describe::refused(refusal.reason(), object),
-        };
-        Ok(objects(datagram).map(describe).collect())
+        let mut values = Vec::new();
+        for object in objects(datagram) {
+            values.push(match decoder.decode(object, &mut rows) {
+                Ok(row) => describe::message(&row.to_message(0), row.timestamp),
+                Err(refusal) => describe::refused(refusal.reason(), object),
+            });
+        }
+        Ok(values)
     }
 }
 

@@ -5,6 +5,9 @@
 use jiter::{Jiter, JiterError, Peek};
 use metlog_wire::short::{find, is_below, is_byte};
 
+/// The most digits of an integer that the lexer reads without `jiter`. Every such integer fits an `i64`.
+const FAST_DIGITS_MAX: usize = 18;
+
 /// The text is not JSON.
 #[derive(Debug)]
 pub struct Invalid;
@@ -38,6 +41,7 @@ impl<'t> Lexer<'t> {
     fn byte(&mut self) -> Result<u8, Invalid> {
         loop {
             match *self.text.as_bytes().get(self.position).ok_or(Invalid)? {
+                // Nearly all bytes are above the space, so that case is tested first.
                 byte if byte > b' ' => return Ok(byte),
                 b' ' | b'\t' | b'\n' | b'\r' => self.position += 1,
                 byte => return Ok(byte),
@@ -68,7 +72,8 @@ impl<'t> Lexer<'t> {
 
     /// Checks that only white space is left.
     pub fn finish(&mut self) -> Result<(), Invalid> {
-        if self.byte().is_err() { Ok(()) } else { Err(Invalid) }
+        let is_at_end = self.byte().is_err();
+        if is_at_end { Ok(()) } else { Err(Invalid) }
     }
 
     /// Enters an object and returns its first key.
@@ -81,7 +86,11 @@ impl<'t> Lexer<'t> {
     /// Moves to an object's next member, and returns that member's key; `None` at the end of the object.
     #[inline(always)]
     pub fn next_key(&mut self) -> Result<Option<&str>, Invalid> {
-        if self.consume_if(b',')? { self.key().map(Some) } else { self.expect(b'}').map(|()| None) }
+        if self.consume_if(b',')? {
+            return self.key().map(Some);
+        }
+        self.expect(b'}')?;
+        Ok(None)
     }
 
     #[inline(always)]
@@ -102,7 +111,11 @@ impl<'t> Lexer<'t> {
 
     /// The kind of the next item; `None` at the end of the array.
     pub fn array_step(&mut self) -> Result<Option<Peek>, Invalid> {
-        if self.consume_if(b',')? { self.peek().map(Some) } else { self.expect(b']').map(|()| None) }
+        if self.consume_if(b',')? {
+            return self.peek().map(Some);
+        }
+        self.expect(b']')?;
+        Ok(None)
     }
 
     #[inline(always)]
@@ -116,10 +129,12 @@ impl<'t> Lexer<'t> {
     fn string(&mut self) -> Result<Option<&'t str>, Invalid> {
         let start = self.position + 1;
         let bytes = self.text.as_bytes();
+        // `find` tests several bytes at once, as one `word`, for a quote, a backslash or a control character.
         let special = |word| is_byte(word, b'"') | is_byte(word, b'\\') | is_below(word, b' ');
         let end = start + find(&bytes[start..], special).ok_or(Invalid)?;
         if bytes[end] != b'"' {
-            return self.unescape().map(|()| None);
+            self.unescape()?;
+            return Ok(None);
         }
         self.position = end + 1;
         Ok(Some(&self.text[start..end]))
@@ -139,7 +154,7 @@ impl<'t> Lexer<'t> {
         let start = self.position;
         let rest = &self.text.as_bytes()[self.position..];
         // The fast path takes a short integer without a sign or a leading zero, if a delimiter follows directly.
-        let digits = rest.iter().take(18).take_while(|byte| byte.is_ascii_digit()).count();
+        let digits = rest.iter().take(FAST_DIGITS_MAX).take_while(|byte| byte.is_ascii_digit()).count();
         match rest.split_at(digits) {
             ([_] | [b'1'..=b'9', ..], [b',' | b'}' | b']', ..]) => self.position += digits,
             _ => self.delegate(|jiter| jiter.known_number_bytes(peek).map(drop))?,

@@ -2,12 +2,19 @@
 use super::lexer::Lexer;
 use jiter::{Jiter, Peek};
 
+/// The nesting depth at which the comparison gives up, to bound the recursion.
+const DEPTH_MAX: usize = 100;
+
 /// Defines a function that lists a JSON value's tokens and their end offsets. The function returns `None` if the value
 /// is invalid or very deep.
 macro_rules! tokens {
     ($name:ident, $lexer:ident) => {
         fn $name(lexer: &mut $lexer<'_>, depth: usize, tokens: &mut Vec<String>) -> Option<()> {
-            match lexer.peek().ok().filter(|_| depth < 100)? {
+            let peek = lexer.peek().ok()?;
+            if depth >= DEPTH_MAX {
+                return None;
+            }
+            match peek {
                 Peek::Object => {
                     let mut key = lexer.known_object().ok()?;
                     while let Some(name) = key {
@@ -39,8 +46,9 @@ tokens!(jiter_tokens, Jiter);
 
 /// Panics unless the lexer and `jiter` read the same tokens, and both accept or both refuse the text.
 pub fn compare(text: &str) {
-    let mut ours = Vec::new();
-    let mut theirs = Vec::new();
-    let expected = jiter_tokens(&mut Jiter::new(text.as_bytes()).with_allow_inf_nan(), 0, &mut theirs);
-    assert_eq!((lexer_tokens(&mut Lexer::new(text), 0, &mut ours), ours), (expected, theirs), "{text:?}");
+    let mut from_lexer = Vec::new();
+    let mut from_jiter = Vec::new();
+    let jiter_result = jiter_tokens(&mut Jiter::new(text.as_bytes()).with_allow_inf_nan(), 0, &mut from_jiter);
+    let lexer_result = lexer_tokens(&mut Lexer::new(text), 0, &mut from_lexer);
+    assert_eq!((lexer_result, from_lexer), (jiter_result, from_jiter), "{text:?}");
 }

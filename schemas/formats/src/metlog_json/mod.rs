@@ -227,7 +227,8 @@ impl Decoder {
         let rest = &mut self.rest;
         let mut reading =
             Reading { text, lexer, path, open, row: &mut row, rest, budget, bytes_max: 0, is_over_budget: false };
-        reading.message().map(|()| row)
+        reading.message()?;
+        Ok(row)
     }
 }
 

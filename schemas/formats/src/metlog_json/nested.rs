@@ -51,14 +51,14 @@ pub fn may_nest(text: &str) -> bool {
 ///
 /// # Errors
 /// [`Unreadable`], if the JSON is too deep or its paths are too long.
-pub fn rewritten(key: &str, text: &str, taken: &dyn Taken) -> Result<Option<Rewritten>, Unreadable> {
+pub fn rewritten(key: &str, text: &str, rules: &dyn Taken) -> Result<Option<Rewritten>, Unreadable> {
     if !may_nest(text) {
         return Ok(None);
     }
     let repaired = super::surrogates::replaced(text);
     let text = repaired.as_deref().unwrap_or(text);
     let jiter = Jiter::new(text.as_bytes()).with_allow_inf_nan();
-    let mut rewriter = Rewriter { text, jiter, taken, out: String::new(), path: key.to_owned(), is_changed: false };
+    let mut rewriter = Rewriter { text, jiter, rules, out: String::new(), path: key.to_owned(), is_changed: false };
     match rewriter.document(key.len()) {
         Ok(()) => Ok(Some(Rewritten { text: rewriter.out, is_changed: rewriter.is_changed })),
         Err(Stop::NotJson) => Ok(None),
@@ -82,7 +82,7 @@ impl From<JiterError> for Stop {
 struct Rewriter<'t> {
     text: &'t str,
     jiter: Jiter<'t>,
-    taken: &'t dyn Taken,
+    rules: &'t dyn Taken,
     out: String,
     /// The current value's path.
     path: String,
@@ -116,18 +116,18 @@ impl Rewriter<'_> {
             Peek::Array => self.array(position)?,
             Peek::String => {
                 let string = self.jiter.known_str()?;
-                self.taken.inspect(string);
+                self.rules.inspect(string);
                 self.out.push_str(&Value::from(string).to_string());
             }
             _ => {
                 let start = self.jiter.current_index();
                 match peek {
-                    Peek::True | Peek::False => self.jiter.known_bool(peek).map(|_| ())?,
+                    Peek::True | Peek::False => self.jiter.known_bool(peek).map(drop)?,
                     Peek::Null => self.jiter.known_null()?,
-                    _ => self.jiter.known_number_bytes(peek).map(|_| ())?,
+                    _ => self.jiter.known_number_bytes(peek).map(drop)?,
                 }
                 let scalar = self.text.get(start..self.jiter.current_index()).ok_or(Stop::NotJson)?;
-                self.taken.inspect(scalar);
+                self.rules.inspect(scalar);
                 self.out.push_str(scalar);
             }
         }
@@ -139,7 +139,7 @@ impl Rewriter<'_> {
         self.out.push('{');
         let mut key = self.jiter.known_object()?.map(str::to_owned);
         while let Some(name) = key {
-            self.taken.inspect(&name);
+            self.rules.inspect(&name);
             self.path.push('.');
             let name_start = self.path.len();
             self.path.push_str(&name);
@@ -180,7 +180,7 @@ impl Rewriter<'_> {
         self.out.push_str(prefix);
         let path = self.path.as_str();
         let within = self.path[position.root..].trim_start_matches('.');
-        let is_covered = !position.is_redacted && self.taken.covers(path, within, &path[name_start..]);
+        let is_covered = !position.is_redacted && self.rules.covers(path, within, &path[name_start..]);
         let value_start = self.out.len();
         self.value(
             peek,
@@ -189,9 +189,9 @@ impl Rewriter<'_> {
         if is_covered {
             self.is_changed = true;
             let raw = self.text.get(start..self.jiter.current_index()).ok_or(Stop::NotJson)?;
-            let string = serde_json::from_str::<String>(raw).ok().filter(|_| peek == Peek::String);
-            match self.taken.put(string.as_deref().unwrap_or(raw)) {
-                Some(put) => self.out.replace_range(value_start.., &Value::from(put).to_string()),
+            let string = if peek == Peek::String { serde_json::from_str::<String>(raw).ok() } else { None };
+            match self.rules.put(string.as_deref().unwrap_or(raw)) {
+                Some(replacement) => self.out.replace_range(value_start.., &Value::from(replacement).to_string()),
                 None => self.out.truncate(length_before),
             }
         }

@@ -114,7 +114,10 @@ impl Reading<'_, '_, '_> {
             Key::Pid => self.pid(peek),
             Key::Tokens => self.tokens(peek),
             Key::Fields => self.fields(peek),
-            Key::Other => self.member(peek, false),
+            Key::Other => {
+                let is_fields_itself = false;
+                self.member(peek, is_fields_itself)
+            }
         }
     }
 
@@ -142,7 +145,10 @@ impl Reading<'_, '_, '_> {
     fn timestamp(&mut self, peek: Peek) -> Result<(), Refusal> {
         self.row.timestamp = match peek {
             Peek::String => Some(timestamp::parse(self.lexer.known_str()?.as_bytes())?),
-            Peek::Null => self.lexer.known_null().map(|()| None)?,
+            Peek::Null => {
+                self.lexer.known_null()?;
+                None
+            }
             _ => return Err(Refusal::BadTimestamp),
         };
         Ok(())
@@ -287,10 +293,10 @@ impl Reading<'_, '_, '_> {
 
     /// Adds the current value, flattened, under the key in `path`. `depth` is the value's nesting depth.
     fn flatten(&mut self, peek: Peek, depth: usize) -> Result<(), Refusal> {
-        let is_short = depth < DEPTH_MAX && self.path.len() <= PATH_BYTES_MAX;
+        let may_flatten = depth < DEPTH_MAX && self.path.len() <= PATH_BYTES_MAX;
         match peek {
             Peek::String => self.row.field(self.path, self.lexer.known_str()?),
-            Peek::Object if is_short => {
+            Peek::Object if may_flatten => {
                 let length = self.path.len();
                 let Some(key) = self.lexer.known_object()? else {
                     self.row.field(self.path, "{}");
@@ -301,7 +307,7 @@ impl Reading<'_, '_, '_> {
                 self.members(length + 1, depth + 1)?;
                 self.path.truncate(length);
             }
-            Peek::Array if is_short => match self.lexer.known_array()? {
+            Peek::Array if may_flatten => match self.lexer.known_array()? {
                 None => self.row.field(self.path, "[]"),
                 first => self.elements(first, depth + 1)?,
             },
@@ -356,7 +362,8 @@ impl Reading<'_, '_, '_> {
             value = match value {
                 Some(Peek::Object) => {
                     if self.lexer.known_object()?.is_some() {
-                        self.open.push(true);
+                        let is_object = true;
+                        self.open.push(is_object);
                         Some(self.lexer.peek()?)
                     } else {
                         None
@@ -365,7 +372,8 @@ impl Reading<'_, '_, '_> {
                 Some(Peek::Array) => {
                     let first = self.lexer.known_array()?;
                     if first.is_some() {
-                        self.open.push(false);
+                        let is_object = false;
+                        self.open.push(is_object);
                     }
                     first
                 }
@@ -373,36 +381,42 @@ impl Reading<'_, '_, '_> {
                     self.scalar(peek)?;
                     None
                 }
-                None => {
-                    let next = match self.open.last() {
-                        None => return Ok(()),
-                        Some(true) => {
-                            let has_member = self.lexer.next_key()?.is_some();
-                            if has_member { Some(self.lexer.peek()?) } else { None }
-                        }
-                        Some(false) => self.lexer.array_step()?,
-                    };
-                    if next.is_none() {
-                        self.open.pop();
-                    }
-                    next
-                }
+                None => match self.open.last() {
+                    Some(&is_object) => self.next_in_container(is_object)?,
+                    None => return Ok(()),
+                },
             };
         }
+    }
+
+    /// Moves to the next value of the innermost open container. At the container's end, closes it and returns `None`.
+    #[inline]
+    fn next_in_container(&mut self, is_object: bool) -> Result<Option<Peek>, Refusal> {
+        let next = if is_object {
+            let has_member = self.lexer.next_key()?.is_some();
+            if has_member { Some(self.lexer.peek()?) } else { None }
+        } else {
+            self.lexer.array_step()?
+        };
+        if next.is_none() {
+            self.open.pop();
+        }
+        Ok(next)
     }
 
     /// Skips a string, number, boolean or null.
     fn scalar(&mut self, peek: Peek) -> Result<(), Refusal> {
         match peek {
-            Peek::String => self.lexer.known_str().map(|_| ())?,
-            Peek::True | Peek::False => self.lexer.known_bool(peek).map(|_| ())?,
+            Peek::String => self.lexer.known_str().map(drop)?,
+            Peek::True | Peek::False => self.lexer.known_bool(peek).map(drop)?,
             Peek::Null => self.lexer.known_null()?,
-            _ => self.lexer.known_number_bytes(peek).map(|_| ())?,
+            _ => self.lexer.known_number_bytes(peek).map(drop)?,
         }
         Ok(())
     }
 }
 
+/// Appends a number in decimal. A single digit, the common case, needs no allocation.
 fn push_number(text: &mut String, number: usize) {
     match number {
         0..=9 => text.push(char::from(b'0' + number as u8)),

@@ -58,11 +58,8 @@ fn own_fields_first(row: &Row<'_>, message: &mut Message) {
 pub fn as_json(message: &Message, timestamp: Option<i64>) -> Vec<u8> {
     let mut fields = serde_json::Map::new();
     for (index, (key, value)) in message.fields.iter().enumerate() {
-        // A repeated key gets a suffix. After `#9`, the search jumps ahead by the field's position, which keeps the
-        // search short when one key is repeated many times.
-        let numbered = (2..10).chain(index + 10..).map(|number| format!("{key}#{number}"));
-        let unused_key = std::iter::once(key.clone()).chain(numbered).find(|key| !fields.contains_key(key));
-        fields.insert(unused_key.unwrap_or_default(), value.as_str().into());
+        let key = unused_key(key, index, &fields);
+        fields.insert(key, value.as_str().into());
     }
     let mut object = serde_json::json!({
         "type": message.r#type, "logger": message.logger, "severity": message.severity.number(),
@@ -73,4 +70,17 @@ pub fn as_json(message: &Message, timestamp: Option<i64>) -> Vec<u8> {
         object["timestamp"] = metlog_model::time::rfc3339(timestamp).into();
     }
     object.to_string().into_bytes()
+}
+
+/// Returns `key`, or if `fields` already has that key, `key#2`, `key#3` and so on. After `#9`, the search jumps ahead
+/// by the field's `index`, which keeps the search short when one key is repeated many times.
+fn unused_key(key: &str, index: usize, fields: &serde_json::Map<String, serde_json::Value>) -> String {
+    let mut candidate = key.to_owned();
+    for number in (2..10).chain(index + 10..) {
+        if !fields.contains_key(&candidate) {
+            break;
+        }
+        candidate = format!("{key}#{number}");
+    }
+    candidate
 }

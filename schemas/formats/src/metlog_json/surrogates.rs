@@ -18,7 +18,7 @@ pub fn replaced(text: &str) -> Option<String> {
 
 /// Like [`replaced`], for JSON that may not be UTF-8. Every byte keeps its offset.
 pub(crate) fn replace_surrogates(text: &[u8]) -> Option<Vec<u8>> {
-    // Every surrogate is written \uD… or \ud….
+    // A text without a `\u` escape has no surrogate.
     let first = memchr(b'\\', text)?;
     memmem::find(&text[first..], b"\\u")?;
     let mut repaired: Option<Vec<u8>> = None;
@@ -27,8 +27,9 @@ pub(crate) fn replace_surrogates(text: &[u8]) -> Option<Vec<u8>> {
         at = match (unit(text, escape), unit(text, escape + ESCAPE_BYTES)) {
             (Some(HIGH_FIRST..=HIGH_LAST), Some(LOW_FIRST..=LOW_LAST)) => escape + 2 * ESCAPE_BYTES,
             (Some(HIGH_FIRST..=LOW_LAST), _) => {
-                repaired.get_or_insert_with(|| text.to_vec())[escape..escape + ESCAPE_BYTES]
-                    .copy_from_slice(b"\\ufffd");
+                // This surrogate is not half of a pair.
+                let copy = repaired.get_or_insert_with(|| text.to_vec());
+                copy[escape..escape + ESCAPE_BYTES].copy_from_slice(b"\\ufffd");
                 escape + ESCAPE_BYTES
             }
             (Some(_), _) => escape + ESCAPE_BYTES,

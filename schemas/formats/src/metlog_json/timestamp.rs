@@ -43,6 +43,7 @@ fn parse_unchecked(text: &[u8]) -> Option<i64> {
     Some(local - offset(rest)?)
 }
 
+/// Parses the two decimal digits at the offset `at`.
 fn two_digits(text: &[u8], at: usize) -> Option<i64> {
     let tens = text[at].wrapping_sub(b'0');
     let ones = text[at + 1].wrapping_sub(b'0');
@@ -67,6 +68,7 @@ pub(crate) fn fraction(text: &[u8]) -> Option<(i64, &[u8])> {
     if !(1..=9).contains(&length) {
         return None;
     }
+    // The first six digits are the µs. A shorter fraction is padded with zeros.
     let micros = (0..6).fold(0, |micros, at| {
         let digit = if at < length { digits[at] - b'0' } else { 0 };
         micros * 10 + i64::from(digit)
@@ -83,6 +85,7 @@ fn offset(text: &[u8]) -> Option<i64> {
         _ => return None,
     };
     let (hours, minutes) = match digits.len() {
+        // `hh:mm` or `hhmm`
         5 if digits[2] == b':' => (two_digits(digits, 0)?, two_digits(digits, 3)?),
         4 => (two_digits(digits, 0)?, two_digits(digits, 2)?),
         _ => return None,

@@ -121,6 +121,7 @@ impl Reader<'_> {
                 is_fatal: false,
             });
         }
+        // `find` gives `None` for an unknown key, whose value is skipped.
         let find = |key: &str| message.fields.iter().find(|field| field.name == key || field.original == key);
         let mut next = self.json.next_object().map(|key| key.map(find));
         while let Some(field) = next.map_err(|error| self.error(&error))? {
@@ -174,7 +175,9 @@ impl Reader<'_> {
         let start = to.len();
         let outer_invalid_count = std::mem::take(&mut self.invalid_count);
         self.recovering(to, |reader, to| reader.message(message, depth, to))?;
-        match std::mem::replace(&mut self.invalid_count, outer_invalid_count) {
+        let inner_invalid_count = self.invalid_count;
+        self.invalid_count = outer_invalid_count;
+        match inner_invalid_count {
             0 if field.is_item() => self.valid_items += 1,
             0 => (),
             _ if is(&METRIC) => invalidate_metric(start, to),
@@ -299,7 +302,10 @@ impl Reader<'_> {
         if peek == Peek::String {
             let name = self.text(field, peek)?;
             let named = name.strip_prefix(prefix).and_then(|name| names.iter().position(|known| *known == name));
-            let value = named.and_then(|at| i32::try_from(at).ok()).or_else(|| name.parse().ok());
+            let value = match named {
+                Some(index) => i32::try_from(index).ok(),
+                None => name.parse().ok(),
+            };
             return value.ok_or_else(|| self.type_error(field, "a known name or a number"));
         }
         self.integer(field, peek, i32::MIN.into()..=i32::MAX.into()).map(|value| value as i32)
@@ -344,17 +350,18 @@ fn double(literal: &str) -> Option<f64> {
     // Rust's parser would also accept words such as `nan` and `inf`.
     let is_word = matches!(literal, "NaN" | "Infinity" | "-Infinity");
     let is_number = literal.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte));
-    literal.parse().ok().filter(|_| is_word || is_number)
+    if is_word || is_number { literal.parse().ok() } else { None }
 }
 
 /// Parses an integer, even if it is written with a fraction or exponent, which JSON allows.
 fn parse_integer(literal: &str) -> Option<i128> {
     // 2^53, up to which a double holds every integer.
     const EXACT: f64 = 9_007_199_254_740_992.0;
-    literal.parse().ok().or_else(|| {
-        let value: f64 = literal.parse().ok()?;
-        (value.fract() == 0.0 && value.abs() <= EXACT).then_some(value as i128)
-    })
+    if let Ok(integer) = literal.parse::<i128>() {
+        return Some(integer);
+    }
+    let value: f64 = literal.parse().ok()?;
+    (value.fract() == 0.0 && value.abs() <= EXACT).then_some(value as i128)
 }
 
 #[cfg(test)]

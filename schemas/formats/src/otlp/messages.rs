@@ -62,13 +62,17 @@ pub enum ProtoType {
     Message(&'static Message),
 }
 
+/// A field that is not repeated. The arguments are the name in JSON, the name in the `.proto` file, and the number.
 const fn one(name: &'static str, original: &'static str, number: u32, kind: ProtoType) -> Field {
     Field { name, original, number, kind, repeated: false }
 }
 
+/// Like [`one`], for a repeated field of messages.
 const fn many(name: &'static str, original: &'static str, number: u32, message: &'static Message) -> Field {
     Field { name, original, number, kind: ProtoType::Message(message), repeated: true }
 }
+
+// The functions below define fields that several messages have, each under its own field number.
 
 const fn attributes(number: u32) -> Field {
     many("attributes", "attributes", number, &KEY_VALUE)

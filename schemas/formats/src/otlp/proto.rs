@@ -126,7 +126,7 @@ impl<'a> Value<'a> {
     }
 }
 
-/// Decodes a `sint32`.
+/// Decodes a `sint32`, whose zigzag encoding writes 0, -1, 1, -2, … as 0, 1, 2, 3, ….
 pub fn zigzag(value: u64) -> i32 {
     let value = value as u32;
     (value >> 1).cast_signed() ^ -((value & 1).cast_signed())

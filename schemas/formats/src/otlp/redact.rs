@@ -73,6 +73,7 @@ pub fn redact(signal: Signal, request: &[u8], rules: &dyn Redactor) -> Redacted 
 struct Context {
     r#type: String,
     logger: String,
+    /// True if the innermost message is a `Resource`.
     is_resource: bool,
     /// Inside a span or log record, the redacted values of all its attributes; `None` elsewhere.
     redacted: Option<Rc<RedactedTexts>>,
@@ -142,16 +143,7 @@ impl Writer<'_> {
         let start = to.len();
         let rejected_before = self.rejected.len();
         let written = put_message(number, to, |to| {
-            let mut inner_context = context_for(schema, bytes, context)?;
-            if is(schema, &LOG_RECORD) {
-                inner_context.redacted = Some(Rc::new(self.redact_record(bytes, &inner_context)?));
-            } else if is(schema, &SPAN) {
-                let redacted = self.redact_span(bytes, &inner_context)?;
-                inner_context.copies = Rc::new(Copies::of(
-                    redacted.values().map(|(text, redacted)| (text.as_str(), redacted.as_deref())),
-                )?);
-                inner_context.redacted = Some(Rc::new(redacted));
-            }
+            let inner_context = self.inner_context(schema, bytes, context)?;
             self.message(schema, bytes, &inner_context, to)
         });
         let Err(reason) = written else { return Ok(()) };
@@ -175,6 +167,21 @@ impl Writer<'_> {
             self.rejected.push((reason, items));
         }
         Ok(())
+    }
+
+    /// The context for the fields of a nested message. For a span or a log record, this step also redacts all of the
+    /// attributes in advance.
+    fn inner_context(&self, schema: &'static Schema, bytes: &[u8], outer: &Context) -> Result<Context, Reason> {
+        let mut context = context_for(schema, bytes, outer)?;
+        if is(schema, &LOG_RECORD) {
+            context.redacted = Some(Rc::new(self.redact_record(bytes, &context)?));
+        } else if is(schema, &SPAN) {
+            let texts = self.redact_span(bytes, &context)?;
+            let changes = texts.values().map(|(original, redacted)| (original.as_str(), redacted.as_deref()));
+            context.copies = Rc::new(Copies::of(changes)?);
+            context.redacted = Some(Rc::new(texts));
+        }
+        Ok(context)
     }
 
     /// Writes a redacted attribute, or nothing if the rules remove the attribute.
@@ -331,16 +338,19 @@ fn context_for(schema: &'static Schema, bytes: &[u8], outer: &Context) -> Result
         let event_name = string_field(bytes, log_field::EVENT_NAME)?;
         inner_context.r#type = if event_name.is_empty() { LOG.to_owned() } else { event_name };
     } else if is(schema, &RESOURCE_SPANS) || is(schema, &RESOURCE_LOGS) || is(schema, &RESOURCE_METRICS) {
-        each(bytes, resource_group_field::RESOURCE, |resource| {
-            each(resource, resource_field::ATTRIBUTES, |pair| {
-                if let ("service.name", metlog_model::span::Value::Str(name)) = value::attribute(pair)? {
-                    name.clone_into(&mut inner_context.logger);
-                }
-                Ok(())
-            })
-        })?;
+        each(bytes, resource_group_field::RESOURCE, |resource| read_service_name(resource, &mut inner_context))?;
     }
     Ok(inner_context)
+}
+
+/// Sets the context's logger to the resource's `service.name`, if the resource has that attribute.
+fn read_service_name(resource: &[u8], context: &mut Context) -> Result<(), Malformed> {
+    each(resource, resource_field::ATTRIBUTES, |pair| {
+        if let ("service.name", metlog_model::span::Value::Str(name)) = value::attribute(pair)? {
+            name.clone_into(&mut context.logger);
+        }
+        Ok(())
+    })
 }
 
 /// The last value of a string field in a message; empty if the field is missing.

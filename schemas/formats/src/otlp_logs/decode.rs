@@ -50,6 +50,16 @@ struct Shared {
 }
 
 impl Shared {
+    /// Reads the resource of a `ResourceLogs`.
+    fn from_resource(resource_logs: &[u8]) -> Result<Shared, Malformed> {
+        let mut shared = Shared::default();
+        each(resource_logs, resource_group_field::RESOURCE, |resource| {
+            shared.add("resource.", resource, resource_field::ATTRIBUTES)
+        })?;
+        Ok(shared)
+    }
+
+    /// The size of the shared texts, which counts towards [`SHARED_BYTES_MAX`].
     fn bytes(&self) -> usize {
         let fields: usize = self.fields.iter().map(|(key, value)| key.len() + value.len()).sum();
         self.logger.len() + self.hostname.len() + fields
@@ -68,22 +78,24 @@ impl Shared {
                     self.hostname = name.to_owned()
                 }
                 ("resource.", "process.pid", Value::Int(pid)) if self.pid == 0 => self.pid = pid,
-                _ => {
-                    let key = format!("{prefix}{key}");
-                    let text = text(value)?;
-                    let is_map = text.starts_with('{');
-                    self.fields.push((key.clone(), text));
-                    // Only maps are flattened. A list, such as a process's arguments, would add a field per item to
-                    // every record.
-                    if let Value::Nested(any) = value
-                        && is_map
-                    {
-                        flatten(&key, any, &mut |key, text| self.fields.push((key.to_owned(), text.to_owned())))?;
-                    }
-                }
+                _ => self.add_field(&format!("{prefix}{key}"), value)?,
             }
             Ok(())
         })
+    }
+
+    /// Adds an attribute as a field. The members of a map also become fields. The items of a list do not, because a
+    /// list, such as a process's arguments, would add a field per item to every record.
+    fn add_field(&mut self, key: &str, value: Value<'_>) -> Result<(), Malformed> {
+        let text = text(value)?;
+        let is_map = text.starts_with('{');
+        self.fields.push((key.to_owned(), text));
+        if let Value::Nested(any) = value
+            && is_map
+        {
+            flatten(key, any, &mut |key, text| self.fields.push((key.to_owned(), text.to_owned())))?;
+        }
+        Ok(())
     }
 }
 
@@ -94,10 +106,7 @@ fn decode_resource(
     out: &mut Decoded,
     shared_bytes: &mut usize,
 ) -> Result<(), Malformed> {
-    let mut shared = Shared::default();
-    each(resource_logs, resource_group_field::RESOURCE, |resource| {
-        shared.add("resource.", resource, resource_field::ATTRIBUTES)
-    })?;
+    let shared = Shared::from_resource(resource_logs)?;
     each(resource_logs, resource_group_field::SCOPES, |scope_logs| {
         decode_scope(scope_logs, shared.clone(), entry, out, shared_bytes)
     })
@@ -219,25 +228,41 @@ fn fill(bytes: &[u8], row: &mut Row<'_>) -> Result<(), Malformed> {
     }
     let nanos = if time == 0 { observed } else { time };
     row.timestamp = (nanos != 0).then_some((nanos / NANOS_PER_MICRO).cast_signed());
-    let from_text = || Severity::find(severity_text).filter(|_| !severity_text.is_empty());
-    row.severity = severity(severity_number).or_else(from_text).unwrap_or_default();
-    if !severity_text.is_empty() {
-        row.field("severity_text", severity_text);
-    }
-    if event.is_empty() {
-        row.text(Text::Type, name_attribute.filter(|name| !name.is_empty()).unwrap_or(TYPE));
-    } else {
-        row.text(Text::Type, event);
-        // If both `event_name` and the attribute `event.name` are given, both are kept.
-        if let Some(name) = name_attribute {
-            row.field("event.name", name);
-        }
-    }
+    write_severity(severity_number, severity_text, row);
+    write_type(event, name_attribute, row);
     // Flattened values come last, so that a plain attribute with the same key keeps its name.
     for (key, any) in nested {
         flatten(key, any, &mut |key, text| row.field(key, text))?;
     }
     Ok(())
+}
+
+/// Sets the row's severity from a record's severity number, or else from its severity text. The text is also kept as
+/// a field.
+#[inline]
+fn write_severity(number: i32, text: &str, row: &mut Row<'_>) {
+    row.severity = match severity(number) {
+        Some(severity) => severity,
+        None if text.is_empty() => Severity::default(),
+        None => Severity::find(text).unwrap_or_default(),
+    };
+    if !text.is_empty() {
+        row.field("severity_text", text);
+    }
+}
+
+/// Sets the row's type from a record's `event_name`, or else from its attribute `event.name`. If both are given, the
+/// attribute is kept as a field.
+#[inline]
+fn write_type(event_name: &str, name_attribute: Option<&str>, row: &mut Row<'_>) {
+    if event_name.is_empty() {
+        row.text(Text::Type, name_attribute.filter(|name| !name.is_empty()).unwrap_or(TYPE));
+    } else {
+        row.text(Text::Type, event_name);
+        if let Some(name) = name_attribute {
+            row.field("event.name", name);
+        }
+    }
 }
 
 /// Adds a number as a field, unless the number is 0.
@@ -291,21 +316,27 @@ pub fn for_each_message(
     mut visit: impl FnMut(Result<(Message, Option<i64>), &[u8]>) -> Option<()>,
 ) -> Option<()> {
     let mut rows = MessageRows::default();
-    each(request, request_field::RESOURCES, |resource_logs| {
-        let mut shared = Shared::default();
-        each(resource_logs, resource_group_field::RESOURCE, |resource| {
-            shared.add("resource.", resource, resource_field::ATTRIBUTES)
-        })?;
+    let result = each(request, request_field::RESOURCES, |resource_logs| {
+        let shared = Shared::from_resource(resource_logs)?;
         each(resource_logs, resource_group_field::SCOPES, |scope_logs| {
-            let mut scoped = shared.clone();
-            read_scope(scope_logs, &mut scoped)?;
-            each(scope_logs, scope_group_field::ITEMS, |bytes| {
-                let message = to_message(bytes, &scoped, &mut rows).map_err(|Malformed| bytes);
-                visit(message).ok_or(Malformed)
-            })
+            visit_scope(scope_logs, shared.clone(), &mut rows, &mut visit)
         })
+    });
+    result.ok()
+}
+
+/// Like [`for_each_message`], for one scope. `scoped` starts with what the records share from their resource.
+fn visit_scope(
+    scope_logs: &[u8],
+    mut scoped: Shared,
+    rows: &mut MessageRows,
+    visit: &mut impl FnMut(Result<(Message, Option<i64>), &[u8]>) -> Option<()>,
+) -> Result<(), Malformed> {
+    read_scope(scope_logs, &mut scoped)?;
+    each(scope_logs, scope_group_field::ITEMS, |bytes| {
+        let message = to_message(bytes, &scoped, rows).map_err(|Malformed| bytes);
+        visit(message).ok_or(Malformed)
     })
-    .ok()
 }
 
 /// Reads one record as a message with its timestamp, using `rows` as scratch space.

@@ -30,19 +30,25 @@ impl Flattener<'_> {
         if self.path.len() > PATH_BYTES_MAX {
             return Ok(());
         }
-        each(any, any_field::MAP, |map| {
-            each(map, list_field::VALUES, |pair| {
-                let (key, value) = value::attribute(pair)?;
-                self.member([".", key, ""], value)
-            })
-        })?;
-        let mut next_index = 0_usize;
-        each(any, any_field::LIST, |list| {
-            each(list, list_field::VALUES, |item| {
-                let index = next_index.to_string();
-                next_index += 1;
-                self.member(["[", &index, "]"], value::value(item)?)
-            })
+        each(any, any_field::MAP, |map| self.map_entries(map))?;
+        let mut next_index = 0;
+        each(any, any_field::LIST, |list| self.list_items(list, &mut next_index))
+    }
+
+    /// Flattens the entries of a `KeyValueList`, under the keys `path.key`.
+    fn map_entries(&mut self, map: &[u8]) -> Result<(), Malformed> {
+        each(map, list_field::VALUES, |pair| {
+            let (key, value) = value::attribute(pair)?;
+            self.member([".", key, ""], value)
+        })
+    }
+
+    /// Flattens the items of an `ArrayValue`, under the keys `path[index]`, counting from `next_index`.
+    fn list_items(&mut self, list: &[u8], next_index: &mut usize) -> Result<(), Malformed> {
+        each(list, list_field::VALUES, |item| {
+            let index = next_index.to_string();
+            *next_index += 1;
+            self.member(["[", &index, "]"], value::value(item)?)
         })
     }
 

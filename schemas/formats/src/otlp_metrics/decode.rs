@@ -11,7 +11,7 @@ use super::super::decoded::in_range;
 use super::super::otlp::fields::{data_field, metric_field, request_field, resource_group_field, scope_group_field};
 use super::super::otlp::proto::{Cursor, Malformed, Value as Field};
 use super::super::otlp::{self, each};
-use super::super::{Decoded, Entry, InOrder, Revision, Total};
+use super::super::{Decoded, Entry, InOrder, REJECT_BYTES_MAX, Revision, Total};
 use super::keep::{self, Keeper};
 use super::point::{Point, PointKind};
 use super::series::{Series, Shared};
@@ -68,7 +68,7 @@ impl Metric<'_> {
     }
 
     /// True if the metric's points are current values, like a gauge's, and not amounts over an interval.
-    fn is_level(&self) -> bool {
+    fn is_gauge_like(&self) -> bool {
         self.kind == PointKind::Gauge
             || (self.kind == PointKind::Sum && self.temporality == Temporality::Cumulative && !self.is_monotonic)
     }
@@ -108,18 +108,19 @@ fn walk_scope(
     if scope_result.is_ok() && revision != Revision::First {
         scope_result = scoped.add_scope_details(scope_metrics);
     }
-    each(scope_metrics, scope_group_field::ITEMS, |bytes| match scope_result.and_then(|()| metric(bytes)) {
-        Err(Malformed) => {
+    each(scope_metrics, scope_group_field::ITEMS, |bytes| {
+        // If the scope is malformed, the points of all its metrics are refused.
+        let Ok(parsed) = scope_result.and_then(|()| metric(bytes)) else {
             refuse(MALFORMED, otlp::points(bytes)?, bytes);
-            Ok(())
-        }
-        Ok(None) => Ok(()),
-        Ok(Some((metric, data))) => each(data, data_field::POINTS, |bytes| {
+            return Ok(());
+        };
+        let Some((metric, data)) = parsed else { return Ok(()) };
+        each(data, data_field::POINTS, |bytes| {
             if let Err(reason) = point(&metric, &scoped, bytes) {
                 refuse(reason, 1, bytes);
             }
             Ok(())
-        }),
+        })
     })
 }
 
@@ -168,50 +169,81 @@ fn metric(bytes: &[u8]) -> Result<Option<(Metric<'_>, &[u8])>, Malformed> {
 
 /// Appends a row for each data point of a request, and counts the points that are refused.
 pub(super) fn enter(request: &[u8], entry: Entry, revision: Revision, state: &mut impl InOrder, out: &mut Decoded) {
-    let mut shared_bytes = 0;
-    // Each refusal's reason, count and input. Refusals wait here while `rows` borrows `out`.
-    let mut refused: Vec<(&'static str, u64, Vec<u8>)> = Vec::new();
-    let mut accepted = 0;
-    let mut keeper = Keeper::default();
+    // Refusals wait here while `rows` borrows `out`.
+    let mut refusals = Vec::new();
     let rows = out.rows.of::<MetricRows>();
+    let mut writer =
+        RowWriter { rows, state, entry, revision, keeper: Keeper::default(), shared_bytes: 0, accepted: 0 };
     let walked = walk(
         request,
         revision,
-        &mut |reason, count, bytes| {
-            refused.push((reason, count, bytes[..bytes.len().min(super::super::REJECT_BYTES_MAX)].to_vec()))
-        },
-        &mut |metric, shared, bytes| {
-            shared_bytes += shared.bytes;
-            if shared_bytes > SHARED_BYTES_MAX {
-                return Err("resource_too_large");
-            }
-            let (mut point, series) = metric.point(shared, bytes)?;
-            point.check(metric.kind).map_err(|Malformed| "otlp_bad_histogram")?;
-            let mut converted = convert_total(metric, &series, &mut point, entry, revision, state)?;
-            let row = row(metric, shared, &series, &point, converted.is_whole, entry)?;
-            let mut sent = None;
-            if revision >= Revision::Third {
-                converted.sent.buckets = keeper.buckets(&point, metric.kind, row.sketch.as_deref());
-                sent = Some(SentPoint {
-                    metric_type: metric.metric_type(),
-                    is_cumulative: converted.is_cumulative,
-                    tags: &series.sources,
-                    numbers: keeper.numbers(&point, metric.kind),
-                    sent: &converted.sent,
-                });
-            }
-            rows.push_point(&row, if point.has_value { &point.quantiles } else { &[] }, sent);
-            accepted += 1;
-            Ok(())
-        },
+        &mut |reason, points, bytes| refusals.push(Refusal::new(reason, points, bytes)),
+        &mut |metric, shared, bytes| writer.write(metric, shared, bytes),
     );
+    let accepted = writer.accepted;
     out.counts.received += accepted;
     out.counts.facts += accepted;
-    for (reason, count, bytes) in refused {
-        out.reject(entry, reason, count, &bytes);
+    for Refusal { reason, points, bytes } in refusals {
+        out.reject(entry, reason, points, &bytes);
     }
     if walked.is_err() {
         out.reject(entry, MALFORMED, 1, request);
+    }
+}
+
+/// Points that were refused together.
+struct Refusal {
+    reason: &'static str,
+    points: u64,
+    /// The start of the refused input.
+    bytes: Vec<u8>,
+}
+
+impl Refusal {
+    fn new(reason: &'static str, points: u64, input: &[u8]) -> Refusal {
+        Refusal { reason, points, bytes: input[..input.len().min(REJECT_BYTES_MAX)].to_vec() }
+    }
+}
+
+/// Turns the points of one request into rows.
+struct RowWriter<'a, S> {
+    rows: &'a mut MetricRows,
+    state: &'a mut S,
+    entry: Entry,
+    revision: Revision,
+    keeper: Keeper,
+    /// The request's running total for [`SHARED_BYTES_MAX`].
+    shared_bytes: usize,
+    /// The number of points that have become rows.
+    accepted: u64,
+}
+
+impl<S: InOrder> RowWriter<'_, S> {
+    /// Appends the row of the encoded point in `bytes`, or returns the reason to refuse the point.
+    #[inline]
+    fn write(&mut self, metric: &Metric<'_>, shared: &Shared, bytes: &[u8]) -> Result<(), &'static str> {
+        self.shared_bytes += shared.bytes;
+        if self.shared_bytes > SHARED_BYTES_MAX {
+            return Err("resource_too_large");
+        }
+        let (mut point, series) = metric.point(shared, bytes)?;
+        point.check(metric.kind).map_err(|Malformed| "otlp_bad_histogram")?;
+        let mut converted = convert_total(metric, &series, &mut point, self.entry, self.revision, self.state)?;
+        let row = row(metric, shared, &series, &point, converted.is_whole, self.entry)?;
+        let mut sent = None;
+        if self.revision >= Revision::Third {
+            converted.sent.buckets = self.keeper.buckets(&point, metric.kind, row.sketch.as_deref());
+            sent = Some(SentPoint {
+                metric_type: metric.metric_type(),
+                is_cumulative: converted.is_cumulative,
+                tags: &series.sources,
+                numbers: self.keeper.numbers(&point, metric.kind),
+                sent: &converted.sent,
+            });
+        }
+        self.rows.push_point(&row, if point.has_value { &point.quantiles } else { &[] }, sent);
+        self.accepted += 1;
+        Ok(())
     }
 }
 
@@ -241,14 +273,14 @@ fn convert_total(
 ) -> Result<Converted, &'static str> {
     let is_cumulative = match (metric.kind, metric.temporality) {
         (PointKind::Summary, _) => revision != Revision::First,
-        _ if metric.is_level() => false,
+        _ if metric.is_gauge_like() => false,
         (_, Temporality::Unsaid) => return Err("otlp_no_temporality"),
         (_, temporality) => temporality == Temporality::Cumulative,
     };
     let start = if is_cumulative { keep::start_of(point) } else { 0.0 };
     // Only a cumulative point that has a total can be converted. A point without a number leaves the state unchanged.
     if !is_cumulative || !point.has_value || (revision != Revision::First && point.lacks_total(metric.kind)) {
-        let sent = Sent { start, ..keep::unconverted(point, metric.is_level(), is_cumulative) };
+        let sent = Sent { start, ..keep::unconverted(point, metric.is_gauge_like(), is_cumulative) };
         return Ok(Converted { is_cumulative, is_whole: true, sent });
     }
     let total = point.total(metric.kind);
@@ -259,9 +291,10 @@ fn convert_total(
         Revision::Second => (state.increase(series.id(), Total { time, ..total }, entry.received_at)?, false),
         _ => state.advance(series.id(), Total { time, ..total }, entry.received_at)?,
     };
+    // A row stores its totals only if a reader could not compute them; see the module `keep`.
     let sent = if increase.is_whole {
         Sent { link: Link::Restart, ..Sent::default() }
-    } else if adds_up && keep::may_follow(increase.since, time) {
+    } else if adds_up && keep::may_omit_totals(increase.since, time) {
         Sent::default()
     } else {
         keep::totals(point, metric.kind, increase.by.scale)
@@ -281,13 +314,13 @@ fn row<'a>(
     entry: Entry,
 ) -> Result<Row<'a>, &'static str> {
     let time = (time_of(point, entry) / NANOS_PER_MICRO).cast_signed();
-    let has_interval = point.start > 0 && !metric.is_level();
+    let has_interval = point.start > 0 && !metric.is_gauge_like();
     let start = if has_interval { time.min((point.start / NANOS_PER_MICRO).cast_signed()) } else { time };
     if !in_range(time) || !in_range(start) {
         return Err("timestamp_out_of_range");
     }
     let kind = match metric.kind {
-        _ if metric.is_level() => "gauge",
+        _ if metric.is_gauge_like() => "gauge",
         PointKind::Sum => "counter",
         _ => "timer",
     };
@@ -297,7 +330,7 @@ fn row<'a>(
     let mut row = Row { time, start, name, kind, hostname, tags, ..Row::default() };
     match metric.kind {
         _ if !point.has_value => (),
-        _ if metric.is_level() => row.value = point.value,
+        _ if metric.is_gauge_like() => row.value = point.value,
         PointKind::Sum => {
             row.count = point.value;
             row.sum = point.value;
@@ -306,8 +339,10 @@ fn row<'a>(
             row.count = Some(point.count as f64);
             row.sum = point.sum;
             row.samples = Some(point.count.cast_signed());
-            row.min = point.min.filter(|_| is_whole);
-            row.max = point.max.filter(|_| is_whole);
+            if is_whole {
+                row.min = point.min;
+                row.max = point.max;
+            }
             row.sketch = point.sketch(metric.kind);
         }
     }
@@ -336,5 +371,8 @@ pub(super) fn describe(request: &[u8]) -> Result<Vec<Json>, String> {
         },
     );
     values.extend(refusals);
-    walked.map(|()| values).map_err(|Malformed| MALFORMED.to_owned())
+    match walked {
+        Ok(()) => Ok(values),
+        Err(Malformed) => Err(MALFORMED.to_owned()),
+    }
 }

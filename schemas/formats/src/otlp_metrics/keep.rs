@@ -15,6 +15,7 @@ use super::point::{Point, PointKind};
 use metlog_model::sent::sketch::Bins;
 use metlog_model::sent::{Buckets, Layout, Link, SCALE_MAX, Sent, TOTALS_PERIOD, numbers_text, rescaled};
 
+const NANOS_PER_MICRO: u64 = 1_000;
 const NANOS_PER_SECOND: f64 = 1e9;
 
 /// Buffers that are reused for all points of a request.
@@ -26,14 +27,20 @@ pub(super) struct Keeper {
     text: String,
 }
 
-/// The extra data for a point whose numbers go into its row without conversion to an increase. `is_level` is true if
-/// the point is a current value, like a gauge's.
-pub(super) fn unconverted(point: &Point<'_>, is_level: bool, is_cumulative: bool) -> Sent {
-    match point.not_finite.filter(|_| is_level) {
-        _ if !point.has_value => Sent { link: Link::End, ..Sent::default() },
-        _ if is_cumulative => Sent { link: Link::Missing, ..Sent::default() },
-        Some(total) => Sent { link: Link::Total, total, ..Sent::default() },
-        None => Sent::default(),
+/// The extra data for a point whose numbers go into its row without conversion to an increase. `is_gauge_like` is
+/// true if the point is a current value, like a gauge's.
+pub(super) fn unconverted(point: &Point<'_>, is_gauge_like: bool, is_cumulative: bool) -> Sent {
+    if !point.has_value {
+        // The sender has marked the end of the series.
+        Sent { link: Link::End, ..Sent::default() }
+    } else if is_cumulative {
+        // A cumulative point stays unconverted only if it has no total.
+        Sent { link: Link::Missing, ..Sent::default() }
+    } else if is_gauge_like && let Some(total) = point.not_finite {
+        // The row's `value` omits NaN and the infinities, so the number is kept here.
+        Sent { link: Link::Total, total, ..Sent::default() }
+    } else {
+        Sent::default()
     }
 }
 
@@ -44,8 +51,8 @@ pub(super) fn start_of(point: &Point<'_>) -> f64 {
 
 /// True if a row that covers `since` to `time`, in ns, may omit its totals, because both times are in the same
 /// [`TOTALS_PERIOD`] and a reader can compute the totals from earlier rows.
-pub(super) fn may_follow(since: u64, time: u64) -> bool {
-    let [since, time] = [since, time].map(|nanos| (nanos / 1_000).cast_signed());
+pub(super) fn may_omit_totals(since: u64, time: u64) -> bool {
+    let [since, time] = [since, time].map(|nanos| (nanos / NANOS_PER_MICRO).cast_signed());
     since < time && since / TOTALS_PERIOD == time / TOTALS_PERIOD
 }
 
@@ -71,9 +78,11 @@ impl Keeper {
             PointKind::Histogram => Layout::Bounds(&point.bounds),
             _ => Layout::Scale(point.scale.min(SCALE_MAX)),
         };
+        // The buckets keep their scale, unless that exceeds `SCALE_MAX`.
         let buckets = downscaled(&point.buckets, point.scale, point.scale);
-        let from_sketch = sketch.and_then(|sketch| self.bins.read(sketch)).map(|()| layout.buckets_of(&self.bins));
-        if from_sketch.as_ref() == Some(&buckets) { Buckets::new() } else { buckets }
+        let Some(sketch) = sketch else { return buckets };
+        let is_readable = self.bins.read(sketch).is_some();
+        if is_readable && layout.buckets_of(&self.bins) == buckets { Buckets::new() } else { buckets }
     }
 
     /// The numbers that all points of a series share, as text for the series' `Description`: a histogram's bounds, an

@@ -9,7 +9,7 @@ use sketches_ddsketch::{Config, DDSketch};
 
 /// Maximum samples per histogram; a row cannot represent larger counts exactly.
 const COUNT_MAX: u64 = 1 << 53;
-/// Maximum buckets per histogram.
+/// Maximum buckets in one list. An exponential histogram has two lists: positive and negative.
 const BUCKETS_MAX: usize = 16_384;
 /// The bit in a point's `flags` which says that the series has no value at this time.
 const NO_VALUE: u64 = 1;
@@ -220,7 +220,9 @@ impl<'a> Point<'a> {
         self.sum = finite(self.sum);
         self.min = finite(self.min);
         self.max = finite(self.max);
-        if self.min.zip(self.max).is_some_and(|(min, max)| min > max) {
+        if let (Some(min), Some(max)) = (self.min, self.max)
+            && min > max
+        {
             self.min = None;
             self.max = None;
         }
@@ -250,13 +252,15 @@ impl<'a> Point<'a> {
             PointKind::Gauge | PointKind::Sum => vec![self.value.unwrap_or(f64::NAN)],
             _ => vec![self.count as f64, self.zeros as f64, self.sum.unwrap_or(f64::NAN)],
         };
-        // A histogram's sum can decrease if it records negative values.
+        // A sum's value never decreases, and neither do a histogram's `count` and `zeros`. A histogram's sum can
+        // decrease if the histogram records negative values.
         let growing = if kind == PointKind::Sum { 1 } else { 2 };
         Total { start: self.start, time: self.time, growing, numbers, scale: self.scale, buckets: self.buckets.clone() }
     }
 
     /// Replaces the total with its increase. `min` and `max` stay, as bounds for the sketch.
     pub fn replace_total(&mut self, kind: PointKind, increase: Total) {
+        // The indexes follow the order of the numbers in `Point::total`.
         let number = |at: usize| increase.numbers.get(at).copied().filter(|number| number.is_finite());
         match kind {
             PointKind::Gauge | PointKind::Sum => self.value = number(0),
@@ -305,19 +309,20 @@ impl<'a> Point<'a> {
         const MARGIN: f64 = 0.011;
         const NOT_ZERO: f64 = 2e-9;
         let at = usize::try_from(index).ok()?;
-        let bound = |at: Option<usize>, open: f64| {
-            let bound = at.and_then(|at| self.bounds.get(at)).copied().unwrap_or(open);
-            Some(self.within_range(bound)).filter(|bound| bound.is_finite())
-        };
-        match (bound(at.checked_sub(1), f64::NEG_INFINITY), bound(Some(at), f64::INFINITY)) {
-            (Some(lower), Some(upper)) => Some(f64::midpoint(lower, upper)),
-            (Some(lower), None) => Some(lower + (lower.abs() * MARGIN).max(NOT_ZERO)),
-            (None, Some(upper)) => Some(upper - upper.abs() * MARGIN),
-            (None, None) => self.sum.map(|sum| sum / self.count.max(1) as f64),
+        let lower = if at == 0 { None } else { self.bounds.get(at - 1) };
+        let lower = self.within_range(lower.copied().unwrap_or(f64::NEG_INFINITY));
+        let upper = self.within_range(self.bounds.get(at).copied().unwrap_or(f64::INFINITY));
+        match (lower.is_finite(), upper.is_finite()) {
+            (true, true) => Some(f64::midpoint(lower, upper)),
+            (true, false) => Some(lower + (lower.abs() * MARGIN).max(NOT_ZERO)),
+            (false, true) => Some(upper - upper.abs() * MARGIN),
+            // A single bucket without bounds is represented by the mean.
+            (false, false) => self.sum.map(|sum| sum / self.count.max(1) as f64),
         }
     }
 
-    /// The geometric midpoint of an exponential bucket.
+    /// The geometric midpoint of an exponential bucket. A bucket spans `base^index` to `base^(index + 1)`, where
+    /// `base = 2^(2^-scale)`, so the midpoint is `base^(index + 0.5)`.
     fn exponential_bucket_value(&self, index: i32) -> f64 {
         ((f64::from(index) + 0.5) * (-f64::from(self.scale)).exp2()).exp2()
     }

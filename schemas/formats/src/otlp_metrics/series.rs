@@ -34,7 +34,7 @@ type Tags = Vec<(String, String)>;
 /// The part of a request that a detail comes from. Do not reorder the variants: state files hold hashes of their
 /// numbers.
 #[derive(Debug, Clone, Copy)]
-enum Level {
+enum DetailSource {
     Resource,
     Scope,
     Point,
@@ -66,55 +66,66 @@ impl Shared {
     /// Reads the resource of a `ResourceMetrics`.
     pub fn from_resource(resource_metrics: &[u8]) -> Result<Shared, Malformed> {
         let mut shared = Shared::default();
-        each(resource_metrics, resource_group_field::RESOURCE, |resource| {
-            each(resource, resource_field::ATTRIBUTES, |pair| {
-                match value::attribute(pair)? {
-                    ("host.name", Value::Str(name)) if shared.hostname.is_empty() => shared.hostname = name.to_owned(),
-                    (key, value) => {
-                        shared.details.push(detail(Level::Resource, key, value));
-                        let tag = shared.count_tag_bytes(key.to_owned(), text(value)?);
-                        shared.tags.push(sourced(tag, Origin::Resource));
-                    }
-                }
-                Ok(())
-            })
-        })?;
-        shared.add_schema_url(Level::Resource, resource_metrics, resource_group_field::SCHEMA_URL);
+        each(resource_metrics, resource_group_field::RESOURCE, |resource| shared.add_resource_attributes(resource))?;
+        shared.add_schema_url(DetailSource::Resource, resource_metrics, resource_group_field::SCHEMA_URL);
         shared.details.sort_unstable();
         Ok(shared)
     }
 
+    /// Adds the attributes of a `Resource` as tags, except that `host.name` becomes the host name.
+    fn add_resource_attributes(&mut self, resource: &[u8]) -> Result<(), Malformed> {
+        each(resource, resource_field::ATTRIBUTES, |pair| {
+            match value::attribute(pair)? {
+                ("host.name", Value::Str(name)) if self.hostname.is_empty() => self.hostname = name.to_owned(),
+                (key, value) => {
+                    self.details.push(detail(DetailSource::Resource, key, value));
+                    let tag = self.count_tag_bytes(key.to_owned(), text(value)?);
+                    self.tags.push(sourced(tag, Origin::Resource));
+                }
+            }
+            Ok(())
+        })
+    }
+
     /// Adds the scope's name from a `ScopeMetrics`.
     pub fn add_scope_name(&mut self, scope_metrics: &[u8]) -> Result<(), Malformed> {
-        each(scope_metrics, scope_group_field::SCOPE, |scope| {
-            each(scope, scope_field::NAME, |name| {
-                let tag = self.scope_tag("name", name)?;
-                self.tags.extend(tag);
-                Ok(())
-            })
+        each(scope_metrics, scope_group_field::SCOPE, |scope| self.add_name(scope))
+    }
+
+    /// Adds the name of an `InstrumentationScope`.
+    fn add_name(&mut self, scope: &[u8]) -> Result<(), Malformed> {
+        each(scope, scope_field::NAME, |name| {
+            if let Some(tag) = self.scope_tag("name", name)? {
+                self.tags.push(tag);
+            }
+            Ok(())
         })
     }
 
     /// Adds the scope's schema URL, version and attributes from a `ScopeMetrics`.
     pub fn add_scope_details(&mut self, scope_metrics: &[u8]) -> Result<(), Malformed> {
-        self.add_schema_url(Level::Scope, scope_metrics, scope_group_field::SCHEMA_URL);
-        each(scope_metrics, scope_group_field::SCOPE, |scope| {
-            each(scope, scope_field::VERSION, |version| {
-                let tag = self.scope_tag("version", version)?;
-                self.scope_tags.extend(tag);
-                Ok(())
-            })?;
-            each(scope, scope_field::ATTRIBUTES, |pair| {
-                let (key, value) = value::attribute(pair)?;
-                self.details.push(detail(Level::Scope, key, value));
-                let tag = self.count_tag_bytes(format!("otel.scope.{key}"), text(value)?);
-                self.scope_tags.push(sourced(tag, Origin::Scope));
-                Ok(())
-            })
-        })?;
+        self.add_schema_url(DetailSource::Scope, scope_metrics, scope_group_field::SCHEMA_URL);
+        each(scope_metrics, scope_group_field::SCOPE, |scope| self.add_version_and_attributes(scope))?;
         self.scope_tags.sort();
         self.details.sort();
         Ok(())
+    }
+
+    /// Adds the version and the attributes of an `InstrumentationScope`.
+    fn add_version_and_attributes(&mut self, scope: &[u8]) -> Result<(), Malformed> {
+        each(scope, scope_field::VERSION, |version| {
+            if let Some(tag) = self.scope_tag("version", version)? {
+                self.scope_tags.push(tag);
+            }
+            Ok(())
+        })?;
+        each(scope, scope_field::ATTRIBUTES, |pair| {
+            let (key, value) = value::attribute(pair)?;
+            self.details.push(detail(DetailSource::Scope, key, value));
+            let tag = self.count_tag_bytes(format!("otel.scope.{key}"), text(value)?);
+            self.scope_tags.push(sourced(tag, Origin::Scope));
+            Ok(())
+        })
     }
 
     /// The tag `otel.scope.<key>`; `None` if the value is empty.
@@ -134,14 +145,14 @@ impl Shared {
     }
 
     /// Adds the schema URL in `field` of `message` as a detail, with the type letter `u`; see [`detail`].
-    fn add_schema_url(&mut self, level: Level, message: &[u8], field: u32) {
+    fn add_schema_url(&mut self, source: DetailSource, message: &[u8], field: u32) {
         let mut url: &[u8] = &[];
         // No row shows the URL, so an invalid URL is no reason to reject a point.
         let _ = each(message, field, |found| {
             url = found;
             Ok(())
         });
-        self.details.push([&[level as u8, b'u'], &url[..url.len().min(SCHEMA_URL_BYTES_MAX)]].concat());
+        self.details.push([&[source as u8, b'u'], &url[..url.len().min(SCHEMA_URL_BYTES_MAX)]].concat());
     }
 }
 
@@ -171,7 +182,7 @@ impl Series {
         let mut point_details = Vec::new();
         for pair in &point.attributes {
             let (key, value) = value::attribute(pair)?;
-            point_details.push(detail(Level::Point, key, value));
+            point_details.push(detail(DetailSource::Point, key, value));
             let origin = if matches!(value, Value::Str(_)) { Origin::Point } else { Origin::TypedPoint };
             tags.push(sourced((key.to_owned(), text(value)?), origin));
         }
@@ -196,7 +207,7 @@ impl Series {
             tags.extend_from_slice(&shared.scope_tags);
             number_and_sort(&mut tags);
         }
-        // A detail starts with its level, so appending the point's details after the shared ones keeps all of them
+        // A detail starts with its source, so appending the point's details after the shared ones keeps all of them
         // sorted.
         point_details.sort_unstable();
         for detail in shared.details.iter().chain(&point_details) {
@@ -219,9 +230,9 @@ fn put_tags(field: u32, tags: &[Sourced], to: &mut Vec<u8>) {
     }
 }
 
-/// Encodes an attribute's level, type and key. SDKs treat `200` and `"200"` as different series, although the text is
+/// Encodes an attribute's source, type and key. SDKs treat `200` and `"200"` as different series, although the text is
 /// the same.
-fn detail(level: Level, key: &str, value: Value<'_>) -> Vec<u8> {
+fn detail(source: DetailSource, key: &str, value: Value<'_>) -> Vec<u8> {
     let letter = match value {
         Value::Str(_) => b's',
         Value::Int(_) => b'i',
@@ -231,7 +242,7 @@ fn detail(level: Level, key: &str, value: Value<'_>) -> Vec<u8> {
         Value::Nested(_) => b'j',
         Value::Empty | Value::Missing => b'e',
     };
-    [&[level as u8, letter], key.as_bytes()].concat()
+    [&[source as u8, letter], key.as_bytes()].concat()
 }
 
 /// Renames repeated keys to `key#2`, `key#3` and so on, and sorts the tags.

@@ -1,7 +1,7 @@
 //! Decodes the spans of an OTLP request into rows of `spans`.
 //!
 //! A request nests resources, scopes and spans. The setters of a row return the row for chaining, and `_ =` discards
-//! that result.
+//! that result. A `Set` is the builder of the resource or the scope that the following rows share.
 use super::super::otlp::fields::{
     event_field, link_field, request_field, resource_field, resource_group_field, scope_field, scope_group_field,
     span_field, status_field,
@@ -63,15 +63,20 @@ fn decode_resource(resource_spans: &[u8], entry: Entry, out: &mut Decoded) -> Re
         if let (resource_group_field::SCOPES, Field::Bytes(scope_spans)) = (number, field)
             && let Err(Malformed) = decode_scope(scope_spans, entry, out)
         {
-            let mut spans = 0;
-            let _ = each(scope_spans, scope_group_field::ITEMS, |_| {
-                spans += 1;
-                Ok(())
-            });
-            out.reject(entry, MALFORMED, spans, scope_spans);
+            out.reject(entry, MALFORMED, count_spans(scope_spans), scope_spans);
         }
     }
     Ok(())
+}
+
+/// The number of spans in the readable part of a `ScopeSpans`.
+fn count_spans(scope_spans: &[u8]) -> u64 {
+    let mut spans = 0;
+    let _ = each(scope_spans, scope_group_field::ITEMS, |_| {
+        spans += 1;
+        Ok(())
+    });
+    spans
 }
 
 fn validate_attributes(resource: &[u8]) -> Result<(), Malformed> {
@@ -192,6 +197,7 @@ fn read_parent(field: Field<'_>, row: &mut SpanRow<'_>) -> Result<(), Refused> {
     }
     let id: [u8; 8] = bytes.try_into().map_err(|_| "bad_parent_span_id")?;
     if id == [0; 8] {
+        // The row remembers that the sender wrote a parent id of zeros, as opposed to no parent id.
         row.present(presence::ZERO_PARENT);
     }
     row.parent_span_id(id);

@@ -54,7 +54,7 @@ pub(crate) const NAME: &str = "__name__";
 /// The field numbers of a `WriteRequest`.
 pub(crate) const SERIES: u32 = 1;
 pub(crate) const METADATA: u32 = 3;
-/// The bits of the NaN that marks the end of a series.
+/// The bits of a *staleness marker*: the special NaN with which Prometheus marks the end of a series.
 const STALE: u64 = 0x7ff0_0000_0000_0002;
 /// The names of the metric types, by their numbers in both versions.
 pub(crate) const TYPES: [&str; 8] =
@@ -189,10 +189,10 @@ impl<'a> Series<'a> {
     /// Adds a label; `None` stands for text that cannot be read. A label with an empty value is the same as no label.
     #[inline]
     fn add_label(&mut self, name: Option<&'a str>, value: Option<&'a str>) {
-        match name.zip(value) {
-            None => self.is_readable = false,
-            Some((_, "")) => self.is_plain = false,
-            Some((name, value)) => {
+        match (name, value) {
+            (None, _) | (_, None) => self.is_readable = false,
+            (Some(_), Some("")) => self.is_plain = false,
+            (Some(name), Some(value)) => {
                 self.label_bytes += name.len() + value.len() + LABEL_BYTES;
                 if self.label_bytes <= KEPT_LABEL_BYTES_MAX {
                     self.labels.push((name, value));
@@ -334,7 +334,8 @@ impl<'a> Metadata<'a> {
             }
         }
         let (Some(help), Some(unit)) = (help, unit) else { return Ok(None) };
-        Ok(Some(Metadata { name: "", kind, help, unit }).filter(|metadata| *metadata != Metadata::default()))
+        let metadata = Metadata { name: "", kind, help, unit };
+        if metadata == Metadata::default() { Ok(None) } else { Ok(Some(metadata)) }
     }
 
     /// This metadata under the name of the metric that a series belongs to: `latency` for a histogram's
@@ -370,7 +371,10 @@ impl<'a> Metadata<'a> {
 /// Visits the samples of a `TimeSeries` of either version.
 #[inline]
 pub(crate) fn each_sample(series: &[u8], mut visit: impl FnMut(Sample)) -> Result<(), Malformed> {
-    crate::otlp::each(series, series_field::SAMPLES, |message| Sample::read(message).map(&mut visit))
+    crate::otlp::each(series, series_field::SAMPLES, |message| {
+        visit(Sample::read(message)?);
+        Ok(())
+    })
 }
 
 /// The bytes of a `TimeSeries` of version 1.0 up to the end of its last label. Equal bytes mean equal labels. Senders
@@ -410,7 +414,10 @@ fn symbol<'a>(symbols: &[Option<&'a str>], reference: u64) -> Option<&'a str> {
 
 /// Visits the numbers of a field, single or packed.
 fn each_reference(value: Value<'_>, mut visit: impl FnMut(u64)) -> Result<(), Malformed> {
-    let Value::Bytes(packed) = value else { return value.varint().map(visit) };
+    let Value::Bytes(packed) = value else {
+        visit(value.varint()?);
+        return Ok(());
+    };
     let mut references = Cursor::new(packed);
     while !references.is_empty() {
         visit(references.varint()?);

@@ -164,6 +164,7 @@ fn symbols(request: &[u8]) -> Result<Vec<Option<&str>>, Invalid> {
     let mut symbols = Vec::new();
     let mut is_complete = true;
     each(request, V2_SYMBOLS, |symbol| {
+        // The table may have as many symbols as a request may have rows.
         is_complete = symbols.len() < ROW_BYTES_MAX / ROW_BYTES;
         if is_complete {
             symbols.push(std::str::from_utf8(symbol).ok());
@@ -182,9 +183,11 @@ struct Reader<'a, 'r, R> {
 }
 
 impl<'a, R: Receiver> Reader<'a, '_, R> {
-    /// Keeps a series as it is, if the receiver knows its labels and accepts it. Otherwise changes nothing.
+    /// The fast path: copies a series unparsed and returns true, if the receiver remembers the labels and accepts the
+    /// series. Otherwise changes nothing and returns false.
     fn add_known(&mut self, Outline { labels, samples, ends, newest }: Outline<'_>, message: &[u8]) -> bool {
-        // Labels count for no more than their encoding, so a series that might be too large is parsed instead.
+        // The encoded length of the labels stands in for their `label_bytes`, which is no larger. If that estimate
+        // exceeds the limit, the caller parses the series to learn the exact size.
         let row_bytes = |label_bytes: usize| (label_bytes + ROW_BYTES).saturating_mul(samples);
         if row_bytes(labels.len()) > ROW_BYTES_MAX - self.prepared.row_bytes {
             return false;
@@ -200,20 +203,21 @@ impl<'a, R: Receiver> Reader<'a, '_, R> {
         self.spend((series.label_bytes.min(LABEL_BYTES_MAX) + ROW_BYTES) * series.samples.max(1) as usize)?;
         let mut valid = 0;
         let mut ends = false;
-        let mut newest = None;
+        let mut newest = i64::MIN;
         series.each_sample(|sample| {
-            valid += u64::from(sample.time().is_some());
             ends = sample.value().is_none();
-            // An invalid time is `None`, which is less than any valid time.
-            newest = newest.max(sample.time());
+            if let Some(time) = sample.time() {
+                valid += 1;
+                newest = newest.max(time);
+            }
         })?;
         let name = series.label(NAME);
         self.prepared.reject(NATIVE_HISTOGRAM, series.histograms, name);
         self.prepared.reject(EXEMPLAR, series.exemplars, name);
         self.prepared.reject(OUT_OF_RANGE, series.samples - valid, name);
-        let admitted = match (check_labels(series), newest) {
-            (Ok(()), Some(newest)) => self.receiver.admit_as_of(&series.labels, ends, newest),
-            (checked, _) => checked,
+        let admitted = match check_labels(series) {
+            Ok(()) if valid > 0 => self.receiver.admit_as_of(&series.labels, ends, newest),
+            checked => checked,
         };
         if let Err(reason) = admitted {
             self.prepared.reject(reason, valid, name);

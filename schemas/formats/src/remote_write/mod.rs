@@ -21,8 +21,10 @@ pub struct RemoteWrite;
 /// Reusable buffers for the current series.
 #[derive(Debug, Default)]
 pub struct Scratch {
-    /// The record's constant fields, followed by the bytes of the labels. The two determine the series' texts.
+    /// The key under which the row builder remembers a series: the record's constant fields, followed by the encoded
+    /// labels.
     key: Vec<u8>,
+    /// The series' labels as JSON.
     json: Vec<u8>,
 }
 
@@ -47,6 +49,7 @@ impl Format for RemoteWrite {
             samples += series.samples;
             Ok(())
         });
+        // The unreadable rest of a request counts as one message.
         (samples + u64::from(read.is_err())).max(1)
     }
 
@@ -189,6 +192,7 @@ fn write_labels<'j>(labels: &[(&str, &str)], json: &'j mut Vec<u8>) -> Result<&'
 /// Applies the privacy rules for tags to each series' labels. `__name__` is never changed, like any metric's name.
 fn redact(request: &[u8], rules: &dyn Redactor) -> Result<Vec<u8>, Malformed> {
     let mut kept = Vec::with_capacity(request.len());
+    // For each label name seen so far, whether a rule applies to that name.
     let mut covered = HashMap::new();
     each_series(request, |series| {
         let mut is_covered = |name| *covered.entry(name).or_insert_with(|| rules.covers_tag(name));

@@ -60,7 +60,10 @@ fn each(list: &[u8]) -> impl Iterator<Item = ThriftResult<(&[u8], &[u8])>> {
         Err(error) => (1, Some(error)),
     };
     std::iter::from_fn(move || {
-        remaining = remaining.checked_sub(1)?;
+        if remaining == 0 {
+            return None;
+        }
+        remaining -= 1;
         let entry = match error.take() {
             Some(error) => Err(error),
             None => read(&mut reader),

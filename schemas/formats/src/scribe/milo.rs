@@ -163,32 +163,40 @@ fn read_span(mut reader: Binary<'_>) -> Result<Span<'_>> {
             (span_field::CLIENT_HOST, FieldType::Bytes) => span.client_host = text(&mut reader)?,
             (span_field::SERVER_HOST, FieldType::Bytes) => span.server_host = text(&mut reader)?,
             (span_field::EVENTS, FieldType::List) => read_events(&mut reader, &mut span)?,
-            (span_field::ANNOTATIONS, FieldType::Map) => {
-                let (key, value, len) = reader.map()?;
-                for _ in 0..len {
-                    if (key, value) != (FieldType::Bytes, FieldType::Bytes) {
-                        reader.skip_element(key)?;
-                        reader.skip_element(value)?;
-                        continue;
-                    }
-                    span.annotations.push((text(&mut reader)?, text(&mut reader)?));
-                }
-            }
-            (span_field::COUNTERS, FieldType::Map) => {
-                let (key, value, len) = reader.map()?;
-                for _ in 0..len {
-                    if (key, value) != (FieldType::Bytes, FieldType::I64) {
-                        reader.skip_element(key)?;
-                        reader.skip_element(value)?;
-                        continue;
-                    }
-                    span.counters.push((text(&mut reader)?, reader.i64()?));
-                }
-            }
+            (span_field::ANNOTATIONS, FieldType::Map) => read_annotations(&mut reader, &mut span)?,
+            (span_field::COUNTERS, FieldType::Map) => read_counters(&mut reader, &mut span)?,
             _ => reader.skip(kind)?,
         }
     }
     Ok(span)
+}
+
+/// Reads a span's annotations, a map from text to text. A map of other types is skipped.
+fn read_annotations<'a>(reader: &mut Binary<'a>, span: &mut Span<'a>) -> Result<()> {
+    let (key_type, value_type, len) = reader.map()?;
+    for _ in 0..len {
+        if (key_type, value_type) == (FieldType::Bytes, FieldType::Bytes) {
+            span.annotations.push((text(reader)?, text(reader)?));
+        } else {
+            reader.skip_element(key_type)?;
+            reader.skip_element(value_type)?;
+        }
+    }
+    Ok(())
+}
+
+/// Reads a span's counters, a map from text to numbers. A map of other types is skipped.
+fn read_counters<'a>(reader: &mut Binary<'a>, span: &mut Span<'a>) -> Result<()> {
+    let (key_type, value_type, len) = reader.map()?;
+    for _ in 0..len {
+        if (key_type, value_type) == (FieldType::Bytes, FieldType::I64) {
+            span.counters.push((text(reader)?, reader.i64()?));
+        } else {
+            reader.skip_element(key_type)?;
+            reader.skip_element(value_type)?;
+        }
+    }
+    Ok(())
 }
 
 fn read_events<'a>(reader: &mut Binary<'a>, span: &mut Span<'a>) -> Result<()> {
@@ -241,13 +249,15 @@ impl Span<'_> {
     /// The span's start and end. A span without client or server events, such as a root, covers its own events and its
     /// child calls. The client sides of those calls are preferred, because their times come from the same host's clock.
     fn times(&self, calls: &HashMap<Children, Bounds>) -> Option<Bounds> {
-        let children = |is_client_side| {
-            calls.get(&Children { trace_id: self.trace_id, parent_id: self.id, is_client_side }).copied()
-        };
-        self.call_bounds().or_else(|| {
-            let by_own_clock = children(true).into_iter().chain(self.bounds_of(&OTHER_EVENTS));
-            by_own_clock.reduce(Bounds::with).or_else(|| children(false))
-        })
+        if let Some(bounds) = self.call_bounds() {
+            return Some(bounds);
+        }
+        let children = |is_client_side| Children { trace_id: self.trace_id, parent_id: self.id, is_client_side };
+        match (calls.get(&children(true)).copied(), self.bounds_of(&OTHER_EVENTS)) {
+            (Some(client_sides), Some(own_events)) => Some(client_sides.with(own_events)),
+            (Some(bounds), None) | (None, Some(bounds)) => Some(bounds),
+            (None, None) => calls.get(&children(false)).copied(),
+        }
     }
 
     /// The span's service. A call is named `Service.method`, after the called service. A root's name may be just the

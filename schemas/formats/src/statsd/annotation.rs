@@ -189,8 +189,11 @@ fn line_breaks(text: &str) -> Cow<'_, str> {
 /// has different values, all are kept (see [`Row::field`]).
 fn write_tags(tags: &str, row: &mut Row<'_>) {
     let mut seen = HashSet::new();
-    for (key, value) in tag_list(tags).filter(|tag| seen.insert(*tag)) {
-        row.field(&format!("tag.{key}"), value);
+    for (key, value) in tag_list(tags) {
+        let is_new = seen.insert((key, value));
+        if is_new {
+            row.field(&format!("tag.{key}"), value);
+        }
     }
 }
 

@@ -71,7 +71,7 @@ impl Format for Statsd {
     }
 
     fn count(datagram: &[u8]) -> u64 {
-        let mut lines = Count(0);
+        let mut lines = MessageCounter(0);
         parse(datagram, &mut lines);
         lines.0.max(1)
     }
@@ -116,9 +116,9 @@ impl Format for Statsd {
 }
 
 /// Counts a datagram's values, events, service checks and refused lines.
-struct Count(u64);
+struct MessageCounter(u64);
 
-impl Lines for Count {
+impl Lines for MessageCounter {
     fn sample(&mut self, _: Sample<'_>) {
         self.0 += 1;
     }
@@ -220,7 +220,7 @@ impl Described<'_> {
     }
 
     fn refused(&mut self, reason: Reason) {
-        self.first_refusal = self.first_refusal.or(Some(reason));
+        self.first_refusal.get_or_insert(reason);
         self.push(describe::refused(reason.reason(), self.line));
     }
 }

@@ -57,7 +57,7 @@ impl GaugeDeltas {
 
 /// True if a section of a line (the text after a `|`) is one that only DogStatsD defines: tags, a timestamp, a
 /// container ID, external data or a cardinality.
-pub(super) fn is_of_dogstatsd(section: &[u8]) -> bool {
+pub(super) fn is_dogstatsd_section(section: &[u8]) -> bool {
     match section {
         [b'T', digits @ ..] => !digits.is_empty() && digits.iter().all(u8::is_ascii_digit),
         _ => [&b"#"[..], b"c:", b"e:", b"card:"].iter().any(|begin| section.starts_with(begin)),

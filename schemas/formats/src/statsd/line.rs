@@ -23,7 +23,8 @@ pub(super) fn trimmed(revision: Revision, line: &[u8]) -> &[u8] {
     if revision == Revision::First {
         return line.strip_suffix(b"\r").unwrap_or(line);
     }
-    &line[..line.iter().rposition(|byte| !matches!(byte, b'\r' | 0)).map_or(0, |last| last + 1)]
+    let ending_bytes = line.iter().rev().take_while(|byte| matches!(byte, b'\r' | 0)).count();
+    &line[..line.len() - ending_bytes]
 }
 
 /// Parses a line that is not empty, and passes its values, its event or the reason for rejecting it to `lines`.
@@ -106,6 +107,7 @@ struct Type {
 /// True if an unknown type, such as `meter`, should be read as a counter, as etsy's server reads all unknown types.
 /// False for a word that may be a misspelt gauge, timer or set, such as `gauge` or `msec`.
 fn is_other_counter(word: &[u8]) -> bool {
+    // The word starts like one of the types `g`, `h`, `d` and `s`, like `timer`, or like `ms`, `us` or `ns`.
     let resembles = matches!(word, [b'g' | b'h' | b'd' | b's' | b't', ..] | [b'm' | b'u' | b'n', b's', ..]);
     // These types are measurements, not counts: units of time such as `millis` and `nanos`, and statsite's gauge `kv`.
     let is_measure = matches!(word, [b'm', b'i', ..] | [b'n', b'a', ..] | [b'k', b'v']);
@@ -164,18 +166,12 @@ impl<'a> Line<'a> {
                     }
                 }
                 [b'T', b'0'..=b'9' | b'-', ..] if self.is_strict => {
-                    let seconds = number::number(&section[1..]).filter(|seconds| *seconds > 0.0);
-                    let micros = |seconds: f64| {
-                        let fraction = (seconds.fract() * SECOND as f64).round() as i64;
-                        (seconds as i64).saturating_mul(SECOND).saturating_add(fraction)
-                    };
-                    // An invalid time becomes `i64::MIN`, which is later refused as out of range.
-                    group.timestamp = Some(seconds.map_or(i64::MIN, micros));
+                    group.timestamp = Some(timestamp(&section[1..]));
                     group.is_dogstatsd = true;
                 }
                 // An empty section most likely means that the line was truncated.
                 [] => group.rate = Err(Reason::BadRate),
-                _ => group.is_dogstatsd |= gauge::is_of_dogstatsd(section),
+                _ => group.is_dogstatsd |= gauge::is_dogstatsd_section(section),
             }
         }
         None
@@ -207,7 +203,9 @@ impl<'a> Line<'a> {
             fn sample(&mut self, _: Sample<'_>) {}
             fn message(&mut self, _: &Annotation<'_>) {}
             fn bad(&mut self, _: &[u8], reason: Reason) {
-                self.0 = self.0.and(Err(reason));
+                if self.0.is_ok() {
+                    self.0 = Err(reason);
+                }
             }
         }
         let mut found = FirstReason(Ok(()));
@@ -224,25 +222,26 @@ impl<'a> Line<'a> {
         Ok(())
     }
 
+    /// Builds the sample for `text`, which is one of a group's values.
+    #[inline]
+    fn sample(&self, group: &Group<'a>, r#type: Type, text: &'a [u8]) -> Result<Sample<'a>, Reason> {
+        Ok(Sample {
+            name: self.name,
+            tags: self.tags.unwrap_or_default(),
+            kind: r#type.kind,
+            rate: group.rate?,
+            value: value(r#type, text)?,
+            is_dogstatsd: group.is_dogstatsd,
+        })
+    }
+
     /// Reports each of a group's values, as a sample or as invalid.
     fn report(&self, group: &Group<'a>, lines: &mut impl Lines) {
         let is_set = group.is_set();
         let checked_type = if self.name.is_empty() { Err(Reason::NoName) } else { group.r#type };
         // A set's member may contain colons.
         for text in group.values.split(|byte| *byte == b':' && !is_set) {
-            let sample = checked_type.and_then(|r#type| {
-                let name = self.name;
-                let tags = self.tags.unwrap_or_default();
-                let is_dogstatsd = group.is_dogstatsd;
-                Ok(Sample {
-                    name,
-                    tags,
-                    kind: r#type.kind,
-                    rate: group.rate?,
-                    value: value(r#type, text)?,
-                    is_dogstatsd,
-                })
-            });
+            let sample = checked_type.and_then(|r#type| self.sample(group, r#type, text));
             match (sample, group.own_time()) {
                 (Ok(sample), Some(timestamp)) => lines.sample_at(sample, timestamp),
                 (Ok(sample), None) => {
@@ -275,7 +274,7 @@ impl Group<'_> {
     /// one.
     fn own_time(&self) -> Option<i64> {
         let kind = self.r#type.ok()?.kind;
-        self.timestamp.filter(|_| matches!(kind, MetricKind::Counter | MetricKind::Gauge))
+        if matches!(kind, MetricKind::Counter | MetricKind::Gauge) { self.timestamp } else { None }
     }
 }
 
@@ -288,10 +287,19 @@ fn value(r#type: Type, text: &[u8]) -> Result<Value<'_>, Reason> {
         Some(number) if r#type.kind == MetricKind::Gauge && matches!(text, [b'+' | b'-', ..]) => {
             Ok(Value::Delta(number))
         }
+        // A negative number is valid, except for a timer of the type `ms`.
         Some(number) if number >= 0.0 || !r#type.timer.has_milliseconds() => Ok(Value::Number(number)),
         None if text.is_empty() => Err(Reason::NoValue),
         _ => Err(Reason::BadValue),
     }
+}
+
+/// Converts the seconds of a `|T` section to µs. An invalid time becomes `i64::MIN`, which is later refused as out of
+/// range.
+fn timestamp(text: &[u8]) -> i64 {
+    let Some(seconds) = number::number(text).filter(|seconds| *seconds > 0.0) else { return i64::MIN };
+    let fraction = (seconds.fract() * SECOND as f64).round() as i64;
+    (seconds as i64).saturating_mul(SECOND).saturating_add(fraction)
 }
 
 /// Splits at the first `:`.

@@ -141,6 +141,7 @@ fn parse_in(revision: Revision, datagram: &[u8], lines: &mut impl Lines) -> u64 
 /// valid.
 #[inline(always)]
 fn plain_line(bytes: &[u8]) -> Option<(Sample<'_>, TimerTypes, usize)> {
+    // `find` tests several bytes at once, as one `word`.
     let name_end = find(bytes, |word| is_byte(word, b':') | is_byte(word, b'|') | is_byte(word, b'\n'))?;
     if name_end == 0 || bytes[name_end] != b':' || bytes[0] == b'_' {
         return None; // `_` may begin an event
@@ -150,6 +151,7 @@ fn plain_line(bytes: &[u8]) -> Option<(Sample<'_>, TimerTypes, usize)> {
     let signed = matches!(bytes.get(at)?, b'+' | b'-');
     let (number, used) = number::plain(&bytes[at..])?;
     at += used;
+    // `used` is the length of the `|` and the type.
     let (kind, types, used) = match bytes.get(at..)? {
         [b'|', b'c', ..] => (MetricKind::Counter, TimerTypes::UNKNOWN, 2),
         [b'|', b'm', b's', ..] if number >= 0.0 => (MetricKind::Timer, TimerTypes::MILLISECONDS, 3),
@@ -161,13 +163,13 @@ fn plain_line(bytes: &[u8]) -> Option<(Sample<'_>, TimerTypes, usize)> {
     at += used;
     let value = if signed && kind == MetricKind::Gauge { Value::Delta(number) } else { Value::Number(number) };
     let mut rate = 1.0;
-    if let [b'|', b'@', digits, ..] = &bytes[at..] {
-        let (number, used) = number::plain(&bytes[at + 2..])?;
-        if number <= 0.0 || !digits.is_ascii_digit() {
+    if let [b'|', b'@', first, ..] = &bytes[at..] {
+        let (number, used) = number::plain(&bytes[at + "|@".len()..])?;
+        if number <= 0.0 || !first.is_ascii_digit() {
             return None;
         }
         rate = number;
-        at += 2 + used;
+        at += "|@".len() + used;
     }
     let mut tags: &[u8] = &[];
     let mut is_dogstatsd = false;
@@ -175,7 +177,7 @@ fn plain_line(bytes: &[u8]) -> Option<(Sample<'_>, TimerTypes, usize)> {
         is_dogstatsd = true;
         let end = memchr2(b'|', b'\n', text).unwrap_or(text.len());
         tags = &text[..end];
-        at += 2 + end;
+        at += "|#".len() + end;
     }
     let sample = Sample { name, tags, kind, value, rate, is_dogstatsd };
     // A trailing `\r` or NUL belongs to the line's ending, not to the tags. The full parser strips such bytes.

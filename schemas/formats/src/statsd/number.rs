@@ -35,6 +35,7 @@ pub(super) fn plain(bytes: &[u8]) -> Option<(f64, usize)> {
     if !(1..=DIGITS_EXACT).contains(&(integer_digits + fraction_digits)) {
         return None;
     }
+    // `digits` fits an `i64` here, and x86-64 has a single instruction only for converting signed integers to floats.
     let number =
         if fraction_digits == 0 { digits as i64 as f64 } else { digits as i64 as f64 / POWERS[fraction_digits] };
     Some((if negative { -number } else { number }, at))
@@ -67,6 +68,7 @@ fn radix(text: &str) -> Option<f64> {
         "0b" | "0B" => 2,
         _ => return None,
     };
+    // `from_str_radix` accepts a sign here, but JavaScript does not.
     if digits.starts_with('+') {
         return None;
     }

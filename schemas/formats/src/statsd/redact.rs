@@ -35,6 +35,10 @@ pub(super) fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
     redacted
 }
 
+/// A tag's key and value.
+type Tag = (String, String);
+
+/// Receives a datagram's parsed lines, and writes their redacted forms.
 struct LineWriter<'r> {
     rules: &'r dyn Redactor,
     redacted: Redacted,
@@ -51,47 +55,19 @@ impl LineWriter<'_> {
         if self.hides_a_tag(&sample) {
             return self.redacted.rejected.push((UNREADABLE, 1));
         }
-        let needs_name = |(key, value): &(String, String)| [key, value].iter().any(|text| text.contains([',', '|']));
         // Decide which tags must go in the name before the rules run. A mask may contain any character, and must not
         // change where its tag is written.
-        let in_name: HashSet<String> = tags.iter().filter(|tag| needs_name(tag)).map(|(key, _)| key.clone()).collect();
+        let keys_in_name: HashSet<String> =
+            tags.iter().filter(|tag| has_separator(tag)).map(|(key, _)| key.clone()).collect();
         self.rules.tags(&mut tags);
-        let kind = match sample.kind {
-            MetricKind::Counter => "c",
-            MetricKind::Gauge => "g",
-            MetricKind::Timer if types == TimerTypes::MILLISECONDS => "ms",
-            MetricKind::Timer if types == TimerTypes::DISTRIBUTION => "d",
-            MetricKind::Timer => "h",
-            MetricKind::Set => "s",
-        };
+        let (name_tags, section_tags): (Vec<_>, Vec<_>) =
+            tags.into_iter().partition(|(key, _)| !sample.is_dogstatsd || keys_in_name.contains(key));
         let mut line = name.into_bytes();
-        let (in_series_name, after_value): (Vec<_>, Vec<_>) =
-            tags.into_iter().partition(|(key, _)| !sample.is_dogstatsd || in_name.contains(key));
-        let fits_brackets = |(key, value): &(String, String)| {
-            let tag = format!("{key}{value}");
-            (tag.contains(':') || sample.kind == MetricKind::Set) && !tag.contains([',', '|', '[', ']', '\n'])
-        };
-        let (bracketed, in_series_name): (Vec<_>, Vec<_>) = in_series_name.into_iter().partition(fits_brackets);
-        for (key, value) in bracketed {
-            line.extend_from_slice(format!("[{key}={value}]").as_bytes());
-        }
-        for (key, value) in in_series_name {
-            let key = key.replace(':', "_");
-            let value = value.replace([':', ';', '\n'], "_");
-            line.extend_from_slice(format!(";{key}={value}").as_bytes());
-        }
+        put_name_tags(name_tags, sample.kind, &mut line);
         line.push(b':');
-        match sample.value {
-            // A leading `-` would turn this absolute value into a delta. As in etsy's server, a sign marks a delta only
-            // as the first character, so a space is written before the sign.
-            Value::Number(value) if sample.kind == MetricKind::Gauge && value.is_sign_negative() => {
-                line.extend_from_slice(format!(" {value}").as_bytes());
-            }
-            Value::Number(value) => line.extend_from_slice(format!("{value}").as_bytes()),
-            Value::Delta(delta) => line.extend_from_slice(format!("{delta:+}").as_bytes()),
-            Value::Member(member) => line.extend_from_slice(member),
-        }
-        line.extend_from_slice(format!("|{kind}").as_bytes());
+        put_value(&sample, &mut line);
+        line.push(b'|');
+        line.extend_from_slice(type_name(sample.kind, types).as_bytes());
         if sample.rate != 1.0 {
             line.extend_from_slice(format!("|@{}", sample.rate).as_bytes());
         }
@@ -102,10 +78,7 @@ impl LineWriter<'_> {
         if sample.is_dogstatsd {
             line.extend_from_slice(b"|#");
         }
-        for (index, (key, value)) in after_value.iter().enumerate() {
-            let value = value.replace([',', '|', '\n'], "_");
-            line.extend_from_slice(format!("{}{key}:{value}", if index == 0 { "" } else { "," }).as_bytes());
-        }
+        put_section_tags(&section_tags, &mut line);
         self.lines.extend_from_slice(&line);
         self.lines.push(b'\n');
     }
@@ -114,11 +87,14 @@ impl LineWriter<'_> {
     /// tag's value. An example is `user=ann` in `hits;a=1,user=ann`. The rules could not redact such a tag.
     fn hides_a_tag(&self, sample: &Sample<'_>) -> bool {
         let Ok(Parts { name, tags }) = parts(Revision::default(), sample.name, sample.tags) else { return true };
-        let hides = |text: &str| {
-            let mut fragments = text.split([',', ';', '#', '|', '[']);
-            fragments.any(|part| part.split_once(['=', ':']).is_some_and(|(key, _)| self.rules.covers_tag(key)))
-        };
-        hides(&name) || tags.iter().filter(|(key, _)| !self.rules.covers_tag(key)).any(|(_, value)| hides(value))
+        self.has_covered_tag(&name)
+            || tags.iter().any(|(key, value)| !self.rules.covers_tag(key) && self.has_covered_tag(value))
+    }
+
+    /// True if `text` contains something like `key=value` or `key:value`, with a key that a rule covers.
+    fn has_covered_tag(&self, text: &str) -> bool {
+        let mut pairs = text.split([',', ';', '#', '|', '[']).filter_map(|part| part.split_once(['=', ':']));
+        pairs.any(|(key, _)| self.rules.covers_tag(key))
     }
 
     /// An event's title is free-form text like its body, so payload rules apply to it as well as field rules.
@@ -158,5 +134,69 @@ impl Lines for LineWriter<'_> {
 
     fn bad(&mut self, _: &[u8], reason: Reason) {
         self.redacted.rejected.push((reason.reason(), 1));
+    }
+}
+
+/// True if a tag contains a character that is a separator after `|#`.
+fn has_separator((key, value): &Tag) -> bool {
+    key.contains([',', '|']) || value.contains([',', '|'])
+}
+
+/// Appends tags to a line's name: as `[key=value]` where [`belongs_in_brackets`] says so, and otherwise as
+/// `;key=value`.
+fn put_name_tags(tags: Vec<Tag>, kind: MetricKind, line: &mut Vec<u8>) {
+    let (bracketed, plain): (Vec<_>, Vec<_>) = tags.into_iter().partition(|tag| belongs_in_brackets(tag, kind));
+    for (key, value) in bracketed {
+        line.extend_from_slice(format!("[{key}={value}]").as_bytes());
+    }
+    for (key, value) in plain {
+        let key = key.replace(':', "_");
+        let value = value.replace([':', ';', '\n'], "_");
+        line.extend_from_slice(format!(";{key}={value}").as_bytes());
+    }
+}
+
+/// True if a colon could be misread unless the tag is in brackets, and brackets can hold the tag. The colon may be the
+/// tag's own, or part of a set's member.
+fn belongs_in_brackets((key, value): &Tag, kind: MetricKind) -> bool {
+    let text = format!("{key}{value}");
+    let may_have_colon = text.contains(':') || kind == MetricKind::Set;
+    may_have_colon && !text.contains([',', '|', '[', ']', '\n'])
+}
+
+/// Appends a sample's value.
+fn put_value(sample: &Sample<'_>, line: &mut Vec<u8>) {
+    match sample.value {
+        // A leading `-` would turn this absolute value into a delta. As in etsy's server, a sign marks a delta only as
+        // the first character, so a space is written before the sign.
+        Value::Number(value) if sample.kind == MetricKind::Gauge && value.is_sign_negative() => {
+            line.extend_from_slice(format!(" {value}").as_bytes());
+        }
+        Value::Number(value) => line.extend_from_slice(format!("{value}").as_bytes()),
+        Value::Delta(delta) => line.extend_from_slice(format!("{delta:+}").as_bytes()),
+        Value::Member(member) => line.extend_from_slice(member),
+    }
+}
+
+/// The type that a line has after its value, such as `c` or `ms`.
+fn type_name(kind: MetricKind, types: TimerTypes) -> &'static str {
+    match kind {
+        MetricKind::Counter => "c",
+        MetricKind::Gauge => "g",
+        MetricKind::Timer if types == TimerTypes::MILLISECONDS => "ms",
+        MetricKind::Timer if types == TimerTypes::DISTRIBUTION => "d",
+        MetricKind::Timer => "h",
+        MetricKind::Set => "s",
+    }
+}
+
+/// Appends the tags that follow `|#`, as `key:value,key:value`.
+fn put_section_tags(tags: &[Tag], line: &mut Vec<u8>) {
+    for (index, (key, value)) in tags.iter().enumerate() {
+        if index > 0 {
+            line.push(b',');
+        }
+        let value = value.replace([',', '|', '\n'], "_");
+        line.extend_from_slice(format!("{key}:{value}").as_bytes());
     }
 }

@@ -110,9 +110,15 @@ pub(super) fn ends_in_tags(name: &[u8]) -> bool {
 /// Parses DogStatsD tags such as `a:b,c=d,e` from values, events and service checks, trimming keys and values. A tag
 /// without a value gets `true`; one with an empty key is omitted.
 pub(super) fn tag_list(tags: &str) -> impl Iterator<Item = (&str, &str)> {
-    let parts = tags.split(',').map(|tag| tag.split_once([':', '=']).unwrap_or((tag, "")));
-    let trimmed = parts.map(|(key, value)| (key.trim(), Some(value.trim()).filter(|value| !value.is_empty())));
-    trimmed.map(|(key, value)| (key, value.unwrap_or(PRESENT))).filter(|(key, _)| !key.is_empty())
+    tags.split(',').map(split_tag).filter(|(key, _)| !key.is_empty())
+}
+
+/// Splits one DogStatsD tag into its trimmed key and value.
+#[inline]
+fn split_tag(tag: &str) -> (&str, &str) {
+    let (key, value) = tag.split_once([':', '=']).unwrap_or((tag, ""));
+    let value = value.trim();
+    (key.trim(), if value.is_empty() { PRESENT } else { value })
 }
 
 /// Sorts the tags and makes keys unique by numbering repeats.
@@ -184,6 +190,7 @@ fn tag(key: &str, value: &str) -> Option<(String, String)> {
 
 /// Replaces whitespace and forbidden characters with `_`, and removes other control characters.
 fn carbon_safe(text: &str, is_forbidden: impl Fn(char) -> bool) -> String {
+    // U+FEFF, the byte order mark, is treated as whitespace.
     let safe = |c: char| if is_forbidden(c) || c.is_whitespace() || c == '\u{feff}' { '_' } else { c };
     text.chars().filter(|c| c.is_whitespace() || !c.is_control()).map(safe).collect()
 }

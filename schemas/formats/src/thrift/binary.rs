@@ -44,7 +44,7 @@ impl<'a> Binary<'a> {
         if len > self.rest.len() / min_bytes { Err(Error::Truncated) } else { Ok(len) }
     }
 
-    /// A value's minimum size in bytes.
+    /// A value's minimum size in bytes. A list takes a type byte and a four-byte count, and a map one more type byte.
     fn min_bytes(kind: FieldType) -> usize {
         match kind {
             FieldType::Bool | FieldType::Byte | FieldType::Struct => 1,
@@ -85,6 +85,7 @@ impl<'a> Protocol<'a> for Binary<'a> {
     #[inline]
     fn field(&mut self, _: &mut i16) -> Result<Option<(i16, FieldType)>> {
         let code = self.u8()?;
+        // The code 0 ends the struct.
         if code == 0 {
             return Ok(None);
         }

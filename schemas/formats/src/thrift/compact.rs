@@ -56,6 +56,7 @@ impl<'a> Compact<'a> {
         }
     }
 
+    /// Reads a signed integer, whose zigzag encoding writes 0, -1, 1, -2, … as 0, 1, 2, 3, ….
     #[inline(always)]
     fn zigzag(&mut self) -> Result<i64> {
         let value = self.varint()?;
@@ -135,6 +136,7 @@ impl<'a> Protocol<'a> for Compact<'a> {
         if len == 0 {
             return Ok((FieldType::Byte, FieldType::Byte, 0));
         }
+        // The high half of the byte is the keys' type, and the low half the values' type.
         let kinds = self.u8()?;
         let key = Compact::kind(kinds >> 4)?;
         let value = Compact::kind(kinds & 0x0f)?;

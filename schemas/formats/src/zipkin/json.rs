@@ -1,7 +1,7 @@
 //! Decodes Zipkin's v1 and v2 JSON. A span is v1 if it has `binaryAnnotations`, or annotations with endpoints. List
 //! items that are not spans are refused individually.
 use super::span::{Endpoint, Span, id};
-use super::v1::{self, Binary, V1Span};
+use super::v1::{self, Annotation, BinaryAnnotation, V1Span};
 use crate::metlog_json::{array_items, replace_surrogates};
 use crate::{Decoded, Entry};
 use metlog_model::span::SpanKind;
@@ -29,42 +29,35 @@ pub(super) fn decode(list: &[u8], at: Entry, out: &mut Decoded) {
     }
 }
 
-/// The trace, span and parent ids.
-type Ids = ([u8; 16], [u8; 8], [u8; 8]);
+/// A span's parsed ids. The `parent_id` of a root span is all zeros.
+struct Ids {
+    trace_id: [u8; 16],
+    id: [u8; 8],
+    parent_id: [u8; 8],
+}
 
 /// Parses the ids that are present, refusing any that is not hexadecimal of the right length.
 fn ids(span: &JsonSpan<'_>) -> Result<Ids, &'static str> {
     let trace_id = id(&span.trace_id.0).ok_or("zipkin_bad_trace_id")?;
     let span_id = id(&span.id.0).ok_or("zipkin_bad_span_id")?;
-    let parent = match &*span.parent_id.0 {
+    let parent_id = match &*span.parent_id.0 {
         "" => [0; 8],
         digits => id(digits).ok_or("zipkin_bad_parent_id")?,
     };
-    Ok((trace_id, span_id, parent))
+    Ok(Ids { trace_id, id: span_id, parent_id })
 }
 
 /// Appends a span's rows, or returns the refusal reason for an invalid id. `item` is the span's JSON.
 fn write(span: JsonSpan<'_>, at: Entry, out: &mut Decoded, item: &[u8]) -> Result<(), &'static str> {
-    let (trace_id, id, parent_id) = ids(&span)?;
-    if !span.binary_annotations.is_empty() || span.annotations.iter().any(|entry| entry.endpoint.is_some()) {
+    let Ids { trace_id, id, parent_id } = ids(&span)?;
+    let is_v1 = !span.binary_annotations.is_empty() || span.annotations.iter().any(|entry| entry.endpoint.is_some());
+    if is_v1 {
         let mut v1_span = V1Span { trace_id, id, parent_id, name: span.name.0, ..V1Span::default() };
         v1_span.timestamp = span.timestamp;
         v1_span.duration = span.duration;
         v1_span.debug = span.debug;
-        v1_span.annotations = span
-            .annotations
-            .into_iter()
-            .map(|entry| (entry.timestamp, entry.value.0, entry.endpoint.map(JsonEndpoint::endpoint)))
-            .collect();
-        v1_span.binary = span
-            .binary_annotations
-            .into_iter()
-            .map(|entry| Binary {
-                key: entry.key.0,
-                value: entry.value.0,
-                endpoint: entry.endpoint.map(JsonEndpoint::endpoint),
-            })
-            .collect();
+        v1_span.annotations = span.annotations.into_iter().map(JsonAnnotation::into_v1).collect();
+        v1_span.binary_annotations = span.binary_annotations.into_iter().map(JsonBinary::into_v1).collect();
         v1::write(&v1_span, at, out, item);
         return Ok(());
     }
@@ -152,6 +145,16 @@ struct JsonAnnotation<'a> {
     endpoint: Option<JsonEndpoint<'a>>,
 }
 
+impl<'a> JsonAnnotation<'a> {
+    fn into_v1(self) -> Annotation<'a> {
+        Annotation {
+            timestamp: self.timestamp,
+            value: self.value.0,
+            endpoint: self.endpoint.map(JsonEndpoint::endpoint),
+        }
+    }
+}
+
 /// A binary annotation of v1.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -164,13 +167,23 @@ struct JsonBinary<'a> {
     endpoint: Option<JsonEndpoint<'a>>,
 }
 
-/// A nullable number; fractions are truncated.
+impl<'a> JsonBinary<'a> {
+    fn into_v1(self) -> BinaryAnnotation<'a> {
+        BinaryAnnotation { key: self.key.0, value: self.value.0, endpoint: self.endpoint.map(JsonEndpoint::endpoint) }
+    }
+}
+
+/// Reads a number that is not negative. Null counts as 0, and a fraction is truncated.
 fn number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     let number = Option::<serde_json::Number>::deserialize(deserializer)?.unwrap_or_else(|| 0.into());
-    number
-        .as_u64()
-        .or_else(|| number.as_f64().filter(|number| (0.0..1e19).contains(number)).map(|number| number as u64))
-        .ok_or_else(|| serde::de::Error::custom("a negative number"))
+    if let Some(integer) = number.as_u64() {
+        return Ok(integer);
+    }
+    // 1e19 is the largest power of ten that fits a `u64`.
+    match number.as_f64() {
+        Some(float) if (0.0..1e19).contains(&float) => Ok(float as u64),
+        _ => Err(serde::de::Error::custom("a negative number")),
+    }
 }
 
 /// `true`, `false` or null.

@@ -62,6 +62,7 @@ pub(super) struct Span<'a> {
     pub annotations: Vec<(u64, Cow<'a, str>)>,
     pub tags: Vec<(Cow<'a, str>, Cow<'a, str>)>,
     pub debug: bool,
+    /// True for a server's span that has the same id as its client's span.
     pub shared: bool,
 }
 
@@ -164,6 +165,7 @@ pub(super) fn id<const N: usize>(digits: &str) -> Option<[u8; N]> {
         return None;
     }
     let mut id = [0; N];
+    // The digits are read from the right, and fill the bytes from the last one: low half first, then high half.
     for (at, digit) in digits.bytes().rev().enumerate() {
         let value = char::from(digit).to_digit(16)? as u8;
         id[N - 1 - at / 2] |= value << (4 * (at % 2));
@@ -174,6 +176,7 @@ pub(super) fn id<const N: usize>(digits: &str) -> Option<[u8; N]> {
 /// An id from up to `N` raw bytes. A shorter id is padded with leading zeros, and a longer one is invalid.
 pub(super) fn id_of_bytes<const N: usize>(bytes: &[u8]) -> Option<[u8; N]> {
     let mut id = [0; N];
-    id.get_mut(N.checked_sub(bytes.len())?..)?.copy_from_slice(bytes);
+    let padding = N.checked_sub(bytes.len())?;
+    id[padding..].copy_from_slice(bytes);
     Some(id)
 }

@@ -1,6 +1,6 @@
 //! Decodes Zipkin's v1 Thrift. Source: openzipkin/zipkin-api, thrift/zipkinCore.thrift.
 use super::span::Endpoint;
-use super::v1::{self, Binary, V1Span};
+use super::v1::{self, Annotation, BinaryAnnotation, V1Span};
 use crate::thrift::{Error, FieldType, Protocol, Result};
 use crate::{Decoded, Entry};
 use std::borrow::Cow;
@@ -100,6 +100,7 @@ fn read_span<'a, P: Protocol<'a>>(reader: &mut P) -> Result<V1Span<'a>> {
             (span_field::BINARY_ANNOTATIONS, FieldType::List) => read_binary(reader, &mut span)?,
             (span_field::DEBUG, FieldType::Bool) => span.debug = reader.bool()?,
             (span_field::TIMESTAMP, FieldType::I64) => {
+                // A negative time becomes `u64::MAX`, which is later refused as out of range.
                 span.timestamp = u64::try_from(reader.i64()?).unwrap_or(u64::MAX)
             }
             (span_field::DURATION, FieldType::I64) => span.duration = u64::try_from(reader.i64()?).unwrap_or(0),
@@ -130,7 +131,7 @@ fn read_annotations<'a, P: Protocol<'a>>(reader: &mut P, span: &mut V1Span<'a>) 
                 _ => reader.skip(kind)?,
             }
         }
-        span.annotations.push((timestamp, value, endpoint));
+        span.annotations.push(Annotation { timestamp, value, endpoint });
     }
     Ok(())
 }
@@ -157,7 +158,7 @@ fn read_binary<'a, P: Protocol<'a>>(reader: &mut P, span: &mut V1Span<'a>) -> Re
                 _ => reader.skip(kind)?,
             }
         }
-        span.binary.push(Binary { key, value: value_text(r#type, value), endpoint });
+        span.binary_annotations.push(BinaryAnnotation { key, value: value_text(r#type, value), endpoint });
     }
     Ok(())
 }

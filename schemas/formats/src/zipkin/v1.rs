@@ -25,14 +25,23 @@ pub(super) struct V1Span<'a> {
     /// The duration in µs; 0 if the sender gave none.
     pub duration: u64,
     pub debug: bool,
-    /// Each annotation's time in µs since 1970 UTC, its text, and the endpoint that recorded it.
-    pub annotations: Vec<(u64, Cow<'a, str>, Option<Endpoint<'a>>)>,
-    pub binary: Vec<Binary<'a>>,
+    pub annotations: Vec<Annotation<'a>>,
+    pub binary_annotations: Vec<BinaryAnnotation<'a>>,
+}
+
+/// An event in a span: one of the codes in [`SIDES`], such as `cs`, or any other text.
+#[derive(Debug)]
+pub(super) struct Annotation<'a> {
+    /// The event's time in µs since 1970 UTC.
+    pub timestamp: u64,
+    pub value: Cow<'a, str>,
+    /// The endpoint that recorded the event.
+    pub endpoint: Option<Endpoint<'a>>,
 }
 
 /// A binary annotation: a tag, or an address.
 #[derive(Debug)]
-pub(super) struct Binary<'a> {
+pub(super) struct BinaryAnnotation<'a> {
     pub key: Cow<'a, str>,
     pub value: Cow<'a, str>,
     pub endpoint: Option<Endpoint<'a>>,
@@ -49,6 +58,15 @@ struct Side {
     address: &'static str,
 }
 
+/// The sides that v1 knows, with Zipkin's codes:
+///
+/// ```text
+/// side       begin                end                 address
+/// client     cs  client send      cr  client receive  sa  server address
+/// server     sr  server receive   ss  server send     ca  client address
+/// producer   ms  message send     ws  wire send       ma  message broker's address
+/// consumer   mr  message receive  wr  wire receive    ma
+/// ```
 const SIDES: [Side; 4] = [
     Side { kind: SpanKind::Client, begin: "cs", end: "cr", address: "sa" },
     Side { kind: SpanKind::Server, begin: "sr", end: "ss", address: "ca" },
@@ -58,16 +76,28 @@ const SIDES: [Side; 4] = [
 
 impl<'a> V1Span<'a> {
     /// The first annotation with this text.
-    fn first(&self, value: &str) -> Option<&(u64, Cow<'a, str>, Option<Endpoint<'a>>)> {
-        self.annotations.iter().find(|(_, text, _)| text == value)
+    fn find_annotation(&self, value: &str) -> Option<&Annotation<'a>> {
+        self.annotations.iter().find(|annotation| annotation.value == value)
+    }
+
+    /// True if the span has an annotation for the start or the end of this side.
+    fn has_side(&self, side: &Side) -> bool {
+        self.find_annotation(side.begin).is_some() || self.find_annotation(side.end).is_some()
     }
 
     /// The endpoint of the address annotation with this key.
     fn address(&self, key: &str) -> Option<&Endpoint<'a>> {
-        self.binary
-            .iter()
-            .find(|binary| binary.key == key && is_address(binary))
-            .and_then(|binary| binary.endpoint.as_ref())
+        let address = self.binary_annotations.iter().find(|binary| binary.key == key && is_address(binary))?;
+        address.endpoint.as_ref()
+    }
+
+    /// The endpoint of the first annotation that has one, or else of the first tag that has one.
+    fn first_endpoint(&self) -> Option<&Endpoint<'a>> {
+        if let Some(endpoint) = self.annotations.iter().find_map(|annotation| annotation.endpoint.as_ref()) {
+            return Some(endpoint);
+        }
+        let mut tags = self.binary_annotations.iter().filter(|binary| !is_address(binary));
+        tags.find_map(|tag| tag.endpoint.as_ref())
     }
 
     /// The v2 span for one side of a call; `None` if that side has no annotations. `is_only_side` is true if no other
@@ -76,25 +106,33 @@ impl<'a> V1Span<'a> {
     /// The v1 span's own timestamp and duration take precedence over the annotations' times, except for the server of a
     /// span with several sides.
     fn side(&self, side: &Side, is_only_side: bool) -> Option<Span<'a>> {
-        let &Side { kind, begin, end, address } = side;
-        let begins = self.first(begin);
-        let ends = self.first(end);
-        let (_, _, endpoint) = begins.or(ends)?;
-        let mut span = self.base_span(kind, endpoint.clone().unwrap_or_default());
-        if let Some((at, ..)) = begins {
-            span.timestamp = *at;
-            if let Some((end, ..)) = ends {
-                span.duration = end.saturating_sub(*at).max(1);
+        let kind = side.kind;
+        let begin = self.find_annotation(side.begin);
+        let end = self.find_annotation(side.end);
+        let first = match (begin, end) {
+            (Some(annotation), _) | (None, Some(annotation)) => annotation,
+            (None, None) => return None,
+        };
+        let mut span = self.base_span(kind, first.endpoint.clone().unwrap_or_default());
+        if let Some(begin) = begin {
+            span.timestamp = begin.timestamp;
+            if let Some(end) = end {
+                // A duration of 0 would mean "not given", so the minimum is 1 µs.
+                span.duration = end.timestamp.saturating_sub(begin.timestamp).max(1);
             }
         }
         if is_only_side || kind != SpanKind::Server {
-            span.timestamp = if self.timestamp != 0 { self.timestamp } else { span.timestamp };
-            span.duration = if self.duration != 0 { self.duration } else { span.duration };
+            if self.timestamp != 0 {
+                span.timestamp = self.timestamp;
+            }
+            if self.duration != 0 {
+                span.duration = self.duration;
+            }
         }
         // In Zipkin, a *shared* span is a server span that continues a span that its client started. That is the case
         // if the v1 span also has another side, or has no start time of its own.
         span.shared = kind == SpanKind::Server && (!is_only_side || self.timestamp == 0);
-        span.remote = self.address(address).cloned().unwrap_or_default();
+        span.remote = self.address(side.address).cloned().unwrap_or_default();
         Some(span)
     }
 
@@ -115,15 +153,13 @@ impl<'a> V1Span<'a> {
     /// The v2 span for a v1 span that has none of the annotations in [`SIDES`]. The local endpoint is the first one
     /// found, and the kind is inferred from the addresses.
     fn without_sides(&self) -> Span<'a> {
-        let tagged = self.binary.iter().filter(|binary| !is_address(binary)).find_map(|binary| binary.endpoint.clone());
-        let local = self.annotations.iter().find_map(|(.., endpoint)| endpoint.clone()).or(tagged);
         let (kind, remote) = match (self.address("sa"), self.address("ca")) {
             (Some(server), None) => (SpanKind::Client, server.clone()),
             (None, Some(client)) => (SpanKind::Server, client.clone()),
             (Some(server), Some(_)) => (SpanKind::Unspecified, server.clone()),
             (None, None) => (SpanKind::Unspecified, Endpoint::default()),
         };
-        let mut span = self.base_span(kind, local.unwrap_or_default());
+        let mut span = self.base_span(kind, self.first_endpoint().cloned().unwrap_or_default());
         span.timestamp = self.timestamp;
         span.duration = self.duration;
         span.remote = remote;
@@ -133,24 +169,32 @@ impl<'a> V1Span<'a> {
 
 /// True if a binary annotation is an address: the key is `sa`, `ca` or `ma`, an endpoint is given, and the value is
 /// `true`, as a bool or a string.
-fn is_address(binary: &Binary<'_>) -> bool {
+fn is_address(binary: &BinaryAnnotation<'_>) -> bool {
     matches!(&*binary.key, "sa" | "ca" | "ma") && binary.endpoint.is_some() && binary.value == "true"
+}
+
+/// True if an annotation with this text marks the start or the end of a side, and so does not become an event.
+fn marks_a_side(value: &str) -> bool {
+    SIDES.iter().any(|side| value == side.begin || value == side.end)
 }
 
 /// Writes the v2 equivalent of a v1 span.
 pub(super) fn write(v1_span: &V1Span<'_>, at: Entry, out: &mut Decoded, bytes: &[u8]) {
-    let is_present = |side: &&Side| v1_span.first(side.begin).is_some() || v1_span.first(side.end).is_some();
-    let sides = SIDES.iter().filter(is_present).count();
-    let mut spans: Vec<Span<'_>> = SIDES.iter().filter_map(|side| v1_span.side(side, sides == 1)).collect();
+    let has_one_side = SIDES.iter().filter(|side| v1_span.has_side(side)).count() == 1;
+    let mut spans: Vec<Span<'_>> = SIDES.iter().filter_map(|side| v1_span.side(side, has_one_side)).collect();
     if spans.is_empty() {
         spans.push(v1_span.without_sides());
     }
-    let is_known = |value: &str| SIDES.iter().any(|side| value == side.begin || value == side.end);
-    for (timestamp, value, endpoint) in v1_span.annotations.iter().filter(|(_, value, _)| !is_known(value)) {
+    for Annotation { timestamp, value, endpoint } in &v1_span.annotations {
+        if marks_a_side(value) {
+            continue;
+        }
         let side = side_of(&mut spans, endpoint.as_ref());
         side.annotations.push((*timestamp, value.clone()));
     }
-    for Binary { key, value, endpoint } in v1_span.binary.iter().filter(|binary| !is_address(binary)) {
+    for BinaryAnnotation { key, value, endpoint } in
+        v1_span.binary_annotations.iter().filter(|binary| !is_address(binary))
+    {
         // `lc` names a local component; without a value it only supplies the endpoint.
         if key == "lc" && value.is_empty() {
             continue;

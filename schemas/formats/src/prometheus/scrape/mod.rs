@@ -92,19 +92,7 @@ pub fn prepare(
         previous.samples().map(|(labels, sample)| (labels, sample.time)).collect();
     // The samples after the first `exposed` are the scraper's own.
     let exposed = page.samples().len();
-    let added: HashSet<&[u8]> =
-        page.samples().map(|(labels, _)| labels).filter(|labels| !before.contains_key(labels)).collect();
-    let reported = [
-        ("up", f64::from(u8::from(report.is_up))),
-        ("scrape_duration_seconds", report.seconds),
-        ("scrape_samples_scraped", page.scraped as f64),
-        ("scrape_samples_post_metric_relabeling", exposed as f64),
-        ("scrape_series_added", added.len() as f64),
-    ];
-    drop(added);
-    for (name, value) in reported {
-        page.push_report(name, target, value);
-    }
+    push_reports(&mut page, target, report, &before);
 
     // Staleness markers come first, because ending series makes room for new ones under the series limit.
     let mut prepared = mark_ended(previous, &page.samples().map(|(labels, _)| labels).collect(), time, receiver);
@@ -131,17 +119,38 @@ pub fn prepare(
             kept.push(labels, sample);
         }
     }
+    add_metadata(&mut prepared, &page, receiver);
+    kept.shrink_to_fit();
+    (prepared, kept)
+}
+
+/// Appends the scraper's own samples, such as `up`, to a page. The keys of `before` are the previous page's series.
+fn push_reports(page: &mut Page, target: &Target, report: Report, before: &HashMap<&[u8], Option<i64>>) {
+    let added: HashSet<&[u8]> =
+        page.samples().map(|(labels, _)| labels).filter(|labels| !before.contains_key(labels)).collect();
+    let reported = [
+        ("up", f64::from(u8::from(report.is_up))),
+        ("scrape_duration_seconds", report.seconds),
+        ("scrape_samples_scraped", page.scraped as f64),
+        ("scrape_samples_post_metric_relabeling", page.samples().len() as f64),
+        ("scrape_series_added", added.len() as f64),
+    ];
+    drop(added);
+    for (name, value) in reported {
+        page.push_report(name, target, value);
+    }
+}
+
+/// Adds the page's metadata to the request, except for the entries that the receiver has stored recently.
+fn add_metadata(prepared: &mut Prepared, page: &Page, receiver: &mut impl Receiver) {
     // `Page` encoded the metadata itself, so reading cannot fail.
     let _ = crate::otlp::each(&page.metadata, METADATA, |message| {
-        let is_wanted =
-            |entry: &Metadata<'_>| receiver.wants_metadata([entry.name, entry.kind(), entry.help, entry.unit]);
-        if let Some(metadata) = Metadata::read(message)?.filter(is_wanted) {
+        let Some(metadata) = Metadata::read(message)? else { return Ok(()) };
+        if receiver.wants_metadata([metadata.name, metadata.kind(), metadata.help, metadata.unit]) {
             metadata.write(&mut prepared.metadata);
         }
         Ok(())
     });
-    kept.shrink_to_fit();
-    (prepared, kept)
 }
 
 /// The request that ends all series of a target that is no longer scraped.
@@ -174,9 +183,14 @@ fn series_of(labels: &[u8]) -> Series<'_> {
 /// needed most when the limit is reached.
 fn add(prepared: &mut Prepared, labels: &[u8], sample: Sample, is_limited: bool, receiver: &mut impl Receiver) -> bool {
     let mut series = series_of(labels);
-    let checked = check_labels(&mut series).and(sample.time().ok_or(OUT_OF_RANGE));
-    let admitted = checked.and_then(|_| receiver.admit(&series.labels, sample.value().is_none()));
-    if let Some(reason) = admitted.err().filter(|reason| is_limited || *reason != TOO_MANY_SERIES) {
+    let admitted = match check_labels(&mut series) {
+        Err(reason) => Err(reason),
+        Ok(()) if sample.time().is_none() => Err(OUT_OF_RANGE),
+        Ok(()) => receiver.admit(&series.labels, sample.value().is_none()),
+    };
+    if let Err(reason) = admitted
+        && (is_limited || reason != TOO_MANY_SERIES)
+    {
         prepared.reject(reason, 1, series.label(NAME));
         return false;
     }

@@ -74,14 +74,10 @@ impl Page {
         let mut has_ended = false;
         for (line, number) in text.split_inclusive(|byte| *byte == b'\n').zip(1..) {
             let invalid = |Expected(expected)| Error::Line { number, expected };
-            let line = match std::str::from_utf8(line.strip_suffix(b"\n").unwrap_or(line)) {
-                _ if has_ended => Err(Expected("nothing after `# EOF`")),
-                Ok(line) if line.len() > LINE_BYTES_MAX => Err(Expected("a line of at most 256 KiB")),
-                Ok(line) => text::line(line, syntax, &mut labels),
-                Err(_) if line.starts_with(b"#") && syntax == Syntax::Text => Ok(Line::Comment),
-                Err(_) => Err(Expected("UTF-8")),
-            };
-            match line.map_err(invalid)? {
+            if has_ended {
+                return Err(invalid(Expected("nothing after `# EOF`")).into());
+            }
+            match parse_line(line, syntax, &mut labels).map_err(invalid)? {
                 Line::Help(name, help) => family.named(name).help = help,
                 Line::Unit(name, unit) => family.named(name).unit = unit,
                 Line::Type(name, written) => {
@@ -92,6 +88,7 @@ impl Page {
                 Line::Comment => (),
                 Line::Sample(value, time) => {
                     page.scraped += 1;
+                    // The last label is `__name__`.
                     let Some((_, name)) = labels.last().filter(|(_, name)| keeps(name)) else { continue };
                     page.describe(&mut family, name);
                     normalise_bounds(&mut labels, kind);
@@ -158,6 +155,16 @@ impl Page {
     }
 }
 
+/// Checks a line's encoding and length, and parses the line with [`text::line`].
+fn parse_line<'p>(line: &'p [u8], syntax: Syntax, labels: &mut Vec<Label<'p>>) -> Result<Line<'p>, Expected> {
+    match std::str::from_utf8(line.strip_suffix(b"\n").unwrap_or(line)) {
+        Ok(line) if line.len() > LINE_BYTES_MAX => Err(Expected("a line of at most 256 KiB")),
+        Ok(line) => text::line(line, syntax, labels),
+        Err(_) if line.starts_with(b"#") && syntax == Syntax::Text => Ok(Line::Comment),
+        Err(_) => Err(Expected("UTF-8")),
+    }
+}
+
 /// Normalises the `le` label of a histogram or the `quantile` label of a summary, so that `1` and `1.0` are one series.
 fn normalise_bounds(labels: &mut [Label<'_>], kind: Option<&str>) {
     let bound = match kind {
@@ -184,10 +191,14 @@ fn add_target<'l>(labels: &mut Vec<Label<'l>>, target: &'l Target) -> Result<(),
         match labels.iter_mut().find(|(other, _)| other == name) {
             None => labels.push((name.into(), value.into())),
             Some(_) if target.honors_labels => (),
-            Some((_, own)) => displaced.push((name.clone(), std::mem::replace(own, value.into()))),
+            Some((_, slot)) => {
+                let page_value = std::mem::replace(slot, value.into());
+                displaced.push((name.clone(), page_value));
+            }
         }
     }
     displaced.retain(|(_, value)| !value.is_empty());
+    // As in Prometheus, shorter names are renamed first.
     displaced.sort_by_key(|(name, _)| name.len());
     labels.retain(|(_, value)| !value.is_empty());
     for (mut name, value) in displaced {

@@ -92,13 +92,8 @@ impl<'p> Cursor<'p> {
         if !self.take("\"") {
             return Ok(None);
         }
-        let mut is_escaped = false;
-        let is_end = |byte: u8| {
-            let is_end = byte == b'"' && !is_escaped;
-            is_escaped = byte == b'\\' && !is_escaped;
-            is_end
-        };
-        let (text, rest) = self.rest.split_at(self.rest.bytes().position(is_end).ok_or(Expected("a closing quote"))?);
+        let end = closing_quote(self.rest).ok_or(Expected("a closing quote"))?;
+        let (text, rest) = self.rest.split_at(end);
         self.rest = &rest[1..];
         Ok(Some(unescape(text, true)))
     }
@@ -148,12 +143,10 @@ impl<'p> Cursor<'p> {
     /// Reads a sample's value and optional timestamp.
     fn sample(&mut self) -> Result<Line<'p>, Expected> {
         let value = self.part().and_then(number).ok_or(Expected("a number as the value"))?;
-        let syntax = self.syntax;
-        let time = |text: &str| match syntax {
-            Syntax::Text => text.parse().ok().filter(|_| !text.starts_with(['+', '-'])),
-            Syntax::OpenMetrics => number(text).filter(|it| it.is_finite()).map(|seconds| (seconds * 1e3) as i64),
+        let time = match self.part() {
+            Some(text) => Some(timestamp(text, self.syntax).ok_or(Expected("a timestamp after the value"))?),
+            None => None,
         };
-        let time = self.part().map(|text| time(text).ok_or(Expected("a timestamp after the value"))).transpose()?;
         self.padding();
         // Exemplars are not stored.
         if self.rest.is_empty() || self.starts_exemplar() {
@@ -187,6 +180,30 @@ impl<'p> Cursor<'p> {
     }
 }
 
+/// The offset of the first quote that no backslash escapes.
+fn closing_quote(text: &str) -> Option<usize> {
+    let mut is_escaped = false;
+    for (at, byte) in text.bytes().enumerate() {
+        if byte == b'"' && !is_escaped {
+            return Some(at);
+        }
+        is_escaped = byte == b'\\' && !is_escaped;
+    }
+    None
+}
+
+/// Parses a sample's timestamp as ms. The text format writes whole ms without a sign, and OpenMetrics writes seconds.
+fn timestamp(text: &str, syntax: Syntax) -> Option<i64> {
+    match syntax {
+        Syntax::Text if text.starts_with(['+', '-']) => None,
+        Syntax::Text => text.parse().ok(),
+        Syntax::OpenMetrics => {
+            let seconds = number(text)?;
+            seconds.is_finite().then_some((seconds * 1e3) as i64)
+        }
+    }
+}
+
 /// Decodes `\\` and `\n`, and also `\"` if `has_quotes` is true. Any other backslash stays in the text.
 fn unescape(text: &str, has_quotes: bool) -> Cow<'_, str> {
     if !text.contains('\\') {
@@ -210,7 +227,9 @@ fn unescape(text: &str, has_quotes: bool) -> Cow<'_, str> {
 
 /// Parses a number. A number too large for an `f64` is `None` rather than infinite; `+Inf` and `NaN` are accepted.
 fn number(text: &str) -> Option<f64> {
-    text.parse().ok().filter(|number: &f64| number.is_finite() || !text.contains(|it: char| it.is_ascii_digit()))
+    let number: f64 = text.parse().ok()?;
+    let has_overflowed = !number.is_finite() && text.contains(|c: char| c.is_ascii_digit());
+    if has_overflowed { None } else { Some(number) }
 }
 
 /// The canonical spelling of a bucket's bound or a quantile, such as `1.0` or `2.5e+06`; `None` if the text is not a
@@ -225,6 +244,7 @@ pub(super) fn canonical_bound(text: &str) -> Option<String> {
     }
     let scientific = format!("{bound:e}");
     let (digits, exponent) = scientific.split_once('e')?;
+    // Like Prometheus, write numbers from 0.0001 to below 1,000,000 without an exponent.
     Some(match exponent.parse::<i32>().ok()? {
         -4..6 => format!("{bound:?}"),
         exponent => format!("{digits}e{exponent:+03}"),
