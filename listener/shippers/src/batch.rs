@@ -73,6 +73,7 @@ pub struct Batch<'r> {
     response_bytes: usize,
     /// The bytes that `reserve` was last asked for.
     reserved: usize,
+    /// Reserves memory for the batch's total size, and returns false if there is none.
     reserve: &'r mut dyn FnMut(usize) -> bool,
 }
 
@@ -131,7 +132,9 @@ impl<'r> Batch<'r> {
         self.label_bytes += bytes_of(metadata) + self.stream_bytes;
         let parsed = self.relay.line_of_stream(line, time.unwrap_or(default_time), metadata.iter(), &mut self.stream);
         let timestamp = pack(&mut self.bulk, parsed);
-        self.undated += u64::from(time.is_none() && timestamp == Some(default_time));
+        if time.is_none() && timestamp == Some(default_time) {
+            self.undated += 1;
+        }
         self.count_item()
     }
 
@@ -140,8 +143,11 @@ impl<'r> Batch<'r> {
         let default_time = self.default_time();
         let Some(parsed) = self.relay.document(text, index, default_time) else { return Ok(false) };
         let timestamp = pack(&mut self.bulk, parsed);
-        self.undated += u64::from(timestamp == Some(default_time));
-        self.count_item().map(|()| true)
+        if timestamp == Some(default_time) {
+            self.undated += 1;
+        }
+        self.count_item()?;
+        Ok(true)
     }
 
     /// Counts an item that is left out.

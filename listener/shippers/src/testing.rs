@@ -8,6 +8,8 @@ use proptest::sample::Index;
 
 /// 2025-03-04T05:06:07Z.
 pub const NOW: i64 = 1_741_064_767_000_000;
+/// The start of the year 10000, in µs since 1970 UTC. No message may be as late.
+const YEAR_10000: i64 = 253_402_300_800_000_000;
 
 /// The messages, rejections and response that a request produced.
 #[derive(Debug, PartialEq)]
@@ -28,7 +30,7 @@ pub fn decode<T>(read: impl FnOnce(&mut Batch<'_>) -> Result<T, Error>) -> Resul
         let flat = Reader::new(datagram).ok().map(|reader| reader.flatten().unwrap());
         for frame in Datagram::decode(flat.as_ref().unwrap_or(datagram)).unwrap().frames() {
             let Ok(Frame::Message(message)) = frame else { panic!("a frame is no message") };
-            assert!((0..253_402_300_800_000_000).contains(&message.timestamp));
+            assert!((0..YEAR_10000).contains(&message.timestamp));
             messages.push(message.to_message());
         }
     }
@@ -48,6 +50,7 @@ pub fn damaged(body: Vec<u8>) -> impl Strategy<Value = Vec<u8>> {
         for (at, byte, kind) in edits {
             let at = at.index(body.len() + 1);
             let end = (at + 1).min(body.len());
+            // Of ten edits, one cuts the body off, two add a byte, two remove one and five replace one.
             match kind {
                 0 => body.truncate(at),
                 1..3 => body.insert(at, byte),

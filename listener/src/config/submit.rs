@@ -106,13 +106,11 @@ impl SubmitConfig {
         if has_logger(&self.loggers) {
             return Ok(());
         }
-        self.allow_token(headers, now, has_logger, || {
-            if self.tokens.iter().any(|token| has_logger(&token.loggers)) {
-                Denied::NoToken
-            } else {
-                Denied::UnknownLogger
-            }
-        })
+        let missing_token_error = || {
+            let is_known = self.tokens.iter().any(|token| has_logger(&token.loggers));
+            if is_known { Denied::NoToken } else { Denied::UnknownLogger }
+        };
+        self.allow_token(headers, now, has_logger, missing_token_error)
     }
 
     /// Whether a request may post to arbitrary loggers, named by its messages.

@@ -22,18 +22,21 @@ const WATCH: Duration = Duration::from_secs(300);
 /// The size limit of a watch event, which is far more than the largest object that Kubernetes stores.
 const EVENT_BYTES_MAX: usize = 16 << 20;
 
+/// A pod, reduced to its metadata.
 #[derive(Deserialize)]
 struct Object {
     #[serde(default)]
     metadata: Metadata,
 }
 
+/// The response to a request for all pods.
 #[derive(Deserialize)]
 struct List {
     metadata: Metadata,
     items: Option<Vec<Object>>,
 }
 
+/// One line of a watch.
 #[derive(Deserialize)]
 struct Event {
     r#type: String,
@@ -77,6 +80,7 @@ async fn look_for_unknown(config: &KubernetesConfig, pods: &Arc<Pods>) {
     }
 }
 
+/// Fetches a fresh list, and adds the pods in it that logs are waiting for.
 async fn list_again(config: &KubernetesConfig, pods: &Arc<Pods>) -> Result<(), Failure> {
     let asked_at = Instant::now();
     let api = Api::new(config)?;

@@ -67,7 +67,7 @@ impl Metadata {
         fields.push("node", node);
         if let Some(Owner { kind, name, .. }) = owners.iter().find(|owner| owner.controller).or(owners.first()) {
             // A Deployment names its ReplicaSets after itself plus this hash, so no further request is needed.
-            let hash = self.labels.get("pod-template-hash").filter(|_| kind == "ReplicaSet");
+            let hash = if kind == "ReplicaSet" { self.labels.get("pod-template-hash") } else { None };
             let deployment = hash.and_then(|hash| name.strip_suffix(hash.as_str())?.strip_suffix('-'));
             fields.push("owner", deployment.unwrap_or(name));
             fields.push("owner.kind", if deployment.is_some() { "Deployment" } else { kind });
@@ -178,7 +178,7 @@ impl Pods {
         container.format = pod.annotation(FORMAT, name.container).and_then(parse_format);
         let keys =
             Keys::from_settings(|key| pod.annotation(&format!("metlog/{key}"), name.container).map(str::to_owned));
-        container.keys = Some(keys).filter(|keys| *keys != Keys::default());
+        container.keys = if keys == Keys::default() { None } else { Some(keys) };
         Some(container)
     }
 
@@ -240,8 +240,13 @@ impl Pods {
                  annotations, because the API has no such pod on the node `{node}`{advice}"
             )
         });
-        self.problems.set(NODE, problem.clone().filter(|_| is_wrong_node));
-        self.problems.set(UNKNOWN, problem.filter(|_| !is_wrong_node));
+        if is_wrong_node {
+            self.problems.set(NODE, problem);
+            self.problems.set(UNKNOWN, None);
+        } else {
+            self.problems.set(NODE, None);
+            self.problems.set(UNKNOWN, problem);
+        }
     }
 
     /// Adds or replaces a pod. `is_gone` is true if the pod has been deleted.

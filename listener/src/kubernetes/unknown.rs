@@ -14,11 +14,12 @@ const OUTAGE: Duration = Duration::from_secs(5);
 /// A pod is forgotten this long after its logs last had new lines.
 const FORGET_AFTER: Duration = Duration::from_secs(3_600);
 
-/// The wait for one unknown pod. `first` and `last` are when its logs first and last had new lines.
+/// The wait for one unknown pod.
 #[derive(Debug)]
 struct Lookup {
-    first: Instant,
-    last: Instant,
+    /// When the pod's logs first and last had new lines.
+    first_seen: Instant,
+    last_seen: Instant,
     /// True once the pod's logs no longer wait.
     is_given_up: bool,
     /// True if some of the pod's lines were read without metadata although the API worked.
@@ -44,14 +45,19 @@ impl Unknown {
     /// Notes that an unknown pod has new lines. Returns true if the lines must wait.
     pub fn is_awaited(&mut self, name: &str, uid: Option<&str>, now: Instant) -> bool {
         let key = (name.to_owned(), uid.map(str::to_owned));
-        let lookup =
-            self.pods.entry(key).or_insert(Lookup { first: now, last: now, is_given_up: false, is_unexplained: false });
+        let lookup = self.pods.entry(key).or_insert(Lookup {
+            first_seen: now,
+            last_seen: now,
+            is_given_up: false,
+            is_unexplained: false,
+        });
         // The pod is absent if a list that was requested after its logs appeared does not have it.
-        let is_absent = self.listed_at.is_some_and(|at| at >= lookup.first);
-        let is_outage = self.failures.is_some_and(|(first, last)| last - first >= OUTAGE && last >= lookup.first);
-        lookup.last = now;
+        let is_absent = self.listed_at.is_some_and(|at| at >= lookup.first_seen);
+        // An outage counts once it has lasted long enough, and an attempt has failed since the pod's logs appeared.
+        let is_outage = self.failures.is_some_and(|(first, last)| last - first >= OUTAGE && last >= lookup.first_seen);
+        lookup.last_seen = now;
         let wait = if is_absent { WAIT_MIN } else { WAIT_MAX };
-        if is_outage || now.duration_since(lookup.first) >= wait {
+        if is_outage || now.duration_since(lookup.first_seen) >= wait {
             lookup.is_given_up = true;
         }
         if lookup.is_given_up && self.is_watching {
@@ -78,22 +84,22 @@ impl Unknown {
 
     /// True if the logs of any pod are still waiting.
     pub fn has_awaited(&self, now: Instant) -> bool {
-        self.pods.values().any(|lookup| !lookup.is_given_up && now.duration_since(lookup.first) < WAIT_MAX)
+        self.pods.values().any(|lookup| !lookup.is_given_up && now.duration_since(lookup.first_seen) < WAIT_MAX)
     }
 
     /// True if the watch works, but has not reported a pod in time, and no list has been requested since that pod
     /// appeared.
     pub fn needs_list(&self, now: Instant) -> bool {
         let is_overdue = |lookup: &Lookup| {
-            let waited = now.duration_since(lookup.first);
-            (LIST_AFTER..WAIT_MAX).contains(&waited) && self.listed_at.is_none_or(|at| at < lookup.first)
+            let waited = now.duration_since(lookup.first_seen);
+            (LIST_AFTER..WAIT_MAX).contains(&waited) && self.listed_at.is_none_or(|at| at < lookup.first_seen)
         };
         self.is_watching && self.pods.values().any(is_overdue)
     }
 
     /// The names of the unknown pods whose logs were read without metadata, unless an outage of the API explains that.
     pub fn given_up(&mut self, now: Instant) -> Vec<String> {
-        self.pods.retain(|_, lookup| now.duration_since(lookup.last) < FORGET_AFTER);
+        self.pods.retain(|_, lookup| now.duration_since(lookup.last_seen) < FORGET_AFTER);
         let given_up = self.pods.iter().filter(|(_, lookup)| self.is_watching && lookup.is_unexplained);
         given_up.map(|((name, _), _)| name.clone()).collect()
     }

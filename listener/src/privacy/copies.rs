@@ -81,7 +81,8 @@ pub(super) fn redact(message: &mut Message, mut found: CoveredValues<'_>) -> Res
         // Skip a field whose whole value equals a found value. Such a field is not a copy of the line, and the rule
         // does not name it. The exception is a field that equals the payload.
         if *value == message.payload || search.found.values.binary_search(value).is_err() {
-            fields.extend(search.rewritten(key, value, 0)?.map(|text| (at, text)));
+            let Some(text) = search.rewritten(key, value, 0)? else { continue };
+            fields.push((at, text));
         }
     }
     if let Some(payload) = payload {
@@ -153,21 +154,24 @@ impl CopySearch<'_> {
             if is_key {
                 continue;
             }
-            let mut string = unescaped(text.get(content_start..end - 1).unwrap_or_default());
-            // The string may itself be JSON, as when Docker wraps a line of JSON.
-            if let Within::Fields(key) = self.found.within
-                && let Some(inner) = nested::rewritten("", &string, &super::Inside { key, action: self.found.action })?
-                && inner.is_changed
-            {
-                string = self.rewritten("", &inner.text, depth + 1)?.unwrap_or(inner.text).into();
-            } else if let Some(inner) = self.rewritten("", &string, depth + 1)? {
-                string = inner.into();
-            } else {
-                continue;
+            let string = unescaped(text.get(content_start..end - 1).unwrap_or_default());
+            if let Some(rewritten) = self.rewritten_string(&string, depth + 1)? {
+                changes.push((start..end, serde_json::Value::from(rewritten).to_string()));
             }
-            changes.push((start..end, serde_json::Value::from(string).to_string()));
         }
         Ok(replaced(text, changes.into_iter()))
+    }
+
+    /// Like `rewritten`, for the unescaped content of a JSON string.
+    fn rewritten_string(&self, string: &str, depth: usize) -> Result<Option<String>, Unreadable> {
+        // The string may itself be JSON, as when Docker wraps a line of JSON.
+        if let Within::Fields(key) = self.found.within
+            && let Some(inner) = nested::rewritten("", string, &super::Inside { key, action: self.found.action })?
+            && inner.is_changed
+        {
+            return Ok(Some(self.rewritten("", &inner.text, depth)?.unwrap_or(inner.text)));
+        }
+        self.rewritten("", string, depth)
     }
 
     /// Finds where the rule's values occur in the text, either verbatim or escaped.
@@ -180,11 +184,14 @@ impl CopySearch<'_> {
         let mut places = Vec::new();
         for value in self.found.values.iter().filter(|value| value.len() <= text.len()) {
             for form in forms(value) {
-                let ranges = text.match_indices(&*form).map(|(at, _)| at..at + form.len());
-                let ranges =
-                    ranges.filter(|range| matches!(self.found.within, Within::Payload) || is_word(text, range));
-                let ranges = ranges.filter(|_| value.len() >= DISTINCT_BYTES_MIN || *is_copy);
-                places.extend(ranges.map(|range| (range, Cow::Borrowed(value.as_str()))));
+                for (at, _) in text.match_indices(&*form) {
+                    let range = at..at + form.len();
+                    let is_delimited = matches!(self.found.within, Within::Payload) || is_word(text, &range);
+                    // A short value may occur by chance, so it counts only in a copy of the line.
+                    if is_delimited && (value.len() >= DISTINCT_BYTES_MIN || *is_copy) {
+                        places.push((range, Cow::Borrowed(value.as_str())));
+                    }
+                }
             }
             // Give up if overlapping values produce far more matches than the text has bytes.
             if places.len() > 2 * text.len() {
@@ -257,6 +264,7 @@ fn quoted_length(text: &str, quote: &str) -> usize {
 pub(super) fn forms(value: &str) -> impl Iterator<Item = Cow<'_, str>> {
     let escaped = value.contains(|c: char| matches!(c, '"' | '\\') || c.is_control()).then(|| {
         let quoted = serde_json::Value::from(value).to_string();
+        // Leave out the surrounding quotes.
         Cow::Owned(quoted[1..quoted.len() - 1].to_owned())
     });
     [Cow::Borrowed(value)].into_iter().chain(escaped)
@@ -278,6 +286,7 @@ fn is_word(text: &str, range: &Range<usize>) -> bool {
 /// overlaps the previous one is merged into it.
 pub(super) fn replaced(text: &str, changes: impl Iterator<Item = (Range<usize>, String)>) -> Option<String> {
     let mut changes = changes.peekable();
+    // Return early if there is no change.
     changes.peek()?;
     let mut result = String::new();
     let mut end = 0;

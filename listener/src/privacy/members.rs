@@ -28,6 +28,7 @@ pub(super) type Place<'v> = (Range<usize>, Cow<'v, str>);
 /// # Errors
 /// If the text is nested too deeply to tell the path of a member.
 pub(super) fn covered<'t>(field: &str, text: &'t str, key: &Key) -> Result<Vec<Place<'t>>, Unreadable> {
+    // A rule may name the end of the path, the whole path, or the whole path below the field.
     find(text, |path| {
         let starts = path.len().saturating_sub(STARTS_MAX)..path.len();
         starts.into_iter().any(|start| key.matches(&path[start..].join(".")))
@@ -74,15 +75,11 @@ pub(super) fn find<'t>(
                 let start = text.len() - text[at..].trim_ascii_start().len();
                 let rest = &text[start..];
                 // A sentence such as `invalid "email": too long` has no value.
-                let is_value =
-                    Quote::opening(rest).is_some() || rest.starts_with(|c: char| "{[-0123456789".contains(c));
-                if !is_in_object && !is_value {
+                if !is_in_object && !starts_with_value(rest) {
                     continue;
                 }
                 path.push(name);
-                if path.len() > NESTED_DEPTH_MAX
-                    || path.iter().map(|key| key.len()).sum::<usize>() > NESTED_PATH_BYTES_MAX
-                {
+                if is_too_long(&path) {
                     return Err(Unreadable);
                 }
                 // Take a wanted value whole. Descend into any other object or array, whose key then stays in the path.
@@ -105,6 +102,16 @@ pub(super) fn find<'t>(
         }
     }
     Ok(places)
+}
+
+/// Whether `text` starts like a string, an object, an array or a number.
+fn starts_with_value(text: &str) -> bool {
+    Quote::opening(text).is_some() || text.starts_with(|c: char| "{[-0123456789".contains(c))
+}
+
+/// Whether a path exceeds the limit on its keys or its bytes.
+fn is_too_long(path: &[Cow<'_, str>]) -> bool {
+    path.len() > NESTED_DEPTH_MAX || path.iter().map(|key| key.len()).sum::<usize>() > NESTED_PATH_BYTES_MAX
 }
 
 /// The key at the end of `text`, which is the text before a colon. Within an object, the key may lack its quotes.
@@ -155,6 +162,7 @@ fn nested_length(text: &str) -> usize {
             b'"' | b'\'' | b'\\' => {
                 if let Some(quote) = Quote::opening(&text[at..]) {
                     let Some(end) = quote.closings(&text[at..]).next() else { break };
+                    // Skip to the mark of the closing quote.
                     at += end + quote.backslashes;
                 }
             }
@@ -205,6 +213,7 @@ impl Quote {
         memchr::memchr_iter(self.mark, content).filter_map(move |at| {
             let backslashes = content[..at].iter().rev().take_while(|byte| **byte == b'\\').count();
             // The content may end with backslashes of its own, each of which is escaped once more than the quote.
+            // So a plain `"` closes after 0, 2, 4… backslashes, and a `\"` closes after 1, 5, 9….
             (backslashes % (2 * self.length()) == self.backslashes).then(|| self.length() + at - self.backslashes)
         })
     }

@@ -31,6 +31,8 @@ use std::cell::RefCell;
 
 /// How many times JSON may be wrapped in a string of other JSON, and still be searched.
 const JSON_IN_STRINGS_MAX: usize = 8;
+/// How many bytes of an HMAC are kept as the hash of a value.
+const HASH_BYTES: usize = 16;
 
 /// One privacy rule, for the messages whose type and logger match. `None` matches all.
 #[derive(Debug, Clone)]
@@ -65,6 +67,7 @@ impl Rule {
         let has_quoted = |string: &str| text.contains(&format!("\"{string}\""));
         // Sorted keys put `fields` before `logger` and `type`, so a truncated message may have lost those two keys.
         let is_cut_off = |key| !matches!(self.target, Target::Message) && has_quoted("fields") && !has_quoted(key);
+        // Whether the intact message may have had the type or logger that the rule wants.
         let may_match = |wanted: &Option<String>, key, actual: &str| {
             wanted.as_ref().is_none_or(|wanted| wanted == actual || has_quoted(wanted) || is_cut_off(key))
         };
@@ -374,7 +377,7 @@ impl Action {
             Action::Hash(key) => {
                 let mut mac = Hmac::<Sha256>::new_from_slice(key).ok()?;
                 mac.update(text.as_bytes());
-                Some(hex::encode(&mac.finalize().into_bytes()[..16]))
+                Some(hex::encode(&mac.finalize().into_bytes()[..HASH_BYTES]))
             }
         }
     }

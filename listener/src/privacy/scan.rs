@@ -14,7 +14,8 @@ use metlog_logs::parse::unpacked::{LIST_FIELD, ORIGINAL_FIELD, fields_within};
 use metlog_logs::record::Record;
 use std::cell::Cell;
 
-/// A set of a record's texts: one bit for each field by its index, and [`PAYLOAD`].
+/// A set of a record's texts: one bit for each field by its index, and [`PAYLOAD`]. For example, `0b101` is the first
+/// and the third field.
 type TextSet = u64;
 /// A set has bits for this many fields. The last bit stands for the payload.
 const FIELDS_MAX: usize = 63;
@@ -54,6 +55,7 @@ struct Shape {
 impl Shape {
     fn new(record: &Record, rules: &Rules, wanted: &WantedParts) -> Shape {
         let keys = Vec::from_iter(record.fields.iter().map(|(key, _)| key.to_owned()));
+        // The set of the fields whose keys pass a test.
         let fields_where = |test: &dyn Fn(&String) -> bool| {
             keys.iter().enumerate().map(|(at, key)| TextSet::from(test(key)) << at).sum::<TextSet>()
         };
@@ -64,7 +66,7 @@ impl Shape {
         let wanted_fields = fields_where(&|key| is_wanted(key, wanted));
         let needs_rules =
             keys.iter().any(|key| key == LIST_FIELD || key == ORIGINAL_FIELD || key.len() > KEY_BYTES_MAX);
-        Shape { wanted: wanted_fields | if wanted.payload { PAYLOAD } else { 0 }, covered, needs_rules, keys }
+        Shape { wanted: wanted_fields | payload_if(wanted.payload), covered, needs_rules, keys }
     }
 
     fn fits(&self, record: &Record) -> bool {
@@ -118,11 +120,12 @@ impl<'r> Screen<'r> {
         }
         let Some(with_json_chars) = texts_with_json_chars(record) else { return false };
         // A rule sees what the earlier rules have left, so the texts that it takes values from must stay unchanged too.
+        // The rules are checked from the last to the first, and each adds such texts for the rules before it.
         let mut must_not_change = shape.wanted;
         // The payload may be the *source* that fields were parsed from. Those fields change with the payload.
         let wants_fields = shape.wanted & !PAYLOAD != 0;
         let may_be_source = wants_fields && (with_json_chars & PAYLOAD != 0 || ends_with_pair(&record.payload));
-        let source = if may_be_source { PAYLOAD } else { 0 };
+        let source = payload_if(may_be_source);
         let mut changes_source = false;
         for (compiled, &covered) in rules_in_reverse {
             let Some(changed) = changed_texts(compiled, covered, record, must_not_change | source) else {
@@ -132,8 +135,7 @@ impl<'r> Screen<'r> {
                 return false;
             }
             changes_source |= changed & source != 0;
-            must_not_change |=
-                with_json_chars | covered | if matches!(compiled.matcher, Matcher::Payload(_)) { PAYLOAD } else { 0 };
+            must_not_change |= with_json_chars | covered | payload_if(matches!(compiled.matcher, Matcher::Payload(_)));
         }
         !(changes_source && self.has_wanted_field(&record.payload))
     }
@@ -142,6 +144,11 @@ impl<'r> Screen<'r> {
     fn has_wanted_field(&self, payload: &str) -> bool {
         payload.contains(['"', '=']) && fields_within(payload).iter().any(|(key, _)| is_wanted(key, self.wanted))
     }
+}
+
+/// The set that has only the payload if `condition` holds, and otherwise the empty set.
+fn payload_if(condition: bool) -> TextSet {
+    if condition { PAYLOAD } else { 0 }
 }
 
 /// Turns a mask such as `[redacted]` into `redacted`.
@@ -179,7 +186,7 @@ fn texts_with_json_chars(record: &Record) -> Option<TextSet> {
     for (at, (_, value)) in record.fields.iter().enumerate() {
         with_json_chars |= TextSet::from(has_json_chars(value)) << at;
     }
-    with_json_chars |= if has_json_chars(&record.payload) { PAYLOAD } else { 0 };
+    with_json_chars |= payload_if(has_json_chars(&record.payload));
     texts_in(record, with_json_chars).all(|(_, text)| is_plain(text)).then_some(with_json_chars)
 }
 
@@ -210,6 +217,7 @@ fn texts_in(record: &Record, mut set: TextSet) -> impl Iterator<Item = (TextSet,
 /// Those of the `examined` texts that the rule may change, in a record of plain texts. `covered` are the fields that
 /// the rule names. Returns `None` if the rule may do more, such as refuse the message.
 fn changed_texts(compiled: &CompiledRule, covered: TextSet, record: &Record, examined: TextSet) -> Option<TextSet> {
+    // The set of the examined texts that contain a value.
     let with_copies = |value: &str| -> TextSet {
         let has_copy = |text: &str| text.len() >= value.len() && copies::forms(value).any(|form| text.contains(&*form));
         texts_in(record, examined).filter(|(_, text)| !value.is_empty() && has_copy(text)).map(|(bit, _)| bit).sum()
@@ -225,7 +233,9 @@ fn changed_texts(compiled: &CompiledRule, covered: TextSet, record: &Record, exa
                 changed |= with_copies(value);
             }
             for (bit, text) in texts_in(record, examined) {
-                changed |= if copies::pairs_in(text, key).is_empty() { 0 } else { bit };
+                if !copies::pairs_in(text, key).is_empty() {
+                    changed |= bit;
+                }
             }
         }
         Matcher::Payload(pattern) => {

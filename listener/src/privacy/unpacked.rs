@@ -28,12 +28,13 @@ impl Rules {
         }
         if let Some(at) = message.fields.iter().position(|(key, _)| key == ORIGINAL_FIELD) {
             let line = &message.fields[at].1;
-            let mut whole = message.clone();
-            whole.payload = whole.fields.remove(at).1;
-            self.apply_to_line(&mut whole)?;
-            if whole.payload != *line {
-                self.cover_text(&message.payload, line, file, &mut whole);
-                *message = whole;
+            // Rebuild the message with the original line as its payload.
+            let mut unsplit = message.clone();
+            unsplit.payload = unsplit.fields.remove(at).1;
+            self.apply_to_line(&mut unsplit)?;
+            if unsplit.payload != *line {
+                self.cover_text(&message.payload, line, file, &mut unsplit);
+                *message = unsplit;
                 return Ok(());
             }
         }
@@ -41,17 +42,17 @@ impl Rules {
     }
 
     /// Applies the payload rules that match the unpacked `text` but not the `line` that contains it, such as patterns
-    /// that begin with `^`. The matches are replaced in the payload of `whole`.
-    fn cover_text(&self, text: &str, line: &str, file: Option<&str>, whole: &mut Message) {
+    /// that begin with `^`. The matches are replaced in the payload of `unsplit`.
+    fn cover_text(&self, text: &str, line: &str, file: Option<&str>, unsplit: &mut Message) {
         for CompiledRule { rule, matcher } in &self.rules {
             if let Matcher::Payload(pattern) = matcher
-                && rule.applies_to(&whole.r#type, &whole.logger, file)
+                && rule.applies_to(&unsplit.r#type, &unsplit.logger, file)
                 && !pattern.is_match(line)
             {
                 for found in pattern.find_iter(text).filter(|found| !found.is_empty()) {
                     let replacement = rule.action.replacement(found.as_str()).unwrap_or_default();
                     for form in copies::forms(found.as_str()) {
-                        whole.payload = whole.payload.replace(&*form, &replacement);
+                        unsplit.payload = unsplit.payload.replace(&*form, &replacement);
                     }
                 }
             }
@@ -86,16 +87,16 @@ impl Rules {
         let new_pairs: HashSet<_> = fields_within(&message.payload).into_iter().collect();
         let mut changed: HashSet<_> = fields_within(&received.payload).into_iter().collect();
         changed.retain(|pair| !new_pairs.contains(pair));
-        let is_changed = |(key, value): &&(String, String)| {
-            // A rule may leave a line that cannot be parsed. A value is then safe to keep only if all its occurrences
-            // are still in the payload.
-            let count = |text: &str| text.matches(value.as_str()).count();
-            let is_intact = || value.is_empty() || count(&message.payload) >= count(&received.payload).max(1);
-            changed.contains(&(without_repetition(key).to_owned(), value.clone()))
+        let mut changed_keys = HashSet::new();
+        for (key, value) in &received.fields {
+            // A rule may leave a line that cannot be parsed. A value is then safe to keep only if it is intact.
+            let is_changed = changed.contains(&(without_repetition(key).to_owned(), value.clone()))
                 && !self.names_field(key, received)
-                && !(new_pairs.is_empty() && is_intact())
-        };
-        let changed_keys: HashSet<_> = received.fields.iter().filter(is_changed).map(|(key, _)| key).collect();
+                && !(new_pairs.is_empty() && is_intact(value, &received.payload, &message.payload));
+            if is_changed {
+                changed_keys.insert(key);
+            }
+        }
         let new_values: HashMap<_, _> = new_pairs.iter().map(|(key, value)| (key, value)).collect();
         message.fields.retain_mut(|field| {
             if !changed_keys.contains(&field.0) || new_pairs.contains(&*field) {
@@ -116,9 +117,17 @@ impl Rules {
     }
 }
 
+/// Whether `value` occurs in the payload `after` the rules, and at least as often as `before` them.
+fn is_intact(value: &str, before: &str, after: &str) -> bool {
+    value.is_empty() || after.matches(value).count() >= before.matches(value).count().max(1)
+}
+
 /// Removes the number from a repeated key: `user#2` becomes `user`.
 fn without_repetition(key: &str) -> &str {
-    key.rsplit_once('#').filter(|(_, number)| number.parse::<u32>().is_ok()).map_or(key, |(name, _)| name)
+    match key.rsplit_once('#') {
+        Some((name, number)) if number.parse::<u32>().is_ok() => name,
+        _ => key,
+    }
 }
 
 fn list_field(message: &Message) -> Option<&str> {
@@ -147,6 +156,7 @@ fn cover_item(list: List<'_>, compiled: &CompiledRule, item: &mut Message) -> Re
         }
         Matcher::Fields(key) => {
             let is_covered = |name: &str| key.matches(&format!("{}.{name}", list.path));
+            // OTLP has all attribute values under one path, so a rule for that path covers every field of the item.
             let covers_attributes = list.path == OTLP_LIST && is_covered("attributes.value.stringValue");
             // Skip the keys that the rule matches directly: it is applied to those later, and no value may be hashed
             // twice.

@@ -20,7 +20,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 /// The number of hex digits in a hash.
-const HASH_DIGITS: usize = 32;
+const HASH_DIGITS: usize = 2 * super::HASH_BYTES;
 
 /// A field that an intake rule has written.
 #[derive(Debug, Clone, Copy)]
@@ -62,26 +62,8 @@ impl Rules {
         others: &mut [&mut String],
     ) -> Result<Message, &'static str> {
         let file = file_among(row.own.iter().chain(row.shared.iter()).copied());
-        // The field rules that apply to any of the types and loggers in the scope.
-        let rules = Vec::from_iter(self.rules.iter().filter_map(|compiled| {
-            let Matcher::Fields(key) = &compiled.matcher else { return None };
-            let applies_to =
-                |logger: &&str| scope.types.iter().any(|r#type| compiled.rule.applies_to(r#type, logger, file));
-            scope.loggers.iter().any(applies_to).then_some((key, &compiled.rule.action))
-        }));
-        // Find the written values that a rule changes. A value that is already a hash is not hashed again.
-        let mut secrets = Vec::new();
-        for field in written {
-            let mut cleaned = Some(field.value.to_owned());
-            for (key, action) in rules.iter().filter(|(key, _)| key.matches(field.key)) {
-                if !hashes_in(field, written, row.r#type, key, action)?.contains(&field.value) {
-                    cleaned = cleaned.and_then(|text| action.replacement(&text));
-                }
-            }
-            if cleaned.as_deref() != Some(field.value) {
-                secrets.push((field.value, cleaned));
-            }
-        }
+        let rules = self.field_rules(scope, file);
+        let secrets = find_secrets(written, row.r#type, &rules)?;
         let mut message = row.to_message();
         let fields = row.own.iter().chain(row.shared.iter()).copied();
         let sources = written.iter().map(|field| field.source);
@@ -109,6 +91,20 @@ impl Rules {
             **text = cleaned;
         }
         Ok(Message { r#type, ..message })
+    }
+
+    /// The field rules that apply to any of the types and loggers in the scope.
+    fn field_rules(&self, scope: Scope<'_>, file: Option<&str>) -> Vec<(&Key, &Action)> {
+        let mut rules = Vec::new();
+        for compiled in &self.rules {
+            let Matcher::Fields(key) = &compiled.matcher else { continue };
+            let applies_to =
+                |logger: &&str| scope.types.iter().any(|r#type| compiled.rule.applies_to(r#type, logger, file));
+            if scope.loggers.iter().any(applies_to) {
+                rules.push((key, &compiled.rule.action));
+            }
+        }
+        rules
     }
 
     /// Applies the privacy rules that concern a message only because an intake rule gave it another logger, or took its
@@ -143,6 +139,27 @@ impl Rules {
         }
         Ok(())
     }
+}
+
+/// The written values that the rules change. A value that is already a hash is not hashed again.
+fn find_secrets<'a>(
+    written: &[Written<'a>],
+    r#type: &str,
+    rules: &[(&Key, &Action)],
+) -> Result<Vec<Secret<'a>>, &'static str> {
+    let mut secrets = Vec::new();
+    for field in written {
+        let mut cleaned = Some(field.value.to_owned());
+        for (key, action) in rules.iter().filter(|(key, _)| key.matches(field.key)) {
+            if !hashes_in(field, written, r#type, key, action)?.contains(&field.value) {
+                cleaned = cleaned.and_then(|text| action.replacement(&text));
+            }
+        }
+        if cleaned.as_deref() != Some(field.value) {
+            secrets.push((field.value, cleaned));
+        }
+    }
+    Ok(secrets)
 }
 
 /// Replaces `from` by `to` in the values of a message's fields, and in its payload.
@@ -200,10 +217,12 @@ fn cover_inside(
     let mut changes: Vec<(String, String)> = Vec::new();
     for field in written {
         let Some(before) = without_secrets(field.value, secrets) else { continue };
+        // Bring the value into the form that it now has in the message, after the changes for earlier fields.
         let before = changes.iter().fold(before, |text, (before, after)| text.replace(before, after));
         let mut after = before.clone();
         for (key, action) in rules.iter().filter(|(key, _)| !key.matches(field.key)) {
             after = redacted(&message.r#type, Some(field.key), &after, key, action)?;
+            // Undo the second hash of any value that was hashed already.
             for hash in hashes_in(field, written, &message.r#type, key, action)? {
                 after = after.replace(&action.replacement(hash).unwrap_or_default(), hash);
             }
@@ -260,6 +279,7 @@ fn without_secrets(text: &str, secrets: &[Secret<'_>]) -> Option<String> {
         return None;
     }
     let start = text.as_ptr().addr();
+    // Intersect the addresses of a secret with those of the text, which gives a range within the text.
     let overlap = |(value, replacement): &Secret<'_>| {
         let from = value.as_ptr().addr().max(start);
         let to = (value.as_ptr().addr() + value.len()).min(start + text.len());

@@ -37,6 +37,7 @@ impl Rules {
         mut selected: impl FnMut(&Rule),
     ) -> Verdict<'r> {
         let mut verdict = Verdict::Unchanged;
+        // The fields that rules have written, and that a privacy rule may cover.
         let mut written = Vec::new();
         let former_logger = row.logger;
         let former_payload = row.payload;
@@ -48,6 +49,7 @@ impl Rules {
         let may_be_joined = is_from_log || row.r#type == LINE_TYPE;
         for (filter, rule) in &self.message_rules {
             let decide = |seen: &Row<'_>| rule.drops_row(filter, seen, is_only_failure, may_be_joined);
+            // Once privacy rules have rewritten the row, a filter must see the rewritten message.
             let decision = match &verdict {
                 Verdict::Covered(message) => {
                     decide(&Row { received_at: row.received_at, constants: row.constants, ..Row::of(message) })
@@ -63,9 +65,11 @@ impl Rules {
                 joined::keep_failure(row);
                 is_only_failure = true;
             } else {
-                // Collect the written fields that a privacy rule may cover.
-                let is_changed =
-                    rule.apply(row, &mut |field| written.extend(self.privacy.may_cover(&field).then_some(field)));
+                let is_changed = rule.apply(row, &mut |field| {
+                    if self.privacy.may_cover(&field) {
+                        written.push(field);
+                    }
+                });
                 if !is_changed {
                     continue;
                 }
@@ -110,7 +114,7 @@ impl Rule {
         }
         if is_only_failure {
             // The row's own fields came from the lines that were dropped, so they must not select the failure.
-            return filter.matches(&joined::without_own_fields(row)).then_some(true);
+            return if filter.matches(&joined::without_own_fields(row)) { Some(true) } else { None };
         }
         let spares_failure = may_be_joined && joined::has_other_failure(row, filter);
         Some(!spares_failure)
@@ -156,9 +160,11 @@ impl Rule {
         for field in renamed {
             write(row, field);
         }
-        let service = self.service.as_deref().filter(|_| is_message).map(|name| (service::FIELD, name));
-        for (key, value) in self.set.iter().map(|(key, value)| (key.as_str(), value.as_str())).chain(service) {
+        for (key, value) in &self.set {
             write(row, Written { key, value, source_key: None, source: "" });
+        }
+        if is_message && let Some(name) = &self.service {
+            write(row, Written { key: service::FIELD, value: name, source_key: None, source: "" });
         }
         is_changed |= self.set_columns(row);
         for key in &self.remove {
@@ -200,7 +206,8 @@ impl Rule {
     }
 }
 
-/// Removes a field with its repetitions and nested fields. Returns false if the row has no such field.
+/// Removes a field with its repetitions and nested fields: for `user`, also `user#2`, `user.id` and `user[0]`. Returns
+/// false if the row has no such field.
 fn remove(row: &mut Row<'_>, key: &str) -> bool {
     let is_kept = |(known, _): &(&str, &str)| {
         !known.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[', '#']))

@@ -16,7 +16,15 @@ use std::sync::LazyLock;
 /// Where OpenTelemetry keeps a stack trace, and queries look for one.
 const STACK_FIELD: &str = "exception.stacktrace";
 
-/// The first line of an exception or a panic.
+/// The first line of an exception or a panic. One example for each row of the pattern:
+///
+/// ```text
+/// java.io.IOException: closed
+/// Traceback (most recent call last):
+/// Exception in thread "main"
+/// panic: runtime error
+/// cart.rb:7:in `total'
+/// ```
 static EXCEPTION: LazyLock<Regex> = LazyLock::new(|| {
     compile(
         r#"(?x)^(?:
@@ -29,7 +37,9 @@ static EXCEPTION: LazyLock<Regex> = LazyLock::new(|| {
     )
 });
 
-/// A frame of a stack trace, which follows the line that names the exception.
+/// A frame of a stack trace, which follows the line that names the exception. For example, after an indent:
+/// `at shop.Cart.total(Cart.java:7)`, `from cart.rb:7:in total` or `#1 0x55d0`.
+/// Without an indent: `#0 /app/cart.php(7)`.
 static FRAME: LazyLock<Regex> = LazyLock::new(|| compile(r"^\s+(?:at \S.*[(:]|from \S+:\d+:in |#\d+ +0x)|^#\d+ \S"));
 
 /// The messages that a runtime, the C library or a shell prints when a process dies.
@@ -79,7 +89,7 @@ pub(super) fn replace_payload<'a>(row: &mut Row<'a>, text: &'a str) {
     // If `text` is a slice of the former payload, its address gives its offset there.
     let start = text.as_ptr().addr().checked_sub(former.as_ptr().addr());
     let after = start.and_then(|start| former.get(start + text.len()..));
-    if let Some((start, after)) = start.zip(after)
+    if let (Some(start), Some(after)) = (start, after)
         && after.trim_start_matches([' ', '\t', '\r']).starts_with('\n')
     {
         row.payload = &former[start..];

@@ -50,7 +50,8 @@ impl<'r> Rewriter<'r> {
                     |encoder: &mut Encoder| encoder.push(header.opened_at, &draft, tokens, row.own.iter().copied());
                 splice.replace(size(row), push).map_err(|_| TOO_LONG)
             };
-            let outcome = match rules.judge(&mut row, code == streams::CODE, |_| ()) {
+            let is_from_log = code == streams::CODE;
+            let outcome = match rules.judge(&mut row, is_from_log, |_| ()) {
                 Verdict::Unchanged => return,
                 Verdict::Changed => replace(&row),
                 Verdict::Covered(message) => replace(&Row::of(&message)),
@@ -73,6 +74,7 @@ impl<'r> Rewriter<'r> {
     pub(super) fn rewrite_streams(&mut self, datagram: &[u8]) -> Option<Rewritten> {
         let reader = Reader::new(datagram).ok()?;
         let mut row = self.row();
+        // The messages before the first one that a rule selects are copied without applying the rules again.
         let first_match = reader.messages().position(|message| {
             message.is_ok_and(|(view, stream)| {
                 fill(&mut row, &view, &reader.streams[stream]);
@@ -117,6 +119,7 @@ impl<'r> Rewriter<'r> {
             Some(shared) => (0..shared.streams.len()).map(|at| pairs(shared.streams, at).collect()).collect(),
             None => vec![Vec::new()],
         };
+        // A row's numbers are estimated at a quarter of their largest size.
         let mut output = Output::new(bytes + batch.num_rows() * NUMBERS_BYTES_MAX / 4, "", streams.len());
         let mut row = self.row();
         for at in 0..batch.num_rows() {
@@ -148,7 +151,9 @@ impl<'r> Rewriter<'r> {
     {
         match self.rules.judge(row, is_from_log, |_| ()) {
             Verdict::Unchanged | Verdict::Changed => {
-                output.push(row, matches!(row.shared, Cow::Borrowed(_)).then_some(stream));
+                // A rule that changes the shared fields copies them first.
+                let is_stream_unchanged = matches!(row.shared, Cow::Borrowed(_));
+                output.push(row, is_stream_unchanged.then_some(stream));
             }
             Verdict::Covered(message) => output.push(&Row::of(&message), None),
             Verdict::Dropped(rule) => self.count(rule),
@@ -192,8 +197,8 @@ fn draft<'a>(row: &Row<'a>, origin: (&str, i64)) -> Draft<'a> {
         severity: row.severity,
         r#type: row.r#type,
         logger: Some(row.logger),
-        origin: Some((row.hostname, row.pid)).filter(|own| *own != origin),
-        env_version: Some(row.env_version).filter(|version| *version != ENV_VERSION_WIRE),
+        origin: if (row.hostname, row.pid) == origin { None } else { Some((row.hostname, row.pid)) },
+        env_version: if row.env_version == ENV_VERSION_WIRE { None } else { Some(row.env_version) },
         payload: row.payload,
     }
 }

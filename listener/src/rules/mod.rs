@@ -155,6 +155,7 @@ impl Rules {
             rules.input_fields.insert(input.clone(), fields);
         }
         for rule in settings.rules.iter().cloned() {
+            // Only a filter of messages can become a `RowFilter`. Any other rule is for spans.
             if let Some(filter) = RowFilter::new(&rule.filter) {
                 rules.message_rules.push((filter, rule));
                 continue;
@@ -203,7 +204,8 @@ impl Rules {
         let constants = self.constants(None, fields);
         let mut row = Row { constants: &constants, received_at: crate::clock::wall(), ..Row::of(&message) };
         let stored = |message| with_constants(message, &constants);
-        match self.judge(&mut row, true, |rule| trial.selected_by.push(rule.name.clone())) {
+        let is_from_log = true;
+        match self.judge(&mut row, is_from_log, |rule| trial.selected_by.push(rule.name.clone())) {
             Verdict::Unchanged | Verdict::Changed => trial.stored = Some(stored(row.to_message())),
             Verdict::Covered(message) => trial.stored = Some(stored(*message)),
             Verdict::Dropped(_) => (),

@@ -3,6 +3,8 @@
 //! How a datagram is changed depends on its format. Wire datagrams and spans are edited directly. Messages in other
 //! formats, such as syslog, are *taken out*: they are decoded into rows, and `Rewriter::finish` applies the rules to
 //! all those rows at once and encodes them again.
+//!
+//! A *record code* is the byte with which the journal notes a datagram's format.
 use super::{Rule, Rules};
 use metlog_formats::edit::{self, Kind};
 use metlog_formats::{Decoded, Entry, Redacted, Scratch};
@@ -137,7 +139,8 @@ impl<'r> Rewriter<'r> {
     /// Applies the rules to each part that privacy rules or a conversion made of a datagram.
     fn apply_to_all(&mut self, code: u8, parts: Redacted) -> Rewritten {
         let mut combined = Rewritten { rejected: parts.rejected, ..Rewritten::default() };
-        for (part_code, part) in parts.datagram.map(|remainder| (code, remainder)).into_iter().chain(parts.moved) {
+        let remainder = parts.datagram.map(|datagram| (code, datagram));
+        for (part_code, part) in remainder.into_iter().chain(parts.moved) {
             // After a conversion, what remains of the original datagram is only its sequence number, so rules have
             // nothing to change.
             let is_converted = matches!(edit::kind(part_code, &part), Kind::Convertible { .. });

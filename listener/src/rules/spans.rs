@@ -16,6 +16,10 @@ use std::collections::HashMap;
 /// Buffers that have held more spans than this are not kept.
 const KEPT_ROWS_MAX: usize = 2_048;
 
+/// The services that each span had before rules changed them, by span ID. The privacy rules of those services still
+/// apply to the fields that later rules write.
+type FormerServices = HashMap<String, Vec<String>>;
+
 impl Rewriter<'_> {
     pub(super) fn selects_a_span(&mut self, code: u8, datagram: &[u8]) -> bool {
         let Some(batch) = self.spans_of(code, datagram) else { return false };
@@ -27,9 +31,7 @@ impl Rewriter<'_> {
         let mut rewritten: Option<Rewritten> = None;
         let all_rules = self.rules;
         let mut rules = all_rules.span_rules.iter();
-        // The services that each span had before rules changed them, by span ID. The privacy rules of those services
-        // still apply to the fields that later rules write.
-        let mut former_services = HashMap::<String, Vec<String>>::new();
+        let mut former_services = FormerServices::new();
         // After a rule changes spans, they are decoded again, so that the next rule sees the change.
         while rules.len() > 0 {
             let bytes = match &rewritten {
@@ -49,22 +51,18 @@ impl Rewriter<'_> {
                     if matches!(fates[index], Fate::Drop) {
                         continue;
                     }
-                    fates[index] = if rule.drops {
+                    if rule.drops {
                         self.count(rule);
-                        Fate::Drop
-                    } else {
-                        let span = spans.get(index);
-                        if rule.service.is_some() {
-                            let former = former_services.entry(span.span_id().to_owned()).or_default();
-                            former.push(span.service().to_owned());
-                        }
-                        let former = former_services.get(span.span_id()).map_or(&[][..], Vec::as_slice);
-                        match change(span, rule, &all_rules.privacy, service_privacy, former) {
-                            Ok(fate) => fate,
-                            Err(reason) => {
-                                rejected.push((reason, 1));
-                                Fate::Drop
-                            }
+                        fates[index] = Fate::Drop;
+                        continue;
+                    }
+                    let span = spans.get(index);
+                    let former = note_service(&mut former_services, span, rule);
+                    fates[index] = match change(span, rule, &all_rules.privacy, service_privacy, former) {
+                        Ok(fate) => fate,
+                        Err(reason) => {
+                            rejected.push((reason, 1));
+                            Fate::Drop
                         }
                     };
                 }
@@ -75,12 +73,7 @@ impl Rewriter<'_> {
             if fates.iter().all(|fate| matches!(fate, Fate::Keep)) {
                 break;
             }
-            // An invalid span has no row. Keep such a span, so that the pipeline rejects it as usual.
-            let mut rows = spans.iter().zip(fates).peekable();
-            let mut judge = |id: &[u8]| {
-                rows.next_if(|(span, _)| span.span_id() == hex(id)).map(|(_, fate)| fate).unwrap_or_default()
-            };
-            let mut edited = Rewritten::from(edit::edit_spans(code, bytes, &mut judge));
+            let mut edited = apply_fates(code, bytes, &spans, fates);
             edited.rejected.extend(rejected);
             if let Some(earlier) = rewritten {
                 edited.rejected.extend(earlier.rejected);
@@ -107,6 +100,25 @@ impl Rewriter<'_> {
     }
 }
 
+/// Records the span's service if the rule is about to replace it. Returns all services that were recorded for the span.
+fn note_service<'f>(former_services: &'f mut FormerServices, span: Span<'_>, rule: &Rule) -> &'f [String] {
+    if rule.service.is_some() {
+        former_services.entry(span.span_id().to_owned()).or_default().push(span.service().to_owned());
+    }
+    former_services.get(span.span_id()).map_or(&[][..], Vec::as_slice)
+}
+
+/// Rewrites a datagram according to the `fates` of its decoded `spans`.
+fn apply_fates(code: u8, datagram: &[u8], spans: &Spans, fates: Vec<Fate>) -> Rewritten {
+    let mut rows = spans.iter().zip(fates).peekable();
+    let mut judge = |id: &[u8]| match rows.next_if(|(span, _)| span.span_id() == hex(id)) {
+        Some((_, fate)) => fate,
+        // An invalid span has no row. Keep such a span, so that the pipeline rejects it as usual.
+        None => Fate::Keep,
+    };
+    Rewritten::from(edit::edit_spans(code, datagram, &mut judge))
+}
+
 /// The indices of the spans that a rule selects.
 fn selected(rule: &Rule, batch: &RecordBatch) -> Vec<usize> {
     rule.filter.select(batch).map(|selected| selected.values().set_indices().collect()).unwrap_or_default()
@@ -129,7 +141,11 @@ fn change(
         ..Row::default()
     };
     let mut written = Vec::new();
-    let is_changed = rule.apply(&mut row, &mut |field| written.extend(privacy.may_cover(&field).then_some(field)));
+    let is_changed = rule.apply(&mut row, &mut |field| {
+        if privacy.may_cover(&field) {
+            written.push(field);
+        }
+    });
     let service = rule.service.as_deref().filter(|service| *service != span.service());
     if !is_changed && service.is_none() {
         return Ok(Fate::Keep);
@@ -142,7 +158,7 @@ fn change(
     let row = covered.as_ref().map_or(row, Row::of);
     if let Some(otlp_span) = span_in(&mut data) {
         row.payload.clone_into(&mut otlp_span.name);
-        // A value keeps its type unless its text has changed.
+        // A value keeps its type unless its text has changed. `typed` maps each former key and text to its attribute.
         let mut typed: HashMap<_, _> = former.into_iter().zip(otlp_span.attributes.drain(..)).collect();
         for &(key, text) in &row.own {
             let former_key = rule.rename.iter().find(|(_, new)| new == key).map_or(key, |(former, _)| former);
@@ -152,15 +168,20 @@ fn change(
         }
     }
     let Some(service) = service else { return Ok(Fate::Replace(data)) };
-    for resource_spans in &mut data.resource_spans {
-        let attributes = &mut resource_spans.resource.get_or_insert_default().attributes;
-        attributes.retain(|attribute| attribute.key != service::FIELD);
-        attributes.insert(0, KeyValue { key: service::FIELD.to_owned(), value: string(service) });
-    }
+    set_service(&mut data, service);
     let rejected = if service_privacy.is_empty() { Vec::new() } else { redact::traces(service_privacy, &mut data) };
     match rejected.first() {
         Some((reason, _)) => Err(*reason),
         None => Ok(Fate::Replace(data)),
+    }
+}
+
+/// Makes `service` the first attribute of each resource, in place of any former service.
+fn set_service(data: &mut TracesData, service: &str) {
+    for resource_spans in &mut data.resource_spans {
+        let attributes = &mut resource_spans.resource.get_or_insert_default().attributes;
+        attributes.retain(|attribute| attribute.key != service::FIELD);
+        attributes.insert(0, KeyValue { key: service::FIELD.to_owned(), value: string(service) });
     }
 }
 

@@ -77,6 +77,7 @@ impl Default for Goal {
 pub struct Adaptive {
     goal: Goal,
     services: BTreeMap<String, Service>,
+    /// The number of steps so far.
     step: u64,
     /// The number of root spans that were not counted, because there are too many services or operations.
     pub uncounted: u64,
@@ -193,7 +194,7 @@ impl Adaptive {
         }
         self.step += 1;
         let step = self.step;
-        self.services.retain(|_, service| step - service.heard.min(step) < FORGOTTEN_STEPS);
+        self.services.retain(|_, service| step.saturating_sub(service.heard) < FORGOTTEN_STEPS);
     }
 
     /// Service, operation, probability and estimated traces per second, for an operator.
@@ -280,8 +281,10 @@ impl Operation {
             self.empty_steps = self.empty_steps.saturating_add(1);
             return;
         }
+        // The seconds without spans before this step, and the traces per second that this step suggests.
         let gap = f64::from(std::mem::take(&mut self.empty_steps)) * STEP_SECONDS;
         let observed = traces / STEP_SECONDS;
+        // A sudden rise at least doubles the traffic.
         let is_sudden_rise = |previous: f64| observed >= 2.0 * previous && traces * effective >= CERTAIN_TRACES;
         let previous = self.traffic.unwrap_or_default();
         let keeps_history = previous > 0.0 && !is_sudden_rise(previous);
@@ -292,6 +295,7 @@ impl Operation {
             return;
         }
         let expected_per_second = previous * effective;
+        // A step can be low only if enough sampled traces were expected in it to rule out chance.
         let is_low = observed < LOW * previous && expected_per_second * STEP_SECONDS >= GAP_TRACES_MAX;
         self.low_steps = if is_low { self.low_steps.saturating_add(1) } else { 0 };
         if is_low && self.low_steps <= LOW_STEPS_IGNORED {

@@ -80,6 +80,7 @@ pub(super) struct FileError {
     cause: StrategiesError,
 }
 
+/// Reads a strategies file. `probability` applies if the file has no default strategy.
 pub(super) fn read(file: &std::path::Path, probability: f64) -> Result<Strategies, FileError> {
     let with_path = |cause: StrategiesError| FileError { file: file.to_owned(), cause };
     let text = std::fs::read_to_string(file).map_err(|error| with_path(error.into()))?;

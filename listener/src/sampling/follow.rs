@@ -43,38 +43,46 @@ impl Sampling {
 
     /// One step: adjusts and saves the probabilities, and reloads the file.
     fn step(&self, step: Step) {
-        if let Some(adaptive) = &self.adaptive {
-            let mut adaptive = adaptive.lock();
-            let scale = step.scale();
-            for ((service, operation, probability), count) in step.roots {
-                let count = (count as f64 * scale).round() as u64;
-                adaptive.count(&service, &operation, count, probability.map(f64::from_bits));
-            }
-            adaptive.step();
-            let saved = adaptive.save();
-            drop(adaptive);
-            let written = match saved {
-                Ok(saved) => metlog_runtime::atomic_file::replace(&self.state_file, &saved),
-                Err(error) => Err(error.into()),
-            };
-            if let Err(error) = written {
-                tracing::warn!("{}: {error}: sampling probabilities cannot be saved", self.state_file.display());
-            }
+        self.adapt(step);
+        self.reload_file();
+    }
+
+    /// Adjusts the probabilities to the step's root spans, and saves them. Does nothing unless sampling is adaptive.
+    fn adapt(&self, step: Step) {
+        let Some(adaptive) = &self.adaptive else { return };
+        let mut adaptive = adaptive.lock();
+        let scale = step.scale();
+        for ((service, operation, probability), count) in step.roots {
+            let count = (count as f64 * scale).round() as u64;
+            adaptive.count(&service, &operation, count, probability.map(f64::from_bits));
         }
-        if let Some(file) = &self.config.strategies {
-            match read(file, self.config.probability) {
-                Ok(strategies) => {
-                    let mut current = self.strategies.lock();
-                    if *current != strategies {
-                        for warning in &strategies.warnings {
-                            tracing::warn!("sampling.strategies: {warning}");
-                        }
-                        tracing::info!("sampling.strategies: reloaded");
-                        *current = strategies;
+        adaptive.step();
+        let saved = adaptive.save();
+        drop(adaptive);
+        let written = match saved {
+            Ok(saved) => metlog_runtime::atomic_file::replace(&self.state_file, &saved),
+            Err(error) => Err(error.into()),
+        };
+        if let Err(error) = written {
+            tracing::warn!("{}: {error}: sampling probabilities cannot be saved", self.state_file.display());
+        }
+    }
+
+    /// Reads the strategies file again, if there is one. An invalid file changes nothing.
+    fn reload_file(&self) {
+        let Some(file) = &self.config.strategies else { return };
+        match read(file, self.config.probability) {
+            Ok(strategies) => {
+                let mut current = self.strategies.lock();
+                if *current != strategies {
+                    for warning in &strategies.warnings {
+                        tracing::warn!("sampling.strategies: {warning}");
                     }
+                    tracing::info!("sampling.strategies: reloaded");
+                    *current = strategies;
                 }
-                Err(error) => tracing::warn!("{error}: keeping the previous strategies"),
             }
+            Err(error) => tracing::warn!("{error}: keeping the previous strategies"),
         }
     }
 }
@@ -114,10 +122,8 @@ impl Step {
         };
         for row in (0..batch.num_rows()).filter(|row| parent.value(*row).is_empty()) {
             let reported_probability = probability.is_valid(row).then(|| probability.value(row).to_bits());
-            *self
-                .roots
-                .entry((service.value(row).to_owned(), name.value(row).to_owned(), reported_probability))
-                .or_default() += 1;
+            let key = (service.value(row).to_owned(), name.value(row).to_owned(), reported_probability);
+            *self.roots.entry(key).or_default() += 1;
         }
     }
 }
@@ -136,7 +142,9 @@ mod tests {
         for nth in 0..roots {
             let mut row = rows.begin();
             row.trace_id([1; 16]).span_id([nth as u8 + 1; 8]).name("GET /");
-            probability.map(|probability| row.sampling_probability(probability).start_nanos());
+            if let Some(probability) = probability {
+                row.sampling_probability(probability);
+            }
             row.commit(0).unwrap();
             let mut child = rows.begin();
             child.trace_id([1; 16]).span_id([200; 8]).parent_span_id([7; 8]).name("child");
@@ -173,15 +181,17 @@ mod tests {
     fn a_file_is_read_again_and_a_bad_one_changes_nothing() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("strategies.json");
-        let of = |probability: &str| {
+        let strategies = |probability: &str| {
             format!(r#"{{"service_strategies":[{{"service":"a","type":"probabilistic","param":{probability}}}]}}"#)
         };
-        std::fs::write(&file, of("0.5")).unwrap();
+        std::fs::write(&file, strategies("0.5")).unwrap();
         let config = SamplingConfig { strategies: Some(file.clone()), ..SamplingConfig::default() };
         let sampling = Sampling::open(&config, folder.path()).unwrap();
         assert_eq!(sampling.strategy("a").pick, Pick::Probability(0.5));
         assert_eq!(sampling.strategy("b").pick, Pick::Probability(1.0));
-        for (text, expected) in [(of("0.25"), 0.25), (of("7"), 0.25), ("{".into(), 0.25), (of("0"), 0.0)] {
+        for (text, expected) in
+            [(strategies("0.25"), 0.25), (strategies("7"), 0.25), ("{".into(), 0.25), (strategies("0"), 0.0)]
+        {
             std::fs::write(&file, &text).unwrap();
             sampling.step(Step::default());
             assert_eq!(sampling.strategy("a").pick, Pick::Probability(expected), "{text}");

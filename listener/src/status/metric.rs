@@ -32,7 +32,7 @@ pub enum Metric {
     JournalSegments,
     /// 1 while the disk or its budget refuses messages, else 0.
     JournalFailing,
-    /// Torn records found at the end of the journal at this start-up.
+    /// Partly written records found at the end of the journal at this start-up.
     TornTails,
     /// Unreadable journal records since the data folder was created. Should be zero.
     CorruptRecords,
@@ -166,8 +166,8 @@ mod tests {
         let manual = std::fs::read_to_string("../docs/reference/monitoring.md").unwrap();
         for name in Metric::ALL.map(Metric::name).into_iter().chain([FILTERED, GAUGES_FORGOTTEN]) {
             // Match the whole name, with or without labels: some names are prefixes of others.
-            let told = manual.contains(&format!("`{name}`")) || manual.contains(&format!("`{name}{{"));
-            assert!(told, "{name} is not in docs/reference/monitoring.md");
+            let is_documented = manual.contains(&format!("`{name}`")) || manual.contains(&format!("`{name}{{"));
+            assert!(is_documented, "{name} is not in docs/reference/monitoring.md");
         }
     }
 }

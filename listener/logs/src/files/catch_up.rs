@@ -50,6 +50,7 @@ impl Follower {
                 None => true,
             };
             if is_further {
+                // Serial 0 makes this follower assign a key of its own to the entry.
                 adopted.insert(found.file, Entry { serial: 0, ..entry });
             }
         }
@@ -82,8 +83,9 @@ impl Follower {
         let candidates = self.find_files();
         let is_known = self.known_logs();
         let tracked = std::mem::replace(&mut self.tracked, own);
+        let compares_wholly = false;
         let identified =
-            Identification::run(&self.watched.logs, &is_known, &candidates?, tracked, &mut self.cache, false);
+            Identification::run(&self.watched.logs, &is_known, &candidates?, tracked, &mut self.cache, compares_wholly);
         for entry in identified.tracked.files.iter().filter(|entry| entry.serial > 0) {
             let offset = entry.position.offset;
             matches[entry.serial as usize - 1] =

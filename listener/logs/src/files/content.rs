@@ -43,6 +43,7 @@ impl Mark {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
     pub offset: u64,
+    /// The mark of the file's first bytes.
     head: Mark,
     /// The mark of the bytes just before `offset`.
     tail: Mark,
@@ -94,6 +95,7 @@ impl Sample {
     fn position_after(&self, earlier: Position) -> Position {
         let offset = self.offset;
         let tail = Mark::new(&self.tail);
+        // A head that has reached its full length no longer changes.
         if earlier.head.bytes == MARK_BYTES {
             return Position { offset, tail, ..earlier };
         }
@@ -116,6 +118,7 @@ impl Sample {
 
     /// Moves the sample past the next `bytes` of the file.
     fn advance(&mut self, bytes: &[u8]) {
+        // The head grows only if `bytes` directly follow it.
         if self.head.len() as u64 == self.offset {
             self.head.extend(bytes.iter().take(MARK_BYTES - self.head.len()));
         }
@@ -155,7 +158,7 @@ pub struct Unterminated {
 
 impl Reader {
     /// Opens a reader at `position` that stops at the offset `end`. Fails with [`Changed`] if the file does not match
-    /// the position.
+    /// the position. With `takes_arrays`, each object of a file that is one JSON array counts as a line.
     pub fn open(
         file: &Arc<File>,
         position: &Position,
@@ -171,6 +174,7 @@ impl Reader {
         refuse_archive(&sample.head)?;
         let source = Box::new(source.take(end.saturating_sub(position.offset)));
         let encoding = encoding.detect(&sample.head);
+        // The framing shows at the start of the file. If the head is too short to show it, read further.
         let framing = if sample.head.len() < MARK_BYTES || encoding.shows_framing(&sample.head) {
             encoding.framing(&sample.head, takes_arrays)
         } else {
@@ -212,7 +216,7 @@ impl Reader {
     /// the sample at its start. Returns `None` if the next line needs [`Reader::read`].
     pub(super) fn read_run(&mut self, bytes_max: usize, take: impl FnOnce(&Run, &Sample)) -> Option<Run> {
         let mut run = Run { text: String::new(), start: self.sample.offset };
-        if self.has_ended_line() {
+        if self.is_at_line_start() {
             self.lines.read_run(bytes_max, &mut run.text);
         }
         if run.text.is_empty() {
@@ -226,31 +230,39 @@ impl Reader {
 
     /// Reads the next line. An unterminated line is only returned if `takes` accepts it. `None` ends the reading.
     pub fn read(&mut self, takes: impl FnOnce(Unterminated) -> bool) -> io::Result<Option<Line>> {
-        let (line, ended_line) = loop {
-            let ended_line = self.has_ended_line();
+        let (line, was_at_line_start) = loop {
+            let was_at_line_start = self.is_at_line_start();
             match self.lines.read(|bytes| self.sample.advance(bytes))? {
                 // Skip the terminator of a line that was earlier read without one.
-                Some(line) if line.text.is_empty() && !ended_line => (),
-                Some(line) => break (line, ended_line),
+                Some(line) if line.text.is_empty() && !was_at_line_start => (),
+                Some(line) => break (line, was_at_line_start),
                 None => return Ok(None),
             }
         };
         if !line.is_terminated {
             let end = self.sample.offset;
-            let is_in_unit = !end.is_multiple_of(self.encoding.unit_bytes() as u64);
-            let is_inseparable = is_in_unit || self.framing.is_array() || line.text.ends_with('\0');
+            let splits_code_unit = !end.is_multiple_of(self.encoding.unit_bytes() as u64);
+            let is_inseparable = splits_code_unit || self.framing.is_array() || line.text.ends_with('\0');
             self.has_left_a_line = !takes(Unterminated { end, is_inseparable });
             if self.has_left_a_line {
                 return Ok(None);
             }
         }
-        self.has_split_a_line |= !ended_line;
+        self.has_split_a_line |= !was_at_line_start;
         self.position = self.sample.position_after(self.position);
         Ok(Some(line))
     }
 
+    /// The next terminated line, and the offset after it. Returns `None` if there is no such line, or after an error.
+    pub(super) fn read_terminated(&mut self) -> Option<(Line, u64)> {
+        match self.read(|_| false) {
+            Ok(Some(line)) => Some((line, self.position.offset)),
+            Ok(None) | Err(_) => None,
+        }
+    }
+
     /// Whether the reader is at the start of a line. In UTF-16, a NUL may follow the terminator.
-    fn has_ended_line(&self) -> bool {
+    fn is_at_line_start(&self) -> bool {
         match self.sample.tail[..] {
             [] | [.., b'\n'] | [.., b'\n', 0] => true,
             [.., b'\r'] | [.., b'\r', 0] => self.framing != Framing::Newlines,
@@ -262,6 +274,7 @@ impl Reader {
     /// once the reading has ended.
     pub fn is_blank_until(&self, size: u64) -> bool {
         let is_passed = self.position.offset < size && size <= self.sample.offset;
+        // Trailing NULs are preallocated space. A single NUL may be half of a character in UTF-16.
         is_passed && !self.has_left_a_line && !self.sample.tail.ends_with(&[0, 0])
     }
 }

@@ -36,6 +36,7 @@ pub(super) struct Entry {
     pub log: Log,
     pub role: Role,
     pub id: FileId,
+    /// The file's size and modification time at the last scan.
     pub stamp: Stamp,
     /// How far the file has been read. For an ignored file or a copy, the end of the file.
     pub position: Position,
@@ -44,7 +45,7 @@ pub(super) struct Entry {
     /// The header of the table that continues at `position`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub header: Option<String>,
-    /// The log's plan at `position`.
+    /// The log's *plan* at `position`: where its lines have their time, level and text, as learnt from samples.
     #[serde(default, skip_serializing_if = "Plan::is_empty")]
     pub plan: Plan,
     /// How far the planning of the file has come.
@@ -59,10 +60,11 @@ pub(super) struct Entry {
     pub predecessor: Option<usize>,
     #[serde(skip)]
     pub heir: Option<usize>,
-    /// Whether this process has given the file a turn.
+    /// Whether this process has queued the file for reading.
     #[serde(skip)]
     pub has_had_turn: bool,
-    /// The calendar of a backlog that takes several turns to read, and the offset up to which the calendar reaches.
+    /// The dates for lines that state only a time of day, and the offset up to which those dates reach. Kept only for
+    /// a backlog that takes several turns to read.
     #[serde(skip)]
     pub calendar: Option<(Calendar, u64)>,
     /// The result of the last check of the zone in which the lines' times are read.
@@ -164,7 +166,7 @@ pub(super) struct PastSize {
 }
 
 impl PastSize {
-    /// Advances to a size that the file had at least `age` ago.
+    /// Notes the current `size`, and advances `bytes` to a size that the file had at least `age` ago.
     pub fn advance(&mut self, size: u64, now: Instant, age: Duration) {
         if let Some((bytes, seen_at)) = self.next
             && now.duration_since(seen_at) >= age
@@ -226,6 +228,7 @@ pub(crate) struct FileV1 {
 impl Tracked {
     /// Converts the files of the version 1 state file at `path`.
     pub(crate) fn import(files: &[FileV1], path: &Path) -> std::io::Result<Tracked> {
+        // Version 1 stored no stamps, so use the time at which the state file was written.
         let stamp = Stamp { size: 0, ..Stamp::from_metadata(&path.metadata()?) };
         let mut furthest_first: Vec<_> = files.iter().enumerate().collect();
         furthest_first.sort_by_key(|(_, file)| std::cmp::Reverse(file.position.offset));

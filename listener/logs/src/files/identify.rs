@@ -10,12 +10,12 @@
 //! counts only among a log's rotations, and only once the original is gone, because different logs can be identical.
 //!
 //! A *live* file is one that a log is currently written to. A *named* file is one that a configured path or pattern
-//! leads to. A log's *family* is the entries whose files are read for that log. A sample at `u64::MAX` is a sample of
-//! the end of a file.
+//! leads to. A log's *family* is the entries whose files are read for that log.
 use super::content::{Position, Sample, is_start_of};
 use super::entry::{Entry, Role, Tracked};
 use super::listing::{Candidate, FileId, Log, Stamp, are_related};
 use super::writers::BUFFER_BYTES;
+use crate::parse::Plan;
 use metlog_model::rotation::originals;
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsStr;
@@ -27,7 +27,10 @@ use std::sync::Arc;
 /// How much of a copy is compared with its original while following files, when every scan may repeat the comparison.
 const COMPARED_BYTES: u64 = 64 << 10;
 
-/// Samples of compressed files, which are expensive to take.
+/// The offset at which to take a sample of the end of a file, whatever its size.
+const END: u64 = u64::MAX;
+
+/// Samples of compressed files, which are expensive to take, by file, stamp and offset.
 pub type Cache = HashMap<(FileId, Stamp, u64), Sample>;
 
 /// The file that matches an entry, and the sample for the entry's new position if one was taken.
@@ -87,7 +90,8 @@ pub struct Identification<'s> {
 }
 
 impl<'s> Identification<'s> {
-    /// Matches `candidates` with the entries in `tracked`, and adds entries for new files.
+    /// Matches `candidates` with the entries in `tracked`, and adds entries for new files. With `compares_wholly`,
+    /// a named file is compared in full before it counts as a copy.
     pub fn run(
         logs: &'s [Log],
         is_known: &'s [bool],
@@ -131,7 +135,7 @@ impl<'s> Identification<'s> {
         for at in 0..this.tracked.files.len() {
             this.join_family(at);
         }
-        let new = this.unclaimed.values().filter(|candidate| candidate.named.or(candidate.rotation_of).is_some());
+        let new = this.unclaimed.values().filter(|candidate| candidate.log().is_some());
         for candidate in oldest_first(new) {
             this.add(candidate);
         }
@@ -154,7 +158,9 @@ impl<'s> Identification<'s> {
     /// Adds the entry `at` to the family of its log, if its file is read.
     fn join_family(&mut self, at: usize) {
         let entry = &self.tracked.files[at];
-        if let Some(log) = self.scope.log_of(entry).filter(|_| entry.role == Role::Read) {
+        if entry.role == Role::Read
+            && let Some(log) = self.scope.log_of(entry)
+        {
             self.families[log].push(at);
         }
     }
@@ -162,13 +168,15 @@ impl<'s> Identification<'s> {
     /// The unclaimed files whose names allow them to be the entry's file under a new inode.
     fn possible_copies(&self, entry: &Entry) -> Vec<Candidate> {
         let paths = entry.log.paths();
+        // The log's rotations qualify. The file at the log's own path qualifies only for the current entry.
         let own = paths.iter().filter_map(|path| self.by_path.get(*path)).flatten();
         let own = own.filter_map(|number| self.unclaimed.get(number)).filter(|candidate| {
             !paths.contains(&&candidate.path) || (entry.is_current && candidate.path == entry.log.target)
         });
         // If the user named a rotation as a log, later rotations have changed its number.
         let is_rotation = paths.iter().any(|path| !originals(path).is_empty());
-        let others = self.archives.iter().filter(|_| is_rotation).filter_map(|number| self.unclaimed.get(number));
+        let archives: &[(u64, u64)] = if is_rotation { &self.archives } else { &[] };
+        let others = archives.iter().filter_map(|number| self.unclaimed.get(number));
         oldest_first(own.chain(others.filter(|other| paths.iter().any(|path| are_related(path, &other.path)))))
     }
 
@@ -205,14 +213,14 @@ impl<'s> Identification<'s> {
         }
         // With neither content nor a creation time to compare, any file that reuses the inode number would match.
         let is_certain = entry.position.offset > 0 || (entry.role == Role::Read && entry.id.created.is_some());
-        if !is_certain && (entry.role != Role::Read || candidate.named.or(candidate.rotation_of).is_none()) {
+        if !is_certain && (entry.role != Role::Read || candidate.log().is_none()) {
             return None;
         }
         match self.sample(&candidate, entry.position.offset) {
             Ok(sample) if !sample.matches(&entry.position) => None,
             Ok(sample) if entry.role == Role::Read => Some((candidate, Some(sample))),
             Ok(_) => {
-                let end = self.sample(&candidate, u64::MAX).ok();
+                let end = self.sample(&candidate, END).ok();
                 Some((candidate, end))
             }
             // Reading the file will report the error.
@@ -237,13 +245,13 @@ impl<'s> Identification<'s> {
         let start = self.sample(candidate, 0).ok()?;
         if entry.position.offset == 0 {
             // Nothing has been read, so only the entry's open file can show what the content was.
-            let end = entry.file.as_ref().and_then(|_| self.sample(candidate, u64::MAX).ok())?;
+            let end = if entry.file.is_some() { self.sample(candidate, END).ok()? } else { return None };
             return (end.offset > 0 && holds(entry, &end.position())).then_some(start);
         }
         if !start.starts_like(&entry.position) {
             return None;
         }
-        let offset = if entry.role == Role::Read { entry.position.offset } else { u64::MAX };
+        let offset = if entry.role == Role::Read { entry.position.offset } else { END };
         self.sample(candidate, offset).ok().filter(|sample| sample.matches(&entry.position))
     }
 
@@ -267,21 +275,24 @@ impl<'s> Identification<'s> {
             Some(log) => self.role_of_rotation(&candidate, log),
             None => Some(Role::Read),
         };
-        let (Some(role), Some(log)) = (role, candidate.named.or(candidate.rotation_of)) else { return };
+        let (Some(role), Some(log)) = (role, candidate.log()) else { return };
         let is_compressed = self.sample(&candidate, 0).is_ok_and(|start| start.is_compressed);
         // Old archives may be huge and rarely change again, so their inode is enough to recognise them.
         let needs_end = role == Role::Copy || (role == Role::Ignored && !is_compressed);
-        let end = if needs_end { self.sample(&candidate, u64::MAX).ok() } else { None };
+        let end = if needs_end { self.sample(&candidate, END).ok() } else { None };
         let position = end.map(|end| end.position()).unwrap_or_default();
-        // The new file inherits the latest plan of its log.
-        let family = self.families[log].iter().filter(|_| role == Role::Read);
-        let planned = family.map(|at| &self.tracked.files[*at]).filter(|entry| entry.latest_plan().is_some());
-        let last = planned.max_by_key(|entry| entry.place_in_log());
-        let heritage = last.and_then(Entry::latest_plan).cloned().unwrap_or_default();
+        let heritage = if role == Role::Read { self.latest_plan(log) } else { Plan::default() };
         let log = self.logs[log].clone();
         let found = Some(candidate);
         self.tracked.files.push(Entry { log, role, position, heritage, is_compressed, found, ..Entry::default() });
         self.join_family(self.tracked.files.len() - 1);
+    }
+
+    /// The latest plan among the files of `log`, which a new file inherits.
+    fn latest_plan(&self, log: usize) -> Plan {
+        let family = self.families[log].iter().map(|at| &self.tracked.files[*at]);
+        let last = family.filter(|entry| entry.latest_plan().is_some()).max_by_key(|entry| entry.place_in_log());
+        last.and_then(Entry::latest_plan).cloned().unwrap_or_default()
     }
 
     /// Decides the role of a new file that is named like a rotation of `log`. `None` means that it is too early to
@@ -298,13 +309,13 @@ impl<'s> Identification<'s> {
             let modified = |entry: &Entry| entry.found.as_ref().map_or(entry.stamp, |found| found.stamp).modified;
             let precedes = |entry: &Entry| !is_live(entry) && modified(entry) <= candidate.stamp.modified;
             if !family.iter().any(|entry| !entry.imported.is_empty() && precedes(entry)) {
-                return (!is_unfinished).then_some(Role::Ignored);
+                return if is_unfinished { None } else { Some(Role::Ignored) };
             }
         }
         if candidate.stamp.size == 0 || is_unfinished {
             return None;
         }
-        let end = self.sample(candidate, u64::MAX);
+        let end = self.sample(candidate, END);
         if let Ok(end) = &end
             && let Some(original) = family.iter().find(|entry| self.is_copy_of(candidate, end, entry, log))
         {
@@ -369,11 +380,7 @@ impl<'s> Identification<'s> {
         let listed: HashSet<_> = candidates.iter().map(|candidate| candidate.id.number()).collect();
         for mut entry in std::mem::take(&mut self.tracked.files) {
             if let Some(found) = entry.found.clone() {
-                let is_compared = found.named.is_some_and(|log| self.compared.contains(&log));
-                let is_checked = (is_compared || entry.verified != Some(found.stamp))
-                    && (entry.role == Role::Read && found.is_live() && !entry.is_compressed);
-                let sample = if is_checked { self.sample(&found, entry.position.offset).ok() } else { None };
-                if sample.is_some_and(|sample| !sample.matches(&entry.position)) {
+                if self.was_truncated(&entry, &found) {
                     truncated.push(found.clone());
                 }
                 self.update(&mut entry, &found);
@@ -401,6 +408,17 @@ impl<'s> Identification<'s> {
             self.tracked.files.push(entry);
         }
         Identified { tracked: self.tracked, notices: self.notices, truncated }
+    }
+
+    /// Whether the entry's live file has lost its content since it was matched. A file whose stamp was verified is
+    /// sampled again only if a new rotation was compared with it.
+    fn was_truncated(&mut self, entry: &Entry, found: &Candidate) -> bool {
+        let is_compared = found.named.is_some_and(|log| self.compared.contains(&log));
+        let needs_check = is_compared || entry.verified != Some(found.stamp);
+        if !needs_check || entry.role != Role::Read || !found.is_live() || entry.is_compressed {
+            return false;
+        }
+        self.sample(found, entry.position.offset).is_ok_and(|sample| !sample.matches(&entry.position))
     }
 
     /// Updates an entry from the file that it has matched. A file that was not read starts to be read once it is named,

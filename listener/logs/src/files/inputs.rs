@@ -85,7 +85,8 @@ pub(super) struct Watched {
 
 impl Watched {
     /// Finds the logs that exist. Also includes missing logs that `entries` remember, because such a log may be in the
-    /// middle of a rotation. The first `settings_only` of the inputs are not searched.
+    /// middle of a rotation. The first `settings_only` of the inputs are not searched. `before` is the result of the
+    /// previous scan.
     pub fn find(
         inputs: &[Input],
         settings_only: usize,
@@ -188,7 +189,8 @@ fn reason_of_missing(log: &Log, patterns: &[(usize, Pattern)], inputs: &[Input])
         pattern.matches_path_with(&log.name, MATCHING) && !inputs[*input].excludes(&log.name)
     })?;
     let reason = Reason { input: *input, pattern: Some(pattern.as_str().into()) };
-    log.name.symlink_metadata().is_err().then_some(reason)
+    let is_missing = log.name.symlink_metadata().is_err();
+    is_missing.then_some(reason)
 }
 
 /// The files that a path or pattern stands for.
@@ -215,10 +217,13 @@ fn as_pattern(path: &Path) -> Option<&str> {
     path.to_str().filter(|text| has_wildcard(text) && path.symlink_metadata().is_err())
 }
 
-/// The directory before the first wildcard, and the rest.
+/// The directory before the first wildcard, and the rest: `/var/log/*/app.log` gives `/var/log/` and `*/app.log`.
 fn split_pattern(pattern: &str) -> (&Path, &str) {
-    let slash = pattern[..pattern.find(['*', '?', '[']).unwrap_or(0)].rfind('/');
-    slash.map_or((Path::new("."), pattern), |at| (Path::new(&pattern[..=at]), &pattern[at + 1..]))
+    let first_wildcard = pattern.find(['*', '?', '[']).unwrap_or(0);
+    match pattern[..first_wildcard].rfind('/') {
+        Some(slash) => (Path::new(&pattern[..=slash]), &pattern[slash + 1..]),
+        None => (Path::new("."), pattern),
+    }
 }
 
 /// The pattern with an absolute directory without links, so that it matches the names of logs.

@@ -111,21 +111,30 @@ impl Inventory {
             let Some(name) = found.named.map(|log| text(&logs[log].name)) else { continue };
             if let Ok((content, change)) = self.examine(&name, &found, settings) {
                 now.files.insert(name, content);
+                // Keep the first reason, but prefer `Changed`, which `repeated_file` looks for.
                 if outdated.is_none() || matches!(change, Some(Outdated::Changed(_))) {
                     outdated = change;
                 }
             }
         }
-        let gone = self.files.keys().find(|name| !now.files.contains_key(*name)).cloned().map(Outdated::Gone);
-        let rotated = (now.rotations != self.rotations).then_some(Outdated::Rotated);
-        Ok((now, outdated.or(gone).or(rotated)))
+        if outdated.is_none()
+            && let Some(gone) = self.files.keys().find(|name| !now.files.contains_key(*name))
+        {
+            outdated = Some(Outdated::Gone(gone.clone()));
+        }
+        if outdated.is_none() && now.rotations != self.rotations {
+            outdated = Some(Outdated::Rotated);
+        }
+        Ok((now, outdated))
     }
 
     /// Finds a file that was edited or decompressed, whose lines would appear twice if the rows of this inventory were
     /// kept. The arguments are the results of [`Inventory::update`]. Rotations do not count, because a follower
     /// recognises them.
     pub fn repeated_file(&self, now: &Inventory, outdated: Option<&Outdated>) -> Option<String> {
-        if let Some(Outdated::Changed(name)) = outdated.filter(|_| now.rotations == self.rotations) {
+        if let Some(Outdated::Changed(name)) = outdated
+            && now.rotations == self.rotations
+        {
             return Some(name.clone());
         }
         let gone = self.files.keys().filter(|name| !now.files.contains_key(*name));

@@ -87,7 +87,10 @@ impl FileId {
 
     /// Whether both IDs are of the same file. The creation times are compared only if both are known.
     pub fn is(self, other: FileId) -> bool {
-        self.number() == other.number() && self.created.zip(other.created).is_none_or(|(a, b)| a == b)
+        match (self.created, other.created) {
+            (Some(own), Some(others)) if own != others => false,
+            _ => self.number() == other.number(),
+        }
     }
 }
 
@@ -129,6 +132,11 @@ impl Candidate {
         }
     }
 
+    /// The index of the log whose path leads to this file, or else of the log that the file may be a rotation of.
+    pub fn log(&self) -> Option<usize> {
+        self.named.or(self.rotation_of)
+    }
+
     /// Whether this is the file that a log is currently written to.
     pub fn is_live(&self) -> bool {
         self.named.is_some() && self.rotation_of.is_none()
@@ -159,23 +167,25 @@ pub fn list(
     directories.sort_unstable();
     directories.dedup();
     let mut found = Candidates { files: BTreeMap::new(), excluded };
+    // First add the file that each log's path leads to. `log_indexes` maps each name and link target to its log.
     let mut targets = HashSet::new();
-    let mut indexes = HashMap::new();
+    let mut log_indexes = HashMap::new();
     for (index, log) in logs.iter().enumerate() {
         if let Some(candidate) = found.add(&log.target) {
             candidate.named.get_or_insert(index);
         }
         targets.insert(log.target.as_os_str());
         for path in log.paths() {
-            indexes.entry(path.as_os_str()).or_insert(index);
+            log_indexes.entry(path.as_os_str()).or_insert(index);
         }
     }
+    // Then search the directories for rotations, and for known files under any other name.
     let mut renamed = Vec::new();
     for directory in directories.into_iter().map(Path::new) {
         for (name, inode) in read_directory(directory)? {
             let path = directory.join(name);
             // `app.log.1.gz` belongs to `app.log`, even if `app.log.1` is watched as a log too.
-            let log = originals(&path).iter().find_map(|original| indexes.get(original.as_os_str()).copied());
+            let log = originals(&path).iter().find_map(|original| log_indexes.get(original.as_os_str()).copied());
             let candidate = if log.is_some() { found.add(&path) } else { None };
             if let (Some(log), Some(candidate)) = (log, candidate)
                 && candidate.named != Some(log)
@@ -203,7 +213,10 @@ impl Candidates<'_> {
     /// excluded.
     fn add(&mut self, path: &Path) -> Option<&mut Candidate> {
         let is_excluded = self.excluded.iter().any(|excluded| excluded.as_os_str() == path);
-        let metadata = path.metadata().ok().filter(|metadata| metadata.is_file() && !is_excluded)?;
+        let metadata = path.metadata().ok()?;
+        if is_excluded || !metadata.is_file() {
+            return None;
+        }
         let id = FileId::from_metadata(&metadata);
         let stamp = Stamp::from_metadata(&metadata);
         let age = metadata.modified().ok().and_then(|modified| modified.elapsed().ok());

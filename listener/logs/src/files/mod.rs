@@ -118,10 +118,12 @@ pub struct Follower {
     tracked: Tracked,
     /// The indexes of the entries read since the last [`Changes::take`]. `None` if a scan may have changed any entry.
     touched: Option<BTreeSet<usize>>,
+    /// Samples of compressed files, kept from one scan to the next.
     cache: Cache,
     /// The entries still to be read before the next scan.
     queue: VecDeque<Turn>,
     reading: Option<Reading>,
+    /// See [`Follower::set_containers`].
     describe: Option<Describe>,
     docker: docker::Containers,
     /// How the messages of the file that is being read are handled.
@@ -303,6 +305,7 @@ impl Follower {
                 break;
             }
         }
+        // Load Docker's details for the containers of the watched logs, and forget all other containers.
         let new_problems = self.docker.keep(self.watched.logs.iter().map(|log| log.name.as_path()));
         // Without `follow`, any problem means that lines are missing, so a missing name is only a notice.
         if self.options.follow {
@@ -340,8 +343,9 @@ impl Follower {
     fn identify_and_enqueue(&mut self, before: &[Candidate], is_last: bool, now: Instant) -> io::Result<bool> {
         let logs = &self.watched.logs;
         let is_known = self.known_logs();
+        let compares_wholly = !self.options.follow;
         let mut identified =
-            Identification::run(logs, &is_known, before, self.tracked.clone(), &mut self.cache, !self.options.follow);
+            Identification::run(logs, &is_known, before, self.tracked.clone(), &mut self.cache, compares_wholly);
         let after = self.list()?;
         let is_same = |(a, b): (&Candidate, &Candidate)| a.id == b.id && a.path.as_os_str() == b.path;
         let is_stable = before.len() == after.len() && before.iter().zip(&after).all(is_same);
@@ -373,8 +377,8 @@ impl Follower {
     fn list(&self) -> io::Result<Vec<Candidate>> {
         let scope = Scope::new(&self.watched.logs);
         // Also search the old targets' directories, because a link may have pointed elsewhere before.
-        let ours = self.tracked.files.iter().filter(|entry| scope.log_of(entry).is_some());
-        let directories: Vec<&Path> = ours.map(|entry| directory_of(&entry.log.target)).collect();
+        let watched = self.tracked.files.iter().filter(|entry| scope.log_of(entry).is_some());
+        let directories: Vec<&Path> = watched.map(|entry| directory_of(&entry.log.target)).collect();
         let inodes = self.tracked.files.iter().map(|entry| entry.id.inode).collect();
         listing::list(&self.watched.logs, &directories, &inodes, &self.options.excluded)
     }
@@ -399,9 +403,11 @@ impl Follower {
         let paths = named.flat_map(|(log, _)| log.paths()).chain(patterns.iter().map(|(_, pattern)| pattern));
         self.tracked.logs.extend(paths.cloned());
         self.tracked.files.retain_mut(|entry| {
+            // A file that moved during the scan may only seem to be missing.
             if entry.is_unsettled && entry.missing_since.is_none() {
                 return true;
             }
+            // Only a missing file that a pattern had matched is ever forgotten.
             if !entry.is_missing() || self.watched.reason_of(&entry.log).is_none_or(|reason| reason.pattern.is_none()) {
                 entry.missing_since = None;
                 return true;

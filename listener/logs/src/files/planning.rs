@@ -1,5 +1,8 @@
 //! Gives a [`Planner`] what it needs from disk: the plan of the log's previous file, the lines of its open samples, and
 //! the calendar of a file that has only times of day.
+//!
+//! A *plan* says where a log's lines have their time, level and text. The planner learns it by surveying *samples* of
+//! consecutive lines. A sample is *open* until it has all its lines. A *calendar* supplies the dates that lines omit.
 use super::content::{Reader, Sample};
 use super::entry::Entry;
 use crate::lines::Encoding;
@@ -34,8 +37,7 @@ impl Extent {
     ) {
         let Some(start) = planner.first_open_sample() else { return };
         let Ok(mut reader) = self.lines_from(start, parser) else { return };
-        let next = || Some((reader.read(|_| false).ok()??, reader.position.offset));
-        planner.resume(next, position, parser, previous, now);
+        planner.resume(|| reader.read_terminated(), position, parser, previous, now);
     }
 
     /// The calendar of the lines from `offset` on, which reads those lines only if a date is needed. The other
@@ -92,11 +94,17 @@ pub(super) fn inherited(files: &[Entry], at: usize) -> Plan {
 pub(super) fn hand_on(files: &mut [Entry], at: usize) -> Vec<usize> {
     let mut heirs = Vec::new();
     let mut next = files[at].heir;
-    while let Some(heir) = next.filter(|heir| !files[*heir].heritage.is_empty()) {
+    while let Some(heir) = next {
+        if files[heir].heritage.is_empty() {
+            break;
+        }
         files[heir].heritage = files[at].plan.clone();
         heirs.push(heir);
         // The files after one that has a plan of its own inherit that plan instead.
-        next = files[heir].heir.filter(|_| files[heir].plan.is_empty());
+        if !files[heir].plan.is_empty() {
+            break;
+        }
+        next = files[heir].heir;
     }
     heirs
 }

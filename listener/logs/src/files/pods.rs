@@ -37,6 +37,7 @@ pub struct Container {
     pub is_pending: bool,
 }
 
+/// The callback that looks up a container by its name.
 pub(super) type Describe = Box<dyn Fn(ContainerName<'_>) -> Option<Container> + Send>;
 
 /// Looks up a log's container. `fields` holds the names that were extracted from the log's path.
@@ -44,7 +45,8 @@ pub(super) fn find(log: &Log, fields: &Fields, describe: &Describe) -> Option<Co
     let namespace = fields.get("namespace")?;
     let pod = fields.get("pod")?;
     let container = fields.get("container")?;
-    // A link in `/var/log/containers` leads to the directory with the UID.
+    // The UID is two levels above the file: `/var/log/pods/NAMESPACE_POD_UID/CONTAINER/0.log`. A link in
+    // `/var/log/containers` leads to such a path.
     let mut directories = log.paths().into_iter().filter_map(|path| path.ancestors().nth(2)?.file_name()?.to_str());
     let uid = directories.find_map(|name| name.strip_prefix(&format!("{namespace}_{pod}_")));
     describe(ContainerName { namespace, pod, uid, container })
@@ -53,8 +55,10 @@ pub(super) fn find(log: &Log, fields: &Fields, describe: &Describe) -> Option<Co
 /// How the messages of a log are handled.
 #[derive(Debug, Default)]
 pub(super) enum Treatment {
+    /// The messages are passed on as the input's parser has made them.
     #[default]
     Pass,
+    /// The messages are dropped.
     Exclude,
     /// The input's parser only unwraps and joins the lines, and this relay parses them in the container's format.
     Read(Box<Relay>),

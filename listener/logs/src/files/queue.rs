@@ -28,7 +28,9 @@ impl Follower {
     pub(super) fn enqueue(&mut self, now: Instant) {
         let scope = Scope::new(&self.watched.logs);
         let mut turns = Vec::new();
+        // The entries whose files are worth keeping open.
         let mut active = Vec::new();
+        // All entries whose files are read, even if they have nothing new, each with the index of its log.
         let mut read = Vec::new();
         for (at, entry) in self.tracked.files.iter_mut().enumerate() {
             let log = log_to_read(entry, &scope);
@@ -81,8 +83,9 @@ impl Follower {
         let mut ranks = vec![0; files.len()];
         for (rank, (at, log)) in read.iter().enumerate() {
             ranks[*at] = rank;
-            let before = read[..rank].last().filter(|(_, other)| series[*other] == series[*log]);
-            if let Some(&(before, _)) = before {
+            if let Some(&(before, log_before)) = read[..rank].last()
+                && series[log_before] == series[*log]
+            {
                 files[*at].predecessor = Some(before);
                 files[before].heir = Some(*at);
             }
@@ -126,14 +129,16 @@ fn log_to_read(entry: &Entry, scope: &Scope<'_>) -> Option<usize> {
         return None;
     }
     // An unsettled entry's candidate is from an earlier scan, so its indexes of logs are stale.
-    let found = entry.found.as_ref().filter(|_| !entry.is_unsettled);
-    scope.log_of(entry).or(found.and_then(|found| found.named.or(found.rotation_of)))
+    if entry.is_unsettled {
+        return scope.log_of(entry);
+    }
+    scope.log_of(entry).or_else(|| entry.found.as_ref()?.log())
 }
 
 /// Updates the entry's timers for incomplete records and lines. Returns how long a rotated file has been idle, or zero
 /// for a current file.
 fn advance_clocks(entry: &mut Entry, now: Instant) -> Duration {
-    let active_at = entry.active_at.filter(|_| !entry.is_current).unwrap_or(now);
+    let active_at = if entry.is_current { now } else { entry.active_at.unwrap_or(now) };
     entry.active_at = Some(active_at);
     entry.settled.advance(entry.stamp.size, now, QUIET);
     entry.abandoned.advance(entry.stamp.size, now, ABANDONED_AFTER);

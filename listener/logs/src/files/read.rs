@@ -9,7 +9,8 @@ use super::planning::{self, Extent};
 use super::pods::{self, Treatment};
 use super::start;
 use super::text::require_text;
-use crate::lines::{Encoding, LINE_BYTES_MAX};
+use super::writers::Writers;
+use crate::lines::{Encoding, LINE_BYTES_MAX, Line};
 use crate::parse::{Joiner, Parsed, Parser, Plan, Planner, Progress, Settled};
 use metlog_model::time::SECOND;
 use std::io;
@@ -39,6 +40,57 @@ impl Reading {
     /// The offset reached on disk if `entry` is the file being read, and otherwise 0.
     pub(super) fn fetched_bytes_of(&self, entry: usize) -> u64 {
         if self.entry == entry { self.reader.fetched_bytes() } else { 0 }
+    }
+
+    /// Reads the next line of the turn. If a last line without a newline is held back although its file seems finished,
+    /// also returns the reason.
+    fn next_line(&mut self, entry: &Entry, writers: &mut Writers) -> (io::Result<Option<Line>>, Option<&'static str>) {
+        // Lines written after the scan wait for the next scan, so that a busy file cannot starve the others.
+        let is_due = entry.is_compressed || self.reader.position.offset < entry.stamp.size;
+        if !is_due {
+            return (Ok(None), None);
+        }
+        let is_final = self.is_final;
+        let mut waits_because = None;
+        // A last line without a newline is taken only if no more of it can be expected.
+        let line = self.reader.read(|line: Unterminated| {
+            if entry.is_compressed {
+                return true;
+            }
+            let is_quiet = entry.is_quiet && line.end == entry.stamp.size;
+            if !is_final && !is_quiet {
+                return false;
+            }
+            waits_because = writers.reason_to_wait(entry);
+            if waits_because.is_none() && line.is_inseparable && !is_final {
+                waits_because = Some("it is cut off");
+            }
+            waits_because.is_none()
+        });
+        (line, waits_because)
+    }
+
+    /// At the end of the file, passes on the held messages that have had time to be continued.
+    fn flush_at_end(
+        &mut self,
+        entry: &mut Entry,
+        follows: bool,
+        parser: &mut Parser,
+        now: i64,
+        each: &mut dyn FnMut(Parsed<'_>),
+    ) {
+        let may_go_on = follows && !entry.is_compressed && entry.found.is_some();
+        // A held stack trace waits as long as the unterminated line that may belong to it.
+        let is_in_trace = self.planner.held_from().is_some_and(|held| held.offset < self.last_start);
+        let waited = if self.reader.has_left_a_line && is_in_trace { &entry.abandoned } else { &entry.settled };
+        let settled = Settled {
+            records: if self.is_final { u64::MAX } else { waited.bytes },
+            partials: if self.is_final && !may_go_on { u64::MAX } else { entry.abandoned.bytes },
+        };
+        self.planner.flush(settled, &mut parser.output(&mut entry.previous, now, each));
+        entry.is_complete = entry.is_compressed;
+        let is_blank = self.planner.held_from().is_none() && self.reader.is_blank_until(entry.stamp.size);
+        entry.blank_rest = is_blank.then_some(entry.stamp);
     }
 }
 
@@ -77,6 +129,7 @@ impl Follower {
     /// log is not among the configured paths.
     pub(crate) fn read_imported(&mut self, index: usize, end: u64, now: i64, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
         let Some(at) = self.tracked.files.iter().position(|entry| entry.imported.contains(&index)) else { return true };
+        // A scan sets `active_at` for each file that is read.
         if self.tracked.files[at].active_at.is_none() {
             return false;
         }
@@ -102,31 +155,9 @@ impl Follower {
         {
             return self.problems.note(format!("{}: skipped: {error}", entry.path().display()));
         }
-        let mut joiner = Joiner::new(&entry.log.name);
-        if let Some(identity) = self.identity_of(entry) {
-            joiner.source.name.clone_from(&identity.name);
-            joiner.source.is_name_configured = identity.is_name_configured;
-        }
-        joiner.add_path(&entry.log.name);
-        joiner.source.add_docker(&mut self.docker, &entry.log.name);
-        joiner.set_header(entry.header.as_deref());
+        let Some(mut joiner) = self.prepare_parsing(at, input) else { return };
 
-        let mut keys = self.keys.get(input).cloned().unwrap_or_default();
-        if let Some(describe) = &self.describe {
-            let container = pods::find(&entry.log, &joiner.source.fields, describe).unwrap_or_default();
-            if container.is_pending {
-                return;
-            }
-            for (key, value) in container.fields.iter() {
-                joiner.source.fields.push(key, value);
-            }
-            keys = container.keys.clone().unwrap_or(keys);
-            self.treatment = Treatment::for_container(&container, &keys);
-            self.parsers[input].pattern = self.treatment.pattern(&self.options.inputs[input]);
-        }
-        self.parsers[input].set_keys(keys);
-        self.parsers[input].times.written_at = entry.stamp.modified.0.checked_mul(SECOND);
-
+        let entry = &self.tracked.files[at];
         let encoding = self.options.inputs[input].encoding;
         let reads_json = self.parsers[input].reads_json();
         let opened = file.and_then(|file| Ok((Reader::open(&file, &entry.position, end, encoding, reads_json)?, file)));
@@ -149,6 +180,37 @@ impl Follower {
         let turn_end = if takes_turns { entry.position.offset + TURN_BYTES } else { u64::MAX };
         let last_start = reader.start;
         self.reading = Some(Reading { entry: at, input, reader, planner, is_final, turn_end, last_start });
+    }
+
+    /// Sets up the input's parser for the file of the entry `at`, and returns a joiner for the file's lines. Returns
+    /// `None` if the lines must wait for the details of their container.
+    fn prepare_parsing(&mut self, at: usize, input: usize) -> Option<Joiner<Position>> {
+        let entry = &self.tracked.files[at];
+        let mut joiner = Joiner::new(&entry.log.name);
+        if let Some(identity) = self.identity_of(entry) {
+            joiner.source.name.clone_from(&identity.name);
+            joiner.source.is_name_configured = identity.is_name_configured;
+        }
+        joiner.add_path(&entry.log.name);
+        joiner.source.add_docker(&mut self.docker, &entry.log.name);
+        joiner.set_header(entry.header.as_deref());
+
+        let mut keys = self.keys.get(input).cloned().unwrap_or_default();
+        if let Some(describe) = &self.describe {
+            let container = pods::find(&entry.log, &joiner.source.fields, describe).unwrap_or_default();
+            if container.is_pending {
+                return None;
+            }
+            for (key, value) in container.fields.iter() {
+                joiner.source.fields.push(key, value);
+            }
+            keys = container.keys.clone().unwrap_or(keys);
+            self.treatment = Treatment::for_container(&container, &keys);
+            self.parsers[input].pattern = self.treatment.pattern(&self.options.inputs[input]);
+        }
+        self.parsers[input].set_keys(keys);
+        self.parsers[input].times.written_at = entry.stamp.modified.0.checked_mul(SECOND);
+        Some(joiner)
     }
 
     /// Creates the planner for the lines after the position of the entry `at`, with the entry's stored or inherited
@@ -194,6 +256,7 @@ impl Follower {
             if entry.is_compressed { u64::MAX } else { entry.stamp.size.saturating_sub(reader.position.offset) };
         let run = reader.read_run(unread_bytes.min(bytes as u64) as usize, |run, before| {
             let tally = parser.tally();
+            // Lend the file's statistics to the parser, which all files of the input share.
             std::mem::swap(&mut parser.seen, &mut entry.seen);
             run.parse(planner, Position::unmarked, parser, &mut entry.previous, now, each);
             std::mem::swap(&mut parser.seen, &mut entry.seen);
@@ -214,68 +277,38 @@ impl Follower {
 
     /// Reads one line of the open file. Closes the file if it has no more lines.
     fn read(&mut self, now: i64, each: &mut dyn FnMut(Parsed<'_>)) {
-        let Some(Reading { entry: at, input, reader, planner, is_final, last_start, .. }) = &mut self.reading else {
-            return;
-        };
-        let at = *at;
-        let start = reader.position;
-        let parser = &mut self.parsers[*input];
+        let Some(reading) = &mut self.reading else { return };
+        let at = reading.entry;
+        let start = reading.reader.position;
+        let parser = &mut self.parsers[reading.input];
         let files = &mut self.tracked.files;
         let tally = parser.tally();
+        // Lend the file's statistics to the parser, which all files of the input share.
         std::mem::swap(&mut parser.seen, &mut files[at].seen);
-        // Lines written after the scan wait for the next scan, so that a busy file cannot starve the others.
-        let is_due = files[at].is_compressed || start.offset < files[at].stamp.size;
-        let mut waits_because = None;
-        // A last line without a newline is taken only if no more of it can be expected.
-        let takes_unterminated = |line: Unterminated| {
-            let entry = &files[at];
-            let is_quiet = entry.is_quiet && line.end == entry.stamp.size;
-            if entry.is_compressed || !(*is_final || is_quiet) {
-                return entry.is_compressed;
-            }
-            let is_cut = line.is_inseparable && !*is_final;
-            waits_because = self.writers.reason_to_wait(entry).or(is_cut.then_some("it is cut off"));
-            waits_because.is_none()
-        };
-        let next_line = if is_due { reader.read(takes_unterminated) } else { Ok(None) };
+        let (next_line, waits_because) = reading.next_line(&files[at], &mut self.writers);
         if !matches!(next_line, Ok(Some(_))) {
-            planner.release(&mut parser.output(&mut files[at].previous, now, each));
+            reading.planner.release(&mut parser.output(&mut files[at].previous, now, each));
         }
         let has_line = match next_line {
             Ok(Some(line)) => {
-                *last_start = start.offset;
-                planner.push(
-                    line,
-                    start,
-                    reader.position.offset,
-                    &mut parser.output(&mut files[at].previous, now, each),
-                );
+                reading.last_start = start.offset;
+                let end = reading.reader.position.offset;
+                reading.planner.push(line, start, end, &mut parser.output(&mut files[at].previous, now, each));
                 Ok(true)
             }
             Ok(None) => {
-                let encoding = self.options.inputs[*input].encoding;
-                let continued_in = finish_partial_lines(&mut planner.joiner, files, at, encoding, parser, now, each);
+                let encoding = self.options.inputs[reading.input].encoding;
+                let joiner = &mut reading.planner.joiner;
+                let continued_in = finish_partial_lines(joiner, files, at, encoding, parser, now, each);
                 if let Some(touched) = &mut self.touched {
                     touched.extend(continued_in);
                 }
-                let entry = &mut files[at];
-                let may_go_on = self.options.follow && !entry.is_compressed && entry.found.is_some();
-                // A held stack trace waits as long as the unterminated line that may belong to it.
-                let is_in_trace = planner.held_from().is_some_and(|held| held.offset < *last_start);
-                let waited = if reader.has_left_a_line && is_in_trace { &entry.abandoned } else { &entry.settled };
-                let settled = Settled {
-                    records: if *is_final { u64::MAX } else { waited.bytes },
-                    partials: if *is_final && !may_go_on { u64::MAX } else { entry.abandoned.bytes },
-                };
-                planner.flush(settled, &mut parser.output(&mut entry.previous, now, each));
-                entry.is_complete = entry.is_compressed;
-                let is_blank = planner.held_from().is_none() && reader.is_blank_until(entry.stamp.size);
-                entry.blank_rest = is_blank.then_some(entry.stamp);
+                reading.flush_at_end(&mut files[at], self.options.follow, parser, now, each);
                 Ok(false)
             }
             // The file is damaged, so no line will continue the last message.
             Err(error) if files[at].is_compressed && !self.options.follow => {
-                planner.flush(Settled::ALL, &mut parser.output(&mut files[at].previous, now, each));
+                reading.planner.flush(Settled::ALL, &mut parser.output(&mut files[at].previous, now, each));
                 Err(error)
             }
             Err(error) => Err(error),
@@ -284,12 +317,12 @@ impl Follower {
         let entry = &mut files[at];
         std::mem::swap(&mut parser.seen, &mut entry.seen);
         entry.tally.add_between(tally, parser.tally());
-        if reader.position.offset > entry.counted_until.max(start.offset) {
-            entry.counted_until = reader.position.offset;
+        if reading.reader.position.offset > entry.counted_until.max(start.offset) {
+            entry.counted_until = reading.reader.position.offset;
             entry.lines += 1;
         }
         if matches!(has_line, Ok(false)) && self.options.follow {
-            let is_holding = planner.held_from().is_some();
+            let is_holding = reading.planner.held_from().is_some();
             self.check_zone(at, is_holding);
         }
         self.move_position();
@@ -321,7 +354,9 @@ impl Follower {
         }
         entry.position = planner.held_from().unwrap_or(reader.position);
         // A jump by `start::shortcut` lands in the middle of a skipped line, which is not worth a notice.
-        reader.has_split_a_line &= entry.previous.skipped.is_none_or(|skip| reader.start >= skip.until);
+        if entry.previous.skipped.is_some_and(|skip| reader.start < skip.until) {
+            reader.has_split_a_line = false;
+        }
         if reader.has_split_a_line && entry.position.offset > reader.start {
             reader.has_split_a_line = false;
             let notice = "a last line was read without its newline: what was appended to it is a message of its own";
@@ -361,6 +396,7 @@ impl Follower {
             self.has_more = true;
             return;
         }
+        // An error without an OS code comes from decompression, and recurs until the file changes.
         let is_permanent = self.options.follow && entry.is_compressed && error.raw_os_error().is_none();
         let problem = format!("{}: {error}", entry.path().display());
         entry.failed = is_permanent.then(|| (entry.stamp, problem.clone()));
@@ -381,6 +417,7 @@ fn finish_partial_lines(
     each: &mut dyn FnMut(Parsed<'_>),
 ) -> Option<usize> {
     let mut continued_in = None;
+    // A stream is a container's stdout or stderr.
     for stream in joiner.unfinished() {
         let Some(next) = successor(files, at).filter(|next| files[*next].previous.is_untouched(stream)) else {
             continue;
@@ -389,7 +426,7 @@ fn finish_partial_lines(
         let open = |file| Reader::open(&file, &position, position.offset + CONTINUATION_BYTES, encoding, false);
         // Errors are ignored here, because the next file reports them in its own turn.
         let Some(Ok(mut rest)) = files[next].open().map(|file| file.and_then(open)) else { continue };
-        let next_line = || Some((rest.read(|_| false).ok()??, rest.position.offset));
+        let next_line = || rest.read_terminated();
         let end = joiner.finish(stream, next_line, &mut parser.output(&mut files[at].previous, now, each));
         if let Some(end) = end {
             files[next].previous.skip(stream, end);

@@ -40,6 +40,7 @@ pub(super) fn is_clean(file: &File, path: &Path, cut: Cut, input: &Input, keys: 
     }
     let mut parser = Parser::new(input.parse.clone());
     parser.set_keys(keys.clone());
+    // Append the bytes just before the cut to the start of the file, without repeating any.
     let start = cut.offset.saturating_sub(SAMPLE_BYTES as u64).max(before.len() as u64);
     before.extend(read_at(file, start, (cut.offset - start) as usize)?);
     let after = read_at(file, cut.offset, SAMPLE_BYTES)?;
@@ -49,7 +50,8 @@ pub(super) fn is_clean(file: &File, path: &Path, cut: Cut, input: &Input, keys: 
     let parts = vec![Part { bytes: before, modified: cut.modified }, Part { bytes: after, modified }];
     let is_same = messages(whole, path, input, &mut parser, now)? == messages(parts, path, input, &mut parser, now)?;
     // The dates of lines that have only a time of day depend on all later lines.
-    Ok(is_same && parser.tally().more.clocks == 0)
+    let has_times_without_date = parser.tally().more.clocks != 0;
+    Ok(is_same && !has_times_without_date)
 }
 
 /// Parses the `parts` as if each were read by a separate run of the program, and returns a description of each message.
@@ -77,6 +79,7 @@ fn messages(
             planner.push(line, (), offset, &mut output);
         }
         planner.flush(Settled::ALL, &mut output);
+        // The next run of the program happens later.
         now += HOUR;
     }
     Ok(found)

@@ -69,8 +69,10 @@ impl Follower {
 pub(super) fn shortcut(entry: &Entry) -> Option<Position> {
     // A `before` of `i64::MAX` means that messages of any time are skipped.
     let skip = entry.previous.skipped.filter(|skip| skip.before == i64::MAX && !entry.is_compressed)?;
-    // An even offset does not split a unit of UTF-16.
-    let offset = skip.until.checked_sub(MARGIN_BYTES)? & !1;
+    let offset = skip.until.checked_sub(MARGIN_BYTES)?;
+    // Round down to an even offset, which does not split a unit of UTF-16.
+    let offset = offset - offset % 2;
+    // Jump only once the margin at the start has been read, and never backwards.
     if !(MARGIN_BYTES..offset).contains(&entry.position.offset) {
         return None;
     }

@@ -25,6 +25,7 @@ pub fn require_text(file: &Arc<File>) -> io::Result<()> {
     // A truncation or a crash can leave NULs in a text log too, but then the rest of the file is lines of text.
     let bytes = read_at(file, end_of_hole(file)?, EXAMINED_BYTES)?;
     let has_lines = bytes.contains(&b'\n') || !bytes.contains(&0);
+    // NUL and ESC, which begins a colour code, can occur in a text log.
     let is_control = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace() && !b"\0\x1b".contains(byte);
     if !has_lines || bytes.is_empty() || bytes.iter().any(is_control) {
         return Err(io::Error::new(ErrorKind::InvalidData, "it is not text"));
@@ -38,7 +39,9 @@ fn end_of_hole(file: &File) -> io::Result<u64> {
     loop {
         // Seek past holes, because a sparse file such as `lastlog` can have terabytes of NULs.
         offset = match rustix::fs::seek(file, rustix::fs::SeekFrom::Data(offset)) {
+            // No data follows the offset.
             Err(rustix::io::Errno::NXIO) => return Ok(file.metadata()?.len()),
+            // If the file system cannot seek to data, read on from the same offset.
             data => data.unwrap_or(offset),
         };
         let hole = read_at(file, offset, EXAMINED_BYTES)?.iter().take_while(|byte| **byte == 0).count();

@@ -43,9 +43,10 @@ impl Graph {
 /// The files that have to wait for another scan.
 #[derive(Debug, Default)]
 pub struct Unsettled {
+    /// The inodes and names that are connected to a file that moved.
     keys: HashSet<Key>,
     /// The families of names that include rotations or compressed files. Within such a family, content can move from
-    /// any name to any other.
+    /// any name to any other. A *family* is the names in one directory that differ only in numbers and compression.
     families: HashSet<PathBuf>,
 }
 

@@ -50,6 +50,7 @@ impl Writers {
 
 /// The paths of the files that are open for writing, from the links `/proc/PID/fd/N`. Errors are ignored.
 fn open_for_writing() -> HashSet<PathBuf> {
+    // The entries of a directory, without those that cannot be read.
     let list = |directory: PathBuf| directory.read_dir().into_iter().flatten().flatten();
     let is_writable =
         |link: &DirEntry| link.metadata().is_ok_and(|metadata| metadata.permissions().mode() & WRITABLE != 0);

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 /// The journal that lasts until the next boot. journald copies it to [`PERSISTENT`] once that directory is writable.
 pub const VOLATILE: &str = "/run/log/journal";
 const PERSISTENT: &str = "/var/log/journal";
+/// The first bytes of every journal file.
 const SIGNATURE: &[u8] = b"LPKSHHRH";
 /// The size of the part of the header that all versions have.
 const HEADER_BYTES: usize = 208;
@@ -177,7 +178,8 @@ fn children(directory: &Path) -> io::Result<Vec<PathBuf>> {
     directory.read_dir()?.map(|child| child.map(|child| child.path())).collect()
 }
 
-/// Whether a subdirectory holds journal files: `remote`, or a machine's ID with or without a namespace.
+/// Whether a subdirectory holds journal files: `remote`, or a machine's ID of 32 hex digits with or without
+/// `.NAMESPACE` after it.
 fn holds_journals(name: &str) -> bool {
     let machine = name.split('.').next().unwrap_or(name);
     name == "remote" || (machine.len() == 32 && machine.bytes().all(|byte| byte.is_ascii_hexdigit()))

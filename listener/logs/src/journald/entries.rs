@@ -57,14 +57,18 @@ impl Entries {
             let Some(next) = entry.get("__CURSOR") else { return };
             let is_first = std::mem::take(is_resuming);
             let is_repeated = is_first && cursor.as_deref().is_some_and(|cursor| identity(cursor) == identity(next));
-            *has_gap |= is_first && !is_repeated;
+            if is_first && !is_repeated {
+                *has_gap = true;
+            }
             next.clone_into(cursor.get_or_insert_default());
             if is_repeated || !messages.has_unit_of(entry) {
                 return;
             }
             fill(record, entry, now);
             let is_passed = messages.pass(record, Kind::from_entry(entry), each);
-            *truncated += u64::from(is_passed && is_truncated);
+            if is_passed && is_truncated {
+                *truncated += 1;
+            }
         });
     }
 }

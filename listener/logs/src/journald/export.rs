@@ -40,6 +40,7 @@ impl Export {
     /// Calls `each` with every entry that these bytes complete, and with whether the entry was truncated.
     pub fn feed(&mut self, mut bytes: &[u8], mut each: impl FnMut(&Fields, bool)) {
         while let Some((first, rest)) = bytes.split_first() {
+            // Each arm gives the next state, and the bytes that are still to be decoded.
             (self.state, bytes) = match self.state {
                 State::Line => {
                     let Some(end) = memchr::memchr(b'\n', bytes) else { return self.keep(bytes) };
@@ -57,10 +58,10 @@ impl Export {
                 }
                 // The value is complete, and `first` is the newline after it.
                 State::Value(0) => (self.end_line(&mut each), rest),
-                State::Value(left) => {
-                    let (value, rest) = bytes.split_at(left.min(bytes.len() as u64) as usize);
+                State::Value(unread) => {
+                    let (value, rest) = bytes.split_at(unread.min(bytes.len() as u64) as usize);
                     self.keep(value);
-                    (State::Value(left - value.len() as u64), rest)
+                    (State::Value(unread - value.len() as u64), rest)
                 }
             };
         }
@@ -83,14 +84,15 @@ impl Export {
             return State::Line;
         }
         let text = String::from_utf8_lossy(&self.field);
-        let Some((name, whole)) = text.split_once('=') else {
+        let Some((name, full_value)) = text.split_once('=') else {
+            // Continue a binary field as `NAME=`, so that it ends up in the same form as a field of text.
             self.field.push(b'=');
             return State::Length { bytes_read: 0, length: 0 };
         };
         let is_late = self.entry_bytes >= LINE_BYTES_MAX && (name != "MESSAGE" || self.entry.get(name).is_some());
         let bytes_max = if is_late { LATE_FIELD_BYTES_MAX } else { LINE_BYTES_MAX };
-        let value = &whole[..whole.floor_char_boundary(bytes_max)];
-        self.is_truncated |= value.len() < whole.len() || self.entry.len() == FIELDS_MAX;
+        let value = &full_value[..full_value.floor_char_boundary(bytes_max)];
+        self.is_truncated |= value.len() < full_value.len() || self.entry.len() == FIELDS_MAX;
         if self.entry.len() < FIELDS_MAX {
             self.entry.push(name, value);
             self.entry_bytes += value.len();

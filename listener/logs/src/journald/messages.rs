@@ -76,6 +76,7 @@ impl Messages {
     /// is not urgent enough.
     pub fn pass(&mut self, record: &mut Record, kind: Kind, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
         let has_default_severity = record.severity == Severity::default().number();
+        // The text of a logging call is kept as it is, unless it may be JSON. Any other text is parsed as a log line.
         let parsed = if kind == Kind::Call && !record.payload.starts_with('{') {
             if let Cow::Owned(payload) = without_colours(&record.payload) {
                 record.payload = payload;
@@ -89,6 +90,7 @@ impl Messages {
             let is_severity_a_guess = has_default_severity || kind == Kind::Container;
             self.relay.inside_with(record, is_severity_a_guess)
         };
+        // As in syslog, a lower number is more urgent.
         let is_urgent = match (parsed, self.selection.priority) {
             (Parsed::Text(record), Some(least)) => record.severity <= least.number(),
             _ => true,

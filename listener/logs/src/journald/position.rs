@@ -7,6 +7,11 @@
 //! /run/log/journal   a b c          read up to c
 //! /var/log/journal   a b c d e      also starts with a, so a to c are skipped
 //! ```
+//!
+//! Numbers cannot show such a copy, so each file also keeps a [`Run`] for each boot: the boot's first entry, and the
+//! [`Place`] of the last entry that was read. Runs in different files are copies if their first entries are the same.
+//!
+//! A *cursor* is the text with which `journalctl` names an entry.
 use super::directory::Header;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -42,7 +47,8 @@ impl Cursor {
         })
     }
 
-    /// Whether `entry` is at or before this cursor, in the order of `journalctl --merge`.
+    /// Whether `entry` is at or before this cursor, in the order of `journalctl --merge`: by number within one
+    /// sequence, by uptime within one boot, and otherwise by time.
     fn covers(&self, entry: &Cursor) -> bool {
         if entry.sequence == self.sequence {
             entry.number <= self.number
@@ -69,12 +75,14 @@ fn hex_part(cursor: &str, key: &str) -> Option<u128> {
 }
 
 /// The part of a cursor that identifies its entry: the boot, times and hash. The sequence and number are left out,
-/// because they change when journald moves entries from `/run` to the disk.
+/// because they change when journald moves entries from `/run` to the disk. The identity of `s=1;i=2;b=3;m=4;t=5;x=6`
+/// is `3;m=4;t=5;x=6`.
 pub fn identity(cursor: &str) -> &str {
     cursor.split_once(";b=").map_or(cursor, |(_, rest)| rest)
 }
 
 /// An entry's position within its boot: the entry's uptime, and how many entries so far have had that same uptime.
+/// Three entries with the uptimes 5, 9 and 9 have the places `(5, 1)`, `(9, 1)` and `(9, 2)`, which sort in that order.
 pub type Place = (u64, u64);
 
 /// How far other files have been read: maps each [`Run::first`] to the furthest place that was read.
@@ -90,6 +98,17 @@ pub struct Run {
 }
 
 impl Run {
+    /// Extends the run by the entry with this identity and uptime.
+    fn add(&mut self, identity: &str, uptime: u64, elsewhere: &Elsewhere) {
+        // Begin a run at a boot's first entry, and where the copy of another file's run begins.
+        if self.first.is_empty() || (self.first != identity && elsewhere.contains_key(identity)) {
+            *self = Run { first: identity.to_owned(), last: (uptime, 1) };
+            return;
+        }
+        let (last_uptime, entries_at_uptime) = self.last;
+        self.last = if uptime == last_uptime { (uptime, entries_at_uptime + 1) } else { (uptime, 1) };
+    }
+
     /// Whether another file has a copy of this run that was read at least as far.
     pub fn is_within(&self, elsewhere: &Elsewhere) -> bool {
         elsewhere.get(&self.first).is_some_and(|furthest| self.last <= *furthest)
@@ -149,7 +168,8 @@ impl Position {
         Position { next: file.last_number + 1, count: file.entries, ..Position::default() }
     }
 
-    /// A key that orders the positions in one file by how far they have come.
+    /// A key that orders the positions in one file by how far they have come. At the same entry, the position that
+    /// holds fewer entries is further.
     pub fn progress(&self) -> (u64, Reverse<usize>) {
         (self.next, Reverse(self.held.len()))
     }
@@ -160,19 +180,15 @@ impl Position {
         let entry = Cursor::parse(text)?;
         if entry.number < self.next {
             // The entry has been read before, and is wanted again only if it was held.
-            return self.held.take(&entry.number);
+            let was_held = self.held.remove(&entry.number);
+            return was_held.then_some(entry.number);
         }
         self.next = entry.number + 1;
         self.count += 1;
         let identity = identity(text);
         identity.clone_into(&mut self.last_entry);
         let run = self.runs.entry(entry.boot).or_default();
-        // Begin a run at a boot's first entry, and where the copy of another file's run begins.
-        if run.first.is_empty() || (run.first != identity && elsewhere.contains_key(identity)) {
-            *run = Run { first: identity.to_owned(), last: (entry.uptime, 0) };
-        }
-        let (last_uptime, same_uptime) = run.last;
-        run.last = (entry.uptime, if last_uptime == entry.uptime { same_uptime + 1 } else { 1 });
+        run.add(identity, entry.uptime, elsewhere);
         let is_copy = run.is_within(elsewhere);
         if self.cutoff.is_some_and(|cutoff| entry.time >= cutoff) {
             self.cutoff = None;
@@ -182,13 +198,12 @@ impl Position {
         if is_covered || is_copy || is_too_old { None } else { Some(entry.number) }
     }
 
-    /// Whether an earlier release has read the entry whose identity is `own`. Forgets that release's cursor once the
-    /// entries have passed it.
-    fn check_old_cursor(&mut self, entry: &Cursor, own: &str) -> bool {
+    /// Whether an earlier release has read the entry. Forgets that release's cursor once the entries have reached it.
+    fn check_old_cursor(&mut self, entry: &Cursor, entry_identity: &str) -> bool {
         let Some(cursor) = &self.covered_by else { return false };
-        let is_last = identity(cursor) == own;
-        let is_covered = is_last || Cursor::parse(cursor).is_some_and(|cursor| cursor.covers(entry));
-        if is_last || !is_covered {
+        let is_at_cursor = identity(cursor) == entry_identity;
+        let is_covered = is_at_cursor || Cursor::parse(cursor).is_some_and(|cursor| cursor.covers(entry));
+        if is_at_cursor || !is_covered {
             self.covered_by = None;
         }
         is_covered

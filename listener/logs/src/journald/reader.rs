@@ -108,7 +108,7 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// The lowest key that the journal's [`Change`]s use.
+    /// The lowest key that the journal's [`Change`]s use. A file's key is its ID with this bit set.
     pub const FIRST_KEY: u64 = 1 << 63;
 
     /// Resumes from the `stored` keys and values or, if there are none, from the single cursor of an earlier release.
@@ -132,7 +132,7 @@ impl Journal {
             directory,
             messages: Messages::new(selection),
             writers: Writers::new(),
-            old_cursor: old_cursor.filter(|_| files.is_empty()).map(str::to_owned),
+            old_cursor: if files.is_empty() { old_cursor.map(str::to_owned) } else { None },
             files,
             cutoff: None,
             scanned_at: Instant::now(),
@@ -148,7 +148,8 @@ impl Journal {
     /// Sets where to start if nothing has been read before. `now` is in µs since 1970 UTC.
     pub fn set_start(&mut self, start: Start, now: i64) {
         let is_first = self.files.is_empty() && self.old_cursor.is_none();
-        self.cutoff = start.cutoff(now).filter(|_| is_first).and_then(|cutoff| u64::try_from(cutoff).ok());
+        let cutoff = if is_first { start.cutoff(now) } else { None };
+        self.cutoff = cutoff.and_then(|cutoff| u64::try_from(cutoff).ok());
     }
 
     /// Skips the entries that a copy of this reader has read, as is needed after restoring a backup. The copy may have
@@ -179,7 +180,7 @@ impl Journal {
         let (mut listed, unreadable) = directory::list(self.directory.as_deref());
         self.unreadable = unreadable;
         self.scanned_at = now;
-        let old_cursor = self.old_cursor.take_if(|_| !listed.is_empty());
+        let old_cursor = if listed.is_empty() { None } else { self.old_cursor.take() };
         if let Some(cursor) = old_cursor.as_deref().and_then(Cursor::parse)
             && listed.iter().all(|found| found.header.first_time > cursor.time)
         {
@@ -187,20 +188,11 @@ impl Journal {
             self.losses.insert("deleted", loss.to_owned());
         }
         // Also keep the files that are already open, because a listing can miss a file that is being renamed.
-        let mut still_open = Vec::new();
-        for tracked in self.files.values_mut() {
-            let Some(JournalFile { path, open: Some(file), .. }) = tracked.found.take() else { continue };
-            if file.metadata().is_ok_and(|metadata| metadata.nlink() > 0) {
-                still_open.extend(JournalFile::from_file(path, file).ok().flatten());
-            } else {
-                let last_header = Header::read(&file).ok().flatten();
-                tracked.was_read = last_header.is_some_and(|header| !tracked.has_unread(&header));
-            }
-        }
+        let still_open = self.take_open_files();
         // Sort so that the longest of several copies of a file comes last, and wins.
         listed.sort_by_key(|found| found.header.entries);
         // Keep the cutoff if nothing could be listed, because a later scan may find the files.
-        let cutoff = self.cutoff.take_if(|_| !listed.is_empty() || self.unreadable.is_empty());
+        let cutoff = if listed.is_empty() && !self.unreadable.is_empty() { None } else { self.cutoff.take() };
         for found in still_open.into_iter().chain(listed) {
             let header = found.header;
             let tracked = self.files.entry(Journal::FIRST_KEY | header.id).or_default();
@@ -216,6 +208,22 @@ impl Journal {
             tracked.found = Some(found);
         }
         self.queue_unread(now);
+    }
+
+    /// Takes the last scan's files, and returns those that are open and still exist, with their current headers.
+    fn take_open_files(&mut self) -> Vec<JournalFile> {
+        let mut still_open = Vec::new();
+        for tracked in self.files.values_mut() {
+            let Some(JournalFile { path, open: Some(file), .. }) = tracked.found.take() else { continue };
+            if file.metadata().is_ok_and(|metadata| metadata.nlink() > 0) {
+                still_open.extend(JournalFile::from_file(path, file).ok().flatten());
+            } else {
+                // The file was deleted, but its header still shows whether it had unread entries.
+                let last_header = Header::read(&file).ok().flatten();
+                tracked.was_read = last_header.is_some_and(|header| !tracked.has_unread(&header));
+            }
+        }
+        still_open
     }
 
     /// Queues the files that have unread entries, except those that failed too recently.
@@ -390,8 +398,11 @@ impl Journal {
             let loss = format!("{} is gone with its last entries: systemd may have deleted unread ones", position.path);
             self.losses.insert("deleted", loss);
         }
+        self.mark_finished_and_forget(is_listing_complete, now);
+    }
 
-        // Forget a file that has been gone for long, unless the whole journal is missing.
+    /// Updates [`Position::is_finished`]. Forgets a file that has been gone for long, unless all files are missing.
+    fn mark_finished_and_forget(&mut self, is_listing_complete: bool, now: Instant) {
         let has_files = self.files.values().any(|tracked| tracked.found.is_some());
         self.files.retain(|key, tracked| {
             if let Some(JournalFile { header, .. }) = &tracked.found {

@@ -80,14 +80,10 @@ impl Writers {
     /// Adds an entry and its record, and passes on the messages that are complete as a result.
     pub fn push(&mut self, entry: &Fields, mut record: Record, origin: Origin, now: Instant, emit: Emit<'_>) {
         let kind = Kind::from_entry(entry);
-        let names: &[&str] = match kind {
-            Kind::Call => return emit(&mut record, kind),
-            Kind::Output => &PROCESS_FIELDS,
-            Kind::Container => &CONTAINER_FIELDS,
-        };
-        let is_stderr = kind == Kind::Container && entry.get("PRIORITY") == Some(STDERR_PRIORITY);
-        let values = names.iter().flat_map(|name| [entry.get(name).unwrap_or_default(), "\n"]);
-        let key: String = values.chain(is_stderr.then_some("stderr")).collect();
+        if kind == Kind::Call {
+            return emit(&mut record, kind);
+        }
+        let key = writer_key(entry, kind);
         self.count += 1;
         let writer = self.writers.entry(key).or_insert_with(|| Writer::new(kind, now));
         writer.last_index = self.count;
@@ -111,6 +107,7 @@ impl Writers {
         } else {
             writer.push(line, &mut self.parser, emit);
         }
+        // Checking the limit visits every held line, so do it only after a quarter of the limit has been added.
         if self.new_bytes >= HELD_BYTES_MAX / 4 {
             self.make_room(emit);
         }
@@ -135,6 +132,7 @@ impl Writers {
         self.new_bytes = 0;
         let mut sizes = Vec::from_iter(self.writers.values().map(|writer| (writer.last_index, writer.bytes())));
         sizes.sort_unstable();
+        // Keep the most recent writers. Flush the first one that does not fit, and all older ones.
         let mut total = 0;
         for (last_index, bytes) in sizes.into_iter().rev() {
             total += bytes;
@@ -213,6 +211,16 @@ impl Writer {
             None => lines.clear(),
         }
     }
+}
+
+/// The key of the process, or of the container's stdout or stderr, that has printed an entry.
+fn writer_key(entry: &Fields, kind: Kind) -> String {
+    let names: &[&str] = if kind == Kind::Container { &CONTAINER_FIELDS } else { &PROCESS_FIELDS };
+    let mut key: String = names.iter().flat_map(|name| [entry.get(name).unwrap_or_default(), "\n"]).collect();
+    if kind == Kind::Container && entry.get("PRIORITY") == Some(STDERR_PRIORITY) {
+        key.push_str("stderr");
+    }
+    key
 }
 
 /// Removes the held lines that make up a joined text. Returns the first line's record, with the joined text as its

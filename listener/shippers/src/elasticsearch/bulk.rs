@@ -102,7 +102,8 @@ impl<'b> Action<'b> {
             action.counts_attempts |= key == "attempts";
             jiter.next_skip().ok()?;
         }
-        jiter.finish().ok().map(|()| action)
+        jiter.finish().ok()?;
+        Some(action)
     }
 }
 
@@ -136,7 +137,8 @@ struct Results {
 }
 
 impl Results {
-    /// Adds the result of one action to the response.
+    /// Adds the result of one action to the response, such as
+    /// `{"create":{"_index":"cart","_id":"7","status":201,"result":"created"}}`.
     fn push(&mut self, action: &Action<'_>, index: &Index, error: Option<ItemError>) {
         let is_first_success = error.is_none() && !self.has_success;
         self.has_success |= error.is_none();
@@ -226,6 +228,8 @@ fn add(document: &str, index: &Index, batch: &mut Batch<'_>) -> Result<Option<It
     reject(error, document, batch)
 }
 
+/// Counts an item as rejected, and returns the error for its result.
 fn reject(error: ItemError, item: &str, batch: &mut Batch<'_>) -> Result<Option<ItemError>, Error> {
-    batch.reject(error.reason, item).map(|()| Some(error))
+    batch.reject(error.reason, item)?;
+    Ok(Some(error))
 }

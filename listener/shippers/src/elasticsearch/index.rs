@@ -48,7 +48,11 @@ fn around_date_at<'i>(index: &'i str, at: usize, layout: &str) -> Option<(&'i st
     // The date ends the name, or only a rollover number follows, as in `logs-2025.03.04-000001`.
     let is_last = after.is_empty() || rollover.is_some_and(|digits| has_day || digits.len() == ROLLOVER_DIGITS);
     let is_found = (starts_word || is_attached) && ends_word && (has_day || is_last) && is_date(date, layout);
-    is_found.then(|| (before.trim_end_matches(SEPARATORS), if is_last { "" } else { after }))
+    if !is_found {
+        return None;
+    }
+    let after = if is_last { "" } else { after };
+    Some((before.trim_end_matches(SEPARATORS), after))
 }
 
 /// True if a text of the layout's length is a date of this century.
@@ -61,13 +65,14 @@ fn is_date(text: &str, layout: &str) -> bool {
     // The number at the letter's place in the layout, or `None` if the layout lacks the letter.
     let part = |letter: char| text.get(layout.find(letter)?..=layout.rfind(letter)?)?.parse::<u32>().ok();
     let year = part('Y').unwrap_or_default();
-    let days = match part('M').unwrap_or(1) {
-        2 => 28 + u32::from(year.is_multiple_of(4)),
+    let days_in_month = match part('M').unwrap_or(1) {
+        2 if year.is_multiple_of(4) => 29,
+        2 => 28,
         4 | 6 | 9 | 11 => 30,
         1..=12 => 31,
         _ => return false,
     };
-    let limits = [('Y', 2000..=2099), ('D', 1..=days), ('w', 1..=53), ('h', 0..=23)];
+    let limits = [('Y', 2000..=2099), ('D', 1..=days_in_month), ('w', 1..=53), ('h', 0..=23)];
     fits && limits.iter().all(|(letter, range)| part(*letter).is_none_or(|number| range.contains(&number)))
 }
 
@@ -76,7 +81,10 @@ fn without_version(name: &str) -> &str {
     let is_version = |text: &str| {
         text.split('.').count() == 3 && text.split('.').all(|number| is_number(number) && number.len() <= 2)
     };
-    name.rsplit_once(['-', '_']).filter(|(_, last)| is_version(last)).map_or(name, |(before, _)| before)
+    match name.rsplit_once(['-', '_']) {
+        Some((before, last)) if is_version(last) => before,
+        _ => name,
+    }
 }
 
 fn is_number(text: &str) -> bool {

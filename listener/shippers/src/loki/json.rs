@@ -17,10 +17,12 @@ impl From<JiterError> for Error {
 /// [`Error`].
 pub fn read(body: &[u8], batch: &mut Batch<'_>) -> Result<(), Error> {
     let text = text_of_body(body);
+    // The parser would refuse the escape of half a UTF-16 surrogate pair, such as `\ud83d`.
     let text = without_lone_surrogates(&text).map_or(text, Into::into);
     let mut jiter = Jiter::new(text.as_bytes());
     let mut push = Push::new(batch);
     let mut has_streams = false;
+    // The parser lends each key only until its next call, so the key is compared at once.
     let mut next = jiter.next_object()?.map(|key| key == "streams");
     while let Some(is_streams) = next {
         if is_streams {
@@ -40,10 +42,10 @@ fn elements<'j>(jiter: &mut Jiter<'j>, mut each: impl FnMut(&mut Jiter<'j>) -> R
     if jiter.peek()? == Peek::Null {
         return Ok(jiter.known_null()?);
     }
-    let mut next = jiter.next_array()?;
-    while next.is_some() {
+    let mut has_element = jiter.next_array()?.is_some();
+    while has_element {
         each(jiter)?;
-        next = jiter.array_step()?;
+        has_element = jiter.array_step()?.is_some();
     }
     Ok(())
 }
@@ -83,6 +85,7 @@ fn stream(jiter: &mut Jiter<'_>, push: &mut Push<'_, '_>) -> Result<(), Error> {
 /// Reads one entry. `line` is scratch space.
 fn entry(jiter: &mut Jiter<'_>, push: &mut Push<'_, '_>, line: &mut String) -> Result<(), Error> {
     let wrong = || Error::Unreadable("an entry must be [timestamp, line] or [timestamp, line, metadata]".to_owned());
+    // `next_array` and `array_step` move to the first and the next element, and return `None` at the closing bracket.
     jiter.next_array()?.ok_or_else(wrong)?;
     let time = Time::in_any_unit(text(jiter)?);
     jiter.array_step()?.ok_or_else(wrong)?;

@@ -129,8 +129,11 @@ fn field<'m>(rest: &mut &'m [u8]) -> Option<(u32, Value<'m>)> {
             let length = usize::try_from(decode_varint(rest).ok()?).ok()?;
             Value::Bytes(rest.split_off(..length)?)
         }
-        WireType::SixtyFourBit => rest.split_off(..8).map(|_| Value::Fixed)?,
-        WireType::ThirtyTwoBit => rest.split_off(..4).map(|_| Value::Fixed)?,
+        WireType::SixtyFourBit | WireType::ThirtyTwoBit => {
+            let length = if matches!(kind, WireType::SixtyFourBit) { size_of::<u64>() } else { size_of::<u32>() };
+            *rest = rest.get(length..)?;
+            Value::Fixed
+        }
         WireType::StartGroup | WireType::EndGroup => return None,
     };
     Some((number, value))

@@ -59,6 +59,7 @@ fn unescape(text: &str, value: &mut Vec<u8>) -> usize {
 
 /// The bytes that the escape at the start of `text` stands for, and the escape's length. `None` for an unknown escape.
 fn decode_escape(text: &str) -> Option<(Vec<u8>, usize)> {
+    // The number that is written in this range of the text.
     let number = |digits: Range<usize>, radix: u32| {
         text.get(digits)?.chars().try_fold(0, |number: u32, digit| Some(number * radix + digit.to_digit(radix)?))
     };

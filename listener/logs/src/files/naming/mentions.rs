@@ -6,6 +6,7 @@ use regex::Regex;
 use std::sync::LazyLock;
 
 /// A comparison of the logger in a filter or in SQL. The groups are the operator, and the value with any quotes.
+/// For example: `logger=app*`, `logger!~"^app"`, `logger ~* 'app'` and `logger not ilike 'app%'`.
 static COMPARISON: LazyLock<Regex> = LazyLock::new(|| {
     let pattern = r#"(?i)\blogger\s*(!?[=~]\*?\s|!?[=~]|(?:not\s+)?i?like\b)\s*("[^"]*"|'[^']*'|[^\s)]+)"#;
     Regex::new(pattern).expect("a constant pattern is valid")
@@ -31,6 +32,7 @@ fn has_whole_value(text: &str, name: &str) -> bool {
 fn as_regex(operator: &str, value: &str) -> Option<Regex> {
     let value = value.trim_matches(['"', '\'']);
     if operator.contains('~') {
+        // The value is a regular expression already, whose backslashes may have been doubled between quotes.
         return Regex::new(&value.replace(r"\\", r"\")).ok();
     }
     // Of the operators in `COMPARISON`, only `like` and its variants end with this letter.

@@ -41,11 +41,11 @@ pub struct Identity {
 pub struct Naming {
     /// The paths that the inputs name or match, each with the index of the first such input.
     found: HashMap<PathBuf, usize>,
-    /// For each of those paths that is a symbolic link, its target and then the link.
+    /// Maps the target of each symbolic link in `found` to the link.
     links: HashMap<PathBuf, PathBuf>,
     /// The inputs' patterns in order, each with the index of its input. They also match logs that do not exist now.
     patterns: Vec<(usize, Pattern)>,
-    /// The inputs without their paths.
+    /// The inputs, reduced to their exclusions and their logger.
     inputs: Vec<Input>,
     mentions: Vec<String>,
 }
@@ -67,7 +67,9 @@ impl Naming {
             }
         }
         for (at, pattern) in &watched.patterns {
-            naming.patterns.extend(Pattern::new(&pattern.to_string_lossy()).map(|pattern| (*at, pattern)));
+            if let Ok(pattern) = Pattern::new(&pattern.to_string_lossy()) {
+                naming.patterns.push((*at, pattern));
+            }
         }
         for Input { exclude, parse, .. } in inputs {
             let parse = parse::Options { logger: parse.logger.clone(), ..parse::Options::default() };
@@ -91,7 +93,10 @@ impl Naming {
         }
         let log_input = self.first_input(&log);
         // An input that matches a rotation, but not its log, is meant for rotations.
-        let input = own_input.filter(|at| !self.matches(*at, &log)).or(log_input);
+        let input = match own_input {
+            Some(at) if !self.matches(at, &log) => own_input,
+            _ => log_input,
+        };
         let logger = log_input.and_then(|at| self.inputs[at].parse.logger.clone());
         let is_name_configured = logger.is_some();
         let own_name = file_name(path);
@@ -149,8 +154,8 @@ pub fn is_name_of(name: &str, file: &str) -> bool {
         return true;
     }
     // Privacy rules ask this for every message, and most names already differ in their first word.
-    let first_word = |text: &str| text.find(['.', '-', '_']).unwrap_or(text.len());
-    name[..first_word(name)] == file[..first_word(file)] && log_names(file).iter().any(|log| log == name)
+    let first_word_end = |text: &str| text.find(['.', '-', '_']).unwrap_or(text.len());
+    name[..first_word_end(name)] == file[..first_word_end(file)] && log_names(file).iter().any(|log| log == name)
 }
 
 /// Whether the name alone shows that a file is a rotation of `original`. `worker-1.log` and `web-1` may be logs of
@@ -174,6 +179,7 @@ fn file_name(path: &Path) -> String {
 /// Whether a file's name is that of `original` with a date added, such as `-2025-03-04`.
 fn adds_date(path: &Path, original: &Path) -> bool {
     let bytes = path.as_os_str().as_bytes();
+    // The date is the first eight digits after the point at which the two names diverge.
     let common = bytes.iter().zip(original.as_os_str().as_bytes()).take_while(|(own, other)| own == other).count();
     let digits = bytes[common..].iter().filter(|byte| byte.is_ascii_digit()).map(|byte| char::from(*byte));
     let digits = String::from_iter(digits.take(DATE_DIGITS));

@@ -70,6 +70,7 @@ impl Follower {
         for (path, entries) in self.entries_by_log() {
             let mut total = Tally::default();
             for entry in entries {
+                // The difference from an empty tally is the whole tally.
                 total.add_between(Tally::default(), entry.tally);
             }
             found.extend(total.missing_levels().map(|remark| (path, remark)));
@@ -85,6 +86,7 @@ impl Follower {
             logs.entry(path.as_path()).or_default().push(entry);
         }
         for (path, entries) in &mut logs {
+            // Rotations that were named as logs of their own come before the files of the log's own path.
             entries.sort_by_key(|entry| (entry.log.name == *path, entry.place_in_log()));
         }
         logs

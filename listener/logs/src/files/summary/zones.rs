@@ -34,7 +34,7 @@ impl Follower {
             return;
         }
         let (Some(time), Some(input)) = (entry.seen.last_time, entry.input) else { return };
-        let east = i64::from(self.parsers[input].zone().east_at(time.micros));
+        let zone_offset = i64::from(self.parsers[input].zone().east_at(time.micros));
         let ahead = time.micros.div_euclid(SECOND) - changed_at;
         // Round the difference to a possible offset. What remains must be a plausible delay in writing the line.
         let mut error = (ahead + ZONE_STEP / 2).div_euclid(ZONE_STEP) * ZONE_STEP;
@@ -42,10 +42,10 @@ impl Follower {
             return;
         }
         // A time of day that is ahead of the file's last change was dated a day too early, so undo that.
-        if time.lacks_date && east + error <= *OFFSETS.start() {
+        if time.lacks_date && zone_offset + error <= *OFFSETS.start() {
             error += DAY_SECONDS;
         }
-        let is_wrong = time.is_local && error.abs() > ZONE_STEP && OFFSETS.contains(&(east + error));
+        let is_wrong = time.is_local && error.abs() > ZONE_STEP && OFFSETS.contains(&(zone_offset + error));
         let check = if is_wrong { ZoneCheck::Wrong(error as i32) } else { ZoneCheck::Right };
         let is_changed = entry.zone_check != check;
         entry.zone_check = check;

@@ -1,5 +1,6 @@
 //! Runs one scan of a table. Worker threads parse blocks from a guessed start state, and the rows are returned in file
-//! order. A block whose guess was wrong is parsed again from the true state.
+//! order. A block whose guess was wrong is parsed again from the true state. A worker guesses by parsing the block's
+//! *lead-in*: the last lines of the block before.
 use super::block::{Block, Outcome, State};
 use super::columns::{Selection, received_from};
 use super::cutter::{Cutter, RUN_BYTES};
@@ -184,6 +185,7 @@ impl Iterator for Batches {
                 break;
             }
         }
+        // Read one block further ahead with each block that the query takes.
         self.pending_max = (self.pending_max + 1).min(self.workers_max * BLOCKS_PER_WORKER);
         let Some((block, progress)) = self.pending.pop_front() else {
             self.files.lock().is_complete = true;
@@ -195,7 +197,10 @@ impl Iterator for Batches {
         if block.is_last() {
             self.counted = Counted::default();
         }
-        if let Some((_, latest)) = self.open.as_mut().filter(|(cutter, _)| cutter.entry == block.entry) {
+        // If the same file is still being cut, later guesses start from this newer state.
+        if let Some((cutter, latest)) = &mut self.open
+            && cutter.entry == block.entry
+        {
             latest.clone_from(&end);
         }
         self.state = Some(end);

@@ -25,10 +25,12 @@ const TEXTS: [(&str, Text); 5] = [
 
 /// The messages that a scan needs, and which parts of them.
 pub struct Selection {
+    /// The indexes of the columns that the scan returns, and the columns of text among them.
     columns: Vec<usize>,
     texts: Vec<Text>,
     has_tokens: bool,
     wanted: WantedParts,
+    /// The host name for messages that state none.
     own_hostname: String,
     pub redaction: Option<Arc<dyn Redaction>>,
     /// If set, only the messages whose payload matches become rows. It is never set together with `redaction`.
@@ -40,8 +42,11 @@ impl Selection {
         let schema = Table::Messages.schema();
         let has = |name: &str| schema.index_of(name).is_ok_and(|at| columns.contains(&at));
         // Keep all fields if a name like `key#2` is wanted: a repeated key's number depends on the other fields.
-        let keys = keys.filter(|keys| !keys.iter().any(|key| key.contains('#')));
-        let keys = if has("fields") { keys.map(|keys| keys.iter().cloned().collect()) } else { Some(Vec::new()) };
+        let keys = match keys {
+            _ if !has("fields") => Some(Vec::new()),
+            Some(keys) if !keys.iter().any(|key| key.contains('#')) => Some(keys.iter().cloned().collect()),
+            _ => None,
+        };
         Selection {
             columns: columns.to_vec(),
             texts: TEXTS.into_iter().filter(|(name, _)| has(name)).map(|(_, text)| text).collect(),

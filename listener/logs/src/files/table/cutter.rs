@@ -81,11 +81,11 @@ impl Cutter {
 
     fn read(&mut self, files: &Files, run_bytes: usize) -> io::Result<Content> {
         let is_compressed = self.reader.is_compressed();
-        let left = if is_compressed { u64::MAX } else { self.size.saturating_sub(self.reader.position.offset) };
-        if left == 0 {
+        let unread_bytes = if is_compressed { u64::MAX } else { self.size.saturating_sub(self.reader.position.offset) };
+        if unread_bytes == 0 {
             return Ok(Content::End);
         }
-        if let Some(run) = self.reader.read_run(left.min(run_bytes as u64) as usize, |_, _| ()) {
+        if let Some(run) = self.reader.read_run(unread_bytes.min(run_bytes as u64) as usize, |_, _| ()) {
             return Ok(Content::Run(run));
         }
         match self.reader.read(|_| is_compressed || takes_last_line(files, self.entry))? {
@@ -96,7 +96,7 @@ impl Cutter {
         }
     }
 
-    /// Jumps to the start of a line near the end of the file.
+    /// Jumps to the start of a line near the end of the file. Returns `None` if that fails.
     fn skip_to_end(&mut self, files: &Files) -> Option<()> {
         let follower = &files.lock().follower;
         let entry = &follower.tracked.files[self.entry];
@@ -144,11 +144,12 @@ pub fn estimated_times(files: &Files, entry: usize) -> Option<RangeInclusive<i64
     let Some(first) = times_of_block(&mut cutter, files, RUN_BYTES, &mut state, &mut now) else {
         return Some(files.started_at..=i64::MAX);
     };
-    let has_end = cutter.reader.has_plain_lines() && cutter.skip_to_end(files).is_some();
-    if has_end && cutter.reader.position.offset >= cutter.size && cutter.reader.start == 0 {
+    let can_read_end = cutter.reader.has_plain_lines() && cutter.skip_to_end(files).is_some();
+    // If the first block was the whole file, its times are exact.
+    if can_read_end && cutter.reader.position.offset >= cutter.size && cutter.reader.start == 0 {
         return Some(first);
     }
-    let last = if has_end { times_of_block(&mut cutter, files, usize::MAX, &mut state, &mut now) } else { None };
+    let last = if can_read_end { times_of_block(&mut cutter, files, usize::MAX, &mut state, &mut now) } else { None };
     let last = last.unwrap_or(*first.start()..=cutter.written_at.unwrap_or(i64::MAX));
     Some(*first.start().min(last.start())..=*first.end().max(last.end()))
 }

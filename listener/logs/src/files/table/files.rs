@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 const OPEN_FILES: usize = 64;
 /// A low estimate of the average line length, used to overestimate the number of lines.
 const SHORT_LINE_BYTES: u64 = 16;
+/// The furthest that the time of reading is set back, in µs.
+const BACKDATING_MAX: i64 = 60 * SECOND;
 
 /// The files of a table.
 pub struct Files {
@@ -24,6 +26,7 @@ pub struct ScanState {
     /// The follower only opens the files and keeps their counts and plans. Its positions never move.
     pub follower: Follower,
     pub bytes_read: u64,
+    /// Whether any scan has parsed all lines.
     pub is_complete: bool,
     /// Whether a search has reached the end without parsing every line.
     pub has_skipped: bool,
@@ -57,6 +60,7 @@ impl Counted {
                 None => self.seen.formats.push((format, messages)),
             }
         }
+        // Widen the range of times to include both ranges.
         let times = self.seen.times.take().into_iter().chain(more.seen.times);
         self.seen.times = times.reduce(|one, other| *one.start().min(other.start())..=*one.end().max(other.end()));
     }
@@ -68,7 +72,7 @@ impl Files {
         let entries = Vec::from_iter(follower.queue.iter().map(|turn| turn.entry));
         // Start the clock in the past, because lines without a time would otherwise fail `timestamp < now()`.
         let bytes: u64 = entries.iter().map(|at| follower.tracked.files[*at].stamp.size).sum();
-        let started_at = now - ((bytes / SHORT_LINE_BYTES) as i64).min(60 * SECOND);
+        let started_at = now - ((bytes / SHORT_LINE_BYTES) as i64).min(BACKDATING_MAX);
         let refused = BTreeMap::new();
         let state = Mutex::new(ScanState { follower, bytes_read: 0, is_complete: false, has_skipped: false, refused });
         let files = Files { entries, started_at, state };

@@ -132,6 +132,7 @@ struct Skipper {
     files: Arc<Files>,
     texts: Regex,
     part_bytes: usize,
+    /// The entries of the files that are still to be read.
     unopened: std::vec::IntoIter<usize>,
     open: Option<(Cutter, LoneParser)>,
     /// The time of reading of the next line, and the `received_at` of the next message.
@@ -180,9 +181,9 @@ impl Skipper {
         let mut parsed = head.parse(start, &self.files, selection, &mut rows);
         let ends_between_messages = takes_lone_lines(&parsed.end);
         // Parse an empty last block, which makes the joiner pass on the message that it still holds.
-        let end = vec![Arc::new(Piece { content: Content::End, now: self.now })];
-        let end = Block { entry, lead_in: Vec::new(), pieces: end, lines: 0 };
-        let held = end.parse(parsed.end, &self.files, selection, &mut rows);
+        let pieces = vec![Arc::new(Piece { content: Content::End, now: self.now })];
+        let empty_block = Block { entry, lead_in: Vec::new(), pieces, lines: 0 };
+        let held = empty_block.parse(parsed.end, &self.files, selection, &mut rows);
         parsed.counted.add(held.counted);
         if !takes_lone_lines(&held.end) || parsed.counted.rejected > 0 {
             return None;
@@ -232,7 +233,10 @@ impl Skipper {
         }
         self.lines += block.lines;
         let is_slow = self.parsed_lines >= PARSED_LINES_MIN && self.parsed_lines * PARSED_FRACTION > self.lines;
-        (!is_slow && collector.rejected == 0).then_some(())
+        if is_slow || collector.rejected > 0 {
+            return None;
+        }
+        Some(())
     }
 
     /// Searches the `lines` of a `text`, the first of which is read at `now`.
