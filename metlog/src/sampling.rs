@@ -36,6 +36,7 @@ impl Sampling {
     /// Returns whether a new trace is sampled, and the `tracestate` that records the probability: `ot=th:c` for 25 %.
     pub(crate) fn decide(self, trace_id: [u8; 16]) -> (bool, String) {
         let threshold = self.threshold();
+        // The last eight bytes of the ID hold the low 56 bits.
         let low = u64::from_be_bytes(trace_id[8..].try_into().unwrap_or_default()) & ((1 << BITS) - 1);
         let is_sampled = low >= threshold;
         let mut state = String::new();

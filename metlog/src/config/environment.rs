@@ -54,6 +54,31 @@ impl Config {
         mut self,
         get: impl Fn(&'static str) -> Option<String>,
     ) -> Result<Config, ConfigError> {
+        self.read_destinations_and_names(&get)?;
+        self.read_sizes_and_timeouts(&get)?;
+        if let Some(text) = get("METLOG_SEVERITY") {
+            self.severity = severity("METLOG_SEVERITY", &text)?;
+        }
+        if let Some(text) = get("METLOG_SAMPLING") {
+            self.sampling = parse_sampling(number("METLOG_SAMPLING", &text)?);
+        }
+        if let Some(hostname) = get("METLOG_HOSTNAME") {
+            self.hostname = Some(hostname);
+        }
+        if let Some(id) = get("METLOG_KEY_ID") {
+            self.key_id = Some(id);
+        }
+        if let Some(text) = get("METLOG_KEY") {
+            self.key = Some(secret(&text));
+        }
+        if let Some(names) = get("METLOG_DISABLED_TIMERS") {
+            self.disabled_timers = list(&names).map(str::to_owned).collect();
+        }
+        self.read_filters(get)?;
+        Ok(self)
+    }
+
+    fn read_destinations_and_names(&mut self, get: impl Fn(&'static str) -> Option<String>) -> Result<(), ConfigError> {
         if let Some(texts) = get("METLOG_DESTINATION") {
             self.destinations = Some(list(&texts).map(Destination::from).collect());
         }
@@ -74,6 +99,10 @@ impl Config {
                 *setting = text;
             }
         }
+        Ok(())
+    }
+
+    fn read_sizes_and_timeouts(&mut self, get: impl Fn(&'static str) -> Option<String>) -> Result<(), ConfigError> {
         for (name, setting) in [
             ("METLOG_STATSD_DATAGRAM_BYTES", &mut self.statsd_datagram_bytes),
             ("METLOG_QUEUE_BYTES", &mut self.queue_bytes),
@@ -92,18 +121,10 @@ impl Config {
                 *setting = Duration::from_millis(number(name, &text)?);
             }
         }
-        if let Some(text) = get("METLOG_SEVERITY") {
-            self.severity = severity("METLOG_SEVERITY", &text)?;
-        }
-        if let Some(text) = get("METLOG_SAMPLING") {
-            self.sampling = parse_sampling(number("METLOG_SAMPLING", &text)?);
-        }
-        self.hostname = get("METLOG_HOSTNAME").or(self.hostname);
-        self.key_id = get("METLOG_KEY_ID").or(self.key_id);
-        self.key = get("METLOG_KEY").as_deref().map(secret).or(self.key);
-        if let Some(names) = get("METLOG_DISABLED_TIMERS") {
-            self.disabled_timers = list(&names).map(str::to_owned).collect();
-        }
+        Ok(())
+    }
+
+    fn read_filters(&mut self, get: impl Fn(&'static str) -> Option<String>) -> Result<(), ConfigError> {
         if let Some(text) = get("METLOG_SEVERITY_MAX") {
             self.filters.severity_max = Some(severity("METLOG_SEVERITY_MAX", &text)?);
         }
@@ -116,16 +137,17 @@ impl Config {
             }
         }
         if let Some(texts) = get("METLOG_TYPE_SEVERITY_MAX") {
-            let variable = "METLOG_TYPE_SEVERITY_MAX";
-            let rule = |text: &str| {
-                let (name, limit) =
-                    text.split_once('=').ok_or_else(|| invalid_value(variable, text, "type=severity"))?;
-                Ok((name.trim().to_owned(), severity(variable, limit)?))
-            };
-            self.filters.type_severity_max = list(&texts).map(rule).collect::<Result<_, _>>()?;
+            self.filters.type_severity_max = list(&texts).map(type_severity).collect::<Result<_, _>>()?;
         }
-        Ok(self)
+        Ok(())
     }
+}
+
+/// Parses one item of `METLOG_TYPE_SEVERITY_MAX`, such as `login=4`.
+fn type_severity(text: &str) -> Result<(String, Severity), ConfigError> {
+    let variable = "METLOG_TYPE_SEVERITY_MAX";
+    let (name, limit) = text.split_once('=').ok_or_else(|| invalid_value(variable, text, "type=severity"))?;
+    Ok((name.trim().to_owned(), severity(variable, limit)?))
 }
 
 fn severity(variable: &'static str, text: &str) -> Result<Severity, ConfigError> {

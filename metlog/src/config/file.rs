@@ -28,7 +28,8 @@ type Value<'t> = Spanned<DeValue<'t>>;
 /// A key, and the function that puts the key's value into a `T`.
 type Setting<T> = (&'static str, fn(&mut T, &Value<'_>) -> Result<(), SettingError>);
 
-/// The keys of `[metlog]`. Missing ones keep their defaults.
+/// The keys of `[metlog]`. Each row parses its value and, if that succeeds, assigns the result. Missing keys keep their
+/// defaults.
 const SETTINGS: &[Setting<Config>] = &[
     ("host", |config, value| string(value).map(|host| config.host = host)),
     ("destinations", |config, value| destinations(value).map(|list| config.destinations = Some(list))),

@@ -37,9 +37,11 @@ impl Emitter {
             return pipe.push(timestamp, draft, tokens, fields);
         }
         let lacks = |name: &str| !fields().any(|(key, _)| key == name);
-        let current_ids = if trace::has_entered_span() { trace::ids_of_current() } else { None };
+        let mut ids = if trace::has_entered_span() { trace::ids_of_current() } else { None };
         // A message's own `trace_id` takes precedence over the current span's IDs.
-        let ids = current_ids.filter(|_| lacks("trace_id"));
+        if ids.is_some() && !lacks("trace_id") {
+            ids = None;
+        }
         let [trace_id, span_id] = ids.as_ref().map(|ids| ids.fields()).unwrap_or_default();
         // The version comes first and the IDs last, so any combination is a slice of this array, without allocating.
         let added = [(VERSION, version), trace_id, span_id];

@@ -98,6 +98,7 @@ impl<'a, S: AsRef<str>> MessageBuilder<'a, S> {
         let draft = Draft {
             severity: self.severity.unwrap_or(settings.severity),
             r#type: self.r#type.unwrap_or(&settings.r#type),
+            // The datagram's header has the client's logger, so only a different logger is written.
             logger: self.logger.filter(|&logger| logger != settings.logger),
             payload: self.payload,
             ..Draft::default()
@@ -133,8 +134,7 @@ impl<'a> Fields<'a> {
 
     /// The field at index `i`, which must be less than [`Fields::len`].
     fn get(&self, i: usize) -> (&str, &str) {
-        let (name, value) =
-            self.inline[..self.inline_count].get(i).unwrap_or_else(|| &self.spilled[i - self.inline_count]);
+        let (name, value) = if i < self.inline_count { &self.inline[i] } else { &self.spilled[i - self.inline_count] };
         (name, value.as_str())
     }
 }

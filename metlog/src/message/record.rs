@@ -34,15 +34,15 @@ impl MessageBuilder<'_> {
         let Some(emitter) = self.emitter else { return };
         let settings = &emitter.settings;
         let service = settings.logger.as_str();
-        let is_named = self.logger == Some(service) || self.fields.iter().any(|(name, _)| name == SERVICE);
-        if !service.is_empty() && !is_named {
+        let names_service = self.logger == Some(service) || self.fields.iter().any(|(name, _)| name == SERVICE);
+        if !service.is_empty() && !names_service {
             self = self.field(SERVICE, service);
         }
         self.logger = self.logger.map(|logger| &logger[..logger.floor_char_boundary(NAME_BYTES_MAX)]);
-        let names = self.logger.map_or(0, str::len) + self.r#type.unwrap_or(&settings.r#type).len();
-        let added = RESERVED_BYTES + names + field_size((VERSION, &settings.service_version));
+        let name_bytes = self.logger.map_or(0, str::len) + self.r#type.unwrap_or(&settings.r#type).len();
+        let overhead = RESERVED_BYTES + name_bytes + field_size((VERSION, &settings.service_version));
         let datagram_bytes = settings.long_datagram_bytes.unwrap_or(settings.datagram_bytes);
-        let room = datagram_bytes.saturating_sub(settings.header_bytes() + added);
+        let room = datagram_bytes.saturating_sub(settings.header_bytes() + overhead);
         if size(self.payload) + self.fields.iter().map(field_size).sum::<usize>() <= room {
             self.send();
         } else {
@@ -93,6 +93,7 @@ fn field_size((name, value): Field<'_>) -> usize {
 /// Selects the fields that fit in `room` bytes once their values are cut, and keeps their order. Top-level keys take
 /// turns, so that the items of one long list do not displace all other fields.
 fn select_fields(fields: Vec<Field<'_>>, mut room: usize) -> Vec<Field<'_>> {
+    // In a small datagram, a value is assumed to need at most a quarter of the room.
     let value_bytes = VALUE_BYTES_MIN.min(room / 4);
     let mut seen: HashMap<&str, usize> = HashMap::new();
     let mut order = Vec::from_iter(0..fields.len());

@@ -20,6 +20,8 @@ const INTERRUPTED_DIVISOR: u64 = 500;
 /// The shortest interval over which a tick's length is measured. Over 10 ms, the time that the readings themselves take
 /// is negligible.
 const MEASURED_NANOS: u64 = 10_000_000;
+/// `Rate::length` is a fixed-point number with this many bits after the point.
+const FRACTION_BITS: u32 = 32;
 /// The plausible values of `Rate::length`, from an eighth of a nanosecond to 64 ns per tick. Other values result if the
 /// machine is suspended during a measurement.
 const LENGTHS: std::ops::Range<u64> = 1 << 29..1 << 38;
@@ -84,8 +86,10 @@ pub(super) struct Rate {
 impl Rate {
     /// Returns `None` for an implausible measurement.
     fn new(nanos: u64, ticks: u64) -> Option<Rate> {
-        let length = u64::try_from((u128::from(nanos) << 32) / u128::from(ticks.max(1))).ok()?;
-        LENGTHS.contains(&length).then(|| Rate { length, extrapolation_ticks: (EXTRAPOLATION_NANOS << 32) / length })
+        let length = u64::try_from((u128::from(nanos) << FRACTION_BITS) / u128::from(ticks.max(1))).ok()?;
+        LENGTHS
+            .contains(&length)
+            .then(|| Rate { length, extrapolation_ticks: (EXTRAPOLATION_NANOS << FRACTION_BITS) / length })
     }
 }
 
@@ -98,7 +102,8 @@ impl Clock {
         if ahead.unsigned_abs() >= self.rate.extrapolation_ticks {
             return self.read();
         }
-        (self.read_nanos + ((ahead * self.rate.length.cast_signed()) >> 32)) / 1_000
+        let nanos_ahead = (ahead * self.rate.length.cast_signed()) >> FRACTION_BITS;
+        (self.read_nanos + nanos_ahead) / 1_000
     }
 
     /// Reads the system clock, in µs since 1970. Later times are extrapolated from an uninterrupted reading.
@@ -107,6 +112,7 @@ impl Clock {
         let before = ticks();
         let nanos = origin::nanos();
         let elapsed_ticks = ticks().wrapping_sub(before);
+        // A tick count of 0 means that the TSC is unusable. Otherwise the reading is dated to the middle of its ticks.
         if before != 0 && elapsed_ticks < self.rate.extrapolation_ticks / INTERRUPTED_DIVISOR {
             self.read_at = before.wrapping_add(elapsed_ticks / 2);
             self.read_nanos = nanos;

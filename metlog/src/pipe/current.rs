@@ -37,6 +37,7 @@ impl Pipes {
             if let Some(pipe) = self.started() {
                 return pipe;
             }
+            // If another thread has just installed this child's pipe, `inherited` is `None`, and `replace` fails.
             let inherited = self.newest.get().filter(|pipe| pipe.generation != fork::generation());
             let pipe = Pipe::start(&self.settings, fork::generation());
             let is_installed = self.newest.replace(inherited, Some(pipe.clone()));

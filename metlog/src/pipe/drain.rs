@@ -155,9 +155,9 @@ impl Sender {
     /// ends.
     fn tick(&mut self, pipe: &Pipe, measure: &mut Measure) -> Tick {
         let mut state = pipe.lock();
-        let flush = state.control.flush_wanted;
+        let flush_wanted = state.control.flush_wanted;
         let closing = state.control.lifecycle == Lifecycle::Closing;
-        let must_flush = closing || flush > state.control.flush_done;
+        let must_flush = closing || flush_wanted > state.control.flush_done;
         let messages = Waiting::take(&mut state, &mut self.messages);
         let statsd = Waiting::take(&mut state, &mut self.statsd);
         drop(state);
@@ -171,10 +171,11 @@ impl Sender {
                 drain.announce_dropped(pipe);
             }
             if drain.has_heartbeats() && !closing {
+                // A flush or new messages restart the schedule of heartbeats.
                 let now = Instant::now();
                 if must_flush {
                     self.heartbeats.after_flush(now);
-                } else if messages.any() {
+                } else if messages.has_datagrams() {
                     self.heartbeats.after_traffic(now);
                 }
                 let is_due = self.heartbeats.take_due(now);
@@ -183,9 +184,10 @@ impl Sender {
                 }
             }
         }
+        // Each tick also recalibrates the clock that dates messages.
         let rate = measure.rate();
         let mut state = pipe.lock();
-        state.control.flush_done = flush;
+        state.control.flush_done = flush_wanted;
         if let Some(rate) = rate {
             state.clock.set_rate(rate);
         }
@@ -193,7 +195,7 @@ impl Sender {
         pipe.done.notify_all();
         if closing {
             Tick::Last
-        } else if messages.any() || statsd.any() {
+        } else if messages.has_datagrams() || statsd.has_datagrams() {
             Tick::Sent { share: messages.share.max(statsd.share) }
         } else {
             Tick::Nothing
@@ -202,7 +204,10 @@ impl Sender {
 
     /// Sends the closing heartbeats, after the queue has been emptied.
     fn end(&mut self, pipe: &Pipe) {
-        let Some(drain) = self.messages.as_mut().filter(|drain| drain.has_heartbeats()) else { return };
+        let Some(drain) = &mut self.messages else { return };
+        if !drain.has_heartbeats() {
+            return;
+        }
         for pause in CLOSING_PAUSES {
             std::thread::sleep(*pause);
             drain.send_heartbeat(pipe);
@@ -232,7 +237,7 @@ impl Waiting {
         Waiting { full: lane.full.len(), share: lane.share(), has_partial }
     }
 
-    fn any(self) -> bool {
+    fn has_datagrams(self) -> bool {
         self.full > 0 || self.has_partial
     }
 }

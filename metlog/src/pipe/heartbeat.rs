@@ -43,7 +43,10 @@ impl Schedule {
 
     /// Returns true if a heartbeat must be sent now, and then schedules the next one.
     pub fn take_due(&mut self, now: Instant) -> bool {
-        let Some((due, pause_index)) = self.next.filter(|(due, _)| *due <= now) else { return false };
+        let Some((due, pause_index)) = self.next else { return false };
+        if now < due {
+            return false;
+        }
         let following = (pause_index + 1).min(PAUSES.len() - 1);
         // The pause counts from now, so that a machine that was suspended does not catch up on missed heartbeats.
         self.next = Some((now.max(due) + PAUSES[following], following));

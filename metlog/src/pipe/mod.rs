@@ -137,7 +137,9 @@ fn shrink(span: &mut SpanDraft<'_>) -> bool {
         (&mut span.attributes, dropped_attributes),
     ];
     for (part, dropped) in parts {
-        if let Some(left_out) = part.take().filter(|part| !part.is_empty()) {
+        if let Some(left_out) = part.take()
+            && !left_out.is_empty()
+        {
             *dropped = dropped.saturating_add(left_out.len());
             return true;
         }

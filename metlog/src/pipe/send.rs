@@ -167,22 +167,7 @@ impl Outlet {
                         Some(looking_up) => looking_up,
                         None => look_up(host.clone(), *port)?,
                     };
-                    let wait = if !is_new_attempt {
-                        Duration::ZERO
-                    } else if self.looked_up {
-                        LOOK_UP_WAIT
-                    } else {
-                        FIRST_LOOK_UP_WAIT
-                    };
-                    self.looked_up = true;
-                    match looking_up.recv_timeout(wait) {
-                        Ok(address) => open_udp(address?),
-                        Err(RecvTimeoutError::Timeout) => {
-                            self.looking_up = Some(looking_up);
-                            Err(ErrorKind::NotConnected.into())
-                        }
-                        Err(RecvTimeoutError::Disconnected) => Err(ErrorKind::NotFound.into()),
-                    }
+                    self.open_when_resolved(looking_up, is_new_attempt)
                 }
             },
             #[cfg(unix)]
@@ -197,6 +182,31 @@ impl Outlet {
         }
     }
 
+    /// Opens a UDP socket to the address that a DNS lookup gives. Only a lookup that has just started is waited for. A
+    /// lookup that is still pending is kept for the next send.
+    fn open_when_resolved(
+        &mut self,
+        looking_up: Receiver<io::Result<SocketAddr>>,
+        is_new_attempt: bool,
+    ) -> io::Result<Socket> {
+        let wait = if !is_new_attempt {
+            Duration::ZERO
+        } else if self.looked_up {
+            LOOK_UP_WAIT
+        } else {
+            FIRST_LOOK_UP_WAIT
+        };
+        self.looked_up = true;
+        match looking_up.recv_timeout(wait) {
+            Ok(address) => open_udp(address?),
+            Err(RecvTimeoutError::Timeout) => {
+                self.looking_up = Some(looking_up);
+                Err(ErrorKind::NotConnected.into())
+            }
+            Err(RecvTimeoutError::Disconnected) => Err(ErrorKind::NotFound.into()),
+        }
+    }
+
     /// Keeps the socket of a hostname up to date with DNS. Starts a background lookup once the last one is `age` old,
     /// and reconnects when the answer arrives. If the lookup fails, the old address stays.
     ///
@@ -204,6 +214,7 @@ impl Outlet {
     fn follow_name(&mut self, age: Duration) -> bool {
         let Target::Udp { host, port } = &self.destination.0 else { return false };
         let Some(Socket::Udp(socket)) = &self.socket else { return false };
+        // An IP address is never looked up.
         if !self.looked_up {
             return false;
         }

@@ -1,12 +1,15 @@
 //! A recorder for the `metrics` crate, which sends that crate's counters, gauges and histograms as statsd values (cargo
 //! feature `metrics`).
+//!
+//! A *series* is a name with its labels. Each use of a macro such as `counter!` asks the recorder for a *handle* to its
+//! series, so the recorder caches the handles.
 mod series;
 mod table;
 
 use crate::client::Client;
 use crate::trace::ClientRef;
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, SharedString, Unit};
-use series::{Count, LabelledLevel, Level, Line, Scale, Times};
+use series::{Caching, CounterSeries, GaugeSeries, HistogramSeries, HistogramUnit, LabelledGaugeSeries, LineSender};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use table::Table;
@@ -55,27 +58,31 @@ pub const RECORDER_SERIES_MAX: usize = 8_192;
 /// ```
 #[derive(Debug)]
 pub struct Recorder {
+    /// `None` stands for the process-wide client.
     client: Option<Client>,
-    undescribed: Scale,
-    counters: Table<Series<Counter>>,
-    gauges: Table<Series<Gauge>>,
-    histograms: Table<Series<Histogram>>,
+    /// The unit of a histogram that was not given one with `describe_histogram!`.
+    undescribed: HistogramUnit,
+    counters: Table<CachedHandle<Counter>>,
+    gauges: Table<CachedHandle<Gauge>>,
+    histograms: Table<CachedHandle<Histogram>>,
     /// The unit of each histogram, by name. All series with that name share the entry, so a unit that is described
     /// later applies to existing series too.
-    scales: Table<Described>,
+    units: Table<SharedUnit>,
 }
 
 /// A cached handle, and the name and labels that it was made for.
 #[derive(Debug)]
-struct Series<H> {
+struct CachedHandle<H> {
     key: Key,
     handle: H,
 }
 
+/// The unit that all histograms with one name share.
 #[derive(Debug)]
-struct Described {
+struct SharedUnit {
     name: String,
-    scale: Arc<AtomicU8>,
+    /// A [`HistogramUnit::code`].
+    code: Arc<AtomicU8>,
 }
 
 impl Default for Recorder {
@@ -98,45 +105,58 @@ impl Recorder {
     fn from_client(client: Option<Client>) -> Recorder {
         Recorder {
             client,
-            undescribed: Scale::SECONDS,
+            undescribed: HistogramUnit::SECONDS,
             counters: Table::new(RECORDER_SERIES_MAX),
             gauges: Table::new(RECORDER_SERIES_MAX),
             histograms: Table::new(RECORDER_SERIES_MAX),
-            scales: Table::new(RECORDER_SERIES_MAX),
+            units: Table::new(RECORDER_SERIES_MAX),
         }
     }
 
     /// Sets the unit of histograms that were not given one with `describe_histogram!`. Default: [`Unit::Seconds`].
     pub fn undescribed(mut self, unit: Unit) -> Recorder {
-        self.undescribed = Scale::from_unit(unit);
+        self.undescribed = HistogramUnit::from_unit(unit);
         self
     }
 
-    fn line(&self, key: &Key) -> Line {
-        Line::new(self.client.as_ref().map_or(ClientRef::Global, Client::downgrade), key)
+    fn sender(&self, key: &Key) -> LineSender {
+        LineSender::new(self.client.as_ref().map_or(ClientRef::Global, Client::downgrade), key)
     }
 
-    /// A histogram's shared scale, which a later description changes.
-    fn scale(&self, name: &str) -> Arc<AtomicU8> {
-        let make = || Described { name: name.to_owned(), scale: Arc::new(AtomicU8::new(self.undescribed.code())) };
-        let found = self.scales.get_or_insert(table::hash(name), |described| described.name == name, make);
-        found.map_or_else(|uncached| uncached.scale, |described| described.scale.clone())
+    /// The code of the unit that all histograms with this name share. A later description changes the code.
+    fn unit_code(&self, name: &str) -> Arc<AtomicU8> {
+        let make = || SharedUnit { name: name.to_owned(), code: Arc::new(AtomicU8::new(self.undescribed.code())) };
+        match self.units.get_or_insert(table::hash(name), |unit| unit.name == name, make) {
+            Ok(cached) => cached.code.clone(),
+            Err(uncached) => uncached.code,
+        }
+    }
+
+    fn new_counter(&self, key: &Key, caching: Caching) -> Counter {
+        Counter::from_arc(Arc::new(CounterSeries::new(self.sender(key), caching)))
+    }
+
+    fn new_gauge(&self, key: &Key, caching: Caching) -> Gauge {
+        let has_labels = key.labels().next().is_some();
+        if has_labels {
+            Gauge::from_arc(Arc::new(LabelledGaugeSeries::new(self.sender(key), caching)))
+        } else {
+            Gauge::from_arc(Arc::new(GaugeSeries::new(self.sender(key))))
+        }
+    }
+
+    fn new_histogram(&self, key: &Key) -> Histogram {
+        let series = HistogramSeries::new(self.sender(key), key.name(), self.unit_code(key.name()));
+        Histogram::from_arc(Arc::new(series))
     }
 }
 
-/// Returns the cached handle for a key, or creates a handle with `make`. The argument of `make` is true if the new
-/// handle will be cached, and false if the cache is full.
-fn handle<H: Clone>(cache: &Table<Series<H>>, key: &Key, make: impl Fn(bool) -> H) -> H {
-    let make_cached = || {
-        let is_cached = true;
-        Series { key: key.to_retained(), handle: make(is_cached) }
-    };
-    match cache.get_or_insert(key.get_hash(), |series| series.key == *key, make_cached) {
-        Ok(series) => series.handle.clone(),
-        Err(_) => {
-            let is_cached = false;
-            make(is_cached)
-        }
+/// Returns the cached handle for a key, or creates a handle with `make`, which is told whether the cache has room.
+fn find_or_create<H: Clone>(cache: &Table<CachedHandle<H>>, key: &Key, make: impl Fn(Caching) -> H) -> H {
+    let make_cached = || CachedHandle { key: key.to_retained(), handle: make(Caching::Cached) };
+    match cache.get_or_insert(key.get_hash(), |cached| cached.key == *key, make_cached) {
+        Ok(cached) => cached.handle.clone(),
+        Err(_) => make(Caching::Uncached),
     }
 }
 
@@ -149,24 +169,20 @@ impl metrics::Recorder for Recorder {
 
     fn describe_histogram(&self, name: KeyName, unit: Option<Unit>, _: SharedString) {
         if let Some(unit) = unit {
-            self.scale(name.as_str()).store(Scale::from_unit(unit).code(), Ordering::Relaxed);
+            self.unit_code(name.as_str()).store(HistogramUnit::from_unit(unit).code(), Ordering::Relaxed);
         }
     }
 
     fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
-        handle(&self.counters, key, |is_cached| Counter::from_arc(Arc::new(Count::new(self.line(key), is_cached))))
+        find_or_create(&self.counters, key, |caching| self.new_counter(key, caching))
     }
 
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
-        handle(&self.gauges, key, |is_cached| match key.labels().next() {
-            None => Gauge::from_arc(Arc::new(Level::new(self.line(key)))),
-            Some(_) => Gauge::from_arc(Arc::new(LabelledLevel::new(self.line(key), is_cached))),
-        })
+        find_or_create(&self.gauges, key, |caching| self.new_gauge(key, caching))
     }
 
     fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
-        let times = || Times::new(self.line(key), key.name(), self.scale(key.name()));
-        handle(&self.histograms, key, |_| Histogram::from_arc(Arc::new(times())))
+        find_or_create(&self.histograms, key, |_| self.new_histogram(key))
     }
 }
 

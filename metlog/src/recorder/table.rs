@@ -29,7 +29,9 @@ impl<T> Table<T> {
     /// Returns the value with this hash for which `is_match` returns true, or inserts the result of `make`. If there is
     /// no room, returns the new value as `Err`.
     pub fn get_or_insert(&self, hash: u64, is_match: impl Fn(&T) -> bool, make: impl Fn() -> T) -> Result<&T, T> {
+        // Linear probing. The number of slots is a power of two, so the mask wraps an index around.
         let mask = self.slots.len() - 1;
+        // The new value is kept for the next empty slot if another thread wins the race for this one.
         let mut created: Option<Arc<T>> = None;
         for probe in 0..PROBES_MAX.min(self.slots.len()) {
             #[allow(clippy::cast_possible_truncation, reason = "any bits of a hash will do")]
@@ -38,11 +40,15 @@ impl<T> Table<T> {
                 let new = created.get_or_insert_with(|| Arc::new(make()));
                 slot.replace(None, Some(new.clone())); // fails if another thread filled the slot first
             }
-            if let Some(value) = slot.get().filter(|value| is_match(value)) {
+            if let Some(value) = slot.get()
+                && is_match(value)
+            {
                 return Ok(value);
             }
         }
-        Err(created.and_then(Arc::into_inner).unwrap_or_else(make))
+        // No slot took the new value, if one was created, so the `Arc` is not shared.
+        let unplaced = created.and_then(Arc::into_inner);
+        Err(unplaced.unwrap_or_else(make))
     }
 }
 

@@ -10,28 +10,38 @@ pub(crate) fn is_sampled(rate: f64) -> bool {
     rate >= 1.0 || (rate > 0.0 && uniform() < rate)
 }
 
+/// A thread's random number generator.
+#[derive(Clone, Copy)]
+struct Generator {
+    /// How many forks had happened when the generator was seeded.
+    seeded_in: u64,
+    /// The state of xorshift64*; 0 until the generator is seeded.
+    state: u64,
+}
+
 /// A random number from 0 up to but excluding 1, from the generator xorshift64*, which is good enough for sampling.
 fn uniform() -> f64 {
-    thread_local!(static STATE: Cell<(u64, u64)> = const { Cell::new((0, 0)) });
+    thread_local!(static GENERATOR: Cell<Generator> = const { Cell::new(Generator { seeded_in: 0, state: 0 }) });
     // A thread that is exiting can no longer access its thread-local state, so each of its calls uses a fresh hash.
-    let bits = STATE.try_with(next_bits).unwrap_or_else(|_| RandomState::new().hash_one(0));
+    let bits = GENERATOR.try_with(next_bits).unwrap_or_else(|_| RandomState::new().hash_one(0));
     // The top 53 bits are as many as an `f64` holds exactly.
     (bits >> 11) as f64 / (1u64 << 53) as f64
 }
 
-/// Advances the generator, and returns 64 random bits. `state` holds the count of forks at the time of seeding, and the
-/// generator's own state.
-fn next_bits(state: &Cell<(u64, u64)>) -> u64 {
-    let (seeded_in, mut x) = state.get();
+/// Advances the generator, and returns 64 random bits.
+fn next_bits(generator: &Cell<Generator>) -> u64 {
+    let Generator { seeded_in, mut state } = generator.get();
     // Without a new seed, all forked children of a process would make the same decisions.
-    if x == 0 || seeded_in != generation() {
-        x = RandomState::new().hash_one((std::process::id(), crate::origin::now())) | 1;
+    if state == 0 || seeded_in != generation() {
+        // The lowest bit is set because the state must not be 0.
+        state = RandomState::new().hash_one((std::process::id(), crate::origin::now())) | 1;
     }
-    x ^= x >> 12;
-    x ^= x << 25;
-    x ^= x >> 27;
-    state.set((generation(), x));
-    x.wrapping_mul(0x2545_F491_4F6C_DD1D)
+    // One step of xorshift64*, with its published constants.
+    state ^= state >> 12;
+    state ^= state << 25;
+    state ^= state >> 27;
+    generator.set(Generator { seeded_in: generation(), state });
+    state.wrapping_mul(0x2545_F491_4F6C_DD1D)
 }
 
 #[cfg(test)]

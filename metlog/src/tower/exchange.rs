@@ -138,7 +138,10 @@ impl Exchange {
 
     /// Looks for gRPC's status, which is in the trailers, or in the headers of a response without a body.
     pub fn record_grpc_status(&mut self, headers: &HeaderMap) {
-        let Some(status) = headers.get("grpc-status").filter(|_| self.is_grpc) else { return };
+        let Some(status) = headers.get("grpc-status") else { return };
+        if !self.is_grpc {
+            return;
+        }
         // As gRPC specifies, an invalid status counts as `unknown`.
         let code: Option<u16> = status.to_str().ok().and_then(|text| text.parse().ok());
         self.grpc_status = Some(code.filter(|code| *code <= GRPC_STATUS_MAX).unwrap_or(GRPC_UNKNOWN));
@@ -171,7 +174,10 @@ impl Exchange {
             return;
         }
         self.has_ended = true;
-        let status = self.status.filter(|_| self.is_complete).unwrap_or(CLIENT_CLOSED_REQUEST);
+        let status = match self.status {
+            Some(status) if self.is_complete => status,
+            _ => CLIENT_CLOSED_REQUEST,
+        };
         if self.span.is_recording() {
             self.describe(status);
         }
@@ -188,13 +194,11 @@ impl Exchange {
     /// name in front; see `MetricNames::service`.
     fn send_metrics(&self, emitter: &Emitter, metric_names: &MetricNames, status: u16, elapsed: Duration) {
         let Some(statsd) = &emitter.statsd else { return };
+        // The names of the first round have nothing in front, and those of the second the service and a dot.
         let service = metric_names.service(emitter).map(|service| (service, "."));
         for (service, dot) in std::iter::once(("", "")).chain(service) {
-            let name = |rest: fmt::Arguments<'_>| {
-                let mut name = InlineText::<NAME_BYTES_INLINE>::default();
-                let _ = write!(name, "{service}{dot}{}{rest}", metric_names.prefix); // an `InlineText` never fails
-                name
-            };
+            let name =
+                |rest: fmt::Arguments<'_>| metric_name(format_args!("{service}{dot}{}{rest}", metric_names.prefix));
             if emitter.is_timed(&metric_names.timer) {
                 emitter.timing(name(format_args!("request")).as_str(), elapsed, 1.0, "");
             }
@@ -227,6 +231,13 @@ impl Exchange {
             self.span.status_unless_set(Status::Error, &format!("gRPC {grpc}"));
         }
     }
+}
+
+/// Formats a metric's name, without allocating unless the name is long.
+fn metric_name(parts: fmt::Arguments<'_>) -> InlineText<NAME_BYTES_INLINE> {
+    let mut name = InlineText::default();
+    let _ = name.write_fmt(parts); // an `InlineText` never fails
+    name
 }
 
 /// Runs `run` inside the request's span. A panic in `run` ends the request as failed at once, because the exchange may

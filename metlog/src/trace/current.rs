@@ -29,8 +29,17 @@ pub(super) fn active() -> Option<Arc<Active>> {
     if !has_entered_span() {
         return None;
     }
-    // While the thread is exiting, or the stack is already borrowed, there is no current span.
-    ENTERED.try_with(|entered| entered.try_borrow().ok()?.last().cloned()).ok()?
+    with_current(Arc::clone)
+}
+
+/// Calls `read` with this thread's current span. While the thread is exiting, or its stack of spans is already
+/// borrowed, there is no current span.
+fn with_current<R>(read: impl FnOnce(&Arc<Active>) -> R) -> Option<R> {
+    let found = ENTERED.try_with(|entered| {
+        let entered = entered.try_borrow().ok()?;
+        entered.last().map(read)
+    });
+    found.unwrap_or(None)
 }
 
 pub(super) fn enter(active: Arc<Active>) {
@@ -69,7 +78,5 @@ impl Ids {
 
 /// Returns the ids of this thread's current span, without allocating.
 pub(crate) fn ids_of_current() -> Option<Ids> {
-    let ids =
-        |active: &Arc<Active>| Ids { trace: hex_of(active.context.trace_id), span: hex_of(active.context.span_id) };
-    ENTERED.try_with(|entered| entered.try_borrow().ok()?.last().map(ids)).ok()?
+    with_current(|active| Ids { trace: hex_of(active.context.trace_id), span: hex_of(active.context.span_id) })
 }

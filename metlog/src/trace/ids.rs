@@ -4,24 +4,38 @@ use crate::pipe::generation;
 use std::cell::Cell;
 
 thread_local! {
-    /// The generator's state, and the count of forks at the time of seeding. A forked child sees a different count, and
-    /// seeds again.
-    static STATE: Cell<Option<([u64; 2], u64)>> = const { Cell::new(None) };
+    static GENERATOR: Cell<Option<Generator>> = const { Cell::new(None) };
+}
+
+/// A thread's random number generator.
+#[derive(Clone, Copy)]
+struct Generator {
+    state: [u64; 2],
+    /// How many forks had happened when the generator was seeded. A forked child has a higher count, and seeds again.
+    seeded_in: u64,
+}
+
+impl Generator {
+    fn new() -> Generator {
+        // A new sender ID is a random number. The lowest bit is set because the state must not be 0.
+        let seed = || Origin::new().sender | 1;
+        Generator { state: [seed(), seed()], seeded_in: generation() }
+    }
 }
 
 /// Returns 64 random bits that are not all zero. The generator is xoroshiro128+, with a separate seed for each thread
 /// of each process. The bits are not cryptographically secure.
 pub(crate) fn random() -> u64 {
-    let seeded = STATE.with(Cell::get).filter(|(_, forks)| *forks == generation());
-    let ([a, b], forks) = seeded.unwrap_or_else(|| {
-        let seed = || Origin::new().sender | 1;
-        ([seed(), seed()], generation())
-    });
+    let generator = match GENERATOR.get() {
+        Some(generator) if generator.seeded_in == generation() => generator,
+        _ => Generator::new(),
+    };
+    let [a, b] = generator.state;
     // One step of xoroshiro128+, with its published constants.
     let result = a.wrapping_add(b);
     let mixed = a ^ b;
     let next = [a.rotate_left(24) ^ mixed ^ (mixed << 16), mixed.rotate_left(37)];
-    STATE.with(|state| state.set(Some((next, forks))));
+    GENERATOR.set(Some(Generator { state: next, ..generator }));
     if result == 0 { random() } else { result }
 }
 

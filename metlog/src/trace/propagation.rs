@@ -108,7 +108,8 @@ fn header_values<'h>(headers: &'h [(&'h str, &'h str)], name: &'h str) -> impl I
 fn single_value<'h>(headers: &'h [(&'h str, &'h str)], name: &'h str) -> Option<&'h str> {
     let mut values = header_values(headers, name);
     let value = values.next()?;
-    values.next().is_none().then_some(value)
+    let is_repeated = values.next().is_some();
+    if is_repeated { None } else { Some(value) }
 }
 
 fn w3c(headers: &[(&str, &str)]) -> Option<Context> {
@@ -117,6 +118,7 @@ fn w3c(headers: &[(&str, &str)]) -> Option<Context> {
     Some(context)
 }
 
+/// A context from a caller that uses Jaeger or B3, which have no trace state.
 fn remote(trace_id: [u8; 16], span_id: [u8; 8], sampled: Option<bool>, debug: bool) -> Context {
     Context {
         trace_id,
@@ -130,6 +132,7 @@ fn remote(trace_id: [u8; 16], span_id: [u8; 8], sampled: Option<bool>, debug: bo
     }
 }
 
+/// Parses `uber-trace-id: TRACE:SPAN:PARENT:FLAGS`, which may be percent-encoded.
 fn jaeger(headers: &[(&str, &str)]) -> Option<Context> {
     let value = baggage::decoded(single_value(headers, "uber-trace-id")?.trim());
     let parts: Vec<&str> = value.split(':').collect();

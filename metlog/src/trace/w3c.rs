@@ -9,6 +9,8 @@ const STATE_BYTES_MAX: usize = 4_096;
 const MEMBER_BYTES_LONG: usize = 128;
 /// `tracestate` headers that are longer than this in total are ignored.
 const HEADER_BYTES_MAX: usize = 64 * 1_024;
+/// The longest key or value in a `tracestate`.
+const KEY_OR_VALUE_BYTES_MAX: usize = 256;
 /// The length of a `traceparent`: `00-<32 digits>-<16 digits>-<2 digits>`.
 const PARENT_BYTES: usize = 55;
 /// The flag in `traceparent` for a sampled trace.
@@ -93,10 +95,10 @@ fn shortened(mut members: Vec<&str>) -> String {
 fn is_key(key: &str) -> bool {
     let may_begin = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let is_allowed = |byte: u8| may_begin(byte) || b"_-*/@".contains(&byte);
-    key.len() <= 256 && key.bytes().next().is_some_and(may_begin) && key.bytes().all(is_allowed)
+    key.len() <= KEY_OR_VALUE_BYTES_MAX && key.bytes().next().is_some_and(may_begin) && key.bytes().all(is_allowed)
 }
 
 fn is_value(value: &str) -> bool {
     let is_allowed = |byte: u8| (b' '..=b'~').contains(&byte) && byte != b',' && byte != b'=';
-    (1..=256).contains(&value.len()) && value.bytes().all(is_allowed)
+    (1..=KEY_OR_VALUE_BYTES_MAX).contains(&value.len()) && value.bytes().all(is_allowed)
 }

@@ -80,18 +80,33 @@ pub fn key_value(checkpoint: &str) -> Option<(&str, &str)> {
     (checkpoint.len() <= FOOTER_BYTES_MAX).then_some((FOOTER_KEY, checkpoint))
 }
 
+/// An object of `messages`. Objects are ordered by segment, and then by location.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SegmentObject {
+    segment: u64,
+    location: object_store::path::Path,
+    size: u64,
+}
+
 /// The checkpoint in the footer of the last unmerged segment that is stored under this name.
 pub async fn in_last_object(writer: &ObjectWriter, listener: &str) -> Result<Option<String>, SinkError> {
     let store = writer.store();
     let mut listing = store.objects.list(Some(&store.path(Table::Messages.name())));
-    // The segment, location and size of the object with the highest segment so far.
-    let mut last = None;
+    let mut last: Option<SegmentObject> = None;
     while let Some(object) = listing.try_next().await.map_err(SinkError::retry)? {
-        if let Some(path) = ObjectPath::parse(writer.key_of(&object)).filter(|path| path.listener == listener) {
-            last = last.max(Some((path.segment, object.location, object.size)));
+        if let Some(path) = ObjectPath::parse(writer.key_of(&object))
+            && path.listener == listener
+        {
+            let found = SegmentObject { segment: path.segment, location: object.location, size: object.size };
+            if last.as_ref().is_none_or(|last| found >= *last) {
+                last = Some(found);
+            }
         }
     }
-    let Some((_, location, size)) = last.filter(|(.., size)| *size > 0) else { return Ok(None) };
+    let Some(SegmentObject { location, size, .. }) = last else { return Ok(None) };
+    if size == 0 {
+        return Ok(None);
+    }
     let tail = store.objects.get_range(&location, size.saturating_sub(TAIL_BYTES)..size).await;
     // A checkpoint authenticates itself, so the object's checksums are not needed.
     let found = key_values(&tail.map_err(SinkError::retry)?).unwrap_or_default();

@@ -61,7 +61,9 @@ pub struct Parquet {
     index: traces::Merger,
     /// Whether this process has tried to write the empty objects that show each table's columns.
     has_written_schemas: bool,
+    /// See [`Parquet::marking_new_warehouse`].
     marks_new_warehouse: bool,
+    /// Whether [`Parquet::report_missing`] has succeeded in this process.
     has_reported_missing: bool,
 }
 
@@ -113,7 +115,7 @@ impl Parquet {
             // Look for missing objects first. The check compares them with the highest segment number that is
             // registered in the warehouse, which storing this segment raises.
             self.report_missing().await?;
-            let in_footer = origin.checkpoint.as_deref().filter(|_| self.is_local());
+            let in_footer = if self.is_local() { origin.checkpoint.as_deref() } else { None };
             let paths = match admit::admit(&self.writer, batch, origin).await? {
                 Admitted::Whole => self.write_all(batch, Existing::Overwrite, in_footer).await?,
                 Admitted::Rest(rest) => self.write_all(&rest, Existing::Keep, in_footer).await?,
@@ -225,10 +227,13 @@ impl Parquet {
         let mut first_partition = None;
         let mut paths = Vec::new();
         for rows in ordered.await?.into_iter().map(Arc::new) {
-            first_partition = first_partition.or(rows.first_partition());
+            if first_partition.is_none() {
+                first_partition = rows.first_partition();
+            }
             // Put the checkpoint into a footer only if one object has all the segment's messages. A backup might have
             // just one of several objects, and the checkpoint would then skip the lines of the others.
-            let checkpoint = checkpoint.filter(|_| rows.len() == 1 && rows.table() == Table::Messages);
+            let is_only_messages_object = rows.len() == 1 && rows.table() == Table::Messages;
+            let checkpoint = if is_only_messages_object { checkpoint } else { None };
             // Sequentially, so that only one encoded object is in memory at a time.
             for index in 0..rows.len() {
                 let rows = rows.clone();
@@ -246,19 +251,24 @@ impl Parquet {
                 }
             }
             // Write the trace index after the objects, so that every object that the index refers to exists.
-            let batch = shared_batch.clone();
-            let config = self.config.clone();
-            if let Some((path, bytes)) = in_background(move || traces::encode_index(&rows, &batch, &config)).await? {
-                let size = bytes.len() as u64;
-                self.writer.put(&path.key(), bytes).await?;
-                self.index.merge_after(path, size, &self.writer, &self.config).await;
-            }
+            self.put_trace_index(rows, shared_batch.clone()).await?;
         }
         self.put_summaries(shared_batch).await?;
         if let Some(partition) = first_partition {
             self.write_missing_schemas(partition, batch).await;
         }
         Ok(paths)
+    }
+
+    /// Writes the trace index of `rows`, if the rows are spans, and runs the merges that are then due.
+    async fn put_trace_index(&mut self, rows: Arc<OrderedRows>, batch: Arc<Batch>) -> Result<(), SinkError> {
+        let config = self.config.clone();
+        if let Some((path, bytes)) = in_background(move || traces::encode_index(&rows, &batch, &config)).await? {
+            let size = bytes.len() as u64;
+            self.writer.put(&path.key(), bytes).await?;
+            self.index.merge_after(path, size, &self.writer, &self.config).await;
+        }
+        Ok(())
     }
 
     async fn put_summaries(&mut self, batch: Arc<Batch>) -> Result<(), SinkError> {

@@ -174,7 +174,7 @@ impl OrderedRows {
     }
 }
 
-/// The hours that get their own objects; `None` means all.
+/// The hours that get their own objects, each with its number of rows; `None` means all hours.
 #[derive(Debug)]
 struct SeparateHours(Option<HashMap<Hour, usize>>);
 

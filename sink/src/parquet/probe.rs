@@ -60,7 +60,7 @@ impl Probe {
             checked = check_listed_and_readable(&*store.objects, &store.path(folder), &path).await;
         }
         // Delete the object even if it could not be read, so that nothing is left behind.
-        self.undeleted_in = checked.is_ok().then_some(folder);
+        self.undeleted_in = if checked.is_ok() { Some(folder) } else { None };
         let deleted = writer.delete(&key).await.map_err(|error| step_error("deleted", error));
         if deleted.is_ok() {
             self.undeleted_in = None;

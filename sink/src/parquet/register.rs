@@ -54,6 +54,7 @@ impl Entry {
     }
 
     fn parse(name: &str) -> Option<Entry> {
+        // `file_name` writes `SEGMENT-SALT-BYTES-CHECKSUM`, with the salt and the checksum in hexadecimal.
         let stem = name.strip_suffix(ELSEWHERE);
         let mut parts = stem.unwrap_or(name).split('-');
         let segment = parts.next()?.parse().ok()?;

@@ -5,6 +5,13 @@
 //! rows a, a and b, and a stored object with a and c, the rows a and b are left to store, and the object is known to
 //! have another row.
 //!
+//! The comparison has three steps:
+//!
+//! 1. `candidates` lists the objects that may hold the batch's rows. Those are *compacted* objects, which a compactor
+//!    wrote from the objects of listeners, and objects that have the batch's segment number.
+//! 2. `match_objects` reads the candidates, and subtracts their rows from the tally.
+//! 3. `Tally::unmatched` picks the remaining rows out of the batch.
+//!
 //! Objects are read one row group at a time, and only where their times overlap the batch's.
 use super::objects::HOURS_MAX;
 use super::put::ObjectWriter;
@@ -23,13 +30,14 @@ use metlog_store::checksum::{Checksums, Damage, Tail, tail_start};
 use metlog_writer::order::times;
 use object_store::{ObjectMeta, ObjectStore};
 use parquet::DecodeResult;
+use parquet::arrow::arrow_reader::ParquetRecordBatchReader;
 use parquet::arrow::push_decoder::ParquetPushDecoderBuilder;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, ParquetMetaDataPushDecoder, RowGroupMetaData};
 use parquet::file::statistics::Statistics;
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 /// In a table of aggregates, this column and the table's key together identify one window of one series.
@@ -55,14 +63,7 @@ pub async fn unstored_rows(writer: &ObjectWriter, batch: &Batch, matching: Match
     let mut unstored = batch.clone();
     for (table, rows) in batch.rows.iter().filter(|(table, _)| batch.row_count(*table) > 0) {
         let hours = hours(table, rows)?;
-        // Skip the objects of this listener's own earlier attempt, so that their rows stay in the batch and get
-        // indexed. The exception is a batch with more than `HOURS_MAX` hours, whose remaining rows might be split
-        // differently among objects than in the earlier attempt.
-        let is_candidate = |path: &ObjectPath| {
-            let is_compacted = [MERGED, MOVED].contains(&path.listener.as_str());
-            let is_skipped = path.listener == *batch.listener && hours.len() <= HOURS_MAX;
-            is_compacted || (!is_skipped && segments.contains(&path.segment))
-        };
+        let is_candidate = |path: &ObjectPath| may_hold_rows(path, batch, &segments, hours.len());
         let objects = candidates(writer, table, &hours, &is_candidate).await?;
         if !objects.is_empty() {
             let tally = match_objects(writer, table, rows, matching, &objects).await?;
@@ -71,6 +72,23 @@ pub async fn unstored_rows(writer: &ObjectWriter, batch: &Batch, matching: Match
         }
     }
     Ok(unstored)
+}
+
+/// Whether an object may hold rows of `batch` that must not be stored again. `segments` are the numbers under which the
+/// rows may have been stored, and `hour_count` is how many hours the batch has in the object's table.
+fn may_hold_rows(path: &ObjectPath, batch: &Batch, segments: &RangeInclusive<u64>, hour_count: usize) -> bool {
+    // In a compacted object's key, one of these words stands in place of a listener's name.
+    let is_compacted = [MERGED, MOVED].contains(&path.listener.as_str());
+    if is_compacted {
+        return true;
+    }
+    // Skip the objects of this listener's own earlier attempt, so that their rows stay in the batch and get indexed.
+    // The exception is a batch with more than `HOURS_MAX` hours, whose remaining rows might be split differently among
+    // objects than in the earlier attempt.
+    if path.listener == *batch.listener && hour_count <= HOURS_MAX {
+        return false;
+    }
+    segments.contains(&path.segment)
 }
 
 /// True if all rows of these objects are among `rows`, so that overwriting them loses nothing.
@@ -87,10 +105,15 @@ pub async fn includes(
 /// The partitions that the rows would be stored in. If there are very many, only some are returned.
 pub fn likely_partitions(table: Table, rows: &[RecordBatch]) -> Result<Vec<Partition>, SinkError> {
     let hours = hours(table, rows)?;
-    let unknown = (hours.len() > HOURS_MAX).then_some(Partition::Unknown);
-    Ok(hours.into_iter().take(HOURS_MAX).map(Partition::Hour).chain(unknown).collect())
+    let mut partitions = Vec::from_iter(hours.iter().copied().take(HOURS_MAX).map(Partition::Hour));
+    // Hours that get no object of their own share one in the unknown partition.
+    if hours.len() > HOURS_MAX {
+        partitions.push(Partition::Unknown);
+    }
+    Ok(partitions)
 }
 
+/// The hours in which the rows' times lie.
 fn hours(table: Table, rows: &[RecordBatch]) -> Result<BTreeSet<Hour>, SinkError> {
     let mut hours = BTreeSet::new();
     for rows in rows {
@@ -120,17 +143,20 @@ async fn candidates(
         let mut listing = store.objects.list(Some(&store.path(&listed)));
         while let Some(object) = writer.in_time(listing.try_next()).await?.map_err(SinkError::retry)? {
             let key = writer.key_of(&object);
+            // An object under `COPIES` has an ordinary key after that prefix.
             let key = key.strip_prefix(COPIES).map_or(key, |key| key.trim_start_matches('/'));
             let Some(path) = ObjectPath::parse(key) else { continue };
             if path.partition.hour().is_some_and(|hour| !hours.contains(&hour)) {
                 continue;
             }
-            let is_guard = GUARDS.contains(&path.listener.as_str());
-            // A *guard* is a marker that the partition's objects are being replaced. The listing may then miss both the
-            // old and the new objects, so also list the partition's directory under `COPIES`.
-            if is_guard && guarded_partitions.insert(path.partition) {
-                directories.push(format!("{COPIES}/{}", directory(path.partition)));
-            } else if !is_guard && is_candidate(&path) {
+            if GUARDS.contains(&path.listener.as_str()) {
+                // A *guard* is a marker that the partition's objects are being replaced. The listing may then miss both
+                // the old and the new objects, so also list the partition's directory under `COPIES`.
+                let is_first_guard = guarded_partitions.insert(path.partition);
+                if is_first_guard {
+                    directories.push(format!("{COPIES}/{}", directory(path.partition)));
+                }
+            } else if is_candidate(&path) {
                 objects.push(object);
             }
         }
@@ -138,6 +164,7 @@ async fn candidates(
     Ok(objects)
 }
 
+/// Counts `rows` in a tally, and subtracts the rows of each object.
 async fn match_objects(
     writer: &ObjectWriter,
     table: Table,
@@ -181,27 +208,35 @@ async fn match_object(writer: &ObjectWriter, object: &ObjectMeta, tally: &mut Ta
     let metadata = Arc::new(read_footer(writer, object, &checksums).await?);
     let groups: Vec<usize> =
         (0..metadata.num_row_groups()).filter(|at| tally.overlaps(metadata.row_group(*at))).collect();
-    tally.has_other_rows |= groups.len() < metadata.num_row_groups();
+    // A row group that is skipped has none of the batch's times, so its rows are other rows.
+    if groups.len() < metadata.num_row_groups() {
+        tally.has_other_rows = true;
+    }
+    // The decoder does no I/O: it asks for byte ranges until it can return the next row group.
     let mut decoder = ParquetPushDecoderBuilder::try_new_decoder(metadata)?.with_row_groups(groups).build()?;
     loop {
         match decoder.try_next_reader()? {
             DecodeResult::NeedsData(ranges) => {
                 decoder.push_ranges(ranges.clone(), read_ranges(writer, object, &checksums, &ranges).await?)?;
             }
-            DecodeResult::Data(mut reader) => {
-                // The tally moves to a blocking thread, and comes back even if the rows cannot be decoded.
-                let mut moved = std::mem::take(tally);
-                let match_rows = move || {
-                    let outcome = reader.try_for_each(|rows| moved.match_with(&rows?));
-                    Ok((moved, outcome))
-                };
-                let (returned, outcome) = in_background(match_rows).await?;
-                *tally = returned;
-                outcome.map_err(ParquetError::from)?;
-            }
+            DecodeResult::Data(reader) => match_row_group(reader, tally).await?,
             DecodeResult::Finished => return Ok(()),
         }
     }
+}
+
+/// Decodes a row group on a blocking thread, and matches its rows against the tally.
+async fn match_row_group(mut reader: ParquetRecordBatchReader, tally: &mut Tally) -> Result<(), ReadError> {
+    // The tally moves to the thread, and comes back even if the rows cannot be decoded.
+    let mut moved = std::mem::take(tally);
+    let match_rows = move || {
+        let outcome = reader.try_for_each(|rows| moved.match_with(&rows?));
+        Ok((moved, outcome))
+    };
+    let (returned, outcome) = in_background(match_rows).await?;
+    *tally = returned;
+    outcome.map_err(ParquetError::from)?;
+    Ok(())
 }
 
 async fn read_footer(
@@ -253,7 +288,10 @@ async fn read_ranges(
             return Err(SinkError::retry(format!("{} changed while it was read", object.location)).into());
         }
         checksums.check(cover.start, &part)?;
-        checked.push(part.slice((range.start - cover.start) as usize..(range.end - cover.start) as usize));
+        // Cut the requested range out of its cover.
+        let start = (range.start - cover.start) as usize;
+        let end = (range.end - cover.start) as usize;
+        checked.push(part.slice(start..end));
     }
     Ok(checked)
 }
@@ -263,6 +301,25 @@ async fn read_ranges(
 struct Key {
     time: i64,
     hash: u64,
+}
+
+/// A column whose values can be formatted as text.
+struct TextColumn<'a> {
+    name: &'a str,
+    values: &'a dyn Array,
+    formatter: ArrayFormatter<'a>,
+}
+
+/// Hashes the column's name and the value's text, for each value of a row that is not null.
+fn hash_row(columns: &[TextColumn<'_>], row: usize) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for column in columns {
+        if column.values.is_valid(row) {
+            column.name.hash(&mut hasher);
+            column.formatter.value(row).to_string().hash(&mut hasher);
+        }
+    }
+    hasher.finish()
 }
 
 /// The rows of a batch that no stored row has matched yet.
@@ -283,7 +340,8 @@ struct Tally {
 impl Tally {
     fn new(definition: &'static Definition, batches: &[RecordBatch], matching: Match) -> Result<Tally, ArrowError> {
         let mut columns: Vec<String> = definition.schema().fields().iter().map(|field| field.name().clone()).collect();
-        if matching == Match::Series && !definition.rows_are_facts {
+        let has_aggregates = !definition.rows_are_facts;
+        if matching == Match::Series && has_aggregates {
             columns.retain(|name| name == TAGS || definition.key.contains(&name.as_str()));
         }
         let mut tally = Tally { time: definition.time, columns, ..Tally::default() };
@@ -298,13 +356,15 @@ impl Tally {
 
     /// The key of each row. A row gets `None` if no row of the batch has its time, because then it cannot match.
     fn keys(&self, rows: &RecordBatch) -> Result<Vec<Option<Key>>, ArrowError> {
+        // Fields that are stored once for several rows are copied to each row, so that equal rows hash alike.
         let rows = &metlog_model::streams::expand(rows)?;
         // Hash each value as text, which is the same for every encoding. A column that an object lacks counts as null.
         let options = FormatOptions::default();
         let mut columns = Vec::new();
         for name in &self.columns {
             if let Some(column) = rows.column_by_name(name) {
-                columns.push((name, column, ArrayFormatter::try_new(column.as_ref(), &options)?));
+                let formatter = ArrayFormatter::try_new(column.as_ref(), &options)?;
+                columns.push(TextColumn { name, values: column.as_ref(), formatter });
             }
         }
         let times = times(rows, self.time)?;
@@ -314,13 +374,7 @@ impl Tally {
                 keys.push(None);
                 continue;
             }
-            let mut hasher = DefaultHasher::new();
-            for (name, column, formatter) in &columns {
-                if column.is_valid(row) {
-                    (name, formatter.value(row).to_string()).hash(&mut hasher);
-                }
-            }
-            keys.push(Some(Key { time, hash: hasher.finish() }));
+            keys.push(Some(Key { time, hash: hash_row(&columns, row) }));
         }
         Ok(keys)
     }
@@ -336,9 +390,11 @@ impl Tally {
         }
     }
 
+    /// Subtracts stored rows from the tally, and notes whether one of them has no match.
     fn match_with(&mut self, stored: &RecordBatch) -> Result<(), ArrowError> {
         for key in self.keys(stored)? {
-            if !self.take(key) {
+            let is_matched = self.take(key);
+            if !is_matched {
                 self.has_other_rows = true;
             }
         }
@@ -349,7 +405,7 @@ impl Tally {
     fn overlaps(&self, group: &RowGroupMetaData) -> bool {
         let column = group.columns().iter().find(|column| column.column_path().parts() == [self.time]);
         let Some(Statistics::Int64(bounds)) = column.and_then(|column| column.statistics()) else { return true };
-        let Some((first, last)) = bounds.min_opt().zip(bounds.max_opt()) else { return true };
+        let (Some(first), Some(last)) = (bounds.min_opt(), bounds.max_opt()) else { return true };
         self.times.range(first..).next().is_some_and(|time| time <= last)
     }
 
@@ -357,6 +413,7 @@ impl Tally {
     fn unmatched(mut self, batches: &[RecordBatch]) -> Result<Vec<RecordBatch>, ArrowError> {
         let mut unstored = Vec::new();
         for rows in batches {
+            // A row stays as long as its key has a count left, so of two equal rows with one stored, one stays.
             let mut is_unmatched = Vec::new();
             for key in self.keys(rows)? {
                 is_unmatched.push(self.take(key));

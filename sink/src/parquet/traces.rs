@@ -121,6 +121,7 @@ fn encode_entries(
 }
 
 fn to_record_batch(entries: &[Entry]) -> Result<RecordBatch, ArrowError> {
+    // An `Id` holds the 32 characters of its text, so the IDs' bytes, back to back, are the string column's data.
     let digits: Vec<_> = entries.iter().map(|Entry { id, .. }| [id.high.to_be_bytes(), id.low.to_be_bytes()]).collect();
     let offsets = OffsetBuffer::from_repeated_length(size_of::<Id>(), entries.len());
     let columns: Vec<ArrayRef> = vec![
@@ -202,15 +203,8 @@ impl Merger {
             (objects, covered) = current(objects, |(path, _)| path);
             self.obsolete.extend(covered.into_iter().map(|(path, _)| path));
             let Some((inputs, merged)) = self.next_merge(&objects) else { break };
-            let mut bytes = Vec::with_capacity(inputs.len());
-            for input in &inputs {
-                let object = match store.objects.get(&store.path(&input.key())).await {
-                    // A compactor has merged this input. The next batch lists the remaining objects.
-                    Err(object_store::Error::NotFound { .. }) => return Ok(()),
-                    other => other.map_err(SinkError::retry)?,
-                };
-                bytes.push((input.key(), object.bytes().await.map_err(SinkError::retry)?));
-            }
+            // If a compactor has merged one of the inputs, the next batch lists the remaining objects.
+            let Some(bytes) = read_inputs(store, &inputs).await? else { return Ok(()) };
             let level = merged.level;
             let config = config.clone();
             let bytes = in_background(move || merged_bytes(bytes, level, &config).map_err(SinkError::retry)).await?;
@@ -224,10 +218,10 @@ impl Merger {
 
     /// The inputs and the result of the merge that is due, if it fits in memory.
     fn next_merge(&self, objects: &[(IndexPath, u64)]) -> Option<(Vec<IndexPath>, IndexPath)> {
-        to_merge(objects).filter(|(inputs, _)| {
-            let sizes = objects.iter().filter(|(path, _)| inputs.contains(path)).map(|(_, size)| size);
-            self.bytes_max.is_none_or(|bytes_max| sizes.sum::<u64>() <= bytes_max)
-        })
+        let (inputs, merged) = to_merge(objects)?;
+        let sizes = objects.iter().filter(|(path, _)| inputs.contains(path)).map(|(_, size)| size);
+        let fits = self.bytes_max.is_none_or(|bytes_max| sizes.sum::<u64>() <= bytes_max);
+        if fits { Some((inputs, merged)) } else { None }
     }
 
     /// Deletes obsolete objects until a delete fails. The failed object moves to the end of the queue, so that it
@@ -248,6 +242,19 @@ impl Merger {
             return;
         }
     }
+}
+
+/// Reads the inputs of a merge, and returns each with its key; `None` if one of the inputs no longer exists.
+async fn read_inputs(store: &Store, inputs: &[IndexPath]) -> Result<Option<Vec<(String, Bytes)>>, SinkError> {
+    let mut contents = Vec::with_capacity(inputs.len());
+    for input in inputs {
+        let object = match store.objects.get(&store.path(&input.key())).await {
+            Err(object_store::Error::NotFound { .. }) => return Ok(None),
+            other => other.map_err(SinkError::retry)?,
+        };
+        contents.push((input.key(), object.bytes().await.map_err(SinkError::retry)?));
+    }
+    Ok(Some(contents))
 }
 
 /// Lists a listener's index objects with their sizes. In a store that lists keys in order, one request is enough,
@@ -298,6 +305,7 @@ impl Input {
     }
 }
 
+/// Reads the columns of an index, which are the trace ID, the segment and the hour; `None` for other columns.
 fn entries_of(rows: &RecordBatch) -> Option<Vec<Entry>> {
     let numbers = |index: usize| rows.columns().get(index)?.as_primitive_opt::<Int64Type>();
     let ids = rows.columns().first()?.as_string_opt::<i32>()?;

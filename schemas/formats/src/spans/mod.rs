@@ -61,12 +61,12 @@ struct Extra {
 
 /// Removes or replaces the spans of a datagram of this format, as `judge` decides.
 pub(crate) fn edit(datagram: &[u8], judge: Judge<'_>) -> Redacted {
-    fn first(data: &TracesData) -> Option<&metlog_model::span::proto::Span> {
+    fn only_span(data: &TracesData) -> Option<&metlog_model::span::proto::Span> {
         data.resource_spans.first()?.scope_spans.first()?.spans.first()
     }
     let Ok(mut item) = Item::decode(datagram) else { return Redacted::refused("spans_bad_protobuf") };
     item.spans.retain_mut(|span| {
-        let Some(original) = span.traces.as_ref().and_then(first) else { return true };
+        let Some(original) = span.traces.as_ref().and_then(only_span) else { return true };
         let data = match judge(&original.span_id) {
             Fate::Keep => return true,
             Fate::Drop => return false,

@@ -69,8 +69,7 @@ fn redact_span(span: read::Span<'_>, rules: &dyn Redactor) -> Result<Span, &'sta
     let mut span_rules = SpanRules::new(rules, span.service());
     let mut extras = Vec::new();
     for (key, value) in span.extras() {
-        let repeats = REPEATED.iter().find(|(extra, _)| *extra == key).map_or(&[][..], |(_, repeats)| repeats);
-        if repeats.iter().any(|attribute| values(&before, attribute) != values(&traces, attribute)) {
+        if repeated_attributes(key).iter().any(|attribute| values(&before, attribute) != values(&traces, attribute)) {
             continue;
         }
         let value = match span_rules.field(key, value)? {
@@ -86,6 +85,14 @@ fn redact_span(span: read::Span<'_>, rules: &dyn Redactor) -> Result<Span, &'sta
     }
     let source = span.source().to_owned();
     Ok(Span { traces: Some(traces), source, extras, sampling_probability: span.sampling_probability() })
+}
+
+/// The attributes that the extra with this key repeats, if any.
+fn repeated_attributes(key: &str) -> &'static [&'static str] {
+    match REPEATED.into_iter().find(|(extra, _)| *extra == key) {
+        Some((_, attributes)) => attributes,
+        None => &[],
+    }
 }
 
 /// Attributes of the span and its resource.

@@ -16,6 +16,8 @@ use std::collections::HashMap;
 pub(crate) const MAGIC: [u8; 4] = [0xF5, b'M', b'S', 1];
 /// An upper bound on how many bytes a message grows by when it is encoded again, not counting its stream's fields.
 const MESSAGE_GROWTH_MAX: usize = 32;
+/// The room that is allowed for the lengths of a key and its value, or for the length of a part.
+const LENGTHS_BYTES: usize = 8;
 
 /// Keys and values.
 pub type Pairs<'a> = Vec<(&'a str, &'a str)>;
@@ -48,8 +50,9 @@ fn put_part(part: &[u8], to: &mut Vec<u8>) {
 
 /// Takes a length-prefixed part off the front of `rest`.
 fn part<'b>(rest: &mut &'b [u8]) -> Result<&'b [u8], Refusal> {
-    let length = decode_varint(rest).ok().and_then(|length| usize::try_from(length).ok());
-    length.and_then(|length| rest.split_off(..length)).ok_or(Refusal::Truncated)
+    let length = decode_varint(rest).map_err(|_| Refusal::Truncated)?;
+    let length = usize::try_from(length).map_err(|_| Refusal::Truncated)?;
+    rest.split_off(..length).ok_or(Refusal::Truncated)
 }
 
 /// A datagram whose streams have been read.
@@ -86,19 +89,31 @@ impl<'a> Reader<'a> {
         let count = self.streams.len() as u64;
         let mut rest = self.stream_indexes;
         self.wire.messages().map(move |message| {
-            let stream = decode_varint(&mut rest).ok().filter(|stream| *stream < count);
-            Ok((message?, stream.ok_or(Refusal::Truncated)? as usize))
+            // The index is read first, so that an unreadable message uses up its index too.
+            let stream = decode_varint(&mut rest);
+            let message = message?;
+            match stream {
+                Ok(stream) if stream < count => Ok((message, stream as usize)),
+                _ => Err(Refusal::Truncated),
+            }
         })
     }
 
     /// An upper bound on the size of the datagram that `flatten` returns, in which each message has a copy of its
     /// stream's fields.
     pub fn flat_bytes(&self) -> usize {
-        let size = |fields: &Pairs<'_>| fields.iter().map(|(key, value)| key.len() + value.len() + 8).sum::<usize>();
-        let sizes = Vec::from_iter(self.streams.iter().map(size));
+        let size = |fields: &Pairs<'_>| {
+            fields.iter().map(|(key, value)| key.len() + value.len() + LENGTHS_BYTES).sum::<usize>()
+        };
+        let stream_sizes = Vec::from_iter(self.streams.iter().map(size));
+        let mut total = self.wire_bytes;
         let mut rest = self.stream_indexes;
-        let streams = std::iter::from_fn(|| sizes.get(decode_varint(&mut rest).ok()? as usize));
-        self.wire_bytes + streams.map(|bytes| bytes + MESSAGE_GROWTH_MAX).sum::<usize>()
+        while let Ok(stream) = decode_varint(&mut rest)
+            && let Some(stream_size) = stream_sizes.get(stream as usize)
+        {
+            total += stream_size + MESSAGE_GROWTH_MAX;
+        }
+        total
     }
 
     /// An encoder with this datagram's header, and room for the flattened datagram plus `more` bytes.
@@ -228,7 +243,7 @@ impl Writer {
             return wire.to_vec();
         }
         let parts = [&self.table[..], &self.stream_indexes[..], wire];
-        let mut datagram = Vec::with_capacity(parts.iter().map(|part| part.len() + 8).sum());
+        let mut datagram = Vec::with_capacity(parts.iter().map(|part| part.len() + LENGTHS_BYTES).sum());
         datagram.extend_from_slice(&MAGIC);
         for part in parts {
             put_part(part, &mut datagram);

@@ -78,6 +78,7 @@ fn is_untouched(view: &MessageView<'_>, shared: &[(&str, &str)], rules: &dyn Red
     let alone =
         Message { r#type: view.r#type.to_owned(), logger: view.logger.to_owned(), fields, ..Message::default() };
     let mut redacted = alone.clone();
+    // The fields can be judged alone only if the rules treat each field separately, and none of these selects a rule.
     let is_independent = rules.is_by_field() && !rules.selects_by(&alone.fields);
     is_independent && rules.message(&mut redacted).is_ok() && redacted == alone
 }
@@ -92,6 +93,7 @@ fn is_same(message: &Message, view: &MessageView<'_>) -> bool {
 /// Counts the fields at the end of a redacted message that came from the stream. The count may be less than the
 /// stream's size, because the rules may have removed some of the stream's fields.
 fn still_shared(message: &Message, shared: &[(&str, &str)]) -> usize {
+    // Both lists are walked backwards. `any` consumes the stream's keys up to the match, and so skips removed fields.
     let mut keys = shared.iter().rev().map(|(key, _)| *key);
     message.fields.iter().rev().take_while(|(key, _)| keys.any(|shared| shared == key)).count()
 }

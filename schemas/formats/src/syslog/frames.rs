@@ -98,6 +98,7 @@ impl Framer {
         if bytes.is_empty() {
             return None;
         }
+        // A leading number is a length only if a priority follows, or if the previous message had a length too.
         let length_prefix =
             length_prefix(bytes).filter(|(start, _)| self.uses_length_prefix || has_priority(&bytes[*start..]));
         let (frame, length) = match (self.skip, length_prefix) {
@@ -133,6 +134,7 @@ impl Framer {
         if frame != Frame::Skipped {
             self.uses_length_prefix = false;
         }
+        // The terminator is consumed too, if there is one.
         Some((frame, bytes.len().min(end + 1)))
     }
 
@@ -150,6 +152,7 @@ impl Framer {
                     end_of_line(bytes, flow)
                 }
             }
+            // A NUL ends the message. If a new message comes first, the first newline does.
             Boundary::At(at) if bytes[at] == 0 => Some(at),
             Boundary::At(at) => Some(memchr(b'\n', &bytes[..at]).unwrap_or(at)),
             Boundary::NotBefore(_) if flow == Flow::Running => None,
@@ -235,8 +238,14 @@ fn has_priority(bytes: &[u8]) -> bool {
 /// Parses a length prefix, which is a number and a space. Returns the offset and the length of the message.
 fn length_prefix(bytes: &[u8]) -> Option<(usize, usize)> {
     let digits = bytes.iter().take(DIGITS_MAX).take_while(|byte| byte.is_ascii_digit()).count();
-    let (digits @ [b'1'..=b'9', ..], [b' ', ..]) = bytes.split_at(digits) else { return None };
-    Some((digits.len() + 1, digits.iter().fold(0, |length, digit| 10 * length + usize::from(digit - b'0'))))
+    let (digits, rest) = bytes.split_at(digits);
+    let is_number = matches!(digits.first(), Some(b'1'..=b'9'));
+    if !is_number || rest.first() != Some(&b' ') {
+        return None;
+    }
+    let length = digits.iter().fold(0_usize, |length, digit| 10 * length + usize::from(digit - b'0'));
+    let start = digits.len() + 1; // after the space
+    Some((start, length))
 }
 
 /// Strips the length prefix that some senders put before a message even in a datagram.

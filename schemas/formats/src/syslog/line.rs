@@ -13,6 +13,8 @@ const FACILITIES: [&str; 24] = [
     "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv", "ftp", "ntp",
     "audit", "alert", "clock", "local0", "local1", "local2", "local3", "local4", "local5", "local6", "local7",
 ];
+/// A priority is the facility times this number, plus the severity.
+const SEVERITIES: u8 = 8;
 /// The longest host name or tag.
 const WORD_BYTES_MAX: usize = 255;
 /// An upper bound on the size of a priority and a timestamp together.
@@ -71,7 +73,7 @@ impl Line<'_> {
 
     /// The severity that the priority encodes.
     pub fn severity(&self) -> Option<Severity> {
-        Severity::new(self.priority? % 8)
+        Severity::new(self.priority? % SEVERITIES)
     }
 
     /// The process ID, if it is a number.
@@ -81,7 +83,7 @@ impl Line<'_> {
 
     /// Calls `field` with the key and value of each part that has no column.
     pub fn fields(&self, mut field: impl FnMut(&str, &str)) {
-        if let Some(facility) = self.priority.and_then(|priority| FACILITIES.get(usize::from(priority / 8))) {
+        if let Some(facility) = self.priority.and_then(|priority| FACILITIES.get(usize::from(priority / SEVERITIES))) {
             field("facility", facility);
         }
         if !self.process_id.is_empty() && self.pid().is_none() {
@@ -97,7 +99,8 @@ impl Line<'_> {
 /// Parses a priority such as `<14>`, and returns it with the remaining text.
 fn priority(message: &str) -> Option<(u8, &str)> {
     let (number, rest) = time::number(message.strip_prefix('<')?, 1..=3)?;
-    let priority = u8::try_from(number).ok().filter(|priority| usize::from(priority / 8) < FACILITIES.len())?;
+    let priority =
+        u8::try_from(number).ok().filter(|priority| usize::from(priority / SEVERITIES) < FACILITIES.len())?;
     Some((priority, rest.strip_prefix('>')?))
 }
 
@@ -133,6 +136,7 @@ fn rfc5424(mut line: Line<'_>) -> Option<Line<'_>> {
             text
         }
     };
+    // RFC 5424 lets the text begin with a byte order mark.
     line.text = text.strip_prefix('\u{feff}').unwrap_or(text);
     Some(line)
 }
@@ -159,7 +163,7 @@ fn rfc3164(mut line: Line<'_>) -> Line<'_> {
         None if follows_time => any_tag(line.text),
         tagged => tagged,
     };
-    if let Some((application, process_id, text)) = tagged {
+    if let Some(Tagged { application, process_id, text }) = tagged {
         line.application = application;
         line.process_id = process_id;
         line.text = text;
@@ -192,26 +196,48 @@ fn is_name(word: &str) -> bool {
     word.len() <= WORD_BYTES_MAX && !word.bytes().all(|byte| byte.is_ascii_digit()) && Severity::find(word).is_none()
 }
 
+/// The parts of `application[process_id]: text`.
+struct Tagged<'a> {
+    application: &'a str,
+    /// Empty if the tag has no process.
+    process_id: &'a str,
+    text: &'a str,
+}
+
 /// Splits `application[process]: text` or `application: text` into the application, process and text. After a time, the
 /// first form needs no colon, because rsyslog leaves the colon out when it converts from RFC 5424.
-fn tag(text: &str, follows_time: bool) -> Option<(&str, &str, &str)> {
+fn tag(text: &str, follows_time: bool) -> Option<Tagged<'_>> {
     let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_./()@+%".contains(byte);
     let (application, rest) = text.split_at(text.bytes().take_while(is_allowed).count());
     let (process, rest) = match rest.strip_prefix('[') {
         Some(rest) if !application.is_empty() => {
             let (process, rest) = rest.split_at(rest.bytes().take_while(is_allowed).count());
-            let without_colon = || rest.strip_prefix(']').filter(|rest| follows_time && rest.starts_with(' '));
-            (process, rest.strip_prefix("]:").or_else(without_colon)?)
+            let rest = rest.strip_prefix(']')?;
+            match rest.strip_prefix(':') {
+                Some(rest) => (process, rest),
+                None if follows_time && rest.starts_with(' ') => (process, rest),
+                None => return None,
+            }
         }
-        _ => ("", rest.strip_prefix(':').filter(|rest| word(rest).0.is_empty() && is_name(application))?),
+        _ => {
+            let rest = rest.strip_prefix(':')?;
+            let colon_ends_word = rest.is_empty() || rest.starts_with(' ');
+            if !colon_ends_word || !is_name(application) {
+                return None;
+            }
+            ("", rest)
+        }
     };
-    Some((application, process, rest.strip_prefix(' ').unwrap_or(rest)))
+    Some(Tagged { application, process_id: process, text: rest.strip_prefix(' ').unwrap_or(rest) })
 }
 
 /// Like [`tag`], for any word that ends with `[digits]:`, such as the name of an image or of an escaped systemd unit.
-fn any_tag(text: &str) -> Option<(&str, &str, &str)> {
+fn any_tag(text: &str) -> Option<Tagged<'_>> {
     let (tag, rest) = word(text);
     let (application, process) = tag.strip_suffix("]:")?.rsplit_once('[')?;
     let is_number = !process.is_empty() && process.bytes().all(|byte| byte.is_ascii_digit());
-    (is_number && is_name(application) && !application.contains('\n')).then_some((application, process, rest))
+    if !is_number || !is_name(application) || application.contains('\n') {
+        return None;
+    }
+    Some(Tagged { application, process_id: process, text: rest })
 }

@@ -76,13 +76,15 @@ impl Format for Syslog {
     /// Applies the privacy rules, and converts the message to Metlog JSON, because syslog's syntax cannot express every
     /// field that the rules may leave.
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
-        match message(datagram).and_then(|mut message| rules.message(&mut message).map(|()| message)) {
-            Ok(message) => {
-                let json = metlog_json::as_json(&message, Some(message.timestamp));
-                Redacted { moved: vec![(metlog_json::CODE, json)], ..Redacted::default() }
-            }
-            Err(reason) => Redacted::refused(reason),
+        let mut message = match message(datagram) {
+            Ok(message) => message,
+            Err(reason) => return Redacted::refused(reason),
+        };
+        if let Err(reason) = rules.message(&mut message) {
+            return Redacted::refused(reason);
         }
+        let json = metlog_json::as_json(&message, Some(message.timestamp));
+        Redacted { moved: vec![(metlog_json::CODE, json)], ..Redacted::default() }
     }
 
     fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
@@ -117,6 +119,7 @@ fn row<'r>(datagram: &[u8], rows: &'r mut MessageRows) -> Result<Row<'r>, &'stat
         return Err("empty");
     }
     let line = parse(text);
+    // The zone is parsed only for a time that needs it.
     let resolve = |time: Time| match time.utc() {
         None => time.resolve(&arrival.zone.parse::<Tz>().ok()?, arrival.time),
         utc => utc,

@@ -46,6 +46,7 @@ fn element(text: &str, mut parameter: impl FnMut(&str, &str, &str)) -> Option<&s
     rest.strip_prefix(']')
 }
 
+/// Splits an ID or a parameter's name off the start of `text`.
 fn name(text: &str) -> Option<(&str, &str)> {
     let length = text.bytes().take_while(|byte| byte.is_ascii_graphic() && !b"=]\"".contains(byte)).count();
     (1..=NAME_BYTES_MAX).contains(&length).then(|| text.split_at(length))
@@ -59,16 +60,22 @@ fn value(text: &str) -> Option<(&str, &str)> {
         if text.as_bytes()[at] == b'"' {
             return Some((&text[..at], &text[at + 1..]));
         }
-        at += 2;
+        at += 2; // skips the backslash and the byte that it escapes
     }
 }
 
 /// Decodes the escapes `\"`, `\\` and `\]`. Any other backslash stays in the text.
 fn unescaped(value: &str) -> String {
+    let mut text = String::with_capacity(value.len());
     let mut characters = value.chars().peekable();
-    let next = || match characters.next()? {
-        '\\' => characters.next_if(|next| matches!(next, '"' | '\\' | ']')).or(Some('\\')),
-        other => Some(other),
-    };
-    std::iter::from_fn(next).collect()
+    while let Some(character) = characters.next() {
+        if character == '\\'
+            && let Some(escaped) = characters.next_if(|next| matches!(next, '"' | '\\' | ']'))
+        {
+            text.push(escaped);
+        } else {
+            text.push(character);
+        }
+    }
+    text
 }

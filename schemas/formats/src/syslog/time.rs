@@ -82,10 +82,11 @@ impl Time {
         if let Some(timestamp) = self.utc() {
             return Some(timestamp);
         }
+        // `local` gives nothing for a time with a zone, so the zone is hidden from it, and applied below.
         let local = Time { utc_offset: None, ..self }.local(near.checked_add(AHEAD_MAX)?)?;
         if let Some(utc_offset) = self.utc_offset {
-            return Some(local.and_utc().timestamp_micros() - i64::from(utc_offset) * SECOND)
-                .filter(|time| in_range(*time));
+            let timestamp = local.and_utc().timestamp_micros() - i64::from(utc_offset) * SECOND;
+            return in_range(timestamp).then_some(timestamp);
         }
         let to_utc =
             |offset: Z::Offset| local.and_utc().timestamp_micros() - i64::from(offset.fix().local_minus_utc()) * SECOND;
@@ -105,6 +106,7 @@ impl Time {
 /// Parses a time such as `2026-03-04T05:06:07.8+01:00`. The zone is optional.
 pub(super) fn rfc3339(text: &str) -> Option<Time> {
     let timestamp = timestamp::parse(text.as_bytes()).ok()?;
+    // The date is skipped, because its dashes would look like the sign of an offset.
     let has_zone = text.bytes().skip("2026-03-04T".len()).any(|byte| matches!(byte, b'Z' | b'z' | b'+' | b'-'));
     let kind = if has_zone {
         Kind::Utc(timestamp)

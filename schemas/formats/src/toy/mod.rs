@@ -72,6 +72,7 @@ impl Format for ToyLines {
             let number = notes.next().unwrap_or_default();
             let marks = notes.map(|note| (at.received_at, (!note.is_empty()).then(|| note.to_owned()))).collect();
             scratch.toy.rows += 1;
+            // From the top: 64 bits for the time of receipt, 32 for the datagram's index, and 32 for the row's number.
             let id = (u128::from(at.received_at.cast_unsigned()) << 64) | ((at.index as u128) << 32) | scratch.toy.rows;
             out.rows.of::<Rows>().push(Toy {
                 timestamp: at.received_at,

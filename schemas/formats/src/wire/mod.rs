@@ -95,6 +95,7 @@ impl Format for Wire {
             Err(_) => Verdict::New,
         };
         let verdicts = &mut scratch.wire.verdicts;
+        // Verdicts are found by `entry.index`, so datagrams of other formats get a placeholder.
         verdicts.resize(entry.index, Verdict::New);
         verdicts.push(verdict);
     }

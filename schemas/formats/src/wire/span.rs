@@ -137,24 +137,8 @@ impl Rewritten {
     pub(super) fn from_otlp(view: &SpanView<'_>, data: &TracesData) -> Rewritten {
         let mut rewritten = Rewritten::default();
         let Some(resource_spans) = data.resource_spans.first() else { return rewritten };
-        // In OTLP these values are resource attributes, but a wire frame has separate fields for them. The first
-        // attribute with each of these keys is therefore not copied to the frame's resource.
-        let mut frame_keys = vec!["service.name", "process.pid"];
-        if !view.hostname.is_empty() {
-            frame_keys.push("host.name");
-        }
-        with_pairs(resource_spans.resource.as_ref().map_or(&[][..], |resource| &resource.attributes), |pairs| {
-            for (key, value) in pairs {
-                let Some(index) = frame_keys.iter().position(|known| *known == key) else {
-                    rewritten.resource.attribute(key, value);
-                    continue;
-                };
-                frame_keys.remove(index);
-                if let ("service.name", metlog_wire::span::Value::Str(name)) = (key, value) {
-                    rewritten.service = Some(name.to_owned());
-                }
-            }
-        });
+        let resource = resource_spans.resource.as_ref().map_or(&[][..], |resource| &resource.attributes);
+        with_pairs(resource, |pairs| rewritten.set_resource(view, pairs));
         let Some(span) = resource_spans.scope_spans.first().and_then(|scope| scope.spans.first()) else {
             return rewritten;
         };
@@ -177,6 +161,26 @@ impl Rewritten {
             rewritten.links.dropped_attributes(sent.dropped_attributes);
         }
         rewritten
+    }
+
+    /// Takes the service and the resource from OTLP's resource attributes.
+    fn set_resource(&mut self, view: &SpanView<'_>, pairs: std::vec::IntoIter<(&str, metlog_wire::span::Value<'_>)>) {
+        // In OTLP these values are resource attributes, but a wire frame has separate fields for them. The first
+        // attribute with each of these keys is therefore not copied to the frame's resource.
+        let mut frame_keys = vec!["service.name", "process.pid"];
+        if !view.hostname.is_empty() {
+            frame_keys.push("host.name");
+        }
+        for (key, value) in pairs {
+            let Some(index) = frame_keys.iter().position(|known| *known == key) else {
+                self.resource.attribute(key, value);
+                continue;
+            };
+            frame_keys.remove(index);
+            if let ("service.name", metlog_wire::span::Value::Str(name)) = (key, value) {
+                self.service = Some(name.to_owned());
+            }
+        }
     }
 
     /// A draft for encoding the span again, with the unchanged parts taken from `view`.

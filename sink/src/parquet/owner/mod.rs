@@ -79,8 +79,10 @@ impl Owner {
         let warehouse = registry.warehouse();
         let found = Record::read(data)?;
         // If the warehouse is inside the data directory, a copy has a warehouse of its own, and can keep its name.
-        let contains_warehouse =
-            registry.folder().zip(data.canonicalize().ok()).is_some_and(|(folder, data)| folder.starts_with(data));
+        let contains_warehouse = match (registry.folder(), data.canonicalize()) {
+            (Some(folder), Ok(data)) => folder.starts_with(data),
+            _ => false,
+        };
         let former_names_at_start = found.as_ref().map_or(0, |found| found.record.former.len());
         // Wrongly treating the directory as a restored backup costs only a listing, so weak evidence is enough.
         let is_backup = contains_warehouse && found.as_ref().is_some_and(|found| found.may_be_copy);
@@ -100,13 +102,7 @@ impl Owner {
             None => Record::new(String::new()),
         };
         let has_wanted_name = record.name == wanted;
-        let stored = match (has_wanted_name, last_segment) {
-            (true, Some(last)) => Stored::UpTo(last),
-            (true, None) => Stored::Unknown,
-            // The journal's segments were stored under another name, so none under the wanted name is ours.
-            (false, Some(_)) => Stored::UpTo(0),
-            (false, None) => Stored::Nothing,
-        };
+        let stored = stored_under_wanted_name(has_wanted_name, last_segment);
         // A name that ends in the directory's ID needs no claim.
         let is_confirmed = record.name == unique_name(&wanted, &record.id);
         let was_granted = has_wanted_name && record.warehouse.as_ref() == Some(&warehouse);
@@ -212,7 +208,9 @@ impl Owner {
     pub(super) async fn note_stored(&self, writer: &ObjectWriter, paths: Vec<ObjectPath>, checkpoint: Option<&str>) {
         // Only an object of `messages` can prove that a warehouse has the lines up to the checkpoint.
         let object = paths.iter().rfind(|path| path.table == Table::Messages).map(ObjectPath::key);
-        if let Some(checkpoint) = checkpoint.filter(|text| object.is_some() && text.len() <= checkpoint::BYTES_MAX)
+        if let Some(checkpoint) = checkpoint
+            && object.is_some()
+            && checkpoint.len() <= checkpoint::BYTES_MAX
             && let Err(error) = checkpoint::save(writer, &self.wanted, self.id(), checkpoint, object).await
         {
             tracing::warn!("parquet: the positions in logs cannot be stored for a restore: {error}");
@@ -273,6 +271,17 @@ impl Owner {
             super::in_background(move || record.write(&data).map_err(SinkError::retry)).await?;
         }
         Err(SinkError::retry(message))
+    }
+}
+
+/// What a data directory may have stored under the name that it wants. `last_segment` is the newest in its journal.
+fn stored_under_wanted_name(has_wanted_name: bool, last_segment: Option<u64>) -> Stored {
+    match (has_wanted_name, last_segment) {
+        (true, Some(last)) => Stored::UpTo(last),
+        (true, None) => Stored::Unknown,
+        // The journal's segments were stored under another name, so no segment of the wanted name is this directory's.
+        (false, Some(_)) => Stored::UpTo(0),
+        (false, None) => Stored::Nothing,
     }
 }
 

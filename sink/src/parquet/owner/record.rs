@@ -71,13 +71,15 @@ impl FileIdentity {
     /// Whether `other` is a different file. Some file systems renumber inodes at each mount and some have no creation
     /// time, so neither property is trusted alone.
     fn differs_from(&self, other: &FileIdentity) -> bool {
-        self.inode != other.inode && self.created.zip(other.created).is_some_and(|(this, other)| this != other)
+        let (Some(created), Some(other_created)) = (self.created, other.created) else { return false };
+        self.inode != other.inode && created != other_created
     }
 }
 
 impl Record {
     /// A record with a new ID.
     pub fn new(name: String) -> Record {
+        // A hexadecimal digit has 4 bits, so the shift leaves exactly the bits of an ID.
         let id = format!("{:0ID_DIGITS$x}", rand::random::<u64>() >> (64 - 4 * ID_DIGITS));
         Record { id, name, warehouse: None, former: Vec::new() }
     }
