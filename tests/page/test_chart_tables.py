@@ -389,6 +389,36 @@ def test_file_of_a_top_list_has_times_as_times(start_metlog):
     assert [(user, at.timestamp()) for user, at in file] == [("ann", now - 60), ("bob", now - 300)]
 
 
+def big_times(markup):
+    return [text(found) for found in re.findall(r"<strong data-long>.*?</strong>", markup)]
+
+
+def test_measure_of_times_is_shown_as_a_time_and_makes_no_line(start_metlog):
+    metlog = start_metlog()
+    send(metlog, [FIRST + 60, FIRST + 180])
+    within = {"from": FIRST, "to": FIRST + 600, "zone": "UTC"}
+    for measure, expected in [("min", "00:01:00"), ("mean", "00:02:00"), ("max", "00:03:00")]:
+        page = get(metlog, "/messages/chart", measure=measure, field="timestamp", show="number", **within)
+        assert big_times(page) == [f"2025-10-24 {expected}"]
+
+    page = get(metlog, "/messages/chart", measure="max", field="timestamp", **within)
+    assert "is a time, so it makes no line" in text(page)
+    report = save_chart(metlog, page, **{"chart.type": "number", "chart.summary": "last"})
+    assert big_times(get(metlog, report, **within)) == ["2025-10-24 00:03:00"]
+
+
+def test_time_from_sql_is_shown_as_a_time_and_makes_no_line(start_metlog):
+    metlog = start_metlog()
+    send(metlog, [FIRST + 60, FIRST + 180])
+    sql = "select max(timestamp) as latest, cast(max(timestamp) as date) as latest_day from messages"
+    report = save(metlog, NEW, {"title": "Latest", "sql": sql, "chart.type": "number"})
+    assert big_times(get(metlog, report)) == ["2025-10-24 00:03:00", "2025-10-24"]
+
+    sql = "select timestamp as time, max(received_at) as latest from messages group by 1"
+    report = save(metlog, NEW, {"title": "Line", "sql": sql, "chart.type": "line", "chart.values": "latest"})
+    assert "needs a column of numbers" in text(metlog.get(report).decode())
+
+
 def test_titles_name_severities_and_shares_in_words(start_metlog):
     metlog = start_metlog()
     page = get(metlog, "/messages/chart", measure2="count", only2="severity<=error", divide="2/1", by="service")

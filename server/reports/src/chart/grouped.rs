@@ -158,7 +158,7 @@ impl Grouped {
             columns.extend(names.into_iter().map(|name| Column {
                 is_total: measure.is_total(),
                 adds_up: matches!(measure, Measure::Count | Measure::Sum(_)),
-                is_time: matches!(measure, Measure::Min(it) | Measure::Max(it) if it.is_time),
+                is_time: matches!(measure, Measure::Min(it) | Measure::Max(it) | Measure::Mean(it) if it.is_time),
                 search: measured.only.to_string(),
                 ..Column::new(name, measure.unit())
             }));

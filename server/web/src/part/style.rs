@@ -1,7 +1,7 @@
 //! What a report says about the look of its values: their unit, the names of its series, and thresholds.
 use super::measure::{Periods, change};
 use super::spark::spark;
-use crate::cell::time;
+use crate::cell::{Cell, time};
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_reports::number::with_unit;
@@ -131,6 +131,20 @@ impl Style {
         let name = PLACEHOLDER.replace_all(&self.legend, fill);
         if name.trim().is_empty() { series.to_owned() } else { name.into_owned() }
     }
+}
+
+/// Like [`Style::tile`], for a time, a date or a duration. The value reads as in a table, and has no unit or threshold.
+pub(crate) fn temporal_tile(name: &str, value: &Cell, below: Markup) -> Markup {
+    html! { div.measure.big {
+        span.note { (visible(name)) }
+        strong data-long { @if *value == Cell::Null { "–" } @else { (value.show()) } }
+        (below)
+    } }
+}
+
+/// Like [`Style::comparison`], for a [`temporal_tile`].
+pub(crate) fn temporal_comparison(earlier: &Cell) -> Markup {
+    html! { span.note.previous { @if *earlier == Cell::Null { "no earlier data" } @else { "was " (earlier.show()) } } }
 }
 
 /// The value of a label in a name such as `up{job="node"}`.

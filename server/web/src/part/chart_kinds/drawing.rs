@@ -1,12 +1,12 @@
 //! Draws a [`ChartTable`]: over time, as a table with bars, or as big numbers.
 use super::table::{Buckets, CURRENT, ChartTable, Line, OF_PREVIOUS, PREVIOUS};
-use crate::cell::time;
+use crate::cell::{Cell, time};
 use crate::part::bars::{link_to, track};
 use crate::part::block;
 use crate::part::chart::{Chart, Links, Series, Shape};
 use crate::part::colour;
 use crate::part::measure::change;
-use crate::part::style::{Style, Summary};
+use crate::part::style::{Style, Summary, temporal_comparison, temporal_tile};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -115,10 +115,18 @@ impl<'d> Drawing<'d> {
     /// A plot for each unit. `can_stack` allows bars where a sum of the series means something.
     pub(super) fn over_time(&self, buckets: &Buckets, can_stack: bool) -> Markup {
         let has_same_unit = |one: &usize, two: &usize| self.table.columns[*one].unit == self.table.columns[*two].unit;
-        html! { @for columns in self.shown.chunk_by(has_same_unit) {
-            @let (chart, current, links) = self.plot(buckets, columns, can_stack);
-            (chart.show_buckets(current, &links, &self.style(columns[0]).levels(), self.cut(buckets)))
-        } }
+        let (times, numbers): (Vec<usize>, Vec<usize>) =
+            self.shown.iter().copied().partition(|column| self.table.columns[*column].is_time);
+        html! {
+            @for column in times { p.banner.warn {
+                code { (visible(&self.table.columns[column].name)) }
+                " is a time, so it makes no line. Show it as a number or in a top list."
+            } }
+            @for columns in numbers.chunk_by(has_same_unit) {
+                @let (chart, current, links) = self.plot(buckets, columns, can_stack);
+                (chart.show_buckets(current, &links, &self.style(columns[0]).levels(), self.cut(buckets)))
+            }
+        }
     }
 
     /// A chart of some columns, how many of its series are of the time range, and their links.
@@ -219,30 +227,41 @@ impl<'d> Drawing<'d> {
         let style = self.style(column);
         let values = [CURRENT, PREVIOUS].map(|period| self.table.value(line, period, 0, column));
         let own_rows = line.link(column).filter(|_| !self.table.columns[column].search.is_empty());
+        let is_time = self.table.columns[column].is_time;
         let cell = |value: Option<f64>, link: Option<String>| match value {
             // As in a list of when each user was last seen.
-            Some(micros) if self.table.columns[column].is_time => html! { td.n { (time(micros as Micros)) } },
+            Some(micros) if is_time => html! { td.n { (time(micros as Micros)) } },
             _ => html! { td.n title=[value] { (link_to(link, html! { (style.format(value)) })) } },
         };
         html! {
             (cell(values[CURRENT], own_rows))
             @if self.table.previous.is_some() {
                 (cell(values[PREVIOUS], None))
-                td.n { (change(values, style.unit == "%").unwrap_or_default()) }
+                td.n { @if !is_time { (change(values, style.unit == "%").unwrap_or_default()) } }
             }
         }
     }
 
     /// A big number for each group and column, over the whole time range.
     pub(super) fn numbers(&self) -> Markup {
-        html! { div.big-numbers { @for (line, column) in self.pairs(&self.shown) {
-            @let style = self.style(column);
-            @let values = [CURRENT, PREVIOUS].map(|period| self.table.value(line, period, 0, column));
-            (style.tile(&self.name(line, column), values[CURRENT], html! {
-                @if self.table.previous.is_some() { (style.comparison(values)) }
+        html! { div.big-numbers { @for (line, column) in self.pairs(&self.shown) { (self.number(line, column)) } } }
+    }
+
+    fn number(&self, line: &Line, column: usize) -> Markup {
+        let name = self.name(line, column);
+        let values = [CURRENT, PREVIOUS].map(|period| self.table.value(line, period, 0, column));
+        let below = |comparison: Markup| {
+            html! {
+                @if self.table.previous.is_some() { (comparison) }
                 @if let Some(link) = line.link(column) { a.note href=(link) { "Show rows" } }
-            }))
-        } } }
+            }
+        };
+        if self.table.columns[column].is_time {
+            let [current, previous] = values.map(time_cell);
+            return temporal_tile(&name, &current, below(temporal_comparison(&previous)));
+        }
+        let style = self.style(column);
+        style.tile(&name, values[CURRENT], below(style.comparison(values)))
     }
 
     /// A big number that stands for each line over time. The total of a bucket that is cut would seem too low, so
@@ -260,6 +279,10 @@ impl<'d> Drawing<'d> {
         for (line, at) in self.pairs(&self.shown).into_iter().take(SUMMARIES_MAX) {
             let column = &self.table.columns[at];
             let course = self.table.course(line, CURRENT, at);
+            if column.is_time {
+                tiles.push(summary_of_times(summary, &self.name(line, at), &course));
+                continue;
+            }
             let is_narrowed = needs_complete && (column.is_total || column.adds_up) && !complete.is_empty();
             let within = if is_narrowed { complete.clone() } else { 0..course.len() };
             let points = Vec::from_iter(within.map(|bucket| (buckets.starts[bucket], course[bucket])));
@@ -267,6 +290,22 @@ impl<'d> Drawing<'d> {
         }
         html! { div.big-numbers { @for tile in tiles { (tile) } } }
     }
+}
+
+fn time_cell(micros: Option<f64>) -> Cell {
+    micros.map_or(Cell::Null, |micros| Cell::Time(micros as Micros))
+}
+
+/// The one time that stands for the times of all buckets, which are in µs.
+fn summary_of_times(summary: Summary, name: &str, course: &[Option<f64>]) -> Markup {
+    let mut times = course.iter().flatten().copied();
+    let (micros, note) = match summary {
+        Summary::Last => (times.next_back(), "latest"),
+        Summary::Min => (times.reduce(f64::min), "earliest"),
+        Summary::Max => (times.reduce(f64::max), "latest"),
+        Summary::Sum | Summary::Mean => (None, "times are not added up or averaged"),
+    };
+    temporal_tile(name, &time_cell(micros), html! { span.note { (note) } })
 }
 
 /// Names the period that a chart is compared with.

@@ -44,6 +44,8 @@ fn completed(given: &Chart, rows: &ResultSet) -> Result<Chart, ViewError> {
         let chosen = if given.kind == ChartKind::Heat { &numbers[numbers.len().saturating_sub(1)..] } else { &numbers };
         chart.values = chosen.iter().map(|&name| name.to_owned()).collect();
     }
+    let temporal = columns_of(rows, DataType::is_temporal);
+    chart.values.retain(|name| !temporal.contains(&name.as_str()));
     if chart.values.is_empty() {
         return Err(lacks("numbers"));
     }

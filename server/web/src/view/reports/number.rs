@@ -1,8 +1,9 @@
 //! A result as big numbers. One over time shows its course; any other is compared with the period before the range.
+use crate::cell::Cell;
 use crate::part::measure::periods;
 use crate::part::pivot::{Missing, Pivot, spread};
 use crate::part::source::Origin;
-use crate::part::style::Style;
+use crate::part::style::{Style, temporal_comparison, temporal_tile};
 use crate::part::suggest::{Drawn, columns_of, is_text, is_time};
 use crate::query::{ResultSet, ViewError};
 use arrow::datatypes::DataType;
@@ -25,15 +26,11 @@ pub(super) async fn draw(
     origin: &Origin<'_>,
     query: &Statement,
 ) -> Result<Drawn, ViewError> {
-    let values = match chart.values.is_empty() {
-        true => columns_of(rows, DataType::is_numeric),
-        false => chart.values.iter().map(String::as_str).collect(),
-    };
+    let (values, time) = values_and_time(chart, rows);
     if values.is_empty() {
         return Err(ViewError::new("this type of chart needs a column of numbers, and the result has none"));
     }
     let name = chart.name.as_deref().or(columns_of(rows, is_text).first().copied());
-    let time = Some(&*chart.time).filter(|it| !it.is_empty()).or(columns_of(rows, is_time).first().copied());
     for column in values.iter().copied().chain(name) {
         super::draw::column(rows, column)?;
     }
@@ -48,6 +45,25 @@ pub(super) async fn draw(
     let markup = html! { div.big-numbers { @for tile in tiles.iter().take(NUMBERS_MAX) { (tile) } } };
     let columns = values.into_iter().chain(name).chain(time);
     Ok(Drawn::new(markup, columns, has_all_rows && tiles.len() <= NUMBERS_MAX))
+}
+
+/// The columns to show, and the column of times over which they run. A time, a date or a duration can be shown as one
+/// value, but makes no line.
+fn values_and_time<'c>(chart: &'c Chart, rows: &'c ResultSet) -> (Vec<&'c str>, Option<&'c str>) {
+    let temporal = columns_of(rows, DataType::is_temporal);
+    let mut values = Vec::from_iter(chart.values.iter().map(String::as_str));
+    if values.is_empty() {
+        values = columns_of(rows, DataType::is_numeric);
+    }
+    if values.is_empty() {
+        values.clone_from(&temporal);
+    }
+    let unused_time = columns_of(rows, is_time).into_iter().find(|column| !values.contains(column));
+    let time = Some(&*chart.time).filter(|it| !it.is_empty()).or(unused_time);
+    if time.is_some() {
+        values.retain(|column| !temporal.contains(column));
+    }
+    (values, time)
 }
 
 fn over_time(
@@ -74,8 +90,16 @@ fn over_time(
     Ok(tiles.collect())
 }
 
-/// Each number of a result, with the text that names it.
-fn named(rows: &ResultSet, (name, values): (Option<&str>, &[&str])) -> Vec<(String, Option<f64>)> {
+/// One value of a result, with the text that names it.
+struct Named {
+    label: String,
+    value: Cell,
+    /// True if its column has times, dates or durations.
+    is_temporal: bool,
+}
+
+fn named(rows: &ResultSet, (name, values): (Option<&str>, &[&str])) -> Vec<Named> {
+    let temporal = &columns_of(rows, DataType::is_temporal);
     let of_row = rows.rows().flat_map(|row| {
         values.iter().map(move |value| {
             let label = match name {
@@ -83,7 +107,7 @@ fn named(rows: &ResultSet, (name, values): (Option<&str>, &[&str])) -> Vec<(Stri
                 Some(name) => format!("{} {value}", row[name].text()),
                 None => (*value).to_owned(),
             };
-            (label, row[*value].number())
+            Named { label, value: row[*value].clone(), is_temporal: temporal.contains(value) }
         })
     });
     of_row.collect()
@@ -102,16 +126,19 @@ async fn compared(
         true => Some(origin.request.run(&query.over(&before)).await.map(|rows| named(&rows, columns))),
         false => None,
     };
-    let tiles = named(rows, columns).into_iter().take(NUMBERS_MAX + 1).map(|(label, value)| {
+    let tiles = named(rows, columns).into_iter().take(NUMBERS_MAX + 1).map(|Named { label, value, is_temporal }| {
         let trend = match &earlier {
-            Some(Ok(all)) => style.comparison([value, all.iter().find(|it| it.0 == label).and_then(|it| it.1)]),
+            Some(Ok(all)) => {
+                let was = all.iter().find(|it| it.label == label).map_or(Cell::Null, |it| it.value.clone());
+                if is_temporal { temporal_comparison(&was) } else { style.comparison([value.number(), was.number()]) }
+            }
             Some(Err(error)) => {
                 html! { span.note.previous title=(error.message) { "the previous period cannot be read" } }
             }
             None => html! {},
         };
         let name = style.name(&label, |column| (Some(column) == columns.0).then(|| label.clone()));
-        style.tile(&name, value, trend)
+        if is_temporal { temporal_tile(&name, &value, trend) } else { style.tile(&name, value.number(), trend) }
     });
     tiles.collect()
 }
