@@ -74,7 +74,7 @@ impl Report {
             let diagnoses = search.diagnoses(&system);
             let mut described = Vec::new();
             for (at, diagnosis) in diagnoses.iter().enumerate() {
-                described.push(describe(warehouse, &system, diagnosis, at < DETAILED_MAX));
+                described.push(describe(warehouse, &system, diagnosis, now, at < DETAILED_MAX));
             }
             let incidents = join_all(described).await;
             Ok(Report {
@@ -168,10 +168,16 @@ fn episodes(system: &System, findings: &[Finding]) -> BTreeMap<Node, Vec<Episode
     episodes
 }
 
-async fn describe(warehouse: &dyn Warehouse, system: &System, diagnosis: &Diagnosis, is_detailed: bool) -> Incident {
+async fn describe(
+    warehouse: &dyn Warehouse,
+    system: &System,
+    diagnosis: &Diagnosis,
+    now: Micros,
+    is_detailed: bool,
+) -> Incident {
     let evidence = match diagnosis.origins.as_slice() {
         [origin] if is_detailed && origin.has_own_rows() => {
-            evidence::read(warehouse, system, &origin.worst().finding).await
+            evidence::read(warehouse, system, &origin.worst().finding, now).await
         }
         _ => Ok(Evidence::default()),
     };

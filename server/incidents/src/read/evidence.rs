@@ -1,6 +1,7 @@
 //! What an incident's sentence says beyond its figures: the error of failing calls, a host or a tenant that stands out,
 //! a new exception. Each takes a query over the first minutes of the incident, so it does not change once those are
-//! over. The results are then [`Kept`], until late or erased rows change the service's counts.
+//! over. The results are then [`Kept`], until late or erased rows change the service's counts, or the time since those
+//! minutes has doubled.
 use super::kept::Kept;
 use super::traces;
 use super::warehouse::{Error, NewException, Warehouse, condition, select, some_traces, within};
@@ -51,7 +52,12 @@ pub(crate) struct Attribute {
 }
 
 /// An exception is new if it did not occur in the past that the finding was compared with.
-pub(crate) async fn read(warehouse: &dyn Warehouse, system: &System, finding: &Finding) -> Result<Evidence, Error> {
+pub(crate) async fn read(
+    warehouse: &dyn Warehouse,
+    system: &System,
+    finding: &Finding,
+    now: Micros,
+) -> Result<Evidence, Error> {
     let has_errors = matches!(finding.episode.symptom, Symptom::Failing | Symptom::MoreErrors);
     if let Measure::Calls(peer) = finding.measure {
         let error = if has_errors { error(warehouse, &system.peers[peer], finding).await? } else { None };
@@ -60,7 +66,7 @@ pub(crate) async fn read(warehouse: &dyn Warehouse, system: &System, finding: &F
     // Its first occurrences may be too few to begin the episode.
     let mut time = finding.first_minutes();
     time.start -= 2 * MINUTE;
-    let kept = count_rows(system, finding, time.end).map(|count| Kept::new(warehouse, count));
+    let kept = count_rows(system, finding, time.end).map(|count| Kept::new(warehouse, digest(count, now - time.end)));
     let warehouse: &dyn Warehouse = match &kept {
         Some(kept) => kept,
         None => warehouse,
@@ -74,6 +80,13 @@ pub(crate) async fn read(warehouse: &dyn Warehouse, system: &System, finding: &F
     };
     let (attributes, exception) = try_join!(attributes(warehouse, system, finding), exception)?;
     Ok(Evidence { error: None, attribute: outstanding(&attributes).cloned(), exception })
+}
+
+/// Changes with the count of rows, and each time that the age of the rows doubles. A late span that is no request
+/// changes no count, so it goes unseen for a minute, or at most for as long again as it was late.
+fn digest(count: u64, age: Micros) -> u64 {
+    let doublings = (age / MINUTE).max(0).cast_unsigned().checked_ilog2().map_or(0, |log| log + 1);
+    (count << 8) | u64::from(doublings)
 }
 
 /// The messages and requests that a finding's service sent before `end`. `None` if that time is still to come, or if
@@ -174,6 +187,13 @@ fn outstanding(attributes: &[Attribute]) -> Option<&Attribute> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn evidence_is_read_again_when_its_count_changes_or_its_age_doubles() {
+        let changes = |minutes: &Micros| digest(7, minutes * MINUTE) != digest(7, minutes * MINUTE - 1);
+        assert_eq!(Vec::from_iter((0..60).filter(changes)), [1, 2, 4, 8, 16, 32]);
+        assert_ne!(digest(7, MINUTE), digest(8, MINUTE));
+    }
 
     #[test]
     fn a_value_is_named_only_if_others_do_well() {
