@@ -1,12 +1,34 @@
-//! The queries for particular messages: that of a permalink, those around one, and those of a trace.
-use super::message::{self, Message, SELECTED, TRACE_KEYS, WHOLE};
-use crate::query::ViewError;
+//! The queries for messages: a page of the list, the message of a permalink, those around one, and those of a trace.
+use super::message::{self, Message, TRACE_KEYS};
+use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
+use metlog_engine::Scanned;
 use metlog_engine::trace::Trace;
 use metlog_reports::range::{Micros, Range, timestamp};
 
+/// The select list for lists of messages, in which a hundred long payloads must not take a hundred megabytes.
+const SELECTED: &str = "timestamp, received_at, type, logger, severity, hostname, pid, tokens, \
+    case when octet_length(payload) > 65536 then left(payload, 65536) else payload end as payload, fields, env_version";
+/// The select list for one message.
+const WHOLE: &str =
+    "timestamp, received_at, type, logger, severity, hostname, pid, tokens, payload, fields, env_version";
+
 /// Maximum messages with the same timestamp to search.
 const SAME_TIME_MAX: usize = 1_000;
+
+/// The newest messages that meet an SQL condition, after the first `skip`, and what was read to find them.
+pub(super) async fn newest(
+    request: &RequestContext,
+    condition: &str,
+    limit: usize,
+    skip: usize,
+) -> Result<(ResultSet, Option<Scanned>), ViewError> {
+    let sql = format!(
+        "select {SELECTED} from messages where {condition} \
+         order by timestamp desc, received_at desc, payload limit {limit} offset {skip}"
+    );
+    request.query_with_statistics(&sql).await
+}
 
 /// The message that a permalink names by its time and ID.
 pub(super) async fn find(request: &RequestContext) -> Result<Message, ViewError> {

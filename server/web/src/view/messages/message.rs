@@ -12,15 +12,8 @@ pub(super) use metlog_reports::exceptions::TRACE_KEYS;
 use metlog_reports::telling;
 use sha2::{Digest, Sha256};
 
-/// The select list for lists of messages, in which a hundred long payloads must not take a hundred megabytes.
-pub(super) const SELECTED: &str = "timestamp, received_at, type, logger, severity, hostname, pid, tokens, \
-    case when octet_length(payload) > 65536 then left(payload, 65536) else payload end as payload, fields, env_version";
-/// The characters of a payload that [`SELECTED`] keeps.
+/// The characters of a payload that the queries for lists of messages keep.
 const LISTED_CHARACTERS_MAX: usize = 65_536;
-
-/// The select list for one message.
-pub(super) const WHOLE: &str =
-    "timestamp, received_at, type, logger, severity, hostname, pid, tokens, payload, fields, env_version";
 
 /// Digits in a message id.
 const ID_DIGITS: usize = 16;

@@ -1,6 +1,6 @@
 //! The message list, newest first, with user-selected columns.
-use super::message::{self, Message, SELECTED};
-use super::{PATH, ROW};
+use super::message::{self, Message};
+use super::{PATH, ROW, lookup};
 use crate::cell::time;
 use crate::part::block;
 use crate::part::search::Search;
@@ -80,11 +80,7 @@ fn choice(request: &RequestContext) -> Markup {
 /// A page of the messages that meet an SQL condition.
 pub(super) async fn matching(request: &RequestContext, search: &Search, condition: &str) -> Result<Markup, ViewError> {
     let skip: usize = request.get("skip").and_then(|skip| skip.parse().ok()).unwrap_or(0).min(SKIP_MAX);
-    let sql = format!(
-        "select {SELECTED} from messages where {condition} order by timestamp desc, received_at desc, payload limit {} offset {skip}",
-        ROWS + 1
-    );
-    let (rows, scanned) = request.query_with_statistics(&sql).await?;
+    let (rows, scanned) = lookup::newest(request, condition, ROWS + 1, skip).await?;
     let scanned =
         html! { @if let Some(scanned) = scanned { p.note.scanned { "Rows: " (block::scanned(scanned)) "." } } };
     let mut messages = message::of(&rows)?;

@@ -1,4 +1,6 @@
 //! The loggers and patterns that take the most bytes, each with the rule that would drop it, and what rules have dropped.
+mod read;
+
 use crate::part::bars::track;
 use crate::part::block;
 use crate::query::ViewError;
@@ -13,13 +15,8 @@ use metlog_reports::number::{grouped, with_unit};
 
 pub(super) const PATH: &str = "/overview/volume";
 
-/// Maximum loggers or patterns listed.
-const LISTED_MAX: usize = 15;
 /// How many words of a logger and a pattern make the name of a rule.
 const NAME_WORDS_MAX: usize = 5;
-/// The size of a message, in SQL.
-const BYTES: &str = "octet_length(payload) + coalesce(octet_length(array_to_string(map_keys(fields), '')) \
-    + octet_length(array_to_string(map_values(fields), '')), 0)";
 
 pub(super) async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Volume");
@@ -48,14 +45,7 @@ fn filtered(ledger: &Ledger) -> Markup {
 /// The groups of messages with the same values in these columns of a filter.
 async fn largest(request: RequestContext, columns: &'static [&'static str]) -> Result<Markup, ViewError> {
     let keys = columns.join(", ");
-    let sql = format!(
-        "select *, sum(bytes) over () as total from ( \
-           select {keys}, count(*) as n, sum(size) as bytes \
-           from (select logger, log_pattern(payload) as pattern, {BYTES} as size from messages where {}) group by {keys}) \
-         order by bytes desc, {keys} limit {LISTED_MAX}",
-        request.range.condition("timestamp")
-    );
-    let groups = request.query(&sql).await?;
+    let groups = read::largest(&request, &keys).await?;
     let Some(total) = groups.rows().next().map(|row| row["total"].count().max(1) as f64) else {
         return Ok(block::empty("No messages in this time range.", ""));
     };

@@ -1,11 +1,13 @@
 //! Times grouped by any attribute: span count, and total, self, mean, minimum and maximum time.
+mod read;
+
 use super::format;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_engine::trace::find::Outline;
-use metlog_engine::trace::{SpanId, tree};
+use metlog_engine::trace::tree;
 use metlog_reports::number::grouped;
 use std::collections::HashMap;
 
@@ -26,7 +28,7 @@ pub(super) async fn show(request: &RequestContext, outline: &Outline) -> Result<
     let by = request.get("by").unwrap_or("service");
     let values = match by {
         "service" | "name" | "kind" | "status" => HashMap::new(),
-        key => attribute(request, outline, key).await?,
+        key => read::attribute(request, outline, key).await?,
     };
     let mut groups: HashMap<String, Group> = HashMap::new();
     for node in tree::of(&outline.trace) {
@@ -76,27 +78,4 @@ pub(super) async fn show(request: &RequestContext, outline: &Outline) -> Result<
 
 fn heat(part: u64, of: u64) -> u64 {
     (u128::from(part) * 9 / u128::from(of.max(1))) as u64
-}
-
-/// Each span's value for an attribute, from the span or its resource.
-async fn attribute(
-    request: &RequestContext,
-    outline: &Outline,
-    key: &str,
-) -> Result<HashMap<SpanId, String>, ViewError> {
-    let key = metlog_model::sql::string(key);
-    let rows = request
-        .query(&format!(
-            "select span_id, coalesce(attributes[{key}], resource_attributes[{key}]) as value from spans \
-             where trace_id = '{}' and coalesce(attributes[{key}], resource_attributes[{key}]) is not null",
-            outline.trace.id
-        ))
-        .await?;
-    let mut values = HashMap::new();
-    for row in rows.rows() {
-        if let Some(id) = SpanId::parse(&row["span_id"].text()) {
-            values.insert(id, row["value"].text());
-        }
-    }
-    Ok(values)
 }

@@ -1,0 +1,22 @@
+//! Reads the groups of messages that take the most bytes.
+use crate::query::{ResultSet, ViewError};
+use crate::request::RequestContext;
+
+/// Maximum loggers or patterns listed.
+const LISTED_MAX: usize = 15;
+/// The size of a message, in SQL.
+const BYTES: &str = "octet_length(payload) + coalesce(octet_length(array_to_string(map_keys(fields), '')) \
+    + octet_length(array_to_string(map_values(fields), '')), 0)";
+
+/// A row for each of the largest groups by the columns `keys`: those columns, its messages `n`, its `bytes`, and the
+/// `total` bytes of all groups.
+pub(super) async fn largest(request: &RequestContext, keys: &str) -> Result<ResultSet, ViewError> {
+    let sql = format!(
+        "select *, sum(bytes) over () as total from ( \
+           select {keys}, count(*) as n, sum(size) as bytes \
+           from (select logger, log_pattern(payload) as pattern, {BYTES} as size from messages where {}) group by {keys}) \
+         order by bytes desc, {keys} limit {LISTED_MAX}",
+        request.range.condition("timestamp")
+    );
+    request.query(&sql).await
+}
