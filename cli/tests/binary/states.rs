@@ -31,6 +31,19 @@ fn empty_notices(address: &str) -> usize {
     }
 }
 
+/// How many parts of a page are loaded with SQL, and so report a failure without it.
+fn parts_needing_sql(address: &str) -> usize {
+    match address.split('?').next().unwrap() {
+        "/services" | "/incidents" | "/exceptions" | "/explore" | "/traces/map" | "/traces/live" => 1,
+        "/messages/chart" | "/messages/compare" | "/traces/chart" | "/traces/compare" | "/series/chart" => 1,
+        "/overview/volume" | "/messages/row" | "/series" => 2,
+        "/messages" | "/messages/patterns" | "/traces" => 3,
+        "/series/cardinality" | "/traces/services" | "/mesh" => 4,
+        "/mesh/pair" => 7,
+        _ => 0,
+    }
+}
+
 /// Guarantees: on an empty installation nothing fails, and no part is left at "Loading".
 #[test]
 fn every_view_of_an_empty_installation_says_that_there_is_nothing() {
@@ -56,19 +69,18 @@ fn every_view_of_an_empty_installation_says_that_there_is_nothing() {
 #[test]
 fn every_view_without_sql_says_so_in_each_part() {
     let running = Running::start(tempfile::tempdir().unwrap(), "", &["listen"]);
-    let mut failed = 0;
     for address in pages() {
         let (status, page) = running.get(&address);
         assert!(status < 500, "{address}: {status}");
         let is_whole = page.ends_with("</main></body></html>") || !page.starts_with("<!doctype");
         assert!(is_whole, "{address} is cut off: {page}");
+        let mut failed = 0;
         for part in parts(&page).filter(|part| part.contains("Loading…")) {
-            let faults = part.matches("class=\"fault\"").count();
             let is_said =
                 part.contains("SQL is not available") || part.contains("class=\"empty\"") || part.contains("<form");
             assert!(is_said, "{address}: {part}");
-            failed += faults;
+            failed += usize::from(part.contains("class=\"fault\""));
         }
+        assert_eq!(failed, parts_needing_sql(&address), "{address}: {page}");
     }
-    assert!(failed >= 10, "{failed}");
 }
