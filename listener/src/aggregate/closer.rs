@@ -13,7 +13,7 @@ use arrow::error::ArrowError;
 use hashbrown::HashMap;
 use metlog_model::table::RowBuilder;
 use metlog_model::table::metrics::{MetricRows, Row};
-use metlog_model::window::{Metric, Window};
+use metlog_model::window::{Metric, MetricData, Window};
 use std::sync::Arc;
 
 /// Builds rows and states. Remembers every live series as of the last closed window, because idle series get rows too.
@@ -73,26 +73,21 @@ impl Closer {
         let fresh = Part::into_merged(parts);
         self.known.retain(|_, known| known.last_value > expired_until);
         let mut rows = Vec::with_capacity(self.known.len().max(fresh.len()));
-        let row = |identity: &Identity, fresh, data| Metric {
-            name: identity.name.clone(),
-            tags: identity.tags.clone(),
-            fresh,
-            data,
-        };
         let mut ended = Vec::new();
         for (identity, data) in fresh {
             let gauge = if let Data::Gauge(value) = data { value } else { 0.0 };
+            // An unset value marks a gauge whose value has moved to another series.
             if is_unset(gauge) {
                 ended.push(Arc::clone(&identity));
             } else {
-                rows.push(row(&identity, true, data.row(percentiles)));
+                rows.push(fresh_row(&identity, data.row(percentiles)));
             }
             self.known.insert(identity, LastValues { last_value: open.end, gauge });
         }
         for (identity, known) in &self.known {
             let is_idle = known.last_value < open.end;
             if is_idle && !is_unset(known.gauge) {
-                rows.push(row(identity, false, Data::idle_row(identity.kind, known.gauge)));
+                rows.push(idle_row(identity, known.gauge));
             }
         }
         // If the clock was set back, no series may have its last value in the future.
@@ -146,4 +141,15 @@ impl Closer {
         }
         state
     }
+}
+
+/// The row of a series that had values in the window.
+fn fresh_row(identity: &Identity, data: MetricData) -> Metric {
+    Metric { name: identity.name.clone(), tags: identity.tags.clone(), fresh: true, data }
+}
+
+/// The row of a series that had no value in the window. A gauge repeats its last value, `gauge`.
+fn idle_row(identity: &Identity, gauge: f64) -> Metric {
+    let data = Data::idle_row(identity.kind, gauge);
+    Metric { name: identity.name.clone(), tags: identity.tags.clone(), fresh: false, data }
 }

@@ -34,6 +34,7 @@ struct List {
     configured: Tags,
     /// The configured fields as tags, with the characters that carbon forbids replaced.
     tags: Tags,
+    /// The [`hash`] of the configured fields.
     hash: u64,
 }
 
@@ -79,6 +80,7 @@ fn hash(fields: &[(&str, &str)]) -> u64 {
     let texts = fields.iter().flat_map(|&(key, value)| [key, value]);
     // 0xff separates the texts, because that byte never occurs in UTF-8.
     let digest = texts.fold(Sha256::new(), |hasher, text| hasher.chain_update(text).chain_update([0xff_u8])).finalize();
+    // Keep the digest's first eight bytes.
     u64::from_le_bytes(std::array::from_fn(|index| digest[index]))
 }
 

@@ -101,11 +101,9 @@ impl Totals {
         // `None` means that the whole total counts.
         let increase = match self.writers.get(&writer) {
             Some(last) => {
-                let is_exact = |(earlier, now): (&f64, &f64)| now.is_nan() || earlier + (now - earlier) == *now;
-                is_rebuildable = history.time == last.time && history.constants == constants;
-                is_rebuildable &= last.numbers.iter().zip(&total.numbers).all(is_exact);
-                // A reader that adds up histograms can only reach a coarser scale, so a finer one cannot be rebuilt.
-                is_rebuildable &= total.scale <= last.scale;
+                // A reader needs the row of the last total, in the same stored series.
+                is_rebuildable =
+                    history.time == last.time && history.constants == constants && last.leads_exactly_to(&total);
                 last.increase(&total)
             }
             None if total.start == 0 || total.start == total.time => Some(baseline(&total)),
@@ -117,7 +115,9 @@ impl Totals {
                 None => None,
             },
         };
-        if let Some(increase) = increase.as_ref().filter(|increase| increase.since < total.time) {
+        if let Some(increase) = &increase
+            && increase.since < total.time
+        {
             history.peak_rate = history.peak_rate_with(&increase.by.numbers, increase.since, total.time);
         }
         // If a missing number, such as a histogram's sum, comes back, the total cannot be rebuilt from increases. A
@@ -153,7 +153,8 @@ impl Totals {
         let writer = self.admit(series, &total, received_at, writers_max)?;
         let increase = match self.writers.get(&writer) {
             Some(last) => last.increase(&total),
-            None => (total.start == total.time).then(|| baseline(&total)),
+            None if total.start == total.time => Some(baseline(&total)),
+            None => None,
         };
         Ok(self.record(writer, total, increase, received_at))
     }
@@ -177,7 +178,10 @@ impl Totals {
             // A coarse clock can give two totals the same time.
             Some(last) if total.time == last.time && total.numbers.first() > last.numbers.first() => Ok(key),
             Some(_) => Err(NOT_NEWER),
-            None => self.make_room(now, writers_max).map(|()| key),
+            None => {
+                self.make_room(now, writers_max)?;
+                Ok(key)
+            }
         }
     }
 
@@ -195,7 +199,9 @@ impl Totals {
         let key = key(&[series]);
         let increase = match self.writers.get(&key) {
             Some(last) if total.time <= last.time && total.start <= last.start => return Err(NOT_NEWER),
-            Some(last) => last.increase(&total).filter(|_| last.start == total.start),
+            Some(last) if last.start == total.start => last.increase(&total),
+            // Another start time means a reset, so the whole total counts.
+            Some(_) => None,
             None => {
                 self.make_room(received_at, series_max)?;
                 None
@@ -235,6 +241,7 @@ impl Totals {
         // gap.
         for (index, number) in numbers.iter_mut().enumerate().filter(|(_, number)| number.is_nan()) {
             *number = match (&increase, writers.get(&key)) {
+                // The count has begun anew, so nothing has been counted yet.
                 (None, _) => 0.0,
                 (Some(_), last) => last.and_then(|last| last.numbers.get(index).copied()).unwrap_or(f64::NAN),
             };
@@ -245,6 +252,7 @@ impl Totals {
     }
 }
 
+/// The first bytes of the SHA-256 hash of the concatenated parts.
 fn key(parts: &[&[u8]]) -> Key {
     let digest = parts.iter().fold(Sha256::new(), |hasher, part| hasher.chain_update(part)).finalize();
     std::array::from_fn(|index| digest[index])
@@ -257,6 +265,13 @@ fn baseline(total: &Total) -> Delta {
 }
 
 impl Last {
+    /// True if a reader that adds the increase to this total gets exactly the later `total`.
+    fn leads_exactly_to(&self, total: &Total) -> bool {
+        let survives_rounding = |(earlier, now): (&f64, &f64)| now.is_nan() || earlier + (now - earlier) == *now;
+        // A reader that adds up histograms can only reach a coarser scale, so a finer one cannot be rebuilt.
+        self.numbers.iter().zip(&total.numbers).all(survives_rounding) && total.scale <= self.scale
+    }
+
     /// The increase up to a later total; `None` if anything decreased, which implies a reset.
     fn increase(&self, total: &Total) -> Option<Delta> {
         let pairs = || total.numbers.iter().zip(&self.numbers);

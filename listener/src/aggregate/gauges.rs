@@ -31,7 +31,7 @@ const LISTS_MAX: usize = 16;
 /// Estimated memory of a saved value, including its copy while a state file is written. This estimate decides which
 /// values a replay forgets, so it is part of the journal's format.
 const SAVED_VALUE_BYTES: usize = 128;
-/// The saved values may use this fraction of the memory for series, in addition to that memory.
+/// The saved values may use 1/n of the memory for series, in addition to that memory.
 const SAVED_FRACTION: usize = 8;
 
 type Tags = Vec<(String, String)>;
@@ -95,6 +95,7 @@ impl Gauges {
             return;
         }
         let mut by_age = Vec::from_iter(self.saved.iter().map(|(key, saved)| (saved.since, *key)));
+        // Move the `excess` oldest values to the front.
         by_age.select_nth_unstable(excess - 1);
         let saved = Arc::make_mut(&mut self.saved);
         for (_, key) in &by_age[..excess] {

@@ -26,7 +26,7 @@ const SPELLINGS_MIN: usize = 4_096;
 /// so a spelling can be far longer than its sanitised name.
 const SPELLING_BYTES_MIN: usize = 4 << 20;
 /// Number of series checked for expiry when a new window begins.
-const SWEEP: usize = 4_096;
+const SWEPT_PER_WINDOW: usize = 4_096;
 /// Number of series checked for expiry whenever a new series is added.
 const SWEPT_PER_NEW: usize = 4;
 /// The value of a gauge that has none, because the gauge is new or its value has moved to another series. No arithmetic
@@ -67,6 +67,7 @@ struct Spelling {
     kind: MetricKind,
     name: Box<[u8]>,
     tags: Box<[u8]>,
+    /// The [`spelling_hash`] of the kind, name and tags.
     hash: u32,
     series: u32,
     generation: u32,
@@ -177,6 +178,7 @@ impl Index {
         self.hasher.hash_one(identity) as u32
     }
 
+    /// Fails if a new series is too long, or there is no room for another series.
     fn check_new(&self, identity: &Identity) -> Result<(), Refused> {
         let load = Load::from_identity(identity);
         if is_too_long(&identity.name, &identity.tags) && !self.is_unbounded {
@@ -185,6 +187,7 @@ impl Index {
         if self.alive.has_room(load, self.limit) { Ok(()) } else { Err(Refused::TooManySeries) }
     }
 
+    /// Adds a series, in a freed entry if there is one, and returns its position.
     fn insert(&mut self, identity: Arc<Identity>, hash: u32) -> u32 {
         // Free a few expired series for each new one, so that they cannot pile up however fast series come and go.
         self.forget_some(SWEPT_PER_NEW);
@@ -203,6 +206,7 @@ impl Index {
         at
     }
 
+    /// Caches a spelling of the series at the position `series`. Clears the cache first if the cache is full.
     fn add_spelling(&mut self, kind: MetricKind, name: &[u8], tags: &[u8], series: u32) {
         let has_too_many = self.spellings.len() >= (self.series.len() * SPELLINGS_PER_SERIES).max(SPELLINGS_MIN);
         if has_too_many || self.spelling_bytes > 2 * self.alive.total().text_bytes + SPELLING_BYTES_MIN {
@@ -261,7 +265,8 @@ impl Index {
         if !self.alive.has_gauges_until(until) {
             return Vec::new();
         }
-        let windows = after.max(self.swept_until) + 1..=until;
+        let earliest = after.max(self.swept_until) + 1;
+        let windows = earliest..=until;
         let is_wanted = |series: &Series| {
             windows.contains(&series.last_value) && series.identity.kind == MetricKind::Gauge && !is_unset(series.gauge)
         };
@@ -277,7 +282,7 @@ impl Index {
     pub fn sweep(&mut self, expired_until: i64) {
         self.swept_until = self.swept_until.max(expired_until);
         self.alive.expire(self.swept_until);
-        self.forget_some(SWEEP);
+        self.forget_some(SWEPT_PER_WINDOW);
     }
 
     /// Checks the next `count` entries, in a cycle through all series, and frees those that have expired.
@@ -319,6 +324,7 @@ impl Index {
         self.limit.text_bytes = usize::MAX;
     }
 
+    /// Frees the entry of an expired series for reuse.
     fn forget(&mut self, at: u32) {
         let identity = std::mem::replace(&mut self.series[at as usize].identity, Arc::clone(&VACANT));
         let hash = self.identity_hash(&identity);

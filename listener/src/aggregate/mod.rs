@@ -49,7 +49,7 @@ const OVERFLOW_NAMES_MAX: usize = 1_000;
 const OVERFLOW_NAME_BYTES_MAX: usize = 128;
 /// Memory limit for the open window. Values that do not fit are refused and counted.
 pub const WINDOW_BYTES_MAX: usize = 256 << 20;
-/// The open window gets this fraction of [`WindowConfig::memory_bytes`], and the series get the rest.
+/// The open window gets 1/n of [`WindowConfig::memory_bytes`], and the series get the rest.
 const WINDOW_FRACTION: usize = 4;
 
 /// Why the aggregator refused a value.
@@ -83,8 +83,9 @@ impl Refused {
 /// Counts for the open window as a whole.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Open {
+    /// The end of the window, exclusive, in µs since 1970 UTC.
     end: i64,
-    /// Fixed when the window opens, even if the configuration changes before it ends.
+    /// In µs. Fixed when the window opens, even if the configuration changes before it ends.
     length: i64,
     hostname: Arc<str>,
     values: u64,
@@ -130,6 +131,7 @@ pub struct Cut {
 pub struct Aggregator {
     config: WindowConfig,
     hostname: Arc<str>,
+    /// The length of new windows, in µs.
     length: i64,
     open: Open,
     index: Index,
@@ -165,13 +167,13 @@ impl Aggregator {
         for (series, identity) in series.iter().zip(&identities) {
             index.restore(identity.clone(), series.last_value, series.gauge);
         }
-        let mut is_open = vec![false; series.len()];
+        let mut has_open_data = vec![false; series.len()];
         for (at, mut data) in data {
             if let Data::Timer(samples) = &mut data {
                 samples.assume_equal_weights();
             }
-            if let Some(is_open) = is_open.get_mut(at as usize) {
-                *is_open = true;
+            if let Some(has_open_data) = has_open_data.get_mut(at as usize) {
+                *has_open_data = true;
             }
             if let Some(identity) = identities.get(at as usize) {
                 part.slots.push((identity.clone(), data));
@@ -179,7 +181,7 @@ impl Aggregator {
         }
         // Give the closer only the series without data in the open window. It learns of the others when the window
         // closes.
-        let idle = (0..series.len()).filter(|&at| !is_open[at]);
+        let idle = (0..series.len()).filter(|&at| !has_open_data[at]);
         let closer = Closer::new(idle.map(|at| (identities[at].clone(), series[at].last_value, series[at].gauge)));
         let earlier_parts = if part.slots.is_empty() { Vec::new() } else { vec![Arc::new(part)] };
         let part = Part::default();
@@ -292,6 +294,7 @@ impl Aggregator {
         }
         let series = self.index.at(at);
         let (_, data) = &mut self.part.slots[series.slot as usize];
+        // Each arm adds the value to the series' data, and gives the growth in bytes.
         self.part.bytes += match (sample.value, data) {
             (Value::Number(value), Data::Gauge(gauge)) => {
                 *gauge = value;
@@ -375,7 +378,7 @@ impl Aggregator {
     fn end_part(&mut self) {
         if !self.part.slots.is_empty() {
             self.open.bytes += self.part.bytes;
-            // Preallocate the next part, because growing it would copy all slots while intake waits.
+            // Preallocate the next part with an eighth to spare: growing it would copy all slots while intake waits.
             let slots = Vec::with_capacity(self.part.slots.len() * 9 / 8);
             self.earlier_parts.push(Arc::new(std::mem::replace(&mut self.part, Part { slots, bytes: 0 })));
             self.epoch = self.epoch.wrapping_add(1);
@@ -399,6 +402,7 @@ impl Aggregator {
         self.end_part();
         let expired_until = self.open.end - self.config.idle_after.as_micros() as i64;
         let next = Open { serial: self.open.serial + 1, ..Open::at(now, self.length, &self.hostname) };
+        // If the next window is not a later one, the clock was set back. `set_back` is then that window's start.
         let set_back = (next.end <= self.open.end).then_some(next.end - next.length);
         let open = std::mem::replace(&mut self.open, next);
         if let Some(latest) = set_back {

@@ -23,11 +23,13 @@ const PENDING_MAX: usize = 1_024;
 /// Samples of one timer.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Samples {
+    /// The samples that have not been sorted into `runs` yet.
     pending: Vec<f64>,
     /// Each distinct value with its number of samples, ascending.
     runs: Box<[(f64, u64)]>,
     /// The estimated number of events: the sum of 1 / rate over all samples.
     scaled: f64,
+    /// The statsd types, such as `ms` and `h`, with which the samples were sent.
     #[serde(skip)]
     pub(super) types: TimerTypes,
     /// `None` if every sample weighs 1. Like `types`, the weights have their own section in a state file.
@@ -62,7 +64,9 @@ impl Samples {
     fn weigh(&mut self, value: f64, weight: f64) -> usize {
         self.scaled += weight;
         let is_first = self.pending.is_empty() && self.runs.is_empty();
-        let weights = self.weights.get_or_insert_with(|| Box::new(Weights::new(if is_first { weight } else { 1.0 })));
+        // Earlier samples without recorded weights each weigh 1.
+        let usual = if is_first { weight } else { 1.0 };
+        let weights = self.weights.get_or_insert_with(|| Box::new(Weights::new(usual)));
         if weight == weights.usual() { 0 } else { weights.add_exception(value, weight) }
     }
 
@@ -125,11 +129,12 @@ impl Samples {
         let samples = self.count();
         let Sums { sum, sum_squares } = sums(self.runs.iter().copied());
         let mean = sum / samples as f64;
-        let squares: f64 = self.runs.iter().map(|(value, count)| (value - mean).powi(2) * *count as f64).sum();
-        let middle = |at: u64| nth(&self.runs, at).unwrap_or(upper);
+        let squared_deviations: f64 =
+            self.runs.iter().map(|(value, count)| (value - mean).powi(2) * *count as f64).sum();
+        let sample_at = |at: u64| nth(&self.runs, at).unwrap_or(upper);
         let median = match samples % 2 {
-            1 => middle(samples / 2),
-            _ => f64::midpoint(middle(samples / 2 - 1), middle(samples / 2)),
+            1 => sample_at(samples / 2),
+            _ => f64::midpoint(sample_at(samples / 2 - 1), sample_at(samples / 2)),
         };
         Some(Timer {
             count: self.scaled,
@@ -140,7 +145,7 @@ impl Samples {
             upper,
             mean,
             median,
-            std: (squares / samples as f64).sqrt(),
+            std: (squared_deviations / samples as f64).sqrt(),
             percentiles: percents.iter().filter_map(|percent| self.percentile(*percent, samples)).collect(),
             sketch: self.sketch(),
         })
@@ -156,6 +161,7 @@ impl Samples {
         if count == 0 {
             return None;
         }
+        // The percentile 90 covers the lowest 90% of the samples, and -90 the highest. `bound` is the inner edge.
         let skipped = if percent > 0.0 { 0 } else { samples - count };
         let bound = nth(&self.runs, if percent > 0.0 { count - 1 } else { skipped })?;
         let Sums { sum, sum_squares } = sums(slice_runs(&self.runs, skipped, count));
@@ -237,6 +243,8 @@ fn nth(runs: &[(f64, u64)], mut at: u64) -> Option<f64> {
 }
 
 /// `count` samples of the sorted list after the first `skipped`, as runs.
+///
+/// For example, skipping 2 and taking 3 of `[(3, 1), (7, 3), (9, 5)]` gives `(7, 2), (9, 1)`.
 fn slice_runs(runs: &[(f64, u64)], mut skipped: u64, mut count: u64) -> impl Iterator<Item = (f64, u64)> {
     runs.iter().filter_map(move |(value, length)| {
         let taken = length.saturating_sub(skipped).min(count);

@@ -27,13 +27,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// The shortest wait before a failed write is retried.
 const WAIT_MIN: Duration = Duration::from_millis(100);
 const BACKOFF: Backoff = Backoff::new(WAIT_MIN, Duration::from_secs(30));
 /// Delay before the next attempt while `set_aside` has no room.
 const NO_ROOM_WAIT: Duration = Duration::from_secs(5);
 const NO_ROOM: &str = "set_aside has used up its half of journal.budget, so delivery waits until there is room";
 
-/// A sink's queue may take this fraction of `journal.budget`, in addition to the budget, so that a queue never takes
+/// A sink's queue may take 1/n of `journal.budget`, in addition to the budget, so that a queue never takes
 /// the journal's room.
 const QUEUE_FRACTION: u64 = 4;
 
@@ -99,13 +100,14 @@ async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dy
     }
     loop {
         probe.run(&mut *sink, &states).await;
+        // Mark the signal as seen before looking for work, so that work which arrives later ends the wait below.
         progress.borrow_and_update();
-        let served = match (sink.role(), sink.destination()) {
+        let had_work = match (sink.role(), sink.destination()) {
             (Role::Windows, _) => windows(&outbox, &mut *sink, &states, &mut cursor).await,
             (_, Destination::Gateways(gateways)) => forward::segment(&outbox, &syncer, gateways, &states).await,
             (_, Destination::Parquet(_) | Destination::Other) => segment(&outbox, &syncer, &mut *sink, &states).await,
         };
-        match served {
+        match had_work {
             Ok(true) => (),
             Ok(false) => tokio::select! {
                 changed = progress.changed() => if changed.is_err() { return },
@@ -159,23 +161,33 @@ async fn segment(
         set_aside(outbox, number, sink.name(), messages, &format!("{} refused it: {error}", sink.name()))?;
     }
     let name = sink.name();
-    let has_own_files = written.as_ref().is_ok_and(|receipt| receipt.set_aside > 0) && sink.role() == Role::Copy;
+    let has_set_messages_aside =
+        written.as_ref().is_ok_and(|receipt| receipt.set_aside > 0) && sink.role() == Role::Copy;
     blocking(outbox, move |outbox| outbox.acknowledge(name, number, written.is_err(), unreadable)).await?;
     // A copy sink writes refused messages into `set_aside` by itself, and might write more for the next segment. So
     // wait until that directory has room.
-    let mut has_paused = false;
-    let has_room = |outbox: &Outbox| -> std::io::Result<bool> { Ok(outbox.quota.has_room(0)) };
-    while has_own_files && !blocking(outbox, has_room).await? {
-        pause(name, states, NO_ROOM).await;
-        has_paused = true;
-    }
-    if has_paused {
-        states.lock().entry(name).or_default().failing = None;
+    if has_set_messages_aside {
+        wait_for_room(outbox, name, states).await?;
     }
     Ok(true)
 }
 
-/// Delivers windows closed since the last call; false if there are none.
+/// Pauses a sink until the directory `set_aside` has room.
+async fn wait_for_room(outbox: &Arc<Outbox>, sink: &'static str, states: &SinkStates) -> std::io::Result<()> {
+    let mut has_paused = false;
+    let has_room = |outbox: &Outbox| -> std::io::Result<bool> { Ok(outbox.quota.has_room(0)) };
+    while !blocking(outbox, has_room).await? {
+        pause(sink, states, NO_ROOM).await;
+        has_paused = true;
+    }
+    if has_paused {
+        states.lock().entry(sink).or_default().failing = None;
+    }
+    Ok(())
+}
+
+/// Delivers windows closed since the last call; false if there are none. `cursor` holds a segment's number, and how
+/// many of that segment's windows the sink has taken.
 async fn windows(
     outbox: &Arc<Outbox>,
     sink: &mut dyn Sink,

@@ -38,7 +38,7 @@ impl Probe {
         }
         let name = sink.name();
         let result = probe::probe(sink).await;
-        self.next = result.is_err().then(|| Instant::now() + RETRY_INTERVAL);
+        self.next = if result.is_ok() { None } else { Some(Instant::now() + RETRY_INTERVAL) };
         match &result {
             Ok(()) => tracing::info!("{name}: start-up check passed"),
             // Log the error only once, since /health keeps showing it.

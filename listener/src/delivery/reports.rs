@@ -76,15 +76,15 @@ async fn report_until_stopped(reporter: Reporter, pipeline: Arc<Pipeline>, mut s
     }
 }
 
+/// The host's current status: its ledger, and how far the gateways are behind.
 fn report(pipeline: &Pipeline) -> Report {
     let ledger = pipeline.ledger();
-    let backlog = pipeline.outbox.backlog();
-    let sealed_at =
-        backlog.into_iter().find(|backlog| backlog.sink == NAME).and_then(|backlog| backlog.oldest_sealed_at);
+    let backlog = pipeline.outbox.backlog().into_iter().find(|backlog| backlog.sink == NAME);
+    let sealed_at = backlog.and_then(|backlog| backlog.oldest_sealed_at);
     Report {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         // Segment numbers do not start at zero, so a new journal has a receipt before anything is stored.
-        stored_segment: pipeline.outbox.last_stored().filter(|_| ledger.stored > 0),
+        stored_segment: if ledger.stored > 0 { pipeline.outbox.last_stored() } else { None },
         lag_seconds: sealed_at.map_or(0, |at| crate::clock::wall().saturating_sub(at).max(0)) as f64 / 1e6,
         ledger,
     }

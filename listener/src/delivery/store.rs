@@ -27,7 +27,7 @@ pub async fn write(
     batch: &Batch,
     states: &SinkStates,
 ) -> Result<Receipt, SinkError> {
-    // A segment without rows writes no objects, so it needs no origin.
+    // A segment without rows writes no objects, so it needs no origin (the fingerprint of its file).
     if Table::ALL.into_iter().all(|table| batch.row_count(table) == 0) {
         return super::write(store, batch, states).await;
     }

@@ -79,36 +79,42 @@ impl Gateway {
     }
 
     /// Stores the segment in an envelope (a host's request body), and returns the segment's number of messages.
-    pub(crate) async fn store(self: Arc<Self>, host: Host, envelope: Vec<u8>, mut room: Room) -> Result<u64, Refusal> {
+    pub(crate) async fn store(self: Arc<Self>, host: Host, envelope: Vec<u8>, room: Room) -> Result<u64, Refusal> {
         let permit = self.segment_permits.clone().acquire_owned().await.map_err(|_| Refusal::Busy)?;
         let work = async move {
             let _permit = permit;
-            let sender = host.clone();
-            let decoding = tokio::task::spawn_blocking(move || {
-                // Refuse a name that the host may never use, before the work of decoding. `admit` checks the claim.
-                let check_name = |label: &Label| needs_claim(&sender, &label.listener).map(drop);
-                let decoded = decode::decode(envelope, &mut room, check_name);
-                (decoded, room)
-            });
-            let (decoded, _room) = decoding.await.map_err(|error| Refusal::Unreadable(error.to_string()))?;
-            let Decoded { batch, mut origin, messages } = decoded?;
-            // An *inherited* segment began while the host had another name. Storing it adds an entry to that former
-            // name's list of used segment numbers. A host must not be able to do that for another host's name.
-            if let History::Inherited(former) = &mut origin.history
-                && !host.may_have_had(former)
-            {
-                *former = batch.listener.to_string();
-            }
-            self.admit(&host, &batch.listener).await?;
-            self.relay.store(&batch, &origin).await?;
-            let mut counts = self.counts.lock();
-            counts.segments += 1;
-            counts.messages += messages;
-            Ok(messages)
+            self.decode_and_store(&host, envelope, room).await
         };
         // Use a separate task: the blocking threads keep running if the host disconnects, so their memory must stay
         // reserved.
         tokio::spawn(work).await.map_err(|error| Refusal::Store(metlog_sink::SinkError::retry(error)))?
+    }
+
+    /// The work of [`Gateway::store`], once the request has its turn.
+    async fn decode_and_store(&self, host: &Host, envelope: Vec<u8>, mut room: Room) -> Result<u64, Refusal> {
+        let sender = host.clone();
+        let decoding = tokio::task::spawn_blocking(move || {
+            // Refuse a name that the host may never use, before the work of decoding. `admit` checks the claim.
+            let check_name = |label: &Label| needs_claim(&sender, &label.listener).map(drop);
+            let decoded = decode::decode(envelope, &mut room, check_name);
+            (decoded, room)
+        });
+        // `_room` keeps the rows' memory reserved until they are stored.
+        let (decoded, _room) = decoding.await.map_err(|error| Refusal::Unreadable(error.to_string()))?;
+        let Decoded { batch, mut origin, messages } = decoded?;
+        // An *inherited* segment began while the host had another name. Storing it adds an entry to that former
+        // name's list of used segment numbers. A host must not be able to do that for another host's name.
+        if let History::Inherited(former) = &mut origin.history
+            && !host.may_have_had(former)
+        {
+            *former = batch.listener.to_string();
+        }
+        self.admit(host, &batch.listener).await?;
+        self.relay.store(&batch, &origin).await?;
+        let mut counts = self.counts.lock();
+        counts.segments += 1;
+        counts.messages += messages;
+        Ok(messages)
     }
 
     /// Checks that a host may write as `listener`.

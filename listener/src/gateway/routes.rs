@@ -44,8 +44,11 @@ async fn check(
         gateway.record_refusal(&name, &refusal);
         return Err(refusal);
     }
-    let ids = tokio::time::timeout(STORE_WAIT, gateway.relay.warehouse_ids()).await;
-    Ok(Json(Done { warehouse: ids.ok().and_then(Result::ok).unwrap_or_default(), ..Done::default() }))
+    let warehouse = match tokio::time::timeout(STORE_WAIT, gateway.relay.warehouse_ids()).await {
+        Ok(Ok(ids)) => ids,
+        Ok(Err(_)) | Err(_) => Default::default(),
+    };
+    Ok(Json(Done { warehouse, ..Done::default() }))
 }
 
 async fn handle_action(
@@ -78,7 +81,7 @@ async fn perform(
     match action {
         "segment" => {
             let mut room = gateway.room();
-            let envelope = read(body, &mut room).await?;
+            let envelope = read_envelope(body, &mut room).await?;
             // An upload may take any time, and the token may have been removed meanwhile.
             authorize(gateway, name, &head.headers)?;
             let stored = Arc::clone(gateway).store(host, envelope, room).await?;
@@ -91,13 +94,13 @@ async fn perform(
         "checkpoints" => {
             return Ok(Done { checkpoints: gateway.relay.checkpoints(&host).await?, ..Done::default() });
         }
-        "claim" => gateway.relay.claim(&host, json::<Claim>(body).await?.stored).await?,
+        "claim" => gateway.relay.claim(&host, read_json::<Claim>(body).await?.stored).await?,
         "report" => {
-            let presence: Presence = json(body).await?;
+            let presence: Presence = read_json(body).await?;
             gateway.admit(&host, &presence.listener).await?;
             gateway.relay.announce(&host, &presence).await?;
         }
-        "withdraw" => match json(body).await? {
+        "withdraw" => match read_json(body).await? {
             Withdraw { listener } if is_listener_name(&listener) => gateway.relay.withdraw(&host, &listener).await?,
             Withdraw { .. } => return Err(Refusal::damaged("the name is invalid")),
         },
@@ -115,7 +118,7 @@ fn authorize(gateway: &Gateway, name: &str, headers: &HeaderMap) -> Result<(), R
     })
 }
 
-async fn json<T: DeserializeOwned>(body: Body) -> Result<T, Refusal> {
+async fn read_json<T: DeserializeOwned>(body: Body) -> Result<T, Refusal> {
     read_json_up_to(body, JSON_BYTES_MAX).await
 }
 
@@ -126,7 +129,7 @@ async fn read_json_up_to<T: DeserializeOwned>(body: Body, bytes_max: usize) -> R
 
 /// Reads a body that holds a segment. Memory is reserved as the body arrives, and not by its announced length, so that
 /// a host that stalls cannot lock out the others.
-async fn read(body: Body, room: &mut Room) -> Result<Vec<u8>, Refusal> {
+async fn read_envelope(body: Body, room: &mut Room) -> Result<Vec<u8>, Refusal> {
     let announced = body.size_hint().exact();
     room.check(announced.unwrap_or_default())?;
     let expected = announced.map_or(usize::MAX, |bytes| bytes as usize);

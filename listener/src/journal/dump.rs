@@ -27,6 +27,7 @@ pub fn decode(bytes: &[u8], emit: &mut dyn FnMut(Value)) -> io::Result<()> {
     Ok(())
 }
 
+/// Describes each record and each damaged range of a segment, from the offset `at` on.
 fn segment(framing: Framing, bytes: &[u8], mut at: usize, emit: &mut dyn FnMut(Value)) {
     while let Some(found) = read(framing, &bytes[at..]) {
         let describe_damage = |kind: &str, region: &[u8]| {
@@ -51,6 +52,7 @@ fn segment(framing: Framing, bytes: &[u8], mut at: usize, emit: &mut dyn FnMut(V
     }
 }
 
+/// Describes the record at the offset `at`, with any constant fields and read positions in logs.
 fn describe(at: usize, record: &Record<'_>) -> Value {
     let Opened { constants, positions, input } = record.open();
     let mut value = describe_input(at, &input);
@@ -64,6 +66,7 @@ fn describe(at: usize, record: &Record<'_>) -> Value {
     value
 }
 
+/// Describes a record from which the constant fields and read positions have been removed.
 fn describe_input(at: usize, record: &Record<'_>) -> Value {
     let Record { code, received_at, payload } = *record;
     let describe_as =
@@ -83,7 +86,8 @@ fn describe_input(at: usize, record: &Record<'_>) -> Value {
         code::WINDOW => describe_as("window", "end", json!(payload.first_chunk().map(|end| i64::from_le_bytes(*end)))),
         code => match metlog_formats::name(code) {
             Some(name) => {
-                describe_as(name, "datagrams", record.datagrams().map(|datagram| datagrams(code, datagram)).collect())
+                let datagrams = record.datagrams().map(|datagram| describe_datagram(code, datagram));
+                describe_as(name, "datagrams", datagrams.collect())
             }
             None => {
                 json!({"at": at, "kind": "unknown", "code": code, "received_at": received_at, "bytes": payload.len()})
@@ -96,7 +100,7 @@ fn describe_counts(at: usize, received_at: i64, totals: Option<Totals>) -> Value
     json!({"at": at, "kind": "tally", "received_at": received_at, "datagrams": [], "totals": totals})
 }
 
-fn datagrams(code: u8, bytes: &[u8]) -> Value {
+fn describe_datagram(code: u8, bytes: &[u8]) -> Value {
     match metlog_formats::describe(code, bytes) {
         Ok(messages) => messages.into(),
         Err(reason) => json!({"refused": reason, "bytes": String::from_utf8_lossy(bytes)}),

@@ -84,6 +84,7 @@ pub struct Journal {
     segment: u64,
     file: Arc<File>,
     framing: Framing,
+    /// Size of the active segment.
     bytes: u64,
     /// Size of older segments and state files.
     other_bytes: u64,
@@ -254,7 +255,8 @@ impl Journal {
     /// the files without holding the journal's lock, and passes those that fail to [`Journal::sync_failed`].
     pub fn take_unsynced(&mut self) -> (Vec<Arc<File>>, u64) {
         let mut files = std::mem::take(&mut self.unsynced);
-        if std::mem::take(&mut self.dirty) {
+        if self.dirty {
+            self.dirty = false;
             files.push(self.file.clone());
         }
         (files, self.position)

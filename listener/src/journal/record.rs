@@ -49,6 +49,8 @@ pub mod code {
 const FILE_MAGIC_V1: [u8; 8] = *b"METLOGJ1";
 /// First bytes of every new segment file: the format and its version. The salt follows.
 const FILE_MAGIC_V2: [u8; 8] = *b"METLOGJ2";
+/// The size of the magic string and the salt.
+const SALTED_HEAD_BYTES: usize = 16;
 /// Starts every record in a version 0.1 file.
 const RECORD_MAGIC_V1: [u8; 4] = [0xF5, b'R', b'E', b'C'];
 /// Bytes before the payload.
@@ -87,7 +89,7 @@ impl Framing {
     /// The version 0.1 framing.
     pub const V1: Framing = Framing { magic: RECORD_MAGIC_V1, seed: 0, salt: None };
 
-    /// The framing for a file with this salt, which must be random.
+    /// The framing for a file with this salt, which must be random. Half is the magic, and half the seed.
     pub fn salted(salt: u64) -> Framing {
         let [a, b, c, d, e, f, g, h] = salt.to_le_bytes();
         Framing { magic: [a, b, c, d], seed: u32::from_le_bytes([e, f, g, h]), salt: Some(salt) }
@@ -97,8 +99,8 @@ impl Framing {
     pub fn of(file: &[u8]) -> Option<(Framing, usize)> {
         let (magic, rest) = file.split_first_chunk::<8>()?;
         match *magic {
-            FILE_MAGIC_V1 => Some((Framing::V1, 8)),
-            FILE_MAGIC_V2 => Some((Framing::salted(u64::from_le_bytes(*rest.first_chunk()?)), 16)),
+            FILE_MAGIC_V1 => Some((Framing::V1, magic.len())),
+            FILE_MAGIC_V2 => Some((Framing::salted(u64::from_le_bytes(*rest.first_chunk()?)), SALTED_HEAD_BYTES)),
             _ => None,
         }
     }
@@ -273,7 +275,7 @@ impl Builder {
         self.bytes[FLAGS_AT] |= UNIQUE;
     }
 
-    /// Records which input the record came from. `key` is the input's key in `[listener]`.
+    /// Records which input the record came from. The input's number is a nonzero hash of its `key` in `[listener]`.
     pub(crate) fn set_input(&mut self, key: &str) {
         let number = (crc32c::crc32c(key.as_bytes()) as u16).max(1);
         self.bytes[INPUT_AT..INPUT_AT + 2].copy_from_slice(&number.to_le_bytes());
@@ -422,14 +424,14 @@ mod tests {
     }
 
     fn read_all(mut bytes: &[u8]) -> (Vec<i64>, usize, usize) {
-        let mut intact_record = Vec::new();
+        let mut intact = Vec::new();
         let mut corrupt = 0;
         let mut torn = 0;
         while let Some(read) = read(FRAMING, bytes) {
             let length = match read {
                 Read::Record(record, length) => {
                     assert_eq!(record.datagrams().count(), 2);
-                    intact_record.push(record.received_at);
+                    intact.push(record.received_at);
                     length
                 }
                 Read::Corrupt(region) => {
@@ -443,7 +445,7 @@ mod tests {
             };
             bytes = &bytes[length..];
         }
-        (intact_record, corrupt, torn)
+        (intact, corrupt, torn)
     }
 
     #[test]
@@ -453,8 +455,8 @@ mod tests {
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 0x10;
-            let (intact_record, corrupt, torn) = read_all(&changed);
-            assert_eq!((intact_record.len(), corrupt + torn), (2, 1), "a change at {at}");
+            let (intact, corrupt, torn) = read_all(&changed);
+            assert_eq!((intact.len(), corrupt + torn), (2, 1), "a change at {at}");
         }
     }
 
@@ -463,8 +465,8 @@ mod tests {
         let bytes = segment();
         let record = bytes.len() / 3;
         for end in 0..bytes.len() {
-            let (intact_record, corrupt, torn) = read_all(&bytes[..end]);
-            assert_eq!((intact_record.len(), corrupt, torn), (end / record, 0, usize::from(end % record != 0)));
+            let (intact, corrupt, torn) = read_all(&bytes[..end]);
+            assert_eq!((intact.len(), corrupt, torn), (end / record, 0, usize::from(end % record != 0)));
         }
     }
 

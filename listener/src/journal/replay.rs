@@ -24,6 +24,8 @@ use std::sync::Arc;
 /// A batch ends once it has about this many rows, or `BYTES_PER_BATCH` bytes of text.
 const ROWS_PER_BATCH: usize = 32 * 1024;
 const BYTES_PER_BATCH: usize = 16 << 20;
+/// The journal position that is remembered for a replayed request, so that a retry of the request waits for no sync.
+const ALREADY_ON_DISK: u64 = 0;
 
 /// Which statsd window was open when a segment was sealed. A replay needs this to close the earlier windows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,21 +154,25 @@ impl Replayed {
 /// # Errors
 /// If the file cannot be read.
 pub fn head(path: &Path) -> io::Result<Option<Head>> {
-    Ok(start(File::open(path)?)?.map(|(head, _)| head))
+    Ok(read_head(File::open(path)?)?.map(|(head, _)| head))
 }
 
 /// A segment's head, and a reader of the records after it; `None` if the head cannot be decoded.
-fn start<R: Read + Seek>(segment: R) -> io::Result<Option<(Head, Reader<R>)>> {
+fn read_head<R: Read + Seek>(segment: R) -> io::Result<Option<(Head, Reader<R>)>> {
     let Some(mut reader) = Reader::new(segment)? else { return Ok(None) };
     let Some((_, Entry::Record(Record { code, payload, received_at }, _))) = reader.next()? else { return Ok(None) };
-    let decoded = match code {
-        code::BEGIN => Begin::decode_with_revision(payload).map(|(begin, revision)| (begin, revision, None)),
-        code::CHECKPOINT => {
-            v01::checkpoint(payload).map(|(begin, state)| (begin, Revision::First, Some(Box::new(state))))
+    let head = match code {
+        code::BEGIN => {
+            let Some((begin, revision)) = Begin::decode_with_revision(payload) else { return Ok(None) };
+            Head { begin, revision, state: None, begun_at: received_at }
         }
-        _ => None,
+        code::CHECKPOINT => {
+            let Some((begin, state)) = v01::checkpoint(payload) else { return Ok(None) };
+            Head { begin, revision: Revision::First, state: Some(Box::new(state)), begun_at: received_at }
+        }
+        _ => return Ok(None),
     };
-    Ok(decoded.map(|(begin, revision, state)| (Head { begin, revision, state, begun_at: received_at }, reader)))
+    Ok(Some((head, reader)))
 }
 
 /// Finds a segment's start state in its first record, in its state file, or by replaying earlier segments. Returns
@@ -188,15 +194,17 @@ pub fn state_at(folder: &Path, segment: u64) -> io::Result<Option<StateAt>> {
         let Some(before) = from.checked_sub(1) else { return Ok(None) };
         let Ok(Some(head)) = self::head(&journal::path(folder, before)) else { return Ok(None) };
         from = before;
-        match head.state.map(|state| *state).or_else(|| state_file::read(folder, before)) {
-            Some(state) => break state,
-            None => continue,
+        if let Some(state) = head.state {
+            break *state;
+        }
+        if let Some(state) = state_file::read(folder, before) {
+            break state;
         }
     };
     while from < segment {
-        let next = self::head(&journal::path(folder, from + 1))?.map(|head| head.begin.sealed());
+        let sealed = self::head(&journal::path(folder, from + 1))?.map(|head| head.begin.sealed());
         let file = File::open(journal::path(folder, from))?;
-        state = replay(file, state, next, &mut Discard)?.state();
+        state = replay(file, state, sealed, &mut Discard)?.state();
         from += 1;
     }
     Ok(Some(state))
@@ -256,7 +264,7 @@ pub fn segment_from(
 
 /// The state in a segment's first record, if version 0.1 wrote it.
 pub fn state_in(segment: &[u8]) -> Option<StateAt> {
-    let Ok(Some((head, _))) = start(io::Cursor::new(segment)) else { return None };
+    let Ok(Some((head, _))) = read_head(io::Cursor::new(segment)) else { return None };
     head.state.map(|state| *state)
 }
 
@@ -270,8 +278,8 @@ pub fn replay(
     sealed: Option<Sealed>,
     collector: &mut dyn Collector,
 ) -> io::Result<Replayed> {
-    let bad = "not a journal segment of this version, or its beginning is corrupt";
-    let (head, mut reader) = start(segment)?.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, bad))?;
+    let problem = "not a journal segment of this version, or its beginning is corrupt";
+    let (head, mut reader) = read_head(segment)?.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, problem))?;
     let framing = reader.framing();
     let Begin { context, totals, window_end, window_serial, .. } = head.begin;
     // Resume at a time within the window that was open when the segment began.
@@ -331,7 +339,7 @@ impl<'k> Reading<'k> {
             // A record of this kind holds either the digest of a request, or counts.
             code::COUNTS => match serde_json::from_slice(record.payload) {
                 Ok(Note { request }) => {
-                    self.replayed.ordered.senders.requests.insert(request, None, record.received_at, 0)
+                    self.replayed.ordered.senders.requests.insert(request, None, record.received_at, ALREADY_ON_DISK)
                 }
                 Err(_) => self.counted.add(&serde_json::from_slice(record.payload).unwrap_or_default()),
             },
@@ -358,6 +366,7 @@ impl<'k> Reading<'k> {
         self.replayed.emit_window(closing, self.collector)
     }
 
+    /// Applies a record of datagrams, in the three phases that `ordered` describes.
     fn datagrams(&mut self, record: &Record<'_>, bytes: &[u8]) -> io::Result<()> {
         if self.framing.is_v1() {
             self.close_until(record.received_at)?;
@@ -367,10 +376,11 @@ impl<'k> Reading<'k> {
         if ordered::decode(record, &mut self.scratch, &mut self.decoded) {
             ordered::settle(record, &mut self.replayed.ordered, &mut self.decoded);
         }
+        // Remember a request of which something was accepted, so that a retry is recognised.
         if let Some(digest) = digest(bytes)
             && self.decoded.counts.facts > 0
         {
-            self.replayed.ordered.senders.requests.insert(digest, None, record.received_at, 0);
+            self.replayed.ordered.senders.requests.insert(digest, None, record.received_at, ALREADY_ON_DISK);
         }
         self.counted.count(&std::mem::take(&mut self.decoded.counts));
         self.decoded.rejects.clear();
@@ -401,6 +411,7 @@ impl<'k> Reading<'k> {
         Ok(())
     }
 
+    /// Closes the windows that ended before the seal, emits the remaining rows, and adds up the counts.
     fn finish(mut self, sealed: Option<Sealed>) -> io::Result<Replayed> {
         let open_until = self.replayed.ordered.aggregator.window_end();
         match sealed {

@@ -18,8 +18,11 @@ const RESTORE_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Reserve {
     path: PathBuf,
+    /// The size that the file should have.
     bytes: AtomicUsize,
+    /// See [`Reserve::is_given_up`].
     given_up: AtomicBool,
+    /// When [`Reserve::restore_at_times`] last tried to create the file.
     tried_at: Mutex<Option<Instant>>,
 }
 
@@ -81,7 +84,8 @@ impl Reserve {
     pub fn want(&self, bytes: u64) {
         let bytes = usize::try_from(bytes).unwrap_or(RESERVE_BYTES).clamp(RESERVE_BYTES, RESERVE_BYTES_MAX);
         // Never shrink: a state that was large once will be large again.
-        if self.bytes.fetch_max(bytes, Ordering::Relaxed) < bytes {
+        let previous_bytes = self.bytes.fetch_max(bytes, Ordering::Relaxed);
+        if previous_bytes < bytes {
             self.restore();
         }
     }

@@ -29,8 +29,10 @@ pub struct Content {
     pub shared_bytes: usize,
     /// The memory that the content which is only in the journal will take when it is read back.
     pub evicted_bytes: usize,
-    /// True if the segment is known to have no row. Rows of losses and of metadata are not facts.
+    /// True if the segment is known to have no row. `facts` cannot tell, because rows that count clients' losses or
+    /// hold metadata are not facts.
     has_no_rows: bool,
+    /// Measures the memory of the batches that are added.
     meter: Meter,
 }
 
@@ -244,8 +246,9 @@ impl Segments {
     /// Removes and returns the segments that every sink has, so that their files can be deleted. A segment stays until
     /// the next segment's start state is on disk, since rebuilding that state would need the segment.
     pub fn take_retired(&mut self) -> Vec<Segment> {
-        let Some(done) = self.receipts.sinks.values().min().copied() else { return Vec::new() };
-        let delivered = self.list.iter().take_while(|segment| segment.is_whole() && segment.number <= done).count();
+        let Some(last_delivered) = self.receipts.sinks.values().min().copied() else { return Vec::new() };
+        let delivered =
+            self.list.iter().take_while(|segment| segment.is_whole() && segment.number <= last_delivered).count();
         // Take as many delivered segments as possible, such that the first remaining segment has its state.
         let count = (1..=delivered).rev().find(|count| self.list.get(*count).is_some_and(|next| next.has_state));
         self.list.drain(..count.unwrap_or_default()).collect()
@@ -259,18 +262,17 @@ impl Segments {
     /// Evicts sealed segments' rows beyond `memory_bytes`, keeping the newest in memory. The segment that the store is
     /// writing is counted first, evicted or not, because the store holds its rows either way.
     pub fn evict(&mut self, memory_bytes: usize) {
-        let writing = self.unstored().next().filter(|segment| segment.is_whole()).map(|segment| segment.number);
+        let being_stored = self.unstored().next().filter(|segment| segment.is_whole()).map(|segment| segment.number);
         let mut used = 0;
-        if let Some(segment) = writing.and_then(|number| self.get(number)) {
+        if let Some(segment) = being_stored.and_then(|number| self.get(number)) {
             used = segment.decoded_bytes();
             if used > memory_bytes {
                 segment.content.evict();
             }
         }
-        for segment in
-            self.list.iter_mut().rev().filter(|segment| segment.is_whole() && Some(segment.number) != writing)
-        {
-            if segment.content.is_resident() {
+        for segment in self.list.iter_mut().rev() {
+            let is_waiting = segment.is_whole() && Some(segment.number) != being_stored;
+            if is_waiting && segment.content.is_resident() {
                 used += segment.content.memory_bytes;
                 if used > memory_bytes {
                     segment.content.evict();

@@ -18,7 +18,8 @@ impl Usage {
     /// Measures a directory. Operators may delete files at any time, so what cannot be read is skipped.
     pub fn measure(folder: &Path) -> Usage {
         let mut usage = Usage::default();
-        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        let Ok(entries) = fs::read_dir(folder) else { return usage };
+        for entry in entries.flatten() {
             let found = match entry.metadata() {
                 Ok(metadata) if metadata.is_dir() => Usage::measure(&entry.path()),
                 Ok(metadata) => Usage { files: 1, bytes: metadata.len() },
@@ -67,8 +68,8 @@ impl Note {
     pub fn keep(&self, data: &Path, number: u64) -> io::Result<()> {
         let journal = data.join("journal");
         let folder = data.join("set_aside");
-        // The state file may be unwritten or deleted to save space. Rebuild it now, before the earlier segments are
-        // deleted.
+        // The state file may not be written yet, or may have been deleted to save space. Rebuild the state now, before
+        // the earlier segments are deleted.
         if !state_file::path(&journal, number).exists()
             && let Ok(Some(state)) = replay::state_at(&journal, number)
         {

@@ -15,6 +15,7 @@ use crate::aggregate::{Gauges, State};
 use crate::positions::Positions;
 use crate::senders::Senders;
 use metlog_model::sent::TimerTypes;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::fs;
@@ -64,35 +65,32 @@ pub fn write(folder: &Path, segment: u64, state: &StateAt) -> io::Result<u64> {
 /// If serialisation fails, for which there is no known cause.
 pub fn encode(state: &StateAt) -> io::Result<Vec<u8>> {
     let mut bytes = MAGIC.to_vec();
-    push_section(&mut bytes, AGGREGATE, &postcard::to_allocvec(&state.aggregate).map_err(io::Error::other)?);
-    push_section(&mut bytes, SENDERS, &postcard::to_allocvec(&state.senders).map_err(io::Error::other)?);
-    if !state.senders.totals.is_empty() {
-        push_section(&mut bytes, TOTALS, &postcard::to_allocvec(&state.senders.totals).map_err(io::Error::other)?);
+    let StateAt { aggregate, senders } = state;
+    push_serialized(&mut bytes, AGGREGATE, aggregate)?;
+    push_serialized(&mut bytes, SENDERS, senders)?;
+    // The other sections are optional, and are left out if they would be empty.
+    if !senders.totals.is_empty() {
+        push_serialized(&mut bytes, TOTALS, &senders.totals)?;
     }
-    if !state.senders.totals.histories.is_empty() {
-        let histories = &*state.senders.totals.histories;
-        push_section(&mut bytes, HISTORIES, &postcard::to_allocvec(histories).map_err(io::Error::other)?);
+    if !senders.totals.histories.is_empty() {
+        push_serialized(&mut bytes, HISTORIES, &*senders.totals.histories)?;
     }
-    let timer_types = state.aggregate.timer_types();
+    let timer_types = aggregate.timer_types();
     if !timer_types.is_empty() {
-        push_section(&mut bytes, TIMER_TYPES, &postcard::to_allocvec(&timer_types).map_err(io::Error::other)?);
+        push_serialized(&mut bytes, TIMER_TYPES, &timer_types)?;
     }
-    let timer_weights = state.aggregate.timer_weights();
+    let timer_weights = aggregate.timer_weights();
     if !timer_weights.is_empty() {
-        push_section(&mut bytes, TIMER_WEIGHTS, &postcard::to_allocvec(&timer_weights).map_err(io::Error::other)?);
+        push_serialized(&mut bytes, TIMER_WEIGHTS, &timer_weights)?;
     }
-    if state.aggregate.gauges != Gauges::default() {
-        push_section(&mut bytes, GAUGES, &postcard::to_allocvec(&state.aggregate.gauges).map_err(io::Error::other)?);
+    if aggregate.gauges != Gauges::default() {
+        push_serialized(&mut bytes, GAUGES, &aggregate.gauges)?;
     }
-    if !state.senders.requests.is_empty() {
-        push_section(&mut bytes, REQUESTS, &postcard::to_allocvec(&state.senders.requests).map_err(io::Error::other)?);
+    if !senders.requests.is_empty() {
+        push_serialized(&mut bytes, REQUESTS, &senders.requests)?;
     }
-    if !state.senders.positions.is_empty() {
-        push_section(
-            &mut bytes,
-            POSITIONS,
-            &postcard::to_allocvec(&state.senders.positions).map_err(io::Error::other)?,
-        );
+    if !senders.positions.is_empty() {
+        push_serialized(&mut bytes, POSITIONS, &senders.positions)?;
     }
     Ok(bytes)
 }
@@ -146,6 +144,12 @@ pub fn decode(bytes: &[u8]) -> Option<StateAt> {
 
 fn deserialize<T: DeserializeOwned>(content: &[u8]) -> Option<T> {
     postcard::from_bytes(content).ok()
+}
+
+/// Appends a section whose content is `value` in postcard's encoding.
+fn push_serialized(bytes: &mut Vec<u8>, section: (&str, u32), value: &impl Serialize) -> io::Result<()> {
+    push_section(bytes, section, &postcard::to_allocvec(value).map_err(io::Error::other)?);
+    Ok(())
 }
 
 fn push_section(bytes: &mut Vec<u8>, (name, version): (&str, u32), content: &[u8]) {

@@ -43,8 +43,8 @@ const CACHE_AGE_MAX: i64 = 20 * 60 * SECOND;
 pub(super) struct RowBytes {
     /// The memory that the rows take now.
     pub held: u64,
-    /// The memory that the rows would take if each had a copy of its stream. Some sinks and readers expand a whole
-    /// segment in this way.
+    /// The memory that the rows would take if each had a copy of the fields that it shares with other rows. Some sinks
+    /// and readers expand a whole segment in this way.
     pub expanded: u64,
 }
 
@@ -58,7 +58,8 @@ pub(super) struct Slot {
     pub scratch: Scratch,
     /// The source of each datagram in the record.
     pub sources: Vec<Source>,
-    /// Messages that must be journaled in a different format from the one they arrived in.
+    /// Messages that must be journaled in a different format from the one they arrived in, each with the code of
+    /// its new format.
     pub moved: Vec<(u8, Vec<u8>)>,
     /// Tracks the outcome of each item, during a request whose response reports on each item.
     pub items: Option<Items>,
@@ -132,6 +133,7 @@ pub struct Active {
     /// The state that records must update in journal order: the senders and the open window.
     pub(super) ordered: Ranked<Ordered>,
     pub(super) window: WindowClock,
+    /// Passes rows to live subscribers.
     live: Broadcast,
     /// The limits of a slot, scaled to the memory budget.
     slot_rows_max: usize,
@@ -246,23 +248,23 @@ impl Active {
 
     /// How full the active segment is.
     pub(super) fn fill(&self) -> Fill {
-        let mut memory = 0;
+        let mut held = 0;
         let mut shared = 0;
         let mut evicted = 0;
         let mut has_content = false;
         for slot in &self.slots {
             let rows = &slot.lock().decoded.rows;
-            memory += rows.text_bytes();
+            held += rows.text_bytes();
             has_content |= !rows.is_empty();
         }
         if let Some(active) = self.outbox.segments.lock().active() {
-            memory += active.content.memory_bytes;
+            held += active.content.memory_bytes;
             shared = active.content.shared_bytes;
             evicted = active.content.evicted_bytes;
             has_content |= !active.content.is_empty() || active.closing_values > 0;
         }
         // A gateway decodes the evicted rows again, so those rows limit the segment's size too.
-        let memory = RowBytes { held: memory as u64, expanded: (memory + shared + evicted) as u64 };
+        let memory = RowBytes { held: held as u64, expanded: (held + shared + evicted) as u64 };
         Fill { memory, evicted_bytes: evicted as u64, has_content }
     }
 

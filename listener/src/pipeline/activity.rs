@@ -41,7 +41,8 @@ impl Activity {
     /// the last call. Only one thread may call this.
     pub fn rest(&self, at_most: impl FnOnce() -> Duration) {
         self.sleeper.get_or_init(std::thread::current);
-        if !self.has_input.swap(false, Ordering::SeqCst) {
+        let had_input = self.has_input.swap(false, Ordering::SeqCst);
+        if !had_input {
             let at_most = at_most();
             // Check again, because `at_most` may have parked the thread and so consumed the wake-up.
             if !self.has_input.load(Ordering::SeqCst) {

@@ -225,6 +225,7 @@ impl Background {
         Err(error)
     }
 
+    /// Builds the rows of a closed window, and adds them to the segment in which the window closed.
     fn make_rows(&self, closer: &mut Closer, segment: u64, closing: Closing) {
         let values = closing.values();
         let percentiles = &self.config.statsd_windows.percentiles;
@@ -274,7 +275,10 @@ impl Background {
         let mut segments = self.outbox.segments.lock();
         // Keep the first segment's state: there is nothing earlier to rebuild it from.
         let is_first = segments.list.front().is_none_or(|first| first.number >= previous);
-        let Some(segment) = segments.get(previous).filter(|segment| segment.has_state && !is_first) else { return };
+        let Some(segment) = segments.get(previous) else { return };
+        if is_first || !segment.has_state {
+            return;
+        }
         let Ok(bytes) = path.metadata().map(|file| file.len()) else { return };
         if std::fs::remove_file(&path).is_ok() {
             segment.has_state = false;

@@ -17,7 +17,8 @@ impl Failure {
 
     /// Marks the operation as failing. Logs `what`, unless the operation was failing already.
     pub fn began(&self, what: impl Display) {
-        if !self.is_failing.swap(true, Ordering::Relaxed) {
+        let was_failing = self.is_failing.swap(true, Ordering::Relaxed);
+        if !was_failing {
             tracing::error!("{what}");
         }
     }

@@ -30,7 +30,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 /// Once the journal uses more than 1/n of its budget, input that would be rejected anyway is not journaled.
-const TIGHT_FRACTION: u64 = 2;
+const LOW_SPACE_FRACTION: u64 = 2;
 /// Log files leave 1/n of the journal's budget free, for senders that cannot wait.
 const FILES_HEADROOM_FRACTION: u64 = 4;
 
@@ -163,9 +163,11 @@ impl Ingest {
     /// Returns false if the caller must try again.
     pub fn offer_files<'i>(&self, inlet: impl Into<Inlet<'i>>, positions: &[u8], datagrams: &[Vec<u8>]) -> bool {
         let all = std::iter::once(positions).chain(datagrams.iter().map(Vec::as_slice));
-        self.has_room_for_files(all.clone().map(<[u8]>::len).sum())
-            && self.offer(inlet, code::LOGS, all.map(|datagram| (datagram, None)), Trust::Authorised)
-                != IngestOutcome::TryAgain
+        if !self.has_room_for_files(all.clone().map(<[u8]>::len).sum()) {
+            return false;
+        }
+        let outcome = self.offer(inlet, code::LOGS, all.map(|datagram| (datagram, None)), Trust::Authorised);
+        outcome != IngestOutcome::TryAgain
     }
 
     /// Forgets fragments whose datagram was never completed.
@@ -188,6 +190,7 @@ impl Ingest {
         }
     }
 
+    /// Checks, journals and applies one batch. With `items`, the outcome reports each rejected item.
     fn ingest<'d>(
         &self,
         inlet: Inlet<'_>,
@@ -197,22 +200,17 @@ impl Ingest {
         retry: Retry,
         items: Option<Items>,
     ) -> IngestOutcome {
-        if retry != Retry::Never {
-            if self.writer.is_full() {
-                return IngestOutcome::TryAgain;
-            }
-            if self.writer.is_failing() {
-                let has_recovered = self.probe();
-                if !has_recovered {
-                    return IngestOutcome::TryAgain;
-                }
-            }
+        if retry != Retry::Never && !self.check_journal() {
+            return IngestOutcome::TryAgain;
         }
         self.memory.wait_for_seal();
         self.active.close_window_if_due();
         let Some(slot) = self.active.slots.get(inlet.worker) else { return IngestOutcome::TryAgain };
         let checks = self.admission.current();
-        let constants = inlet.exact.map_or_else(|| checks.rules.constants(inlet.input, inlet.fields), Cow::Borrowed);
+        let constants = match inlet.exact {
+            Some(exact) => Cow::Borrowed(exact),
+            None => checks.rules.constants(inlet.input, inlet.fields),
+        };
         let context = BatchContext { checks: &checks, constants: &constants, input: inlet.input, trust, retry };
         let _gate = self.active.gate.shared();
         let mut slot = slot.lock();
@@ -251,6 +249,14 @@ impl Ingest {
         }
     }
 
+    /// True if the journal has room and can be written. If writes have been failing, this tries one to find out.
+    fn check_journal(&self) -> bool {
+        if self.writer.is_full() {
+            return false;
+        }
+        if self.writer.is_failing() { self.probe() } else { true }
+    }
+
     /// Adds admitted datagrams to the slot's record.
     fn fill<'d>(
         &self,
@@ -277,7 +283,7 @@ impl Ingest {
         } else {
             code
         };
-        let is_low_on_space = self.writer.uses_more_than(TIGHT_FRACTION);
+        let is_low_on_space = self.writer.uses_more_than(LOW_SPACE_FRACTION);
         let mut buffers = std::mem::take(&mut slot.buffers);
         let mut rewriter = Rewriter::new(&checks.rules, constants, self.active.clock.now().wall, &mut buffers);
         for (mut datagram, source) in datagrams {
@@ -291,33 +297,10 @@ impl Ingest {
                 reassembled = complete;
                 datagram = &reassembled;
             }
-            match checks.admit(code, datagram, trust, is_low_on_space, &mut rewriter) {
-                Admitted::AsItIs => {
-                    slot.builder.datagram(datagram);
-                    slot.sources.push(source);
-                    if let Some(items) = &mut slot.items {
-                        items.journaled();
-                    }
-                }
-                Admitted::Rewritten(Rewritten { kept, moved, rejected, is_taken }) => {
-                    slot.moved.extend(moved);
-                    self.count_rejected(&rejected, source, checks.shown(datagram), unrecorded);
-                    for rewritten in &kept {
-                        slot.builder.datagram(rewritten);
-                        slot.sources.push(source);
-                    }
-                    if let Some(items) = &mut slot.items {
-                        items.rewritten(kept.len(), is_taken || kept.is_empty());
-                    }
-                }
-                Admitted::Refused(rejected) => {
-                    self.count_rejected(&rejected, source, checks.shown(datagram), unrecorded);
-                    if let Some(items) = &mut slot.items {
-                        items.refused(&rejected);
-                    }
-                }
-            }
+            let admitted = checks.admit(code, datagram, trust, is_low_on_space, &mut rewriter);
+            self.add_to_record(slot, admitted, datagram, source, checks, unrecorded);
         }
+        // Collect the messages that the rewriter has held back until the end of the batch.
         let Rewritten { kept, rejected, .. } = rewriter.finish();
         self.count_rejected(&rejected, None, b"", unrecorded);
         if !kept.is_empty() {
@@ -329,6 +312,45 @@ impl Ingest {
             unrecorded.filter(&rule.name, *count);
         }
         slot.buffers = buffers;
+    }
+
+    /// Adds what admission has left of one datagram to the slot's record, and counts the rest as rejected.
+    #[inline(always)]
+    fn add_to_record(
+        &self,
+        slot: &mut Slot,
+        admitted: Admitted,
+        datagram: &[u8],
+        source: Source,
+        checks: &Checks,
+        unrecorded: &mut Totals,
+    ) {
+        match admitted {
+            Admitted::AsItIs => {
+                slot.builder.datagram(datagram);
+                slot.sources.push(source);
+                if let Some(items) = &mut slot.items {
+                    items.journaled();
+                }
+            }
+            Admitted::Rewritten(Rewritten { kept, moved, rejected, is_taken }) => {
+                slot.moved.extend(moved);
+                self.count_rejected(&rejected, source, checks.shown(datagram), unrecorded);
+                for rewritten in &kept {
+                    slot.builder.datagram(rewritten);
+                    slot.sources.push(source);
+                }
+                if let Some(items) = &mut slot.items {
+                    items.rewritten(kept.len(), is_taken || kept.is_empty());
+                }
+            }
+            Admitted::Refused(rejected) => {
+                self.count_rejected(&rejected, source, checks.shown(datagram), unrecorded);
+                if let Some(items) = &mut slot.items {
+                    items.refused(&rejected);
+                }
+            }
+        }
     }
 
     /// Counts rejected messages, and adds them to the sample. `shown` must be [safe to show](Checks::shown).
@@ -360,7 +382,10 @@ impl Ingest {
         // Take the counts under the gate: a segment that started before the append would count them twice.
         let _gate = self.active.gate.shared();
         let counts = std::mem::take(&mut *self.counters.unjournaled.lock());
-        if !counts.is_empty() && self.append_counts(&counts).is_err() {
+        if counts.is_empty() {
+            return;
+        }
+        if self.append_counts(&counts).is_err() {
             self.counters.unjournaled.lock().add(&counts);
         }
     }

@@ -18,13 +18,13 @@ const MEMORY_BYTES_MIN: u64 = 64 << 20;
 const OVER_FACTOR: u64 = 12;
 /// Rows may always take this much, even beyond the budget: queries and connections must not be able to stop intake.
 const GUARANTEED_BYTES: usize = 48 << 20;
-/// The active segment is sealed when it takes this fraction of the memory that is left for rows.
+/// The active segment is sealed when it takes 1/n of the memory that is left for rows.
 const SEAL_FRACTION: u64 = 4;
 /// With a small budget, intake waits for a seal once the rows take this multiple of their limit.
 const BEHIND_FACTOR: u64 = 2;
 /// The longest that intake waits for a seal.
 const BEHIND_MILLISECONDS_MAX: u32 = 1_000;
-/// Each cache of Prometheus's series may take this fraction of the memory for series, up to `CACHE_BYTES_MAX`. Remote
+/// Each cache of Prometheus's series may take 1/n of the memory for series, up to `CACHE_BYTES_MAX`. Remote
 /// write has one cache, and so has each worker that serves requests.
 const CACHE_FRACTION: u64 = 8;
 const CACHE_BYTES_MAX: u64 = 48 << 20;
@@ -107,28 +107,30 @@ impl Memory {
         budget.measured(Use::Rows, rows);
         budget.measured(Use::Series, series + self.measure_caches());
         budget.measured(Use::Senders, senders);
+        // The rows may have whatever part of the budget is not committed to other uses.
         let for_others = budget.committed().saturating_sub(rows);
         let for_rows = budget.bytes_max().saturating_sub(for_others);
-        let usual = self.config.journal.roll_bytes.max(MEMORY_BYTES_MIN);
+        let usual_limit = self.config.journal.roll_bytes.max(MEMORY_BYTES_MIN);
         let guaranteed = scaled(budget, GUARANTEED_BYTES) as u64;
         // The size at which to seal is the usual one, lowered if memory is short, but never below a fixed minimum.
-        let affordable = usual.min(budget.share(Use::Rows)).min(for_rows / SEAL_FRACTION);
-        let limit = affordable.max(guaranteed / SEAL_FRACTION);
+        let affordable = usual_limit.min(budget.share(Use::Rows)).min(for_rows / SEAL_FRACTION);
+        let seal_limit = affordable.max(guaranteed / SEAL_FRACTION);
         if budget.used() > budget.bytes_max() {
             let for_sealed_segments = usize::try_from(for_rows.saturating_sub(rows)).unwrap_or(usize::MAX);
             self.active.outbox.segments.lock().evict(for_sealed_segments);
         }
         let waiting = self.active.outbox.segments.lock().resident_bytes() as u64;
         budget.measured(Use::Waiting, waiting);
-        let is_over = rows >= usual * OVER_FACTOR || rows > for_rows.max(guaranteed);
-        self.is_behind.store(is_small(budget) && !is_over && rows >= BEHIND_FACTOR * limit, Ordering::Relaxed);
+        // Intake stops if sealing has fallen far behind, or the rows exceed all the memory that they may have.
+        let is_over = rows >= usual_limit * OVER_FACTOR || rows > for_rows.max(guaranteed);
+        self.is_behind.store(is_small(budget) && !is_over && rows >= BEHIND_FACTOR * seal_limit, Ordering::Relaxed);
         if is_over {
             self.failure.began("dropping messages: the memory budget is exhausted")
         } else {
             self.failure.ended()
         }
         self.note_refusals();
-        expanded >= limit
+        expanded >= seal_limit
     }
 
     /// Gives the workers' caches of series the same limit as the cache of labels, and returns the memory of all. The
@@ -146,9 +148,11 @@ impl Memory {
         bytes
     }
 
+    /// Records the time if the budget has refused a reservation since the last call.
     fn note_refusals(&self) {
         let refused = Use::ALL.iter().map(|usage| self.budget().refused(*usage)).sum();
-        if self.refused.swap(refused, Ordering::Relaxed) != refused {
+        let refused_before = self.refused.swap(refused, Ordering::Relaxed);
+        if refused_before != refused {
             self.refused_at.store(self.active.clock.now().steady, Ordering::Relaxed);
         }
     }

@@ -137,6 +137,7 @@ impl Outbox {
     /// True if a request whose record ends at `position`, and which waited for the store, may have been set aside
     /// instead of stored.
     pub fn may_have_refused(&self, position: u64) -> bool {
+        // `refused_up_to` is 0 until a segment is refused, so the position 0 must not match.
         self.refused_up_to.load(Ordering::SeqCst) >= position.max(1)
     }
 
@@ -169,14 +170,13 @@ impl Outbox {
     /// # Errors
     /// If a segment must be read back from the journal and cannot be. `cursor` then holds that segment's number.
     pub fn next_windows(&self, sink: &str, cursor: &mut (u64, usize)) -> io::Result<Option<ClosedWindows>> {
-        let (number, is_whole, windows) = {
-            let segments = self.segments.lock();
-            let first = segments.first_without(sink);
-            let Some(segment) = segments.list.iter().find(|segment| segment.number >= first) else {
-                return Ok(None);
-            };
-            (segment.number, segment.is_whole(), segment.content.windows.clone())
-        };
+        let segments = self.segments.lock();
+        let first = segments.first_without(sink);
+        let Some(segment) = segments.list.iter().find(|segment| segment.number >= first) else { return Ok(None) };
+        let number = segment.number;
+        let is_whole = segment.is_whole();
+        let windows = segment.content.windows.clone();
+        drop(segments);
         let (cursor_segment, windows_taken) = cursor;
         if *cursor_segment != number {
             *cursor_segment = number;
@@ -423,14 +423,15 @@ impl Outbox {
     /// The backlog of one sink, in the journal and in its queue. `receipt` is the last segment that the sink has taken.
     fn sink_backlog(&self, segments: &Segments, sink: &str, receipt: u64) -> SinkBacklog {
         let in_journal = segments.list.iter().filter(|segment| segment.number > receipt);
-        let sealed: Vec<i64> = in_journal.filter_map(|segment| Some(segment.sealed?.until)).collect();
+        let seal_times: Vec<i64> = in_journal.filter_map(|segment| Some(segment.sealed?.until)).collect();
         // The queue still holds the segments from `oldest` up to the receipt.
         let queued = self.queue(sink).and_then(|queue| queue.oldest()).filter(|(oldest, _)| *oldest <= receipt);
         let queued_at = queued.and_then(|(_, at)| Some(at.duration_since(UNIX_EPOCH).ok()?.as_micros() as i64));
         SinkBacklog {
             sink: sink.to_owned(),
-            segments: sealed.len() as u64 + queued.map_or(0, |(oldest, _)| receipt - oldest + 1),
-            oldest_sealed_at: queued_at.or(sealed.first().copied()),
+            segments: seal_times.len() as u64 + queued.map_or(0, |(oldest, _)| receipt - oldest + 1),
+            // A segment in the queue is older than any that the sink has yet to take from the journal.
+            oldest_sealed_at: queued_at.or(seal_times.first().copied()),
         }
     }
 }

@@ -41,10 +41,12 @@ impl Rejects {
     /// Records a rejection, unless this second's limit has been reached.
     pub fn note(&self, reason: &'static str, source: Source, bytes: &[u8], now: i64) {
         let second = now / 1_000_000;
-        if self.second.swap(second, Ordering::Relaxed) != second {
+        let previous_second = self.second.swap(second, Ordering::Relaxed);
+        if previous_second != second {
             self.count_this_second.store(0, Ordering::Relaxed);
         }
-        if self.count_this_second.fetch_add(1, Ordering::Relaxed) >= PER_SECOND_MAX {
+        let earlier_this_second = self.count_this_second.fetch_add(1, Ordering::Relaxed);
+        if earlier_this_second >= PER_SECOND_MAX {
             return;
         }
         let text = String::from_utf8_lossy(&bytes[..bytes.len().min(BYTES_MAX)]).into_owned();

@@ -73,11 +73,12 @@ impl Sealer {
         }
     }
 
+    /// True if the active segment should be sealed. Also reports the memory in use to the budget.
     fn is_due(&self, now: Now) -> bool {
-        let roll = &self.config.journal;
+        let limits = &self.config.journal;
         let Fill { memory, evicted_bytes, has_content } = self.active.fill();
         let is_large = self.memory.measure(memory);
-        if is_large || self.active.writer.journal.lock().bytes() >= roll.roll_bytes {
+        if is_large || self.active.writer.journal.lock().bytes() >= limits.roll_bytes {
             return true;
         }
         let age = now.steady - self.begun_at.load(Ordering::Relaxed);
@@ -87,7 +88,7 @@ impl Sealer {
             return true;
         }
         let saves_memory = self.saves_memory && memory.held + evicted_bytes >= SMALL_ROWS_BYTES;
-        (age >= roll.roll_after.as_micros() as i64 && has_content) || (age >= SMALL_AGE_MIN && saves_memory)
+        (age >= limits.roll_after.as_micros() as i64 && has_content) || (age >= SMALL_AGE_MIN && saves_memory)
     }
 
     /// When the active segment is due to be sealed by age, in monotonic µs. `i64::MAX` if the segment is old enough but

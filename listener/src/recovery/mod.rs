@@ -74,7 +74,8 @@ pub struct Recovered {
 /// On a disk error.
 pub fn last_segment(data: &Path) -> io::Result<Option<u64>> {
     let segments = journal::segments(&data.join("journal"))?;
-    // Skip a spare file, which has no records yet: its number will be used again.
+    // Skip a spare file, which has no records yet: its number will be used again. If there are only
+    // spare files, take the last one.
     let last = segments.iter().rfind(|(_, bytes)| *bytes > SPARE_BYTES).or(segments.last());
     Ok(last.map(|(number, _)| *number))
 }
@@ -108,9 +109,9 @@ pub fn open(
     let reserve = Reserve::new(&config.data);
     let saved_receipts = receipts::read_receipts(&config.data)?;
     let list = scan_segments(config, &folder, &saved_receipts, store, &reserve, &mut damage)?;
-    let first = list.front().map(|segment| &segment.head.begin);
-    let mut receipts =
-        receipts::for_sinks(saved_receipts, sinks, store, list.front().map(|front| front.number), first, now);
+    let oldest_number = list.front().map(|segment| segment.number);
+    let oldest_begin = list.front().map(|segment| &segment.head.begin);
+    let mut receipts = receipts::for_sinks(saved_receipts, sinks, store, oldest_number, oldest_begin, now);
     // The new segment's number is above every number in the journal and in the receipts.
     let known = list.iter().map(|segment| segment.number).chain(receipts.sinks.values().copied());
     let number = known.max().unwrap_or_default() + 1;
@@ -124,10 +125,10 @@ pub fn open(
     // `following` holds that record and the number of its segment.
     let mut following: Option<(Begin, u64)> = None;
     for found in list.into_iter().rev() {
-        let begin = (found.head.begin.clone(), found.number);
+        let begin_and_number = (found.head.begin.clone(), found.number);
         let is_delivered = segments.receipts.sinks.values().any(|last| *last >= found.number);
         let segment = match &following {
-            Some((next, number)) => load_older_segment(&folder, found, next, *number)?,
+            Some((next, next_number)) => load_older_segment(&folder, found, next, *next_number)?,
             None => {
                 let (segment, end) =
                     replay_newest_segment(config, options, &folder, found, is_delivered, now, &mut damage)?;
@@ -136,7 +137,7 @@ pub fn open(
             }
         };
         segments.list.push_front(segment);
-        following = Some(begin);
+        following = Some(begin_and_number);
     }
     let open_values = start_state.open_values();
     damage::reconcile(&mut start_state.totals, open_values, damage.healed, &mut segments);
@@ -255,10 +256,10 @@ fn scan_segments(
                 continue;
             }
             None => {
-                let stored = receipts.as_ref().and_then(|receipts| receipts::last_stored(receipts, store));
+                let last_stored = receipts.as_ref().and_then(|receipts| receipts::last_stored(receipts, store));
+                let last_stored = last_stored.unwrap_or_default();
                 let receipts = receipts.clone().unwrap_or_default();
-                let stored = stored.unwrap_or_default();
-                reserve.with(|| heal(config, &receipts, stored, number, &path, list.back()))?
+                reserve.with(|| heal(config, &receipts, last_stored, number, &path, list.back()))?
             }
         };
         match found {
@@ -275,6 +276,7 @@ fn scan_segments(
             }
         }
     }
+    // Delete the state files whose segments are gone.
     for (number, _) in states {
         if !list.iter().any(|segment| segment.number == number) {
             let _ = fs::remove_file(state_file::path(folder, number));
@@ -296,7 +298,7 @@ fn is_unused(path: &Path) -> io::Result<bool> {
     };
     // The file is unused if the write was cut short, or a power cut left zeros. Any other content once was data.
     let framing = reader.framing();
-    // Decided from the first piece, which has the record's header.
+    // `None` until the first piece has been read, whose header says how long the record should be.
     let mut is_cut_short = None;
     let mut is_zero = true;
     reader.read_range(torn.clone(), |piece| {
@@ -340,22 +342,10 @@ fn heal(
     let folder = config.data.join("journal");
     // If the file's header is unreadable, its salt is unknown, and without the salt no record can be found.
     let Some(mut reader) = Reader::open(path)? else { return Ok(None) };
-    let Some((first, _)) = reader.next()? else { return Ok(None) };
+    let Some((damaged_range, _)) = reader.next()? else { return Ok(None) };
     let saved_state = state_file::read(&folder, number);
     let (rebuilt_state, totals) = match previous {
-        Some(previous) => {
-            let mut replayed =
-                replay::segment_from(&folder, previous.number, None, MissingState::StartEmpty, &mut replay::Discard)?;
-            // Only the store's receipt reveals whether the last statsd window closed before or after the seal: if the
-            // store has all messages of the previous segment, the window closed before.
-            let all_stored = receipts.stored + receipts.set_aside >= replayed.totals.facts;
-            if last_stored == previous.number && all_stored {
-                let end = replayed.ordered.aggregator.window_end();
-                replayed.close_window(end, &mut replay::Discard)?;
-            }
-            let totals = replayed.totals.clone();
-            (replayed.state(), totals)
-        }
+        Some(previous) => state_after(&folder, previous, receipts, last_stored)?,
         None => (StateAt::default(), Totals::default()),
     };
     // The state is in a separate file, and may be intact.
@@ -374,7 +364,7 @@ fn heal(
         receipts: receipts.clone(),
     };
     tracing::error!("the first record of {} cannot be read; it is set aside and rebuilt", path.display());
-    damage::keep_region(config, number, &mut reader, first.clone(), 0)?;
+    damage::keep_region(config, number, &mut reader, damaged_range.clone(), 0)?;
     let revision = previous.map_or_else(Revision::default, |previous| previous.head.revision);
     let payload = begin.to_json(revision).to_string();
     let mut builder = journal::record::Builder::of(journal::record::code::BEGIN, payload.as_bytes());
@@ -382,14 +372,35 @@ fn heal(
     atomic_file::replace_with(path, &path.with_extension("new"), Readers::Default, |file| {
         file.write_all(&reader.framing().head())?;
         file.write_all(builder.finish(reader.framing(), begun_at))?;
-        reader.read_range(first.end..u64::MAX, |piece| file.write_all(piece))
+        reader.read_range(damaged_range.end..u64::MAX, |piece| file.write_all(piece))
     })?;
     let head = Head { begin, revision, state: None, begun_at };
     let bytes = path.metadata()?.len() + state_bytes;
     Ok(Some(OnDisk { number, bytes, path: path.to_owned(), head, healed: true, has_state: true }))
 }
 
-/// Replays the newest segment in full, truncates any torn last write, and seals it.
+/// Replays the segment `previous`, and returns the state and the counts at its end, where the next segment begins.
+fn state_after(
+    folder: &Path,
+    previous: &OnDisk,
+    receipts: &Receipts,
+    last_stored: u64,
+) -> io::Result<(StateAt, Totals)> {
+    let mut replayed =
+        replay::segment_from(folder, previous.number, None, MissingState::StartEmpty, &mut replay::Discard)?;
+    // Only the store's receipt reveals whether the last statsd window closed before or after the seal: if the
+    // store has all messages of the previous segment, the window closed before.
+    let all_stored = receipts.stored + receipts.set_aside >= replayed.totals.facts;
+    if last_stored == previous.number && all_stored {
+        let end = replayed.ordered.aggregator.window_end();
+        replayed.close_window(end, &mut replay::Discard)?;
+    }
+    let totals = replayed.totals.clone();
+    Ok((replayed.state(), totals))
+}
+
+/// Replays the newest segment in full, truncates any torn last write, and seals the segment. `is_delivered` is true if
+/// some sink already has the segment. Also returns the state at the segment's end.
 fn replay_newest_segment(
     config: &Config,
     options: &Options,

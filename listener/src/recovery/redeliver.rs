@@ -98,6 +98,7 @@ fn files(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
+/// Offers each segment in `set_aside`, and each file of records from a newer version, in the order of their names.
 async fn redeliver_segments(
     config: &Config,
     configured_name: &str,
@@ -149,7 +150,10 @@ async fn redeliver_segment(
     collected.expand()?;
     // Use the name that the listener had when the segment was set aside, so that any part that was already stored is
     // overwritten.
-    let listener = note.as_ref().map_or(&*config.name, |note| note.listener.as_deref().unwrap_or(configured_name));
+    let listener: &str = match &note {
+        Some(note) => note.listener.as_deref().unwrap_or(configured_name),
+        None => &config.name,
+    };
     let batch = Batch { listener: listener.into(), segment: number, rows: collected.rows, windows: collected.windows };
     // A segment without a note (its metadata file) was never counted, so its messages do not change the ledger.
     // Messages that an earlier run counted as stored are not counted again.
@@ -168,12 +172,7 @@ async fn redeliver_segment(
         if let Err(error) = written {
             return Ok(undelivered(error));
         }
-        let name = journal::file_name(number);
-        stored = recovered.saturating_sub(receipts.recovered.get(&name).copied().unwrap_or_default());
-        receipts.set_aside = receipts.set_aside.saturating_sub(stored);
-        receipts.stored += stored;
-        receipts.recovered.insert(name, recovered);
-        receipts::write_receipts(&config.data, receipts)?;
+        stored = count_as_stored(config, receipts, number, recovered)?;
     }
     // Other sinks get a segment only if all of it can be read, since they may not recognise a part that they already
     // have.
@@ -197,13 +196,31 @@ async fn redeliver_segment(
             stored = recovered;
         }
     }
-    for path in [journal::path(&folder, number), state_file::path(&folder, number), Note::path(&folder, number)] {
+    remove_segment_files(&folder, number)?;
+    Ok(Redelivered { file: PathBuf::new(), stored, left: None })
+}
+
+/// Records in the receipts that `recovered` messages of a set-aside segment are in the store. Returns how many of those
+/// messages no earlier run has counted.
+fn count_as_stored(config: &Config, receipts: &mut Receipts, number: u64, recovered: u64) -> io::Result<u64> {
+    let name = journal::file_name(number);
+    let newly_stored = recovered.saturating_sub(receipts.recovered.get(&name).copied().unwrap_or_default());
+    receipts.set_aside = receipts.set_aside.saturating_sub(newly_stored);
+    receipts.stored += newly_stored;
+    receipts.recovered.insert(name, recovered);
+    receipts::write_receipts(&config.data, receipts)?;
+    Ok(newly_stored)
+}
+
+/// Deletes a set-aside segment, its start state and its note.
+fn remove_segment_files(folder: &Path, number: u64) -> io::Result<()> {
+    for path in [journal::path(folder, number), state_file::path(folder, number), Note::path(folder, number)] {
         match fs::remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => (),
         }
     }
-    Ok(Redelivered { file: PathBuf::new(), stored, left: None })
+    Ok(())
 }
 
 /// Gives the store a segment that has this many messages. Gateways get the segment's files; other stores get its rows.
@@ -232,7 +249,10 @@ async fn write(
 /// Writes a segment to the sink with this name. Returns the reason if the write failed.
 async fn offer(batch: &Batch, name: &str, sinks: &mut [Box<dyn Sink>]) -> Option<String> {
     let reason = match sinks.iter_mut().find(|sink| sink.name() == name) {
-        Some(sink) => sink.write(batch).await.err()?.message,
+        Some(sink) => match sink.write(batch).await {
+            Ok(_) => return None,
+            Err(error) => error.message,
+        },
         None => "it is not configured".to_owned(),
     };
     Some(format!("it is stored, but was not delivered to the sink `{name}`: {reason}"))
@@ -265,17 +285,20 @@ async fn redeliver_newer_records(
     found.expand()?;
     let listener = recovered_name(&config.name).into();
     let batch = Batch { listener, segment: number, rows: found.rows, windows: found.windows };
-    let next = &replayed.ordered.aggregator;
-    let sealed = replay::Sealed { until: next.window_end(), serial: next.window_serial(), by_start: true };
+    let aggregator = &replayed.ordered.aggregator;
+    let sealed = replay::Sealed { until: aggregator.window_end(), serial: aggregator.window_serial(), by_start: true };
     let cold = Cold::stateless(file, number, sealed)?;
     if let Err(error) = write(store, &batch, &cold, replayed.facts, History::Recovered).await {
         return Ok(undelivered(error));
     }
+    // Close the file before it is deleted.
+    drop(cold);
     let records = replayed.records;
     let key = format!("{}.newer", journal::file_name(number));
     // An earlier run may have counted the file, and then failed to delete it.
     let is_uncounted = receipts.recovered.insert(key, replayed.facts).is_none();
     if is_uncounted {
+        // The ledger counted each unreadable record as one message, but a record may hold more.
         receipts.recovered_records += records;
         receipts.recovered_more += replayed.facts.saturating_sub(records);
         receipts.stored += replayed.facts;

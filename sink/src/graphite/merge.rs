@@ -24,8 +24,15 @@ pub enum Rule {
     Sum,
     Largest,
     Smallest,
-    Mean { samples: f64 },
-    Deviation { samples: f64, mean: f64 },
+    /// A mean, which is weighted by its number of samples.
+    Mean {
+        samples: f64,
+    },
+    /// A standard deviation, with the number and the mean of its samples.
+    Deviation {
+        samples: f64,
+        mean: f64,
+    },
 }
 
 /// Combines the points that carbon would store under the same path. All points must have the same time.
@@ -34,8 +41,9 @@ pub fn merge(points: Vec<(Point, Rule)>) -> Vec<Point> {
     let mut merged_indices = Vec::with_capacity(points.len());
     let mut by_path = HashMap::with_capacity(points.len());
     for (point, _) in &points {
-        let next = by_path.len();
-        merged_indices.push(*by_path.entry(stored_path(&point.path)).or_insert(next));
+        let next_index = by_path.len();
+        let index = *by_path.entry(stored_path(&point.path)).or_insert(next_index);
+        merged_indices.push(index);
     }
     let mut merged: Vec<(Point, Rule)> = Vec::with_capacity(by_path.len());
     drop(by_path);
@@ -76,6 +84,8 @@ fn combine((a, rule_a): (f64, Rule), (b, rule_b): (f64, Rule)) -> (f64, Rule) {
 
 /// The path as carbon understands it. Carbon sorts the tags, keeps the last value of each, and uses `name` for itself.
 /// A path without tags becomes a file name, in which empty directories vanish.
+///
+/// For example, `a;z=1;name=x;b=2` becomes `a;b=2;z=1`, and `a..b` becomes `a.b`.
 pub fn stored_path(path: &str) -> Cow<'_, str> {
     if !path.contains(';') && !path.contains("..") {
         return Cow::Borrowed(path);

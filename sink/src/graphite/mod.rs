@@ -50,8 +50,11 @@ pub struct Graphite {
     last_flush: Flush,
     /// The flush interval, in µs. At least one second, which is carbon's resolution.
     interval: i64,
+    /// See [`Graphite::with_confirm_after`].
     confirm_after: Duration,
+    /// See [`Graphite::with_running_totals`].
     has_running_totals: bool,
+    /// See [`Graphite::with_resend_arguments`].
     resend_arguments: String,
     queue: Option<Arc<Queue>>,
     /// The sender that is used if the sink has no queue. The caller is waiting, so this sender skips the pause that
@@ -134,6 +137,7 @@ impl Graphite {
         Ok(bytes)
     }
 
+    /// Queues or sends a batch's windows, and then its values that have their own timestamp.
     async fn write_all(&mut self, batch: &Batch) -> Result<Receipt, SinkError> {
         let segment = batch.segment;
         // One window at a time: after an outage there are many, and their combined points would be large.

@@ -12,11 +12,15 @@ use metlog_model::window::MetricKind;
 use metlog_model::window::{LOSS_COUNTERS, Metric, MetricData, Percentile, Timer, Window};
 use std::fmt::Write;
 
-/// Carbon closes the connection at a line of more than 16 KiB, and would never read the lines after that.
+/// Carbon closes the connection at a line of more than 16 KiB, and would never read the lines after that. The limit
+/// leaves 64 bytes of a line for the value and the time.
 const PATH_BYTES_MAX: usize = 16 * 1024 - 64;
 /// The most points that are queued or sent as one unit. A large window is split, so that a batch can be small enough
 /// for a slow carbon.
 pub const PART_POINTS_MAX: usize = 8_000;
+/// Estimates of the size of an encoded point, for allocating buffers.
+const USUAL_LINE_BYTES: usize = 64;
+const USUAL_PICKLED_BYTES: usize = 80;
 
 /// Statistics on the sink's last flush, reported as `graphiteStats`.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
@@ -67,6 +71,7 @@ pub struct Share {
     pub series: Series,
 }
 
+/// The series that a [`Share`] comes from.
 #[derive(Debug, Clone)]
 pub enum Series {
     /// A counter, with its ID in [`WindowPoints::counters`].
@@ -150,6 +155,7 @@ impl Points {
         }
     }
 
+    /// Adds a point whose path is the prefix followed by the four given parts.
     fn add(&mut self, namespace: &str, name: &str, suffix: &str, tags: &str, value: f64, rule: Rule) {
         let path = [&self.prefix, namespace, name, suffix, tags].concat();
         if path.len() > PATH_BYTES_MAX && self.protocol == Protocol::Plaintext {
@@ -165,6 +171,7 @@ impl Points {
             MetricData::Counter { count } => self.counter(&row.name, &tags, *count),
             MetricData::Gauge { value } => self.statistics(MetricKind::Gauge, &row.name, &tags, |_| Some(*value)),
             MetricData::Set { count } => self.statistics(MetricKind::Set, &row.name, &tags, |_| Some(*count as f64)),
+            // A timer without samples has only a count and a rate, both zero.
             MetricData::Timer(None) => self.statistics(MetricKind::Timer, &row.name, &tags, |number| {
                 matches!(number, Number::Count | Number::PerSecond).then_some(0.0)
             }),
@@ -213,16 +220,17 @@ impl Points {
         }
     }
 
-    fn percentile(&mut self, name: &str, tags: &str, part: &Percentile) {
-        let samples = part.count as f64;
+    fn percentile(&mut self, name: &str, tags: &str, percentile: &Percentile) {
+        let samples = percentile.count as f64;
+        // The values are in the order of `percentile_names`.
         let values = [
             (samples, Rule::Sum),
-            (part.mean, Rule::Mean { samples }),
-            (part.bound, if part.percent > 0.0 { Rule::Largest } else { Rule::Smallest }),
-            (part.sum, Rule::Sum),
-            (part.sum_squares, Rule::Sum),
+            (percentile.mean, Rule::Mean { samples }),
+            (percentile.bound, if percentile.percent > 0.0 { Rule::Largest } else { Rule::Smallest }),
+            (percentile.sum, Rule::Sum),
+            (percentile.sum_squares, Rule::Sum),
         ];
-        for (statistic, (value, rule)) in percentile_names(part.percent).iter().zip(values) {
+        for (statistic, (value, rule)) in percentile_names(percentile.percent).iter().zip(values) {
             self.add(TIMERS, name, &format!(".{statistic}"), tags, value, rule);
         }
     }
@@ -237,7 +245,7 @@ pub fn encode(points: &[Point], protocol: Protocol) -> Vec<u8> {
 
 /// Encodes points in the plaintext protocol: one line `path value seconds` for each point.
 pub fn plaintext(points: &[Point]) -> Vec<u8> {
-    let mut text = String::with_capacity(points.len() * 64);
+    let mut text = String::with_capacity(points.len() * USUAL_LINE_BYTES);
     for point in points {
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{} {} {}", point.path, number(point.value), point.at);
@@ -260,6 +268,9 @@ fn parse_line(line: &str) -> Option<Point> {
 /// The size in bytes above which a new pickle starts; carbon closes the connection above 1 MiB.
 const PICKLE_BYTES_MAX: usize = 256 * 1024;
 
+/// The version of the pickle format.
+const PICKLE_PROTOCOL: u8 = 2;
+
 /// The size of the length that precedes each pickle.
 const LENGTH_BYTES: usize = 4;
 
@@ -280,13 +291,15 @@ mod opcode {
 /// Encodes lists `[(path, (seconds, value)), …]` as protocol 2 pickles, each with a four-byte length prefix. Uses only
 /// the list, tuple, string and number opcodes, which carbon's safe unpickler accepts.
 pub fn pickles(points: &[Point]) -> Vec<u8> {
-    let mut frames = Vec::with_capacity(points.len() * 80);
+    let mut frames = Vec::with_capacity(points.len() * USUAL_PICKLED_BYTES);
     let mut points = points.iter().peekable();
     while points.peek().is_some() {
         let start = frames.len();
         frames.extend_from_slice(&[0; LENGTH_BYTES]);
-        frames.extend_from_slice(&[opcode::PROTO, 2, opcode::EMPTY_LIST, opcode::MARK]);
-        while let Some(point) = points.next_if(|_| frames.len() - start < PICKLE_BYTES_MAX) {
+        frames.extend_from_slice(&[opcode::PROTO, PICKLE_PROTOCOL, opcode::EMPTY_LIST, opcode::MARK]);
+        while frames.len() - start < PICKLE_BYTES_MAX
+            && let Some(point) = points.next()
+        {
             pickle(&mut frames, point);
         }
         frames.extend_from_slice(&[opcode::APPENDS, opcode::STOP]);
@@ -313,5 +326,6 @@ fn pickle(frame: &mut Vec<u8>, point: &Point) {
     }
     frame.push(opcode::BINFLOAT);
     frame.extend_from_slice(&point.value.to_be_bytes());
+    // The first opcode pairs the time with the value, and the second pairs the path with that tuple.
     frame.extend_from_slice(&[opcode::TUPLE2, opcode::TUPLE2]);
 }

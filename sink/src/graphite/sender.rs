@@ -129,8 +129,23 @@ impl Sender {
             // This receiver has closed connections before, so the timeout is judged as a delay below.
             Err(_) => (),
         }
+        self.adapt(connection.bytes, delay, usual_delay, wait_max);
+        if delay > allowed_delay {
+            let reason =
+                format!("no confirmation within {allowed_delay:.1?}: carbon is slow, or a proxy cannot reach it");
+            return Err(connection.error(reason));
+        }
+        connection.check_for_reset().await?;
+        self.closing = Closing::Seen;
+        Ok(true)
+    }
+
+    /// Adapts the next batch to the `delay` with which the receiver closed after a batch of `bytes` bytes. After a slow
+    /// close, the next batch is half as large, and may get extra time. After a large batch with a quick close, the next
+    /// batch grows by half.
+    fn adapt(&mut self, bytes: u64, delay: Duration, usual_delay: Duration, wait_max: Duration) {
         let is_slow = delay > usual_delay;
-        let was_over_half_full = 2 * connection.bytes > self.batch_bytes;
+        let was_over_half_full = 2 * bytes > self.batch_bytes;
         let has_time_to_spare = 3 * delay < DELAY_MAX;
         if is_slow {
             self.batch_bytes = (self.batch_bytes / 2).max(BATCH_BYTES_MIN);
@@ -142,14 +157,6 @@ impl Sender {
             self.batch_bytes = (self.batch_bytes * 3 / 2).min(BATCH_BYTES_MAX);
         }
         self.was_slow = is_slow;
-        if delay > allowed_delay {
-            let reason =
-                format!("no confirmation within {allowed_delay:.1?}: carbon is slow, or a proxy cannot reach it");
-            return Err(connection.error(reason));
-        }
-        connection.check_for_reset().await?;
-        self.closing = Closing::Seen;
-        Ok(true)
     }
 }
 

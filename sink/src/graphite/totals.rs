@@ -31,6 +31,7 @@ use std::ops::RangeInclusive;
 /// The most totals that are remembered, and the most counters that are remembered after their last window.
 const POINTS_MAX: usize = 100_000;
 
+/// What is remembered of earlier values and windows. The queue saves this state to disk.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Totals {
@@ -45,7 +46,7 @@ pub struct Totals {
     /// The end of each counter's latest window, by the counter's ID.
     windowed: HashMap<u64, i64>,
     /// The counts that will be added to the next window, by the path under which carbon stores them.
-    held: BTreeMap<String, Exact>,
+    held: BTreeMap<String, FloatBits>,
     /// Whether a total or a held count has changed, or a counter is new, since the last save.
     #[serde(skip)]
     pub is_unsaved: bool,
@@ -57,9 +58,11 @@ struct Total {
     /// The time of the first point that was sent. Later points reuse this time, so that they replace the first point
     /// whatever resolution carbon stores.
     at: i64,
+    /// The first and the latest journal segment that contributed to the total.
     first_segment: u64,
     last_segment: u64,
-    count: Exact,
+    /// The sum of the counts.
+    count: FloatBits,
     gauges: Vec<Gauge>,
 }
 
@@ -68,16 +71,16 @@ struct Total {
 struct Gauge {
     series: String,
     time: i64,
-    value: Exact,
+    value: FloatBits,
 }
 
 /// An `f64` that is serialised as its bits, since JSON has no infinity.
 #[derive(Debug, Default, Clone, Copy, Serialize, Deserialize)]
-struct Exact(u64);
+struct FloatBits(u64);
 
-impl Exact {
-    fn new(value: f64) -> Exact {
-        Exact(value.to_bits())
+impl FloatBits {
+    fn new(value: f64) -> FloatBits {
+        FloatBits(value.to_bits())
     }
 
     fn get(self) -> f64 {
@@ -85,7 +88,7 @@ impl Exact {
     }
 
     fn add(&mut self, value: f64) {
-        *self = Exact::new(self.get() + value);
+        *self = FloatBits::new(self.get() + value);
     }
 }
 
@@ -99,7 +102,7 @@ impl Total {
             self.count.add(share.point.value);
             return;
         };
-        let gauge = Gauge { series, time: share.time, value: Exact::new(share.point.value) };
+        let gauge = Gauge { series, time: share.time, value: FloatBits::new(share.point.value) };
         match self.gauges.iter_mut().find(|known| known.series == gauge.series) {
             Some(known) if known.time <= gauge.time => *known = gauge,
             // The gauge already has a later value.
@@ -191,9 +194,12 @@ impl Totals {
             return Added { points, ..Added::default() };
         }
         for point in &mut points {
-            point.value += held.remove(&*stored_path(&point.path)).map_or(0.0, Exact::get);
+            let held_count = held.remove(&*stored_path(&point.path));
+            point.value += held_count.map_or(0.0, FloatBits::get);
         }
+        // A held count whose counter is not in this window becomes a point of its own.
         points.extend(held.into_iter().map(|(path, count)| Point { path, value: count.get(), at }));
+        // The window's points replace any that were sent with a timestamp in this interval, so include those counts.
         for point in &mut points {
             let total = interval_totals.and_then(|totals| totals.get(&*stored_path(&point.path)));
             point.value += total.map_or(0.0, |total| total.count.get());
@@ -211,7 +217,7 @@ impl Totals {
 
     /// The segment of the latest values, if any counts are held.
     pub fn held_segment(&self) -> Option<u64> {
-        self.segment.filter(|_| !self.held.is_empty())
+        if self.held.is_empty() { None } else { self.segment }
     }
 
     /// Drops the least recently changed intervals until at most `POINTS_MAX` totals remain. A summing receiver needs no

@@ -60,6 +60,7 @@ impl Ingest {
             return end;
         }
         let now = self.active.clock.now().wall;
+        // With privacy rules, the digest of the original request is not written to the journal.
         if !checks.rules.privacy.is_empty() {
             self.active.ordered.lock().senders.requests.insert_secret(request, now, end);
             return end;
@@ -67,9 +68,22 @@ impl Ingest {
         let mut note = Builder::of(code::COUNTS, &serde_json::to_vec(&Note { request }).unwrap_or_default());
         let mut journal = self.writer.journal.lock();
         // If the note cannot be written, the digests of the records still identify the request after a kill.
-        let end = journal.append(&mut note, now).map_or(end, |()| journal.position());
+        let end = match journal.append(&mut note, now) {
+            Ok(()) => journal.position(),
+            Err(_) => end,
+        };
         self.active.ordered.lock().senders.requests.insert(request, None, now, end);
         end
+    }
+
+    /// The journal position of an earlier copy of a request, which is looked up by the digest of the request as it
+    /// arrived, and then by the digest of its record. A copy that may have been lost does not make a retry a duplicate.
+    fn find_safe_copy(&self, request: Option<Digest>, record: Option<Digest>, now: i64) -> Option<u64> {
+        let original = request.map(Digest::short);
+        let find = |digest| self.active.ordered.lock().senders.requests.find(digest, original, now);
+        let position = request.and_then(find).or_else(|| record.and_then(find))?;
+        let may_be_lost = self.syncer.has_failed(position) || self.active.outbox.may_have_refused(position);
+        if may_be_lost { None } else { Some(position) }
     }
 
     /// Appends the slot's record and applies it; returns where it ends, or `None` if the journal refuses it.
@@ -93,20 +107,10 @@ impl Ingest {
         let received_at = self.active.clock.now().wall;
         let mut journal = self.writer.journal.lock();
         // Look up under the journal's lock, so that the second of two concurrent identical requests finds the first.
-        let find = |digest| self.active.ordered.lock().senders.requests.find(digest, original, received_at);
-        let earlier = request.and_then(find).or_else(|| digest.and_then(find));
-        let may_be_lost = |position| self.syncer.has_failed(position) || self.active.outbox.may_have_refused(position);
-        // A retry is a duplicate only if the earlier copy is safe.
-        if let Some(position) = earlier
-            && !may_be_lost(position)
-        {
+        if let Some(position) = self.find_safe_copy(request, digest, received_at) {
             drop(journal);
-            self.count_rejected(
-                &[(DUPLICATE, slot.messages())],
-                slot.sources.first().copied().flatten(),
-                b"",
-                unrecorded,
-            );
+            let source = slot.sources.first().copied().flatten();
+            self.count_rejected(&[(DUPLICATE, slot.messages())], source, b"", unrecorded);
             return Some(position);
         }
         let Slot { builder, decoded, scratch, sources, items, window, .. } = slot;
@@ -133,14 +137,18 @@ impl Ingest {
         let values_before = ordered.aggregator.open_values();
         ordered::enter_observed(&record, builder.input(), &mut ordered, scratch, decoded, &mut observe);
         // Remember the first window that got values from this batch.
-        *window = window.or(ordered.aggregator.window_if_grown(values_before));
+        if window.is_none() {
+            *window = ordered.aggregator.window_if_grown(values_before);
+        }
         drop(ordered);
         let has_statsd_values = ordered::decode_observed(&record, scratch, decoded, observe);
         if has_statsd_values {
             let mut ordered = self.active.ordered.lock();
             let values_before = ordered.aggregator.open_values();
             ordered::settle(&record, &mut ordered, decoded);
-            *window = window.or(ordered.aggregator.window_if_grown(values_before));
+            if window.is_none() {
+                *window = ordered.aggregator.window_if_grown(values_before);
+            }
         }
         // Forget a request of which nothing was accepted, so that a retry gets the same response.
         if let Some(digest) = digest

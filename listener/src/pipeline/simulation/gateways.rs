@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::runtime::{Builder, Runtime};
 
-/// The compression and row groups of each gateway.
+/// The compression level and the rows per row group of each gateway.
 const SETTINGS: [(i32, usize); 3] = [(1, 128 << 10), (Config::SNAPPY, 3), (Config::LZ4, 7)];
 
 pub(super) struct Gateways {
@@ -47,7 +47,7 @@ impl Gateways {
         Gateways { runtime, warehouse, host, all, delayed: Vec::new() }
     }
 
-    /// True if gateway `at` acknowledges it.
+    /// Sends an envelope to the gateway with the index `at`. True if the gateway acknowledges the envelope.
     fn post(&self, at: usize, envelope: Vec<u8>) -> bool {
         let gateway = self.all[at].clone();
         let room = gateway.room();
@@ -115,13 +115,16 @@ impl World {
         }
     }
 
-    /// One attempt through any gateway. Unless it `may_fail`, it succeeds.
+    /// Sends a segment through a random gateway, and returns the name of the outcome. Only with `may_fail` can the
+    /// attempt fail.
     pub(super) fn forward(&mut self, number: u64, may_fail: bool) -> &'static str {
         let mut envelope = self.envelope(number);
         let random = &mut self.random;
         let gateways = self.gateways.as_mut().unwrap();
         let at = random.random_range(0..SETTINGS.len());
-        match if may_fail { random.random_range(0..8) } else { 7 } {
+        // The outcomes 0 to 4 are failures, and 5 to 7 are plain successes.
+        let outcome = if may_fail { random.random_range(0..8) } else { 7 };
+        match outcome {
             0 => {
                 gateways.delayed.push(envelope);
                 return "request delayed";
@@ -146,8 +149,11 @@ impl World {
             4 => {
                 let before = gateways.keys();
                 assert!(gateways.post(at, envelope));
-                for key in gateways.keys().difference(&before).filter(|_| random.random()) {
-                    std::fs::remove_file(gateways.warehouse.join(key)).unwrap();
+                // Delete some of the new objects, as if the gateway had died before it wrote them.
+                for key in gateways.keys().difference(&before) {
+                    if random.random() {
+                        std::fs::remove_file(gateways.warehouse.join(key)).unwrap();
+                    }
                 }
                 if self.fault != Fault::EarlyReceipt {
                     return "gateway killed";

@@ -8,15 +8,19 @@ use metlog_model::window::MetricData;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// A wire v1 datagram without messages. `more` follows the ordinary header.
+/// A wire v1 datagram without messages. The array has the sender's ID, the datagram's sequence number, and how many
+/// messages the client has dropped. `more` follows the ordinary header: a heartbeat has the sender ID 0, and there
+/// reports a sender's ID, its number of sent datagrams, and its number of dropped messages.
 fn datagram([sender, sequence, dropped]: [u64; 3], logger: &str, more: &[u64]) -> Vec<u8> {
     let mut header: Vec<u8> = [sender, sequence, 0, dropped].into_iter().flat_map(u64::to_le_bytes).collect();
-    header.extend(7_u32.to_le_bytes());
+    let pid = 7_u32;
+    header.extend(pid.to_le_bytes());
     for name in ["host", logger] {
         header.push(name.len() as u8);
         header.extend(name.bytes());
     }
     header.extend(more.iter().flat_map(|number| number.to_le_bytes()));
+    // The magic bytes, the version and the flags.
     let mut bytes = vec![0xF5, b'M', b'L', 1, 0];
     bytes.extend((header.len() as u16).to_le_bytes());
     bytes.extend(header);
@@ -28,10 +32,12 @@ fn take(pipeline: &Pipeline, datagrams: &[Vec<u8>]) {
     assert!(matches!(outcome, IngestOutcome::Journaled { .. }), "{outcome:?}");
 }
 
+/// Finishes all background work.
 fn work(pipeline: &Pipeline) {
     while pipeline.background.make_once() || pipeline.background.write_once().unwrap() {}
 }
 
+/// Lets time pass, and does the periodic and background work.
 fn pass(seconds: i64, clock: &SimulatedClock, pipeline: &Pipeline) {
     clock.wall.fetch_add(seconds * SECOND, Ordering::Relaxed);
     clock.steady.fetch_add(seconds * SECOND, Ordering::Relaxed);

@@ -3,7 +3,8 @@
 //! appears once, including everything that was acknowledged.
 //!
 //! Two faults can be injected to check that they are detected: an acknowledgement before the sync, and a receipt before
-//! the store has the rows. `gateways` runs it with forwarding, and has two more. `restores` adds backups and clones.
+//! the store has the rows. `gateways` runs the simulation with forwarding, and has two more faults. `restores` adds
+//! backups and clones.
 mod gateways;
 mod losses;
 mod restores;
@@ -24,6 +25,11 @@ use std::time::Duration;
 const WORKERS: usize = 3;
 const STEPS: usize = 120;
 const SECOND: i64 = 1_000_000;
+/// The record codes of the two formats that the workers receive.
+const METLOG_JSON: u8 = 2;
+const STATSD: u8 = 3;
+/// The size of a segment file's header, which is synced when the file is created.
+const FILE_HEAD_BYTES: u64 = 16;
 
 /// Both clocks; the wall clock may be set.
 #[derive(Debug, Default)]
@@ -38,12 +44,17 @@ impl Clock for SimulatedClock {
     }
 }
 
+/// A deliberate mistake, which the audit must find.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
     None,
+    /// Senders are acknowledged before the sync.
     EarlyAcknowledgement,
+    /// A receipt is written before the store has the rows.
     EarlyReceipt,
+    /// Segments are sometimes stored under another name than the host's.
     GatewaysName,
+    /// A segment is sent to a gateway before it is synced.
     UnsyncedEnvelope,
 }
 
@@ -73,23 +84,26 @@ fn config(data: &Path) -> Config {
 /// What the store has, by segment: payloads and the sum of the counter.
 type Stored = BTreeMap<u64, (Vec<String>, f64)>;
 
+/// One simulated listener with its store, and the facts against which the audit checks the store.
 struct World {
     random: StdRng,
     clock: Arc<SimulatedClock>,
     data: std::path::PathBuf,
     pipeline: Pipeline,
     store: Stored,
-    /// If set, `store` is only what they have acknowledged.
+    /// With gateways, `store` holds only what the gateways have acknowledged.
     gateways: Option<gateways::Gateways>,
     fault: Fault,
+    /// The number of messages so far, which makes each payload unique.
     sent: u64,
-    /// Counter values accepted.
+    /// The sum of the accepted values of the counter `hits`; NaN if a power cut has made the sum unknown.
     values: f64,
     /// Messages waiting for a sync, by end position.
     waiting: Vec<(u64, String)>,
     acknowledged: Vec<String>,
     /// The durable length of each journal file.
     durable: BTreeMap<std::path::PathBuf, u64>,
+    /// The names of the steps so far, for the message of a failure.
     log: Vec<String>,
 }
 
@@ -123,6 +137,7 @@ impl World {
         }
     }
 
+    /// Takes one random step, and checks that the ledger balances. Each kind of step returns its name for the log.
     fn step(&mut self) {
         let step = self.random.random_range(0..100);
         let name = match step {
@@ -148,7 +163,7 @@ impl World {
             (0..self.random.random_range(1..4)).map(|n| format!("p{}", self.sent + n)).collect();
         self.sent += payloads.len() as u64;
         let lines: Vec<String> = payloads.iter().map(|p| format!(r#"{{"type":"t","payload":"{p}"}}"#)).collect();
-        let taken = self.pipeline.ingest.take(worker, 2, lines.iter().map(|line| (line.as_bytes(), None)));
+        let taken = self.pipeline.ingest.take(worker, METLOG_JSON, lines.iter().map(|line| (line.as_bytes(), None)));
         if let IngestOutcome::Journaled { position, .. } = taken {
             match self.fault {
                 Fault::EarlyAcknowledgement => self.acknowledged.extend(payloads),
@@ -158,11 +173,13 @@ impl World {
         "messages"
     }
 
+    /// One worker accepts statsd lines: a counter, a timer and a gauge.
     fn lines(&mut self) -> &'static str {
         let worker = self.random.random_range(0..WORKERS);
         let n = self.random.random_range(1..5);
         let line = format!("hits:{n}|c\nt:{n}|ms\ndepth:+1|g");
-        if self.pipeline.ingest.take(worker, 3, std::iter::once((line.as_bytes(), None))) != IngestOutcome::Dropped {
+        let outcome = self.pipeline.ingest.take(worker, STATSD, std::iter::once((line.as_bytes(), None)));
+        if outcome != IngestOutcome::Dropped {
             self.values += f64::from(n);
         }
         "lines"
@@ -192,7 +209,7 @@ impl World {
             return "make";
         }
         self.pipeline.background.write_once().unwrap();
-        // It syncs before releasing an older segment.
+        // The background thread syncs the journal before it releases an older segment.
         self.note_durable();
         "write"
     }
@@ -244,7 +261,7 @@ impl World {
         if power_cut {
             for entry in std::fs::read_dir(self.data.join("journal")).unwrap().flatten() {
                 let is_segment = entry.path().extension().is_some_and(|extension| extension == "mlj");
-                let durable = self.durable.get(&entry.path()).copied().unwrap_or(16);
+                let durable = self.durable.get(&entry.path()).copied().unwrap_or(FILE_HEAD_BYTES);
                 if is_segment && entry.metadata().is_ok_and(|file| file.len() > durable) {
                     let file = std::fs::File::options().write(true).open(entry.path()).unwrap();
                     file.set_len(durable).unwrap();

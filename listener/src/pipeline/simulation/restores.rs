@@ -1,5 +1,9 @@
 //! The simulation with backups, restores and clones of the data directory, the real store, and passes that replace
 //! originals. In the end each row must be there once, if it was ever stored or is in a journal that still exists.
+//!
+//! - An *original* is an object as a listener stored it. A *pass* of the compactor merges originals into new objects.
+//! - A *twin* is another copy of a data directory, with the same listener name and segment numbers.
+//! - The *register* is the warehouse's list of the segment numbers that have been used under a name.
 use super::{Fault, SECOND, World, contents, seeds};
 use crate::clock::Clock;
 use crate::delivery::store::{attempt, look_for_twin, origin};
@@ -26,18 +30,18 @@ const STEPS: usize = 60;
 const MACHINES_MAX: usize = 3;
 const MERGED: &str = "metlog.merged";
 
-/// Each breaks one rule from outside the code under test.
+/// A deliberate mistake, which the audit must find. Each is simulated without changing the code under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Bug {
     /// Objects are written without asking the register.
     NoRegister,
     /// A directory that takes a new name forgets that its twin may have its segments.
     ForgetsFormerName,
-    /// It takes for granted that its twin has stored them.
+    /// A renamed directory assumes that its twin has stored the segments from before the rename.
     DropsInherited,
-    /// It does not tell its twin that it stores them.
+    /// A renamed directory does not tell its twin that it stores the segments from before the rename.
     DoesNotTellTwin,
-    /// It looks for their rows only in originals.
+    /// A renamed directory looks for the rows that its twin has stored only in originals, and not in merged objects.
     IgnoresMerged,
     /// An idle listener never looks for a twin.
     NeverLooks,
@@ -54,6 +58,7 @@ struct Backup {
     acknowledged: Vec<String>,
 }
 
+/// The simulated installation: one warehouse, the running machines, and the backups of their data directories.
 struct Site {
     random: StdRng,
     runtime: Runtime,
@@ -61,8 +66,8 @@ struct Site {
     warehouse: Store,
     machines: Vec<Machine>,
     backups: Vec<Backup>,
-    /// The originals that merged objects have replaced. Readers skip them, and passes delete them.
-    cover: BTreeSet<ObjectPath>,
+    /// The originals that merged objects have replaced. Readers skip these originals, and passes delete them.
+    replaced: BTreeSet<ObjectPath>,
     /// The payloads that had a receipt.
     stored: BTreeSet<String>,
     /// Numbers directories and merged objects.
@@ -95,7 +100,7 @@ impl Site {
             warehouse: open_store(&format!("file://{}/warehouse", folder.path().display()), &[], []).unwrap(),
             machines: Vec::new(),
             backups: Vec::new(),
-            cover: BTreeSet::new(),
+            replaced: BTreeSet::new(),
             stored: BTreeSet::new(),
             serial: 0,
             log: Vec::new(),
@@ -116,6 +121,7 @@ impl Site {
         self.warehouse.folder.clone().unwrap()
     }
 
+    /// Decides under which name a data directory stores, as a listener does at start-up.
     fn settle(&self, data: &Path) -> Owner {
         drop(crate::recovery::lock(data).unwrap());
         self.runtime.block_on(Owner::settle("test", data, last_segment(data).unwrap(), &self.warehouse)).unwrap()
@@ -157,7 +163,8 @@ impl Site {
         self.backups.push(Backup { data, acknowledged: self.machines[at].world.acknowledged.clone() });
     }
 
-    /// Starts a machine from a backup. Nothing on the disk of an image shows that it is one.
+    /// Starts a machine from a backup. With `is_image`, the backup is a disk image, whose files do not reveal that they
+    /// are copies.
     fn restore(&mut self, backup: usize, is_image: bool) -> Machine {
         let data = self.new_directory();
         copy(&self.backups[backup].data, &data);
@@ -170,7 +177,7 @@ impl Site {
         machine
     }
 
-    /// Stores the sealed segments. If it `may_fail`, the receipt of one may be lost, and some of its objects.
+    /// Stores the sealed segments. With `may_fail`, a segment's receipt and some of its objects may be lost.
     fn deliver(&mut self, at: usize, may_fail: bool) {
         while let Some(number) = self.machines[at].world.pipeline.outbox.next_segment("store") {
             let batch = self.machines[at].world.pipeline.outbox.batch(number, false).unwrap();
@@ -191,10 +198,14 @@ impl Site {
 
     fn store(&mut self, at: usize, batch: &Batch) {
         let root = self.root();
-        let merged: Vec<_> = self.objects(Table::Messages).into_iter().filter(|it| it.listener == MERGED).collect();
-        let hidden = merged.iter().map(|path| root.join(path.key())).filter(|_| self.bug == Some(Bug::IgnoresMerged));
-        let hidden: Vec<_> = hidden.collect();
-        hidden.iter().for_each(|file| fs::rename(file, file.with_extension("hidden")).unwrap());
+        let merged: Vec<_> = self.objects(Table::Messages).into_iter().filter(|path| path.listener == MERGED).collect();
+        let mut hidden: Vec<PathBuf> = Vec::new();
+        if self.bug == Some(Bug::IgnoresMerged) {
+            hidden.extend(merged.iter().map(|path| root.join(path.key())));
+        }
+        for file in &hidden {
+            fs::rename(file, file.with_extension("hidden")).unwrap();
+        }
         let Machine { world, store } = &mut self.machines[at];
         let outbox = &world.pipeline.outbox;
         let messages = batch.fact_rows() + batch.value_count();
@@ -207,11 +218,16 @@ impl Site {
             Some(Bug::DropsInherited) if is_inherited => (),
             _ => drop(self.runtime.block_on(attempt(outbox, store, batch, &origin)).unwrap()),
         }
-        hidden.iter().for_each(|file| fs::rename(file.with_extension("hidden"), file).unwrap());
+        for file in &hidden {
+            fs::rename(file.with_extension("hidden"), file).unwrap();
+        }
         if self.bug == Some(Bug::DoesNotTellTwin) {
-            let entries = files(&root.join("_owners"));
-            let told = entries.iter().filter(|file| file.extension().is_some_and(|end| end == "elsewhere"));
-            told.for_each(|file| fs::remove_file(file).unwrap());
+            // The register's entries that end in `.elsewhere` are the notices for the twin.
+            for file in files(&root.join("_owners")) {
+                if file.extension().is_some_and(|extension| extension == "elsewhere") {
+                    fs::remove_file(file).unwrap();
+                }
+            }
         }
     }
 
@@ -226,7 +242,7 @@ impl Site {
         ParquetRecordBatchReader::try_new(file, 1024).unwrap().map(Result::unwrap).collect()
     }
 
-    /// Replaces the originals that their listener has gone beyond, as the compactor does.
+    /// Merges the originals whose listener has since stored a later segment, as the compactor does.
     fn pass(&mut self) {
         let mut originals = self.objects(Table::Messages);
         originals.retain(|path| path.listener != MERGED);
@@ -235,7 +251,7 @@ impl Site {
         };
         let mut hours = BTreeMap::<_, Vec<RecordBatch>>::new();
         for path in originals.iter().filter(is_settled) {
-            if self.cover.insert(path.clone()) {
+            if self.replaced.insert(path.clone()) {
                 hours.entry(path.partition).or_default().extend(self.read(path));
             }
             fs::remove_file(self.root().join(path.key())).unwrap();
@@ -259,8 +275,11 @@ impl Site {
         }
         let hot = world.pipeline.hot();
         let is_hidden = |path: &ObjectPath| path.listener == *hot.listener && path.segment >= hot.first_segment;
-        let hidden = self.objects(Table::Messages).into_iter().chain(self.cover.iter().cloned()).find(is_hidden);
-        hidden.map_or(Ok(()), |path| Err(format!("hot rows hide {}", path.key())))
+        let hidden = self.objects(Table::Messages).into_iter().chain(self.replaced.iter().cloned()).find(is_hidden);
+        match hidden {
+            Some(path) => Err(format!("hot rows hide {}", path.key())),
+            None => Ok(()),
+        }
     }
 
     fn step(&mut self) -> Result<(), String> {
@@ -284,9 +303,11 @@ impl Site {
                 let backup = self.random.random_range(0..self.backups.len());
                 let is_image = self.random.random_bool(0.7);
                 let machine = self.restore(backup, is_image);
-                match self.machines.len() < MACHINES_MAX && self.random.random() {
-                    true => self.machines.push(machine),
-                    false => self.machines[at] = machine,
+                let is_clone = self.machines.len() < MACHINES_MAX && self.random.random();
+                if is_clone {
+                    self.machines.push(machine);
+                } else {
+                    self.machines[at] = machine;
                 }
             }
         }
@@ -297,7 +318,7 @@ impl Site {
     fn contents(&self) -> (Vec<String>, f64) {
         let mut rows = TableMap::<Vec<RecordBatch>>::default();
         for table in [Table::Messages, Table::Metrics] {
-            for path in self.objects(table).iter().filter(|path| !self.cover.contains(path)) {
+            for path in self.objects(table).iter().filter(|path| !self.replaced.contains(path)) {
                 rows[table].extend(self.read(path));
             }
         }
@@ -312,10 +333,17 @@ impl Site {
         }
         self.pass();
         let mut seen = BTreeSet::new();
-        if let Some(payload) = self.contents().0.into_iter().find(|payload| !seen.insert(payload.clone())) {
-            return Err(format!("{payload} is stored twice"));
+        let (payloads, _) = self.contents();
+        for payload in payloads {
+            let is_new = seen.insert(payload.clone());
+            if !is_new {
+                return Err(format!("{payload} is stored twice"));
+            }
         }
-        self.stored.difference(&seen).next().map_or(Ok(()), |payload| Err(format!("{payload} is lost")))
+        match self.stored.difference(&seen).next() {
+            Some(payload) => Err(format!("{payload} is lost")),
+            None => Ok(()),
+        }
     }
 }
 

@@ -21,6 +21,7 @@ const LOOKUP_EVERY: Duration = Duration::from_secs(10);
 /// The most tests in a row that a summing receiver, such as carbon-aggregator, must pass before it gets another batch.
 const TESTS_MAX: u32 = 4;
 
+/// Receives the outcome of each batch, and each stall.
 pub type Report<'r> = &'r (dyn Fn(Result<Receipt, SinkError>) + Send + Sync);
 
 /// Delivers what is queued, and never returns. The first connection is made at once, to learn whether the receiver
@@ -44,7 +45,7 @@ pub async fn deliver(queue: &Queue, report: Report<'_>) {
             }
             tests = if sender.receiver_sums { TESTS_MAX.min(lost_batches + 1) } else { 0 };
             delivery.fail(error).await;
-            // Jittered, so that many listeners do not retry at once.
+            // Wait a random 50% to 100% of the backoff, so that many listeners do not retry at once.
             sleep(backoff.next_wait().mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
         }
         // A real batch was confirmed, and not just a test.
@@ -113,6 +114,7 @@ impl Delivery<'_> {
 
     /// Writes waiting parts of up to `bytes_max` in total. The first part is written whatever its size.
     async fn write_batch(&self, connection: &mut Connection, bytes_max: u64) -> Result<(), SinkError> {
+        // `None` until the first part has been written.
         let mut bytes_left = None;
         loop {
             let last_segment = self.queue.last_segment.load(Ordering::Relaxed);

@@ -135,7 +135,9 @@ impl Queue {
     pub fn problems(&self) -> Vec<String> {
         let summary = self.summary();
         let mut problems = Vec::new();
-        if let Some(times) = summary.waiting.filter(|_| summary.is_failing) {
+        if summary.is_failing
+            && let Some(times) = summary.waiting
+        {
             let mut text = format!("the windows {times} are in doubt; they are kept until carbon has read them");
             // Suggest no resend to a summing receiver, which would count both the resent and the queued points.
             if !self.sender.receiver_sums {
@@ -160,8 +162,12 @@ impl Queue {
         // Name each range separately for a summing receiver. A joined range would include confirmed windows, which a
         // resend would count twice.
         let separate_runs_max = if self.sender.receiver_sums { RUNS_NAMED_MAX } else { 0 };
+        // Split off the newest ranges. The older ones stay in `written_runs`, and share one warning.
         let separate_runs = written_runs.split_off(written_runs.len().saturating_sub(separate_runs_max));
-        let recent_doubt = doubt.filter(|(_, until)| SystemTime::now() < *until).map(|(times, _)| times);
+        let recent_doubt = match doubt {
+            Some((times, until)) if SystemTime::now() < until => Some(times),
+            _ => None,
+        };
         let mut warnings = Vec::new();
         if let Some(times) = written_runs.into_iter().chain(recent_doubt).reduce(Times::join) {
             let command = self.resend_command(times, "");
@@ -176,6 +182,7 @@ impl Queue {
         warnings
     }
 
+    /// The command that sends the windows of a time range again, in backticks. `flag` may be empty.
     fn resend_command(&self, times: Times, flag: &str) -> String {
         let from = rfc3339_seconds(times.first);
         let to = rfc3339_seconds(times.last);

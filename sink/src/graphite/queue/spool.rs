@@ -27,6 +27,7 @@ use zstd::zstd_safe::CParameter;
 pub const GIVEN_UP: &str = "given_up.json";
 /// An empty file that exists if the receiver confirmed the last batch, which may have been an empty test batch.
 const CLOSES: &str = "receiver_closes";
+/// The file of the running totals.
 const TOTALS: &str = "totals.v1.json.zst";
 /// How long a warning about windows in doubt is shown, if no later delivery can resolve the doubt.
 const REPORTED_FOR: Duration = Duration::from_secs(24 * 3_600);
@@ -69,6 +70,7 @@ pub struct Summary {
     pub unnoted: Option<Times>,
 }
 
+/// The queue's files, and what is known about them.
 #[derive(Debug, Default)]
 pub struct Spool {
     directory: PathBuf,
@@ -83,6 +85,7 @@ pub struct Spool {
     totals: Totals,
     /// The number of statsd values that were added but belong to no part yet. The next part takes this count.
     values: u64,
+    /// The fields of the summary that do not follow from `parts`: see [`Spool::summary`].
     pub state: Summary,
 }
 
@@ -138,6 +141,7 @@ impl Spool {
             }
         }
         spool.state.held = spool.totals.held_segment().map(|segment| (segment, SystemTime::now()));
+        // A batch that the earlier process was sending has failed.
         spool.fail_batch();
         Ok(spool)
     }
@@ -145,6 +149,7 @@ impl Spool {
     pub fn summary(&self) -> Summary {
         let waiting = || self.parts.values().filter(|part| part.stage.is_waiting());
         let mut written_runs: Vec<Times> = Vec::new();
+        // The ID that a part must have to continue the last range.
         let mut next_id = None;
         for (id, part) in self.parts.iter().filter(|(_, part)| part.stage == Stage::Written) {
             match written_runs.last_mut() {
@@ -178,7 +183,7 @@ impl Spool {
         self.values += values;
         // The new parts may include held counts, and are then as old as those counts.
         let (oldest_segment, queued_at) = self.state.held.unwrap_or((segment, now));
-        self.state.held = self.totals.held_segment().map(|_| (oldest_segment, queued_at));
+        self.state.held = if self.totals.held_segment().is_some() { Some((oldest_segment, queued_at)) } else { None };
         let mut bytes = 0;
         for points in added.points.chunks(PART_POINTS_MAX) {
             let Some(times) = Times::from_seconds(points.iter().map(|point| point.at)) else { continue };
@@ -220,7 +225,8 @@ impl Spool {
 
     /// Removes parts if the queue is too large, then writes the parts and totals that are only in memory.
     pub fn save(&mut self) -> io::Result<()> {
-        self.remove(&self.excess(self.free_bytes().unwrap_or(u64::MAX)), "the queue is full");
+        let excess = self.excess(self.free_bytes().unwrap_or(u64::MAX));
+        self.remove(&excess, "the queue is full");
         for (id, part) in &mut self.parts {
             if let Some(content) = &part.unsaved {
                 write(&self.directory, &part.label.file_name(*id, part.stage), content)?;
@@ -252,10 +258,11 @@ impl Spool {
     pub fn excess(&self, free_bytes: u64) -> Vec<u64> {
         let mut total: u64 = self.parts.values().map(|part| part.disk_bytes).sum();
         let saved: u64 = self.parts.values().filter(|part| part.unsaved.is_none()).map(|part| part.disk_bytes).sum();
-        let share = self.bytes_max.min(free_bytes.saturating_add(saved) / 2);
-        let waiting_max = if self.state.is_failing { share } else { self.bytes_max };
+        let disk_max = self.bytes_max.min(free_bytes.saturating_add(saved) / 2);
+        let waiting_max = if self.state.is_failing { disk_max } else { self.bytes_max };
         let mut excess = Vec::new();
-        for (is_waiting, limit) in [(false, share), (true, waiting_max)] {
+        // The first round removes delivered parts, and the second waiting parts, each down to its own limit.
+        for (is_waiting, limit) in [(false, disk_max), (true, waiting_max)] {
             for (id, part) in &self.parts {
                 if total > limit && part.stage.is_waiting() == is_waiting {
                     total -= part.disk_bytes;
@@ -299,7 +306,8 @@ impl Spool {
     /// Counts the batch as delivered, and returns the number of its values; `None` if the batch is empty.
     pub fn finish_batch(&mut self, is_confirmed: bool) -> Option<u64> {
         let batch = self.ids(|part| part.stage == Stage::Sending);
-        let values = batch.iter().map(|id| self.parts[id].label.values).reduce(|a, b| a + b);
+        let values: Option<u64> =
+            if batch.is_empty() { None } else { Some(batch.iter().map(|id| self.parts[id].label.values).sum()) };
         for id in batch {
             self.set_stage(id, if is_confirmed { Stage::Read } else { Stage::Written });
         }
