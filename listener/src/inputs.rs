@@ -14,8 +14,9 @@ use axum::Router;
 use axum::extract::Request;
 use parking_lot::Mutex;
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::Arc;
+use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tower::ServiceExt;
@@ -68,11 +69,11 @@ impl Inputs {
     }
 }
 
-/// Binds the addresses of the HTTP intake.
+/// Binds the addresses of the HTTP intake. Call this within a Tokio runtime.
 pub fn bind_http(addresses: &[SocketAddr]) -> io::Result<Vec<(SocketAddr, TcpListener)>> {
     let bind = |address: &SocketAddr| {
         let named = |error: io::Error| io::Error::new(error.kind(), format!("HTTP {address}: {error}"));
-        let listener = intake::bind::listen_tcp(*address).map_err(named)?;
+        let listener = intake::bind::listen_tcp(*address).and_then(TcpListener::from_std).map_err(named)?;
         Ok((listener.local_addr()?, listener))
     };
     addresses.iter().map(bind).collect()
@@ -95,8 +96,11 @@ impl Listener {
         if let Some(gateway) = gateway {
             gateway.replace_tokens(gateway_tokens);
         }
-        let gateway = gateway.clone().filter(|gateway| gateway.is_on());
-        *inputs.routes.lock() = routes.merge(gateway.map(gateway::router).unwrap_or_default());
+        let gateway_routes = match gateway {
+            Some(gateway) if gateway.is_on() => gateway::router(Arc::clone(gateway)),
+            _ => Router::new(),
+        };
+        *inputs.routes.lock() = routes.merge(gateway_routes);
     }
 
     /// Replaces the signing keys, the privacy rules, the rules and the constant fields at once, for all later input.
@@ -122,7 +126,7 @@ impl Listener {
         http: Vec<(SocketAddr, TcpListener)>,
         servers: Vec<BoundServer>,
         runtime: &Handle,
-    ) -> io::Result<()> {
+    ) {
         let _runtime = runtime.enter();
         let Inner { inputs, pipeline, tls, .. } = &*self.inner;
         let budget = &pipeline.config.budget;
@@ -130,26 +134,15 @@ impl Listener {
         let current = Arc::clone(&inputs.routes);
         let router = Router::new().fallback(move |request: Request| current.lock().clone().oneshot(request));
         for (address, socket) in http {
-            let socket = tokio::net::TcpListener::from_std(socket)?;
             inputs.accept(
                 address,
                 serve(socket, router.clone(), "listener.http", limits, budget.clone(), tls.for_input("http")),
             );
         }
         for BoundServer { server, listener, address } in servers {
-            let socket = tokio::net::TcpListener::from_std(listener)?;
-            inputs.accept(
-                address,
-                server.serve(
-                    socket,
-                    self.submit().for_input(server.key),
-                    limits,
-                    budget.clone(),
-                    tls.for_input(server.key),
-                ),
-            );
+            let submit = self.submit().for_input(server.key);
+            inputs.accept(address, server.serve(listener, submit, limits, budget.clone(), tls.for_input(server.key)));
         }
-        Ok(())
     }
 }
 

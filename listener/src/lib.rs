@@ -149,6 +149,7 @@ pub struct Listener {
 
 struct Inner {
     pipeline: Arc<Pipeline>,
+    /// The statistics of each datagram socket.
     sockets: Vec<Arc<SocketState>>,
     sinks: SinkStates,
     files: Arc<Mutex<FilesStatus>>,
@@ -175,9 +176,11 @@ struct Inner {
     scrapers: Scrapers,
     /// The task that reports this listener's status through gateways. Set on a forwarding host, until the host stops.
     reports: Mutex<Option<Reports>>,
+    /// Each bound address, after the key of its input in `[listener]`.
     addresses: Vec<(String, String)>,
     /// Descriptions of default addresses in use by another program, and of inherited sockets that are not read.
     left_out: Vec<String>,
+    /// The lock that keeps other processes out of the data directory.
     _lock: File,
 }
 
@@ -258,5 +261,12 @@ impl Listener {
 impl Inner {
     fn threads(&self) -> [&Threads; 3] {
         [&self.intake, &self.datagrams, &self.clock]
+    }
+
+    /// Wakes the threads for periodic work, so that they see their end flag.
+    fn wake_clock(&self) {
+        self.pipeline.counters.activity.note();
+        self.pipeline.background.wake();
+        self.pipeline.syncer.wake();
     }
 }

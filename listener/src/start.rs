@@ -20,9 +20,10 @@ use crate::{Inner, Listener, StartError, TICK, intake};
 use metlog_sink::{Role, Sink};
 use parking_lot::Mutex;
 use std::fs::File;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 
 impl Listener {
@@ -58,7 +59,7 @@ impl Listener {
         let tls = PortTls::load(config.tls.as_ref()).map_err(|error| StartError::Tls(error.to_string()))?;
         let folder_lock = recovery::lock(&config.data).map_err(data_error)?;
         let Sockets { sources, http, servers, left_out } =
-            Sockets::bind(&config, &options).map_err(StartError::Bind)?;
+            Sockets::bind(&config, &options, runtime).map_err(StartError::Bind)?;
         let (recovered, damage) =
             recovery::open(&config, &options, &names, store_name, clock::wall()).map_err(data_error)?;
         let queues = delivery::open_queues(&config, &mut sinks).map_err(data_error)?;
@@ -73,7 +74,7 @@ impl Listener {
         let resources = Resources { sampling, tls, gateway, damage, left_out, folder_lock };
         let mut inner = Inner::new(&pipeline, resources, &sources, &workers, &options, runtime);
 
-        // Start the threads and the deliveries, and then accept requests.
+        // Start the threads, which is the last step that can fail. Then start the deliveries, and accept requests.
         if let Err(error) = inner.start_threads(sources, &options, runtime) {
             inner.abort_start();
             return Err(StartError::Thread(error));
@@ -83,7 +84,7 @@ impl Listener {
         inner.addresses.extend(servers.iter().map(|bound| (bound.server.key.to_owned(), bound.address.to_string())));
         let listener = Listener { inner: Arc::new(inner) };
         listener.replace_tokens(pipeline.config.submit.clone(), options.gateway_tokens.clone());
-        listener.serve_requests(http, servers, runtime).map_err(StartError::Bind)?;
+        listener.serve_requests(http, servers, runtime);
         listener.set_scrape_jobs(options.scrape);
         Ok(listener)
     }
@@ -118,7 +119,9 @@ struct Sockets {
 }
 
 impl Sockets {
-    fn bind(config: &Config, options: &Options) -> std::io::Result<Sockets> {
+    fn bind(config: &Config, options: &Options, runtime: &Handle) -> std::io::Result<Sockets> {
+        // The sockets for requests register with the current runtime.
+        let _runtime = runtime.enter();
         let mut left_out = Vec::new();
         let sources = intake::bind_all(config, options, &mut left_out)?;
         let http = inputs::bind_http(&config.http)?;
@@ -217,6 +220,7 @@ impl Inner {
         for threads in self.threads() {
             threads.end();
         }
+        self.wake_clock();
     }
 
     /// Starts one delivery task for each sink. A sink that forwards to gateways also starts the status reports.
@@ -263,6 +267,7 @@ impl Inner {
         Ok(())
     }
 
+    /// Starts a thread for each socket. A socket's position in `sources` is the number of its worker.
     fn start_intake(&mut self, sources: Vec<intake::Source>) -> std::io::Result<()> {
         for (worker, source) in sources.into_iter().enumerate() {
             let state = source.state();

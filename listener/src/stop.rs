@@ -145,10 +145,7 @@ impl Listener {
         let Inner { pipeline, clock, intake, datagrams, .. } = &*self.inner;
         intake.join();
         clock.end();
-        // Wake the threads for periodic work, so that they see the end flag.
-        pipeline.counters.activity.note();
-        pipeline.background.wake();
-        pipeline.syncer.wake();
+        self.inner.wake_clock();
         clock.join();
         pipeline.ingest.journal_counts();
         pipeline.syncer.sync();

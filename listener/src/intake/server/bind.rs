@@ -2,7 +2,8 @@
 use super::{Server, find_by_key};
 use crate::config::{Config, Serve};
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
+use tokio::net::TcpListener;
 
 /// A server's bound address.
 #[derive(Debug)]
@@ -15,7 +16,8 @@ pub struct BoundServer {
     pub address: SocketAddr,
 }
 
-/// Binds the configured addresses, then the free defaults. Defaults in use are described in `left_out`.
+/// Binds the configured addresses, then the free defaults. Defaults in use are described in `left_out`. Call this
+/// within a Tokio runtime.
 ///
 /// # Errors
 /// Names the first configured address that cannot be bound.
@@ -47,7 +49,7 @@ pub fn in_use(key: &str, address: SocketAddr) -> String {
 }
 
 fn listen(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
-    let listener = crate::intake::bind::listen_tcp(address)?;
+    let listener = TcpListener::from_std(crate::intake::bind::listen_tcp(address)?)?;
     let address = listener.local_addr()?;
     Ok((listener, address))
 }
