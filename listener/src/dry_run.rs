@@ -13,5 +13,8 @@ pub fn rejections(code: u8, datagram: &[u8]) -> Option<Vec<(&'static str, u64)>>
     metlog_formats::decode(code, datagram, entry, &mut scratch, &mut decoded);
     decoded.settle(&mut AcceptAll, entry);
     let accepted = decoded.counts.facts;
-    (accepted == 0 && !decoded.counts.rejected.is_empty()).then_some(decoded.counts.rejected)
+    if accepted > 0 || decoded.counts.rejected.is_empty() {
+        return None;
+    }
+    Some(decoded.counts.rejected)
 }

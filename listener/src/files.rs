@@ -337,6 +337,7 @@ impl Files {
         for problem in problems.difference(&self.logged) {
             tracing::warn!("listener.files: {problem}");
         }
+        // Keep only the newest notices.
         self.notices.drain(..self.notices.len().saturating_sub(NOTICES_MAX));
         self.logged = problems.clone();
         let mut problems = Vec::from_iter(problems);

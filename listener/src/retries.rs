@@ -30,11 +30,13 @@ impl Digest {
 
     /// The digest of a request. Equals the digest of the request's journal record, unless rules change the request.
     pub fn from_request(code: u8, request: &[u8]) -> Digest {
+        // In a record's payload, the request follows its length.
         let length = (request.len() as u32).to_le_bytes();
         Digest::from_parts(&[&[code], &length, request])
     }
 
-    /// Uses `ring`, which is twice as fast as `sha2` on processors without SHA instructions.
+    /// The first 16 bytes of the SHA-256 of the joined parts. Uses `ring`, which is twice as fast as `sha2` on
+    /// processors without SHA instructions.
     fn from_parts(parts: &[&[u8]]) -> Digest {
         let mut context = Context::new(&SHA256);
         for part in parts {

@@ -70,7 +70,8 @@ impl UndatedSenders {
             let sender = source.map_or(Sender::UnixSocket, |source| Sender::Address(source.ip().to_canonical()));
             let mut counts = self.0.lock();
             let has_room = counts.len() < SENDERS_MAX || counts.contains_key(&(protocol, sender));
-            *counts.entry((protocol, if has_room { sender } else { Sender::Others })).or_default() += lines;
+            let counted_as = if has_room { sender } else { Sender::Others };
+            *counts.entry((protocol, counted_as)).or_default() += lines;
         }
     }
 

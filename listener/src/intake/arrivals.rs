@@ -42,7 +42,9 @@ impl Arrivals {
             None => &*self.hostname,
             Some(ip) => {
                 // Format the address only if the sender differs from the last one.
-                self.last_peer.take_if(|(last, _)| *last != ip);
+                if self.last_peer.as_ref().is_some_and(|(last, _)| *last != ip) {
+                    self.last_peer = None;
+                }
                 let (_, text) = self.last_peer.get_or_insert_with(|| (ip, ip.to_string()));
                 text.as_str()
             }

@@ -81,8 +81,10 @@ impl Failure {
     /// The reason under which this failure is counted as a rejection: `too_long` for a request that is too large, and
     /// otherwise `unreadable`. `None` if the sender will retry, since nothing is lost then.
     pub fn reason(&self, too_long: &'static str, unreadable: &'static str) -> Option<&'static str> {
-        let reason = if self.status() == StatusCode::PAYLOAD_TOO_LARGE { too_long } else { unreadable };
-        self.retry_after().is_none().then_some(reason)
+        if self.retry_after().is_some() {
+            return None;
+        }
+        Some(if self.status() == StatusCode::PAYLOAD_TOO_LARGE { too_long } else { unreadable })
     }
 
     /// Gives a response its status and `Retry-After`.

@@ -46,9 +46,10 @@ async fn messages(
     request: Request,
 ) -> Result<Response, Failure> {
     let options = shippers::lines::options(request.uri().query().unwrap_or_default());
+    let is_metlog_json = matches!(options, Ok(None));
     // Only count a denied request as a rejection if it is from a log shipper. A client of Metlog JSON sees the
     // response, and so knows that its messages were not accepted.
-    if matches!(options, Ok(None)) {
+    if is_metlog_json {
         submit.denials.check(&config, &request).map_err(|denied| Failure::Forbidden(denied.message()))?;
     } else {
         shippers::allow(&submit, &config, &request)?;

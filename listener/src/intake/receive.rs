@@ -52,11 +52,13 @@ pub struct SocketState {
     pub kernel_dropped: AtomicU64,
 }
 
-/// A received datagram: its slot in the buffer, its size, and the segment size if the kernel coalesced several
-/// datagrams.
+/// One part of a batch: a single datagram, or several of one sender that the kernel has coalesced (UDP GRO).
 struct Part {
+    /// The index of the *slot*, the buffer of [`DATAGRAM_BYTES`], that holds the part.
     slot: usize,
+    /// The part's length.
     bytes: usize,
+    /// The length of each coalesced datagram except the last; 0 for a single datagram.
     segment: usize,
     source: Source,
     /// True if the kernel truncated the datagram.
@@ -138,26 +140,17 @@ pub fn receive(
                 return;
             }
         }
-        // A slot is the buffer for one datagram. `parts` still holds the last batch, whose size shows the load.
+        // `parts` still holds the last batch, whose size shows the load.
         let slots = if parts.len() < BATCH_AT_REST { BATCH_AT_REST } else { batch };
         parts.clear();
-        // `late_reader` is set only while statsd datagrams from a suspension are read. Each record then waits until the
-        // statsd window of its arrival time is open.
+        // `late_reader` is set only while the thread reads statsd datagrams that arrived during a suspension.
         let late_reader = catch_up.as_mut().and_then(|catch_up| catch_up.check(ingest, bound));
-        let wait_for_window = |arrived_at: Option<i64>| {
-            if let Some(reader) = late_reader {
-                ingest.active.wait_for_window(reader, arrived_at.unwrap_or_else(crate::clock::wall));
-            }
-        };
         let must_not_block = is_ending || is_awaited || late_reader.is_some();
         match fill(bound, &mut memory[..slots * STRIDE_BYTES], &mut parts, state, must_not_block) {
             Ok(dropped) => ingest.kernel_dropped(&state.address, dropped),
             Err(Errno::EAGAIN) => {
-                // The kernel reports drops along with the next datagram, so ask for any drops after the last one.
-                if let Some(total) = bind::kernel_drops(&bound.socket) {
-                    ingest.kernel_dropped(&state.address, newly_dropped(bound, state, total));
-                }
-                wait_for_window(None);
+                count_trailing_drops(ingest, bound, state);
+                wait_for_window(ingest, late_reader, None);
                 if is_ending {
                     return;
                 }
@@ -178,12 +171,28 @@ pub fn receive(
         // Unless the thread is catching up, only size splits the batch into records.
         let may_share_record = |a: &Part, b: &Part| late_reader.is_none() || a.arrival_step() == b.arrival_step();
         for record in parts.chunk_by(may_share_record).flat_map(records) {
-            wait_for_window(record[0].arrived_at);
+            wait_for_window(ingest, late_reader, record[0].arrived_at);
             journal_record(ingest, inlet, code, record, &memory, arrivals.as_mut());
         }
         if parts.len() < BATCH_AT_REST && bound.is_patient && !must_not_block {
             std::thread::sleep(PAUSE);
         }
+    }
+}
+
+/// If the thread is catching up, waits until the statsd window of the time `arrived_at` is open. Without a time, the
+/// current time counts. `late_reader` is the result of [`CatchUp::check`].
+fn wait_for_window(ingest: &Ingest, late_reader: Option<usize>, arrived_at: Option<i64>) {
+    if let Some(reader) = late_reader {
+        ingest.active.wait_for_window(reader, arrived_at.unwrap_or_else(crate::clock::wall));
+    }
+}
+
+/// Counts the datagrams that the kernel dropped after the last one that was received. Unless it is asked, the kernel
+/// reports drops only along with the next datagram.
+fn count_trailing_drops(ingest: &Ingest, bound: &Bound, state: &SocketState) {
+    if let Some(total) = bind::kernel_drops(&bound.socket) {
+        ingest.kernel_dropped(&state.address, newly_dropped(bound, state, total));
     }
 }
 
@@ -229,7 +238,8 @@ fn fill(
 ) -> Result<u64, Errno> {
     let mut slices: Vec<[IoSliceMut<'_>; 1]> =
         memory.chunks_mut(STRIDE_BYTES).map(|chunk| [IoSliceMut::new(&mut chunk[..DATAGRAM_BYTES])]).collect();
-    // Rebuilt for each call: the kernel shortens the control buffers to what it wrote.
+    // The headers are rebuilt for each call, since the kernel shortens the control buffers to what it wrote. Each
+    // buffer has room for the drop count (`u32`), the segment size (`i32`) and the arrival time.
     let mut headers = MultiHeaders::<SockaddrStorage>::preallocate(slices.len(), Some(cmsg_space!(u32, i32, TimeVal)));
     let flags = if must_not_block { MsgFlags::MSG_DONTWAIT } else { MsgFlags::MSG_WAITFORONE };
     let received = recvmmsg(bound.socket.as_raw_fd(), &mut headers, slices.iter_mut(), flags, None)?;

@@ -162,6 +162,45 @@ fn pause_ends_message(frames: Option<&Frames>, idle: Duration, pending: &[u8]) -
     idle >= framer.pause() && pending.ends_with(b"\n")
 }
 
+/// The read buffer of a connection.
+struct Buffer {
+    bytes: Vec<u8>,
+    /// The number of bytes at the start of `bytes` that are read and not yet journaled.
+    filled: usize,
+}
+
+impl Buffer {
+    fn new() -> Buffer {
+        Buffer { bytes: vec![0; BUFFER_BYTES_MIN], filled: 0 }
+    }
+
+    /// The input that is read and not yet journaled.
+    fn pending(&self) -> &[u8] {
+        &self.bytes[..self.filled]
+    }
+
+    /// Reads from `stream` once, and returns the number of new bytes. A full buffer grows first.
+    fn read_from(&mut self, stream: &mut impl Read) -> io::Result<usize> {
+        if self.filled == self.bytes.len() {
+            self.bytes.resize(2 * self.filled, 0);
+        }
+        let count = stream.read(&mut self.bytes[self.filled..])?;
+        self.filled += count;
+        Ok(count)
+    }
+
+    /// Removes the first `count` bytes of the pending input.
+    fn consume(&mut self, count: usize) {
+        self.bytes.copy_within(count..self.filled, 0);
+        let was_full = self.filled == self.bytes.len();
+        self.filled -= count;
+        // Busy connections get larger reads; idle ones keep a small buffer.
+        if was_full && self.bytes.len() < 2 * LINE_BYTES_MAX {
+            self.bytes.resize(2 * self.bytes.len(), 0);
+        }
+    }
+}
+
 /// The reader of one connection.
 struct Lines<'p> {
     ingest: &'p Ingest,
@@ -222,9 +261,7 @@ impl Lines<'_> {
         mut frames: Option<Frames>,
         has_many_connections: impl Fn() -> bool,
     ) -> io::Result<()> {
-        let mut buffer = vec![0; BUFFER_BYTES_MIN];
-        // The number of bytes at the start of `buffer` that are read and not yet journaled.
-        let mut filled = 0;
+        let mut buffer = Buffer::new();
         let mut give_up_at = None;
         let mut last_read = Instant::now();
         loop {
@@ -234,15 +271,9 @@ impl Lines<'_> {
                 give_up_at = Some(Instant::now() + DRAIN_TIME);
             }
             let is_past_deadline = is_ending && give_up_at.is_some_and(|deadline| Instant::now() >= deadline);
-            if filled == buffer.len() {
-                buffer.resize(2 * filled, 0);
-            }
-            let flow = match stream.read(&mut buffer[filled..]) {
-                Ok(0) => return self.finish(&buffer[..filled], frames.as_mut(), Flow::Closed),
-                Ok(bytes) => {
-                    filled += bytes;
-                    Flow::Running
-                }
+            let flow = match buffer.read_from(&mut stream) {
+                Ok(0) => return self.finish(buffer.pending(), frames.as_mut(), Flow::Closed),
+                Ok(_) => Flow::Running,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
                     if is_awaited {
@@ -250,37 +281,31 @@ impl Lines<'_> {
                     }
                     let idle = last_read.elapsed();
                     if is_ending || has_timed_out(idle, frames.is_some(), &has_many_connections) {
-                        return self.finish(&buffer[..filled], frames.as_mut(), Flow::Paused);
+                        return self.finish(buffer.pending(), frames.as_mut(), Flow::Paused);
                     }
-                    if !pause_ends_message(frames.as_ref(), idle, &buffer[..filled]) {
+                    if !pause_ends_message(frames.as_ref(), idle, buffer.pending()) {
                         continue;
                     }
                     Flow::Paused
                 }
                 Err(error) => {
-                    self.finish(&buffer[..filled], frames.as_mut(), Flow::Paused)?;
+                    self.finish(buffer.pending(), frames.as_mut(), Flow::Paused)?;
                     return Err(error);
                 }
             };
-            let consumed = self.take_complete_lines(&buffer[..filled], frames.as_mut(), flow);
+            let consumed = self.take_complete_lines(buffer.pending(), frames.as_mut(), flow);
             if flow == Flow::Running {
                 // Restart the idle timer after journaling, since waiting for a full journal is not the sender's
                 // idleness.
                 last_read = Instant::now();
             }
-            buffer.copy_within(consumed..filled, 0);
-            let was_full = filled == buffer.len();
-            filled -= consumed;
-            // Busy connections get larger reads; idle ones keep a small buffer.
-            if was_full && buffer.len() < 2 * LINE_BYTES_MAX {
-                buffer.resize(2 * buffer.len(), 0);
-            }
+            buffer.consume(consumed);
             // Syslog needs no check here, since its framer skips messages that are too long.
-            if filled > LINE_BYTES_MAX && frames.is_none() {
-                return self.refuse(&buffer[..filled], "line_too_long");
+            if buffer.pending().len() > LINE_BYTES_MAX && frames.is_none() {
+                return self.refuse(buffer.pending(), "line_too_long");
             }
             if is_past_deadline {
-                return self.finish(&buffer[..filled], frames.as_mut(), Flow::Paused);
+                return self.finish(buffer.pending(), frames.as_mut(), Flow::Paused);
             }
         }
     }

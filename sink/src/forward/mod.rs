@@ -210,11 +210,12 @@ impl Forward {
     /// The reporter that keeps the fleet informed about this host, or `None` if reports are turned off.
     #[doc(hidden)]
     pub fn reporter(&self) -> Option<Reporter> {
+        let interval = self.report_interval?;
         Some(Reporter {
             gateways: self.gateways.clone(),
             owner: self.reported.subscribe(),
             profile: self.profile.clone(),
-            interval: self.report_interval?,
+            interval,
         })
     }
 }

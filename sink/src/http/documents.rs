@@ -29,7 +29,7 @@ impl Document {
     pub fn halves(&self) -> Option<[Document; 2]> {
         let (first, second) = self.rows.split_at_checked(self.rows.len().div_ceil(2))?;
         let half = |rows: &[_]| Document { rows: rows.to_vec(), ..self.clone() };
-        (!second.is_empty()).then(|| [half(first), half(second)])
+        if second.is_empty() { None } else { Some([half(first), half(second)]) }
     }
 }
 

@@ -30,6 +30,7 @@ pub fn inherit_sockets() {
         // Check the process ID, since child processes inherit the variables too.
         let is_for_this_process = number("LISTEN_PID") == Some(std::process::id());
         let count = if is_for_this_process { number("LISTEN_FDS").unwrap_or(0) } else { 0 };
+        // The descriptors are consecutive. Stop at the first that is not open, and skip any that is not a socket.
         (FIRST_DESCRIPTOR..).take(count as usize).map_while(adopt).filter_map(Inherited::new).collect()
     });
 }

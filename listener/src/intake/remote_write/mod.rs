@@ -99,6 +99,7 @@ async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request)
             outcome.get_or_init(|| prepared);
             Ok::<_, Failure>(record)
         };
+        // Samples have timestamps, so an identical request that has any samples can only be a retry.
         submit.submit_request(CODE, source, room, |samples| !samples.is_empty(), make).await
     };
     let journaled = journaled.await;

@@ -110,6 +110,7 @@ impl Scrapers {
 
     /// Abandons the scrapes in progress. No staleness markers are written, since the series continue after a restart.
     pub fn stop(&self) {
+        // Dropping a `JoinSet` aborts its tasks.
         self.tasks.lock().take();
     }
 }

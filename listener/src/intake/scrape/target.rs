@@ -195,6 +195,7 @@ impl Scraper {
             if !is_busy || !has_time {
                 return (time, outcome);
             }
+            // Wait for a random time of up to twice `BUSY_WAIT`, so that the targets do not all retry at once.
             tokio::time::sleep(BUSY_WAIT.mul_f64(2.0 * rand::random::<f64>())).await;
         }
     }

@@ -51,9 +51,11 @@ impl Files {
         if let Some(certificate) = &self.certificate {
             let chain = certificates("cert_file", certificate)?;
             let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| Error::NoKey)?;
+            // Check that the key belongs to the certificate.
             CertifiedKey::from_der(chain.clone(), key.clone_key(), &provider).map_err(|_| Error::NoKey)?;
             client_identity = Some((chain, key));
         }
+        // Without `ca_file`, reqwest's own TLS setup is enough. With it, the client needs the custom `Verifier`.
         let Some(authorities) = &self.authorities else {
             let Some(certificate) = &self.certificate else { return Ok(client) };
             let identity = Identity::from_pem(format!("{certificate}\n{key}").as_bytes());

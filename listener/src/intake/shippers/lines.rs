@@ -165,10 +165,14 @@ fn as_lines(body: &[u8], items_max: usize) -> Result<Option<Vec<u8>>, Error> {
         Some(b'{') => concatenated(text, items_max),
         _ => None,
     };
-    // In valid JSON, a newline can only be white space.
-    let in_one_line =
-        |item: &&[u8]| item.iter().copied().filter(|byte| *byte != b'\n').chain([b'\n']).collect::<Vec<_>>();
-    Ok(items.map(|items| items.iter().flat_map(in_one_line).collect()))
+    let Some(items) = items else { return Ok(None) };
+    let mut lines = Vec::new();
+    for item in items {
+        // In valid JSON, a newline can only be white space, so it can be removed.
+        lines.extend(item.iter().copied().filter(|byte| *byte != b'\n'));
+        lines.push(b'\n');
+    }
+    Ok(Some(lines))
 }
 
 /// Splits a stream of JSON values. Returns `None` if the text is invalid, or its first line is exactly one value and so

@@ -127,6 +127,8 @@ impl Room {
     pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Failure> {
         let budget = self.submit.ingest.budget();
         let bytes_max = self.submit.bytes_max();
+        // With a small memory budget, a request needs a permit for each of its bytes. With a larger budget, a request
+        // may exceed its permits, as long as `reservation` can grow.
         if is_small(budget) && bytes > bytes_max {
             return Err(Failure::OverBudget);
         }

@@ -28,10 +28,10 @@ pub static MILO: Server =
 const IDLE: Duration = Duration::from_secs(600);
 /// Timeout for receiving the rest of a call once it has started, and for writing its reply.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The result codes of `Log`.
+// The result codes of `Log`.
 const OK: i32 = 0;
 const TRY_LATER: i32 = 1;
-/// Thrift's exception codes.
+// Thrift's exception codes.
 const UNKNOWN_METHOD: i32 = 1;
 const PROTOCOL_ERROR: i32 = 7;
 
@@ -213,7 +213,7 @@ async fn reply(stream: &mut Stream, frame: &[u8], response: Reply) -> std::io::R
                 .i32(kind);
         }
     }
-    let mut bytes = writer.stop().bytes.split_off(0);
+    let mut bytes = std::mem::take(&mut writer.stop().bytes);
     let length = (bytes.len() - LENGTH_BYTES) as u32;
     bytes[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
     timeout(CALL_TIMEOUT, stream.write_all(&bytes)).await?
