@@ -1,8 +1,8 @@
 //! Decides which traces are *sampled*, which means that their spans are sent. The decision is made once, at a trace's
 //! root span, and is propagated to all other spans of the trace.
 //!
-//! As in OpenTelemetry, a trace is sampled if the low 56 bits of its random ID are at least a *threshold*. To sample 25
-//! % of traces, the threshold is three quarters of 2^56, or `0xc0000000000000`.
+//! As in OpenTelemetry, a trace is sampled if the low 56 bits of its random ID are at least a *threshold*. To sample a
+//! quarter of the traces, the threshold is three quarters of 2^56, or `0xc0000000000000`.
 use std::fmt::Write;
 
 /// How many low bits of a trace id are compared with the threshold, as OpenTelemetry specifies.
@@ -56,7 +56,10 @@ impl Sampling {
     }
 
     pub(crate) fn is_valid(self) -> bool {
-        !matches!(self, Sampling::Share(share) if !(0.0..=1.0).contains(&share))
+        match self {
+            Sampling::Share(share) => (0.0..=1.0).contains(&share),
+            Sampling::All | Sampling::None => true,
+        }
     }
 }
 

@@ -52,7 +52,9 @@ impl<'a> Timer<'a> {
 
     fn finish(&mut self) -> Outcome {
         let tags = self.tags.as_ref().map_or("", Tags::as_str);
-        match std::mem::replace(&mut self.running, Err(Outcome::Off)) {
+        // The timer is marked as stopped, so that dropping it after `stop` sends nothing more.
+        let running = std::mem::replace(&mut self.running, Err(Outcome::Off));
+        match running {
             Ok((emitter, started)) => emitter.timed(self.name, started.elapsed(), self.rate, tags),
             Err(outcome) => outcome,
         }

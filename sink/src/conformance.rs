@@ -191,6 +191,7 @@ const START: i64 = 1_767_322_800 * SECOND;
 /// Only if Arrow refuses the columns, which would be a bug.
 pub fn sample_batch() -> Result<Batch, ArrowError> {
     let mut parts = [MessageRows::default(), MessageRows::default()];
+    // Each offset is a message's time in seconds after `START`. The messages alternate between the two parts.
     for (nth, offset) in [5, 3, HOUR / SECOND, 3, 9, HOUR / SECOND + 1].into_iter().enumerate() {
         let message = Message {
             timestamp: START + offset * SECOND,
@@ -233,8 +234,8 @@ pub fn sample_rows(table: Table) -> Result<RecordBatch, ArrowError> {
 }
 
 /// A sample value of a column's type, in the form that Arrow's JSON reader accepts.
-fn sample_value(of: &DataType, hour: i64) -> Value {
-    match of {
+fn sample_value(data_type: &DataType, hour: i64) -> Value {
+    match data_type {
         DataType::Timestamp(..) => rfc3339(START + hour * HOUR).into(),
         DataType::Int32 | DataType::Int64 | DataType::Float64 => (hour + 3).into(),
         DataType::Boolean => true.into(),

@@ -28,37 +28,36 @@ type Value<'t> = Spanned<DeValue<'t>>;
 /// A key, and the function that puts the key's value into a `T`.
 type Setting<T> = (&'static str, fn(&mut T, &Value<'_>) -> Result<(), SettingError>);
 
-/// The keys of `[metlog]`. Each row parses its value and, if that succeeds, assigns the result. Missing keys keep their
-/// defaults.
+/// The keys of `[metlog]`. Missing keys keep their defaults.
 const SETTINGS: &[Setting<Config>] = &[
-    ("host", |config, value| string(value).map(|host| config.host = host)),
-    ("destinations", |config, value| destinations(value).map(|list| config.destinations = Some(list))),
-    ("statsd", |config, value| boolean(value).map(|on| config.statsd = on)),
-    ("statsd_destination", |config, value| string(value).map(|text| config.statsd_destination = Some(text.into()))),
-    ("statsd_prefix", |config, value| string(value).map(|prefix| config.statsd_prefix = prefix)),
-    ("statsd_datagram_bytes", |config, value| unsigned(value).map(|bytes| config.statsd_datagram_bytes = bytes)),
-    ("logger", |config, value| string(value).map(|logger| config.logger = logger)),
-    ("service_version", |config, value| string(value).map(|version| config.service_version = version)),
-    ("hostname", |config, value| string(value).map(|hostname| config.hostname = Some(hostname))),
-    ("severity", |config, value| severity(value).map(|severity| config.severity = severity)),
-    ("type", |config, value| string(value).map(|name| config.r#type = name)),
-    ("datagram_bytes", |config, value| unsigned(value).map(|bytes| config.datagram_bytes = Some(bytes))),
-    ("queue_bytes", |config, value| unsigned(value).map(|bytes| config.queue_bytes = bytes)),
-    ("flush_timeout_ms", |config, value| milliseconds(value).map(|timeout| config.flush_timeout = timeout)),
-    ("exit_timeout_ms", |config, value| milliseconds(value).map(|timeout| config.exit_timeout = timeout)),
-    ("key_id", |config, value| string(value).map(|id| config.key_id = Some(id))),
-    ("key", |config, value| string(value).map(|key| config.key = Some(secret(&key)))),
-    ("disabled_timers", |config, value| one_or_many(value).map(|names| config.disabled_timers.extend(names))),
-    ("filters", |config, value| read_table(value, FILTERS).map(|filters| config.filters = filters)),
-    ("sampling", |config, value| float(value).map(|share| config.sampling = parse_sampling(share))),
+    ("host", |config, value| assign(&mut config.host, string(value))),
+    ("destinations", |config, value| assign(&mut config.destinations, destinations(value).map(Some))),
+    ("statsd", |config, value| assign(&mut config.statsd, boolean(value))),
+    ("statsd_destination", |config, value| assign(&mut config.statsd_destination, destination(value).map(Some))),
+    ("statsd_prefix", |config, value| assign(&mut config.statsd_prefix, string(value))),
+    ("statsd_datagram_bytes", |config, value| assign(&mut config.statsd_datagram_bytes, unsigned(value))),
+    ("logger", |config, value| assign(&mut config.logger, string(value))),
+    ("service_version", |config, value| assign(&mut config.service_version, string(value))),
+    ("hostname", |config, value| assign(&mut config.hostname, string(value).map(Some))),
+    ("severity", |config, value| assign(&mut config.severity, severity(value))),
+    ("type", |config, value| assign(&mut config.r#type, string(value))),
+    ("datagram_bytes", |config, value| assign(&mut config.datagram_bytes, unsigned(value).map(Some))),
+    ("queue_bytes", |config, value| assign(&mut config.queue_bytes, unsigned(value))),
+    ("flush_timeout_ms", |config, value| assign(&mut config.flush_timeout, milliseconds(value))),
+    ("exit_timeout_ms", |config, value| assign(&mut config.exit_timeout, milliseconds(value))),
+    ("key_id", |config, value| assign(&mut config.key_id, string(value).map(Some))),
+    ("key", |config, value| assign(&mut config.key, string(value).map(|key| Some(secret(&key))))),
+    ("disabled_timers", |config, value| assign(&mut config.disabled_timers, timer_names(value))),
+    ("filters", |config, value| assign(&mut config.filters, read_table(value, FILTERS))),
+    ("sampling", |config, value| assign(&mut config.sampling, float(value).map(parse_sampling))),
 ];
 
 /// The keys of `[metlog.filters]`.
 const FILTERS: &[Setting<Filters>] = &[
-    ("severity_max", |filters, value| severity(value).map(|severity| filters.severity_max = Some(severity))),
-    ("type_blacklist", |filters, value| string_set(value).map(|types| filters.type_blacklist = types)),
-    ("type_whitelist", |filters, value| string_set(value).map(|types| filters.type_whitelist = types)),
-    ("type_severity_max", |filters, value| severities(value).map(|limits| filters.type_severity_max = limits)),
+    ("severity_max", |filters, value| assign(&mut filters.severity_max, severity(value).map(Some))),
+    ("type_blacklist", |filters, value| assign(&mut filters.type_blacklist, string_set(value))),
+    ("type_whitelist", |filters, value| assign(&mut filters.type_whitelist, string_set(value))),
+    ("type_severity_max", |filters, value| assign(&mut filters.type_severity_max, severities(value))),
 ];
 
 impl Config {
@@ -101,6 +100,12 @@ fn read_table<T: Default>(value: &Value<'_>, settings: &[Setting<T>]) -> Result<
         set(&mut target, value)?;
     }
     Ok(target)
+}
+
+/// Stores a parsed value in `setting`, or passes the error on.
+fn assign<T>(setting: &mut T, parsed: Result<T, SettingError>) -> Result<(), SettingError> {
+    *setting = parsed?;
+    Ok(())
 }
 
 fn table<'v, 't>(value: &'v Value<'t>) -> Result<&'v DeTable<'t>, SettingError> {
@@ -175,6 +180,14 @@ fn one_or_many(value: &Value<'_>) -> Result<Vec<String>, SettingError> {
     strings.map_err(|_| SettingError::new(value, "expected a string or a list of strings".into()))
 }
 
+fn timer_names(value: &Value<'_>) -> Result<HashSet<String>, SettingError> {
+    Ok(one_or_many(value)?.into_iter().collect())
+}
+
+fn destination(value: &Value<'_>) -> Result<Destination, SettingError> {
+    string(value).map(Destination::from)
+}
+
 fn destinations(value: &Value<'_>) -> Result<Vec<Destination>, SettingError> {
     Ok(one_or_many(value)?.into_iter().map(Destination::from).collect())
 }
@@ -211,6 +224,7 @@ impl SettingError {
     fn describe(&self, text: &str) -> String {
         let (before, rest) = text.split_at(text.floor_char_boundary(self.span.start));
         let line_number = before.matches('\n').count() + 1;
+        // The line at fault is `line_start` followed by `line_end`, and the fault begins between the two.
         let line_start = before.rsplit('\n').next().unwrap_or_default();
         let line_end = rest.lines().next().unwrap_or_default();
         let column = line_start.chars().count() + 1;

@@ -96,7 +96,6 @@ fn select_fields(fields: Vec<Field<'_>>, mut room: usize) -> Vec<Field<'_>> {
     // In a small datagram, a value is assumed to need at most a quarter of the room.
     let value_bytes = VALUE_BYTES_MIN.min(room / 4);
     let mut seen: HashMap<&str, usize> = HashMap::new();
-    let mut order = Vec::from_iter(0..fields.len());
     // A field's rank is the number of earlier fields with the same top-level key: `items[2]` has the rank 2.
     let mut ranks = Vec::with_capacity(fields.len());
     for (name, _) in &fields {
@@ -105,6 +104,7 @@ fn select_fields(fields: Vec<Field<'_>>, mut room: usize) -> Vec<Field<'_>> {
         ranks.push(*rank);
         *rank += 1;
     }
+    let mut order = Vec::from_iter(0..fields.len());
     order.sort_by_key(|index| ranks[*index]);
     let mut kept = Vec::new();
     for index in order {
@@ -122,6 +122,7 @@ fn select_fields(fields: Vec<Field<'_>>, mut room: usize) -> Vec<Field<'_>> {
 /// cutting. For the sizes 10, 100 and 200 and a room of 110, the result is 50.
 fn size_limit(mut sizes: Vec<usize>, mut room: usize) -> usize {
     sizes.sort_unstable();
+    // From the smallest value up: a value within an equal share of the remaining room stays whole.
     for (index, size) in sizes.iter().enumerate() {
         let share = room / (sizes.len() - index);
         if *size > share {

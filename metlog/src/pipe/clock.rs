@@ -20,6 +20,8 @@ const INTERRUPTED_DIVISOR: u64 = 500;
 /// The shortest interval over which a tick's length is measured. Over 10 ms, the time that the readings themselves take
 /// is negligible.
 const MEASURED_NANOS: u64 = 10_000_000;
+/// How many times an instant is paired with a tick count, in order to find a pair that was not interrupted.
+const SAMPLE_ATTEMPTS: usize = 8;
 /// `Rate::length` is a fixed-point number with this many bits after the point.
 const FRACTION_BITS: u32 = 32;
 /// The plausible values of `Rate::length`, from an eighth of a nanosecond to 64 ns per tick. Other values result if the
@@ -87,9 +89,10 @@ impl Rate {
     /// Returns `None` for an implausible measurement.
     fn new(nanos: u64, ticks: u64) -> Option<Rate> {
         let length = u64::try_from((u128::from(nanos) << FRACTION_BITS) / u128::from(ticks.max(1))).ok()?;
-        LENGTHS
-            .contains(&length)
-            .then(|| Rate { length, extrapolation_ticks: (EXTRAPOLATION_NANOS << FRACTION_BITS) / length })
+        if !LENGTHS.contains(&length) {
+            return None;
+        }
+        Some(Rate { length, extrapolation_ticks: (EXTRAPOLATION_NANOS << FRACTION_BITS) / length })
     }
 }
 
@@ -98,6 +101,7 @@ impl Clock {
     /// because callers read the TSC before they take the queue's lock.
     #[inline]
     pub fn micros(&mut self, ticks: u64) -> i64 {
+        // The ticks since the last reading of the system clock; negative for a count from before that reading.
         let ahead = ticks.wrapping_sub(self.read_at).cast_signed();
         if ahead.unsigned_abs() >= self.rate.extrapolation_ticks {
             return self.read();
@@ -150,7 +154,7 @@ impl Measure {
     fn sample() -> (Instant, u64) {
         let mut shortest = u64::MAX;
         let mut best = (Instant::now(), 0);
-        for _ in 0..8 {
+        for _ in 0..SAMPLE_ATTEMPTS {
             let before = ticks();
             let now = Instant::now();
             let elapsed_ticks = ticks().wrapping_sub(before);

@@ -106,7 +106,13 @@ pub(super) fn prepare(settings: &Settings, origin: Origin) -> (State, Sender) {
 /// How long to sleep until the pool is [`TARGET_SHARE`] full, given that the fraction `share` of the pool filled in the
 /// time `elapsed`. A long idle time counts as only eight times [`TICK`].
 fn next_pause(share: f64, elapsed: Duration) -> Duration {
-    if share > 0.0 { elapsed.min(8 * TICK).mul_f64(TARGET_SHARE / share).clamp(TICK_MIN, TICK) } else { TICK }
+    if share > 0.0 {
+        let filling_time = elapsed.min(8 * TICK);
+        let until_target = filling_time.mul_f64(TARGET_SHARE / share);
+        until_target.clamp(TICK_MIN, TICK)
+    } else {
+        TICK
+    }
 }
 
 /// What a tick has done.
@@ -155,6 +161,7 @@ impl Sender {
     /// ends.
     fn tick(&mut self, pipe: &Pipe, measure: &mut Measure) -> Tick {
         let mut state = pipe.lock();
+        // Flushes are numbered. This tick completes all flushes that have been requested so far.
         let flush_wanted = state.control.flush_wanted;
         let closing = state.control.lifecycle == Lifecycle::Closing;
         let must_flush = closing || flush_wanted > state.control.flush_done;
@@ -309,6 +316,7 @@ impl<D: Traffic> Drain<D> {
                 self.output.send(datagram, dropped);
             }
             restore_pool(&mut self.batch, &self.spare);
+            // A lane that had nothing to take ends the loop, even if more datagrams were counted.
             remaining = if taken == 0 { 0 } else { remaining - taken };
         }
         if waiting.has_partial {
@@ -390,6 +398,7 @@ impl Pipe {
         let mut state = self.lock();
         let closed = state.control.lifecycle == Lifecycle::Closing;
         state.control.lifecycle = if closed { Lifecycle::Closed } else { Lifecycle::Failed };
+        // The lanes are freed only after the lock is released.
         let freed = (state.messages.take(), state.statsd.take());
         drop(state);
         drop(freed);

@@ -23,7 +23,8 @@ extern "C" fn in_child() {
 #[cfg(unix)]
 pub(crate) fn watch() {
     static WATCHING: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
-    if WATCHING.swap(true, Ordering::Relaxed) {
+    let was_watching = WATCHING.swap(true, Ordering::Relaxed);
+    if was_watching {
         return;
     }
     // SAFETY: `in_child` is a plain function that lives as long as the program. It only does an atomic addition, which

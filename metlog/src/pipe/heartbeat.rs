@@ -49,7 +49,7 @@ impl Schedule {
         }
         let following = (pause_index + 1).min(PAUSES.len() - 1);
         // The pause counts from now, so that a machine that was suspended does not catch up on missed heartbeats.
-        self.next = Some((now.max(due) + PAUSES[following], following));
+        self.next = Some((now + PAUSES[following], following));
         true
     }
 

@@ -162,6 +162,8 @@ impl<D: Datagram> Lane<D> {
         let mut urgent = false;
         let mut is_long = false;
         loop {
+            // An item that has proved too long for a pooled datagram is written to the scratch space. In a lane
+            // without scratch space, the current datagram is already the largest.
             let (datagram, is_largest) = match &mut self.long {
                 Some(long) if is_long => (long, true),
                 long => (&mut self.current, long.is_none()),
@@ -191,6 +193,7 @@ impl<D: Datagram> Lane<D> {
         let datagram = scratch.to_fitted();
         scratch.clear();
         let displaced = datagram.buffer_bytes().div_ceil(self.current.buffer_bytes());
+        // A partly filled datagram must be queued first, which takes one more free datagram.
         let needed = if self.current.is_empty() { displaced } else { displaced + 1 };
         if self.free.len() < needed {
             return Outcome::Dropped;
@@ -233,9 +236,10 @@ impl<D: Datagram> Lane<D> {
 /// as the long datagram displaced.
 pub(super) fn restore_pool<D: Datagram>(sent: &mut Vec<D>, pooled: &D) {
     let size = pooled.buffer_bytes();
-    let displaced: usize = sent.iter().map(|datagram| datagram.buffer_bytes().div_ceil(size)).sum();
+    // A pooled datagram counts as one, and a long datagram as the number that it displaced.
+    let pooled_count: usize = sent.iter().map(|datagram| datagram.buffer_bytes().div_ceil(size)).sum();
     sent.retain(|datagram| datagram.buffer_bytes() == size);
-    sent.resize_with(displaced, || {
+    sent.resize_with(pooled_count, || {
         let mut datagram = pooled.clone();
         datagram.clear();
         datagram

@@ -33,6 +33,7 @@ impl Moves {
         if from == to || self.sequence == 0 {
             return;
         }
+        // The new peer has missed the datagrams since it was last used, or all of them if it never was.
         let left_at = self.left_at.remove(&to).unwrap_or(0);
         if self.left_at.len() >= ADDRESSES_MAX {
             self.left_at.clear();

@@ -310,6 +310,7 @@ fn look_up(host: String, port: u16) -> io::Result<Receiver<io::Result<SocketAddr
 /// The first IPv4 address of a host, or else its first address. Blocks until the resolver answers.
 fn resolve(host: &str, port: u16) -> io::Result<SocketAddr> {
     let mut addresses: Vec<SocketAddr> = (host, port).to_socket_addrs()?.collect();
+    // `false` sorts first, and the sort is stable.
     addresses.sort_by_key(SocketAddr::is_ipv6);
     addresses.into_iter().next().ok_or_else(|| ErrorKind::NotFound.into())
 }

@@ -35,6 +35,7 @@ impl fmt::Display for Quantity {
     }
 }
 
+/// Implements [`Number`] for each listed type, by widening the type to the one that `$variant` holds.
 macro_rules! number {
     ($variant:ident($inner:ty): $($of:ty),+) => {
         $(
@@ -83,7 +84,10 @@ pub(super) fn milliseconds(elapsed: Duration) -> f64 {
 }
 
 pub(super) fn is_finite(value: &Quantity) -> bool {
-    !matches!(value, Quantity::Float(value) if !value.is_finite())
+    match value {
+        Quantity::Float(value) => value.is_finite(),
+        Quantity::Signed(_) | Quantity::Unsigned(_) => true,
+    }
 }
 
 /// True if the number is written with a minus sign, which includes the float `-0.0`.

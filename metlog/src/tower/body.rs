@@ -26,9 +26,8 @@ impl<B: http_body::Body> Body<B> {
     pub(super) fn new(inner: B, exchange: Option<Exchange>, length: Option<u64>) -> Body<B> {
         let remaining_bytes = length.or_else(|| inner.size_hint().exact());
         let mut exchange = exchange;
-        if (inner.is_end_stream() || remaining_bytes == Some(0))
-            && let Some(mut exchange) = exchange.take()
-        {
+        let is_empty = inner.is_end_stream() || remaining_bytes == Some(0);
+        if is_empty && let Some(mut exchange) = exchange.take() {
             exchange.complete();
         }
         Body { exchange, remaining_bytes, inner }

@@ -193,25 +193,36 @@ impl Exchange {
     /// Sends the request's timer and counters under the names that all services share, and again with the service's
     /// name in front; see `MetricNames::service`.
     fn send_metrics(&self, emitter: &Emitter, metric_names: &MetricNames, status: u16, elapsed: Duration) {
+        let MetricNames { prefix, timer } = metric_names;
+        let elapsed = if emitter.is_timed(timer) { Some(elapsed) } else { None };
+        self.send_metrics_under(format_args!("{prefix}"), emitter, status, elapsed);
+        if let Some(service) = metric_names.service(emitter) {
+            self.send_metrics_under(format_args!("{service}.{prefix}"), emitter, status, elapsed);
+        }
+    }
+
+    /// Sends the request's metrics with names that begin with `prefix`. `elapsed` is `None` if the timer is disabled.
+    fn send_metrics_under(
+        &self,
+        prefix: fmt::Arguments<'_>,
+        emitter: &Emitter,
+        status: u16,
+        elapsed: Option<Duration>,
+    ) {
         let Some(statsd) = &emitter.statsd else { return };
-        // The names of the first round have nothing in front, and those of the second the service and a dot.
-        let service = metric_names.service(emitter).map(|service| (service, "."));
-        for (service, dot) in std::iter::once(("", "")).chain(service) {
-            let name =
-                |rest: fmt::Arguments<'_>| metric_name(format_args!("{service}{dot}{}{rest}", metric_names.prefix));
-            if emitter.is_timed(&metric_names.timer) {
-                emitter.timing(name(format_args!("request")).as_str(), elapsed, 1.0, "");
-            }
-            statsd.incr(name(format_args!("response.{}.{status}", self.method)).as_str());
-            if let Some(status) = self.grpc_status {
-                statsd.incr(name(format_args!("grpc.{status}")).as_str());
-            }
+        if let Some(elapsed) = elapsed {
+            emitter.timing(metric_name(format_args!("{prefix}request")).as_str(), elapsed, 1.0, "");
+        }
+        statsd.incr(metric_name(format_args!("{prefix}response.{}.{status}", self.method)).as_str());
+        if let Some(status) = self.grpc_status {
+            statsd.incr(metric_name(format_args!("{prefix}grpc.{status}")).as_str());
         }
     }
 
     /// Sets the span's status and status attributes from the response.
     fn describe(&self, status: u16) {
         self.span.attribute("http.response.status_code", i64::from(status));
+        // Only a server's layer has metric names. A status of 400 to 499 is the client's fault.
         let is_server = self.metric_names.is_some();
         if status >= 500 || (!is_server && status >= 400) {
             self.span.status_unless_set(Status::Error, &format!("HTTP {status}"));

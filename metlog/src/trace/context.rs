@@ -93,6 +93,7 @@ impl fmt::Display for Context {
 /// Formats an id of `N` bytes as `M` hexadecimal digits, without allocating.
 pub(super) fn hex_of<const N: usize, const M: usize>(id: [u8; N]) -> [u8; M] {
     let mut text = [b'0'; M];
+    // Each byte fills two digits, the high half first.
     for (digits, byte) in text.as_chunks_mut::<2>().0.iter_mut().zip(id) {
         *digits = [DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]];
     }
@@ -106,5 +107,6 @@ pub(super) fn id<const N: usize>(text: &str) -> Option<[u8; N]> {
         return None;
     }
     let number = u128::from_str_radix(text, 16).ok().filter(|number| *number != 0)?;
+    // The number has at most `N` significant bytes, which come last in big-endian order.
     number.to_be_bytes().last_chunk::<N>().copied()
 }

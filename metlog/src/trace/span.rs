@@ -31,7 +31,7 @@ pub(super) struct Active {
 /// The data of a sampled span, which is sent when the span ends.
 #[derive(Debug)]
 struct Record {
-    emitter: ClientRef,
+    client: ClientRef,
     name: String,
     parent_span_id: [u8; 8],
     /// True if the parent span is in another process.
@@ -92,6 +92,7 @@ impl Span {
 
     /// Starts a span like [`Span::start`]. A root span gets `baggage`, and a child gets its parent's baggage instead.
     pub(crate) fn start_with(client: ClientRef, parent: Option<&Context>, baggage: Vec<Item>, name: &str) -> Span {
+        // `sampling` is `None` if no client exists. Nothing is recorded then, and an undecided trace is not sampled.
         let sampling = client.with(|emitter| emitter.settings.sampling);
         let context = match parent {
             Some(parent) => {
@@ -275,9 +276,9 @@ impl Drop for Span {
 }
 
 impl Record {
-    fn new(emitter: ClientRef, parent: Option<&Context>, name: &str) -> Record {
+    fn new(client: ClientRef, parent: Option<&Context>, name: &str) -> Record {
         Record {
-            emitter,
+            client,
             name: name.to_owned(),
             parent_span_id: parent.map_or([0; 8], |parent| parent.span_id),
             is_remote: parent.is_some_and(|parent| parent.remote),
@@ -302,8 +303,8 @@ impl Record {
             self.dropped_events += 1;
             return;
         }
-        let after = i64::try_from(self.started.elapsed().as_nanos()).unwrap_or(i64::MAX);
-        self.events.event(after, name, attributes.iter().copied());
+        let nanos_since_start = i64::try_from(self.started.elapsed().as_nanos()).unwrap_or(i64::MAX);
+        self.events.event(nanos_since_start, name, attributes.iter().copied());
     }
 
     fn add_link(&mut self, to: &Context) {
@@ -311,7 +312,8 @@ impl Record {
             self.dropped_links += 1;
             return;
         }
-        let flags = u32::from(to.flags()) | HAS_IS_REMOTE | if to.remote { IS_REMOTE } else { 0 };
+        let remote = if to.remote { IS_REMOTE } else { 0 };
+        let flags = u32::from(to.flags()) | HAS_IS_REMOTE | remote;
         self.links.link(to.trace_id, to.span_id, &to.trace_state, flags, std::iter::empty());
     }
 
@@ -340,10 +342,11 @@ impl Record {
         let push = |emitter: &Emitter| {
             emitter.pipes.current().push_span(&SpanDraft { resource: emitter.resource.as_ref(), ..draft })
         };
-        self.emitter.with(push).unwrap_or(Outcome::Off)
+        self.client.with(push).unwrap_or(Outcome::Off)
     }
 }
 
+/// The span of an [`Entered`] guard. An owned span ends when the guard is dropped.
 #[derive(Debug)]
 enum Held<'s> {
     Borrowed(&'s Span),

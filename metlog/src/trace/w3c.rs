@@ -22,6 +22,7 @@ const RANDOM: u8 = 2;
 pub(super) fn parent(header: &str) -> Option<Context> {
     let header = header.trim_matches([' ', '\t']);
     let is_lower_hex = |text: &str| text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+    // For example: `00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01`.
     let (fixed, rest) = header.split_at_checked(PARENT_BYTES)?;
     let mut parts = fixed.split('-');
     let version = parts.next()?;

@@ -133,6 +133,7 @@ pub(super) async fn admit(writer: &ObjectWriter, batch: &Batch, origin: &Origin)
     let mut may_be_shared = copies(&this_entry, &entries).any(|entry| entry.is_elsewhere);
     if let History::Inherited(former) = &origin.history {
         let former = Register { writer, name: former };
+        // A twin has entered its copy under the former name, so that name's entries are used from here on.
         entries = former.around(batch.segment).await?.unwrap_or_default();
         may_be_shared |= !is_other_file(&this_entry, &entries);
         // Leave a note in the old register for any twin that has yet to store its copy of the segment.
@@ -141,13 +142,19 @@ pub(super) async fn admit(writer: &ObjectWriter, batch: &Batch, origin: &Origin)
     if !may_be_shared {
         return Ok(Admitted::Whole);
     }
-    // If this copy of the segment ends within a statsd window, a twin's longer copy has the whole window with other
-    // values, so match the window's rows by series. If a twin stored a shorter copy, that copy has only a part of the
-    // window, so match whole rows.
-    let has_shorter_copy =
-        copies(&this_entry, &entries).any(|entry| entry.fingerprint.bytes < this_entry.fingerprint.bytes);
-    let matching = if origin.is_cut && !has_shorter_copy { Match::Series } else { Match::Row };
+    let matching = matching_for_copies(&this_entry, &entries, origin.is_cut);
     Ok(Admitted::Rest(stored_rows::unstored_rows(writer, batch, matching).await?.into()))
+}
+
+/// How to compare a segment's rows with those that twins have stored from their copies of the same journal file.
+///
+/// If this copy is cut within a statsd window, a twin's longer copy has the whole window with other values, so the
+/// window's rows are matched by series. If a twin stored a shorter copy, that copy has only a part of the window, so
+/// whole rows are matched.
+fn matching_for_copies(this_entry: &Entry, entries: &[Entry], is_cut: bool) -> Match {
+    let has_shorter_copy =
+        copies(this_entry, entries).any(|entry| entry.fingerprint.bytes < this_entry.fingerprint.bytes);
+    if is_cut && !has_shorter_copy { Match::Series } else { Match::Row }
 }
 
 /// Adds the segment's entry to the register, unless a twin has used the number. Returns the register's nearby entries.
@@ -172,6 +179,7 @@ async fn reserve(
         return Err(Unstored::Reused);
     }
     register.enter(this_entry).await?;
+    // List again, because a twin may have added its entry at the same time.
     entries = register.around(this_entry.segment).await?.unwrap_or_default();
     if is_used(&entries) {
         return Err(Unstored::Reused);
@@ -209,6 +217,7 @@ async fn may_replace(
     let is_unused = !is_entered && !may_be_pruned(entries, this_entry.segment);
     // Match by series, because windows that were built from the readable part lack the damaged part's values.
     let found = inspect_existing(register, batch, if is_entered { Match::Series } else { Match::Row }).await?;
+    // If the number may have been used, a key without an object may mean that the object has been merged.
     Ok(!found.has_other_rows && (is_unused || !found.has_gaps))
 }
 
@@ -221,6 +230,7 @@ struct ExistingObjects {
     has_gaps: bool,
 }
 
+/// Compares the batch with the objects that are already stored under its keys.
 async fn inspect_existing(
     register: Register<'_>,
     batch: &Batch,

@@ -41,6 +41,7 @@ async fn mark_if_new(writer: &ObjectWriter) -> Result<(), SinkError> {
         return Ok(());
     }
     writer.put(ONE_COPY_KEY, Bytes::new()).await?;
+    // A local warehouse also gets a record that trusts this host's clock; see `metlog_store::clock`.
     if store.folder.is_some() {
         let record = Record::trusting(chrono::Utc::now().timestamp_micros(), &Uptime::now());
         writer.put(clock::KEY, encode_json(&record)).await?;
@@ -60,6 +61,7 @@ pub(super) async fn announce(writer: &ObjectWriter, path: &ObjectPath) -> Result
     }
     let Some(marker) = marker else { return Ok(()) };
     match metlog_store::timeout(writer.timeout(), store.objects.head(&store.path(COMPACTOR_KEY))).await {
+        // No compactor has announced itself, so nobody would read the marker.
         Ok(Err(object_store::Error::NotFound { .. })) => Ok(()),
         // Also write the marker if it is unknown whether a compactor exists: a needless marker costs only a listing.
         _ => writer.put(&marker, Bytes::new()).await,

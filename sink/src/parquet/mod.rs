@@ -216,6 +216,7 @@ impl Parquet {
         existing: Existing,
         checkpoint: Option<&str>,
     ) -> Result<Vec<ObjectPath>, SinkError> {
+        // Only until the first batch has been stored, which sets `has_written_schemas`.
         if has_rows(batch) && self.marks_new_warehouse && !self.has_written_schemas {
             marker::try_to_mark_if_new(&self.writer).await;
         }
@@ -230,32 +231,45 @@ impl Parquet {
             if first_partition.is_none() {
                 first_partition = rows.first_partition();
             }
-            // Put the checkpoint into a footer only if one object has all the segment's messages. A backup might have
-            // just one of several objects, and the checkpoint would then skip the lines of the others.
-            let is_only_messages_object = rows.len() == 1 && rows.table() == Table::Messages;
-            let checkpoint = if is_only_messages_object { checkpoint } else { None };
-            // Sequentially, so that only one encoded object is in memory at a time.
-            for index in 0..rows.len() {
-                let rows = rows.clone();
-                let batch = shared_batch.clone();
-                let config = self.config.clone();
-                let checkpoint = checkpoint.map(str::to_owned);
-                let encoded = in_background(move || encode(&rows, index, &batch, &config, checkpoint.as_deref()));
-                if let Some((path, bytes)) = encoded.await? {
-                    let key = path.key();
-                    if existing == Existing::Overwrite || self.writer.head(&key).await?.is_none() {
-                        self.writer.put(&key, bytes).await?;
-                    }
-                    marker::announce(&self.writer, &path).await?;
-                    paths.push(path);
-                }
-            }
+            paths.extend(self.put_objects(&rows, &shared_batch, existing, checkpoint).await?);
             // Write the trace index after the objects, so that every object that the index refers to exists.
             self.put_trace_index(rows, shared_batch.clone()).await?;
         }
         self.put_summaries(shared_batch).await?;
         if let Some(partition) = first_partition {
             self.write_missing_schemas(partition, batch).await;
+        }
+        Ok(paths)
+    }
+
+    /// Encodes and stores the objects of one table, and returns their paths.
+    async fn put_objects(
+        &mut self,
+        rows: &Arc<OrderedRows>,
+        batch: &Arc<Batch>,
+        existing: Existing,
+        checkpoint: Option<&str>,
+    ) -> Result<Vec<ObjectPath>, SinkError> {
+        // Put the checkpoint into a footer only if one object has all the segment's messages. A backup might have
+        // just one of several objects, and the checkpoint would then skip the lines of the others.
+        let is_only_messages_object = rows.len() == 1 && rows.table() == Table::Messages;
+        let checkpoint = if is_only_messages_object { checkpoint } else { None };
+        let mut paths = Vec::new();
+        // Sequentially, so that only one encoded object is in memory at a time.
+        for index in 0..rows.len() {
+            let rows = Arc::clone(rows);
+            let batch = Arc::clone(batch);
+            let config = self.config.clone();
+            let checkpoint = checkpoint.map(str::to_owned);
+            let encoded = in_background(move || encode(&rows, index, &batch, &config, checkpoint.as_deref()));
+            if let Some((path, bytes)) = encoded.await? {
+                let key = path.key();
+                if existing == Existing::Overwrite || self.writer.head(&key).await?.is_none() {
+                    self.writer.put(&key, bytes).await?;
+                }
+                marker::announce(&self.writer, &path).await?;
+                paths.push(path);
+            }
         }
         Ok(paths)
     }

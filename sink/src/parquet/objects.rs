@@ -64,6 +64,7 @@ impl OrderedRows {
         definition: &'static Definition,
         batches: Vec<RecordBatch>,
     ) -> Result<OrderedRows, ArrowError> {
+        // Each run comes with its hour, and the runs of one hour are adjacent.
         let runs = by_time(&batches, definition.time)?;
         let separate_hours = SeparateHours::from_runs(&runs);
         let mut parts: BTreeMap<Partition, Vec<Run>> = BTreeMap::new();
@@ -75,10 +76,10 @@ impl OrderedRows {
         // The rows are in time order now. Sort again in the partitions that use the table's own order.
         if definition.order != [definition.time] {
             let ranks = Ranks::new(&batches, definition.order, definition.time)?;
-            for (_, runs) in
-                parts.iter_mut().filter(|(partition, _)| order(definition, **partition) == definition.order)
-            {
-                *runs = ranks.sort(runs);
+            for (partition, runs) in &mut parts {
+                if order(definition, *partition) == definition.order {
+                    *runs = ranks.sort(runs);
+                }
             }
         }
         Ok(OrderedRows {

@@ -161,6 +161,7 @@ async fn put_object(store: &dyn ObjectStore, path: &Path, bytes: Bytes) -> Resul
     let part = |start: usize| bytes.slice(start..bytes.len().min(start + PART_BYTES));
     try_join_all((0..bytes.len()).step_by(PART_BYTES).map(|start| upload.put_part(part(start).into()))).await?;
     upload.complete().await?;
+    // The upload is complete, so the guard must not abort it.
     unfinished.0 = None;
     Ok(())
 }

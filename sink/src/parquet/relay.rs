@@ -217,6 +217,7 @@ impl Relay {
             name: listener,
             instance: &host.id,
             location: Unreachable::default(),
+            // Messages that the host still holds may have any time.
             oldest: if report.ledger.held > 0 { TIMESTAMP_MIN } else { recent },
             stopped: *stopped,
             overdue_seconds: *overdue_seconds,

@@ -48,6 +48,7 @@ pub(super) fn encode(batch: &Batch, config: &Config) -> Result<Vec<(String, Byte
 fn has_short_traces(spans: &[RecordBatch]) -> bool {
     let columns = spans.iter().filter_map(|rows| rows.column_by_name("trace_id")?.as_string_opt::<i32>());
     // Trace IDs are random and hexadecimal, so one in sixteen ends in 0. The sample has the trace ID of each such span.
+    // The first `flatten` joins the columns, and the second skips nulls.
     let sample: Vec<&str> = columns.flatten().flatten().filter(|id| id.ends_with('0')).collect();
     sample.len() < SPANS_PER_TRACE_MIN * sample.iter().collect::<HashSet<_>>().len()
 }

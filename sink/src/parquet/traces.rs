@@ -67,6 +67,7 @@ struct Id {
 
 impl Id {
     fn from_hex(text: &str) -> Id {
+        // A text that is too short, which no valid ID is, counts as all zeros.
         let half = |characters: Option<&[u8; 16]>| u128::from_be_bytes(*characters.unwrap_or(&[b'0'; 16]));
         Id { high: half(text.as_bytes().first_chunk()), low: half(text.as_bytes().last_chunk()) }
     }
@@ -189,6 +190,7 @@ impl Merger {
         let store = destination.store();
         let mut objects = std::mem::take(&mut self.current);
         let listener = written.listener.clone();
+        // The list in memory is empty at the start and after a failure, and belongs to another name after a rename.
         let is_known = objects.first().is_some_and(|(path, _)| path.listener == listener);
         objects.retain(|(path, _)| *path != written);
         objects.push((written, size));
@@ -204,10 +206,10 @@ impl Merger {
             self.obsolete.extend(covered.into_iter().map(|(path, _)| path));
             let Some((inputs, merged)) = self.next_merge(&objects) else { break };
             // If a compactor has merged one of the inputs, the next batch lists the remaining objects.
-            let Some(bytes) = read_inputs(store, &inputs).await? else { return Ok(()) };
+            let Some(contents) = read_inputs(store, &inputs).await? else { return Ok(()) };
             let level = merged.level;
             let config = config.clone();
-            let bytes = in_background(move || merged_bytes(bytes, level, &config).map_err(SinkError::retry)).await?;
+            let bytes = in_background(move || merged_bytes(contents, level, &config).map_err(SinkError::retry)).await?;
             let size = bytes.len() as u64;
             destination.put(&merged.key(), bytes).await?;
             objects.push((merged, size));
@@ -263,16 +265,16 @@ async fn list_index_objects(store: &Store, listener: &str) -> object_store::Resu
     let mut previous = store.path(&format!("{FOLDER}/{listener}-"));
     let mut listing = store.objects.list_with_offset(Some(&store.path(FOLDER)), &previous);
     let mut objects = Vec::new();
-    let mut others = 0;
+    let mut other_listeners_keys = 0;
     // Read an unsorted listing to its end. A merged object hides all objects in its range of segments, including any
     // that the listing missed.
     let mut is_sorted = store.folder.is_none();
-    while !(is_sorted && others >= SORTED_KEYS_MIN)
+    while !(is_sorted && other_listeners_keys >= SORTED_KEYS_MIN)
         && let Some(meta) = listing.try_next().await?
     {
         match meta.location.filename().and_then(|name| IndexPath::parse(&format!("{FOLDER}/{name}"))) {
             Some(path) if path.listener == listener => objects.push((path, meta.size)),
-            Some(_) => others += 1,
+            Some(_) => other_listeners_keys += 1,
             None => (),
         }
         is_sorted = is_sorted && previous < meta.location;

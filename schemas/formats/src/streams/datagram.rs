@@ -37,8 +37,9 @@ pub fn put_fields<'f>(fields: impl Iterator<Item = (&'f str, &'f str)>, to: &mut
 pub fn read_fields(mut bytes: &[u8]) -> Result<Pairs<'_>, Refusal> {
     let mut fields = Vec::new();
     while !bytes.is_empty() {
-        let mut text = || str::from_utf8(part(&mut bytes)?).map_err(|_| Refusal::NotUtf8);
-        fields.push((text()?, text()?));
+        let key = text_part(&mut bytes)?;
+        let value = text_part(&mut bytes)?;
+        fields.push((key, value));
     }
     Ok(fields)
 }
@@ -53,6 +54,11 @@ fn part<'b>(rest: &mut &'b [u8]) -> Result<&'b [u8], Refusal> {
     let length = decode_varint(rest).map_err(|_| Refusal::Truncated)?;
     let length = usize::try_from(length).map_err(|_| Refusal::Truncated)?;
     rest.split_off(..length).ok_or(Refusal::Truncated)
+}
+
+/// Like [`part`], for a part that must be UTF-8.
+fn text_part<'b>(rest: &mut &'b [u8]) -> Result<&'b str, Refusal> {
+    str::from_utf8(part(rest)?).map_err(|_| Refusal::NotUtf8)
 }
 
 /// A datagram whose streams have been read.
@@ -130,9 +136,9 @@ impl<'a> Reader<'a> {
             timestamp: message.timestamp,
             severity: message.severity,
             r#type: message.r#type,
-            logger: Some(message.logger).filter(|logger| *logger != header.logger),
-            origin: Some(origin).filter(|origin| *origin != (header.hostname, header.pid.into())),
-            env_version: Some(message.env_version).filter(|version| *version != metlog_wire::message::ENV_VERSION_WIRE),
+            logger: unless_inherited(message.logger, header.logger),
+            origin: unless_inherited(origin, (header.hostname, header.pid.into())),
+            env_version: unless_inherited(message.env_version, metlog_wire::message::ENV_VERSION_WIRE),
             payload: message.payload,
         }
     }
@@ -153,12 +159,19 @@ impl<'a> Reader<'a> {
             let draft = self.draft(&message);
             encoder.push(self.wire.header.opened_at, &draft, tokens.iter().copied(), fields.iter().copied()).ok()?;
         }
+        // The sequence number and the count of dropped messages are 0.
         Some(encoder.finish(0, 0).to_vec())
     }
 }
 
+/// A value for a draft; `None` if the message would inherit the same value anyway.
+fn unless_inherited<T: PartialEq>(value: T, inherited: T) -> Option<T> {
+    if value == inherited { None } else { Some(value) }
+}
+
 /// A message's own fields, without its stream's.
 pub(super) fn own_fields<'a>(message: &MessageView<'a>) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
+    // In the view, keys and values alternate.
     let mut texts = message.fields;
     std::iter::from_fn(move || Some((texts.next()?, texts.next()?)))
 }
@@ -205,8 +218,9 @@ impl Writer {
             return *known;
         }
         put_part(&self.content, &mut self.table);
-        self.by_content.insert(self.content.clone(), self.by_content.len() + 1);
-        self.by_content.len()
+        let index = self.by_content.len() + 1; // 0 stands for no stream
+        self.by_content.insert(self.content.clone(), index);
+        index
     }
 
     /// Adds a message with its own fields and the index of its stream.

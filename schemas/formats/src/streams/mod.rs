@@ -42,10 +42,12 @@ enum Kind {
 }
 
 fn kind(datagram: &[u8]) -> Kind {
-    match datagram {
-        _ if datagram.starts_with(&datagram::MAGIC) => Kind::Streams,
-        _ if Wire::recognises(datagram) => Kind::Wire,
-        _ => Kind::Json,
+    if datagram.starts_with(&datagram::MAGIC) {
+        Kind::Streams
+    } else if Wire::recognises(datagram) {
+        Kind::Wire
+    } else {
+        Kind::Json
     }
 }
 

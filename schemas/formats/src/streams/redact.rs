@@ -58,6 +58,7 @@ fn redact_message<'a>(
     let checked = untouched
         .entry((stream, view.r#type, view.logger))
         .or_insert_with(|| CheckedStream { is_untouched: is_untouched(view, shared, rules), copied_to: None });
+    // The fast path: the rules change neither the stream nor the message's own parts.
     if checked.is_untouched {
         let mut own = view.to_message();
         if !rules.selects_by(&own.fields) && rules.message(&mut own).is_ok() && is_same(&own, view) {
@@ -65,11 +66,12 @@ fn redact_message<'a>(
             return push(writer, &own, own.fields.len(), stream);
         }
     }
+    // The slow path: redact the message together with its stream's fields, and split those fields off again.
     let mut message = with_stream(view, shared);
     rules.message(&mut message)?;
-    let own = message.fields.len() - still_shared(&message, shared);
-    let stream = writer.stream(message.fields[own..].iter().map(|(key, value)| (&**key, &**value)));
-    push(writer, &message, own, stream)
+    let own_count = message.fields.len() - still_shared(&message, shared);
+    let stream = writer.stream(message.fields[own_count..].iter().map(|(key, value)| (&**key, &**value)));
+    push(writer, &message, own_count, stream)
 }
 
 /// True if the rules leave the `shared` fields unchanged in a message with this type and logger.
@@ -78,7 +80,7 @@ fn is_untouched(view: &MessageView<'_>, shared: &[(&str, &str)], rules: &dyn Red
     let alone =
         Message { r#type: view.r#type.to_owned(), logger: view.logger.to_owned(), fields, ..Message::default() };
     let mut redacted = alone.clone();
-    // The fields can be judged alone only if the rules treat each field separately, and none of these selects a rule.
+    // The fields can be judged alone only if the rules treat each field separately, and no field selects a rule.
     let is_independent = rules.is_by_field() && !rules.selects_by(&alone.fields);
     is_independent && rules.message(&mut redacted).is_ok() && redacted == alone
 }
@@ -98,9 +100,9 @@ fn still_shared(message: &Message, shared: &[(&str, &str)]) -> usize {
     message.fields.iter().rev().take_while(|(key, _)| keys.any(|shared| shared == key)).count()
 }
 
-/// Adds a message to `writer`, with only its first `own` fields. The other fields are in `stream`.
-fn push(writer: &mut Writer, message: &Message, own: usize, stream: usize) -> Result<(), &'static str> {
-    let fields = message.fields[..own].iter().map(|(key, value)| (&**key, &**value));
+/// Adds a message to `writer`, with only its first `own_count` fields. The other fields are in `stream`.
+fn push(writer: &mut Writer, message: &Message, own_count: usize, stream: usize) -> Result<(), &'static str> {
+    let fields = message.fields[..own_count].iter().map(|(key, value)| (&**key, &**value));
     let tokens = message.tokens.iter().map(String::as_str);
     writer.push(&draft_of(message), tokens, fields, stream).map_err(|_| "too_long_after_privacy")
 }

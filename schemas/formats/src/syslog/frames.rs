@@ -101,7 +101,7 @@ impl Framer {
         // A leading number is a length only if a priority follows, or if the previous message had a length too.
         let length_prefix =
             length_prefix(bytes).filter(|(start, _)| self.uses_length_prefix || has_priority(&bytes[*start..]));
-        let (frame, length) = match (self.skip, length_prefix) {
+        let (frame, consumed) = match (self.skip, length_prefix) {
             (Skip::Bytes(remaining), _) => (Frame::Skipped, self.skip_bytes(remaining, bytes)),
             (Skip::Line | Skip::Lines, _) => (Frame::Skipped, self.skip_text(bytes, flow)?),
             (_, Some((start, length))) if length > MESSAGE_BYTES_MAX => {
@@ -114,7 +114,7 @@ impl Framer {
             }
             (_, None) => self.text(bytes, flow)?,
         };
-        *stream = &bytes[length..];
+        *stream = &bytes[consumed..];
         Some(frame)
     }
 
@@ -152,13 +152,14 @@ impl Framer {
                     end_of_line(bytes, flow)
                 }
             }
-            // A NUL ends the message. If a new message comes first, the first newline does.
+            // A NUL ends the message. If another message begins before any NUL, the first newline is the end.
             Boundary::At(at) if bytes[at] == 0 => Some(at),
             Boundary::At(at) => Some(memchr(b'\n', &bytes[..at]).unwrap_or(at)),
             Boundary::NotBefore(_) if flow == Flow::Running => None,
             Boundary::NotBefore(_) if !uses_nul => end_of_line(bytes, flow),
             // The sender ends its messages with NUL but has stopped without one, so all of its lines are one message.
             Boundary::NotBefore(_) if flow == Flow::Closed => Some(bytes.strip_suffix(b"\n").unwrap_or(bytes).len()),
+            // The sender uses NUL and has paused, so the message ends at the last newline so far.
             Boundary::NotBefore(_) => memrchr(b'\n', bytes),
         }
     }
@@ -214,18 +215,23 @@ fn boundary(bytes: &[u8]) -> Boundary {
         if bytes[at] == 0 || has_priority(after_length) {
             return Boundary::At(at);
         }
-        // The bytes after the newline may be an incomplete length or priority, so more input is needed.
         let has_length = after_length.len() < next.len();
-        let (digits, digits_max) = match after_length.strip_prefix(b"<") {
-            Some(digits) => (digits, PRIORITY_DIGITS_MAX),
-            None if has_length => (after_length, 0),
-            None => (after_length, DIGITS_MAX),
-        };
-        if digits.len() <= digits_max && digits.iter().all(u8::is_ascii_digit) {
+        if may_be_unfinished_start(after_length, has_length) {
             return Boundary::NotBefore(at);
         }
     }
     Boundary::NotBefore(bytes.len())
+}
+
+/// True if more input could still turn the bytes into the start of a message, as with `12` or `<1`. `follows_length`
+/// says that a length prefix came before the bytes.
+fn may_be_unfinished_start(bytes: &[u8], follows_length: bool) -> bool {
+    let is_short_number = |digits: &[u8], max: usize| digits.len() <= max && digits.iter().all(u8::is_ascii_digit);
+    match bytes.strip_prefix(b"<") {
+        Some(digits) => is_short_number(digits, PRIORITY_DIGITS_MAX),
+        None if follows_length => bytes.is_empty(),
+        None => is_short_number(bytes, DIGITS_MAX),
+    }
 }
 
 /// True if the bytes start with a priority, such as `<14>`.

@@ -147,6 +147,7 @@ fn rfc3164(mut line: Line<'_>) -> Line<'_> {
     let start = if line.priority.is_some() { line.text.trim_start_matches(' ') } else { line.text };
     if let Some((time, rest)) = leading_time(start, line.priority.is_some()) {
         line.time = time;
+        // The timestamp is the text that `leading_time` has consumed.
         line.timestamp = &start[..start.len() - rest.len()];
         line.text = rest.strip_prefix(':').unwrap_or(rest).trim_start_matches(' ');
         let (hostname, rest) = word(line.text);

@@ -11,6 +11,7 @@ pub(super) fn split(text: &str) -> (&str, &str) {
         rest = after;
     }
     let data = &text[..text.len() - rest.len()];
+    // The space between the structured data and the rest belongs to neither.
     match rest.strip_prefix(' ') {
         Some(rest) if !data.is_empty() => (data, rest),
         _ => (data, rest),

@@ -56,8 +56,10 @@ impl Time {
     /// If the text has no year, the year is the most recent one in which the date and time are not after `latest`,
     /// which is in µs since 1970.
     pub fn local(self, latest: i64) -> Option<NaiveDateTime> {
+        if self.utc_offset.is_some() {
+            return None;
+        }
         match self.kind {
-            _ if self.utc_offset.is_some() => None,
             Kind::Utc(_) => None,
             Kind::Local(local) => Some(local),
             Kind::WithoutYear { month, day, time } => {
@@ -82,7 +84,7 @@ impl Time {
         if let Some(timestamp) = self.utc() {
             return Some(timestamp);
         }
-        // `local` gives nothing for a time with a zone, so the zone is hidden from it, and applied below.
+        // `local` returns `None` for a time with an offset, so the offset is removed here, and applied below.
         let local = Time { utc_offset: None, ..self }.local(near.checked_add(AHEAD_MAX)?)?;
         if let Some(utc_offset) = self.utc_offset {
             let timestamp = local.and_utc().timestamp_micros() - i64::from(utc_offset) * SECOND;
@@ -136,6 +138,7 @@ pub(super) fn rfc3164(text: &str) -> Option<(Time, &str)> {
     let (name, rest) = text.split_at_checked(3)?;
     let month = MONTHS.iter().position(|month| month.eq_ignore_ascii_case(name))? as u32 + 1;
     let (day, rest) = number(rest.strip_prefix(' ')?.trim_start_matches(' '), 1..=2)?;
+    // The year may come before or after the time of day, and the zone before or after a trailing year.
     let (year, rest) = year_at(rest);
     let (time, rest) = time_of_day(rest.strip_prefix(' ')?)?;
     let (zone, rest) = zone_at(rest);
@@ -143,7 +146,10 @@ pub(super) fn rfc3164(text: &str) -> Option<(Time, &str)> {
     let (zone, rest) = if zone.is_some() { (zone, rest) } else { zone_at(rest) };
     let date = NaiveDate::from_ymd_opt(year.unwrap_or(LEAP_YEAR), month, day)?;
     let kind = if year.is_some() { Kind::Local(date.and_time(time)) } else { Kind::WithoutYear { month, day, time } };
-    ends_word(rest).then_some((Time { kind, utc_offset: zone.and_then(zones::offset_of) }, rest))
+    if !ends_word(rest) {
+        return None;
+    }
+    Some((Time { kind, utc_offset: zone.and_then(zones::offset_of) }, rest))
 }
 
 /// Parses a space and a zone abbreviation at the start of `text`. Returns the abbreviation, if there is one, and the
@@ -177,13 +183,17 @@ fn time_of_day(text: &str) -> Option<(NaiveTime, &str)> {
     let (minute, rest) = number(rest.strip_prefix(':')?, 2..=2)?;
     let (second, rest) = number(rest.strip_prefix(':')?, 2..=2)?;
     let (micros, after) = timestamp::fraction(rest.as_bytes())?;
-    Some((NaiveTime::from_hms_micro_opt(hour, minute, second, micros as u32)?, &rest[rest.len() - after.len()..]))
+    let fraction_bytes = rest.len() - after.len();
+    Some((NaiveTime::from_hms_micro_opt(hour, minute, second, micros as u32)?, &rest[fraction_bytes..]))
 }
 
 /// Parses the decimal number at the start of `text`, and returns the number and the remaining text. Returns `None`
 /// unless the count of digits is in the range `digits`.
 pub(super) fn number(text: &str, digits: RangeInclusive<usize>) -> Option<(u32, &str)> {
     let (number, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
-    let value = || number.bytes().fold(0, |value, digit| 10 * value + u32::from(digit - b'0'));
-    digits.contains(&number.len()).then(|| (value(), rest))
+    if !digits.contains(&number.len()) {
+        return None;
+    }
+    let value = number.bytes().fold(0, |value, digit| 10 * value + u32::from(digit - b'0'));
+    Some((value, rest))
 }

@@ -28,6 +28,8 @@ struct Replacer {
 impl Replacer {
     /// Creates a replacer with room for a frame of `bytes`, and as much again so that later frames fit too.
     fn new(bytes: usize) -> Replacer {
+        // The header is never used, so its sender, process, host and logger are blank. A datagram without frames
+        // shows how long that header is.
         let mut encoder = Encoder::new(2 * bytes + HEADER_BYTES_MAX, 0, 0, "", "", None);
         let header_bytes = encoder.finish(0, 0).len();
         Replacer { encoder, header_bytes }
@@ -85,6 +87,7 @@ pub fn splice<'a>(bytes: &'a [u8], mut edit: impl FnMut(&Header<'a>, Frame<'a>, 
             splice.is_cut = false;
             edited.reserve(bytes.len() - copied);
             edited.extend_from_slice(&bytes[copied..start]);
+            // After a plain cut, the encoder holds no frame, so nothing is added.
             if let Some(Replacer { encoder, header_bytes }) = &mut splice.replacer {
                 edited.extend_from_slice(&encoder.finish(0, 0)[*header_bytes..]);
                 encoder.clear();

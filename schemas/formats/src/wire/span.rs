@@ -119,8 +119,8 @@ impl Rewritten {
         };
         for event in view.events {
             let pairs = kept(event.attributes, rules)?;
-            let after = event.unix_nanos.saturating_sub(view.start_unix_nanos);
-            rewritten.events.event(after, &rules.text(event.name)?, pairs.iter().map(Kept::pair));
+            let since_start = event.unix_nanos.saturating_sub(view.start_unix_nanos);
+            rewritten.events.event(since_start, &rules.text(event.name)?, pairs.iter().map(Kept::pair));
             rewritten.events.dropped_attributes(event.dropped_attributes);
         }
         for link in view.links {
@@ -150,8 +150,8 @@ impl Rewritten {
             }
         });
         for (event, sent) in span.events.iter().zip(view.events) {
-            let after = sent.unix_nanos.saturating_sub(view.start_unix_nanos);
-            with_pairs(&event.attributes, |pairs| rewritten.events.event(after, &event.name, pairs));
+            let since_start = sent.unix_nanos.saturating_sub(view.start_unix_nanos);
+            with_pairs(&event.attributes, |pairs| rewritten.events.event(since_start, &event.name, pairs));
             rewritten.events.dropped_attributes(sent.dropped_attributes);
         }
         for (link, sent) in span.links.iter().zip(view.links) {
@@ -213,6 +213,7 @@ impl Rewritten {
 fn with_pairs(list: &[KeyValue], visit: impl FnOnce(std::vec::IntoIter<(&str, metlog_wire::span::Value<'_>)>)) {
     use any_value::Value as Any;
     use metlog_wire::span::Value as Sent;
+    // A nested value is passed as protobuf bytes, which the pairs only borrow. So the values are encoded first.
     let encoded = Vec::from_iter(list.iter().map(|pair| pair.value.as_ref().map(|value| value.encode_to_vec())));
     let mut pairs = Vec::new();
     for (pair, encoded) in list.iter().zip(&encoded) {

@@ -105,6 +105,7 @@ impl Owner {
         let stored = stored_under_wanted_name(has_wanted_name, last_segment);
         // A name that ends in the directory's ID needs no claim.
         let is_confirmed = record.name == unique_name(&wanted, &record.id);
+        // A name that this warehouse has granted before is verified later, by `confirm`.
         let was_granted = has_wanted_name && record.warehouse.as_ref() == Some(&warehouse);
         let mut owner = Owner {
             data: data.to_owned(),
@@ -124,8 +125,10 @@ impl Owner {
     /// Claims the wanted name in `warehouse`, or else takes the name that ends in the directory's ID.
     async fn claim_or_fall_back(&mut self, warehouse: String, registry: &impl Registry) -> io::Result<()> {
         let Owner { data, record, wanted, .. } = self;
+        // The listener has announced its status under its current name only if it had a right to that name.
         let was_announced = record.warehouse.as_ref() == Some(&warehouse) || record.name.ends_with(&record.id);
         let former_name = record.name.clone();
+        // Start-up waits for this claim, so the short time limit applies.
         let is_patient = false;
         match registry.acquire(wanted, &record.id, self.stored, is_patient).await {
             Ok(()) => {
@@ -189,6 +192,7 @@ impl Owner {
 
     /// The name that the directory gave up to a twin, if this process has found the directory to be a copy.
     pub(crate) fn abandoned_name(&self) -> Option<&str> {
+        // Names are appended, so this index is that of the first name given up since the process started.
         self.record.former.get(self.former_names_at_start).map(|former| former.name.as_str())
     }
 

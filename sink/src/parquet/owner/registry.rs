@@ -70,6 +70,7 @@ impl Registry for ObjectWriter {
             }
         };
         let limit = if self.store().folder.is_some() { LOCAL_TIMEOUT } else { REMOTE_SEARCH_TIMEOUT };
+        // If the search does not finish, a backup is assumed to have a twin, and any other directory to have none.
         tokio::time::timeout(limit, search).await.unwrap_or(is_backup)
     }
 

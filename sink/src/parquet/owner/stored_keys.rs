@@ -24,6 +24,7 @@ pub fn append(data: &Path, paths: &[ObjectPath]) -> io::Result<()> {
         return Ok(());
     }
     let contents = fs::read(&path)?;
+    // The cut may fall within a line. Reading skips any line that is not a key.
     fs::write(&path, &contents[contents.len() / 2..])
 }
 
@@ -35,6 +36,7 @@ pub async fn report_missing(data: &Path, writer: &ObjectWriter) -> Result<usize,
     let text = String::from_utf8_lossy(&text);
     let stored: Vec<ObjectPath> = text.lines().filter_map(ObjectPath::parse).collect();
     let Some(last) = stored.last() else { return Ok(0) };
+    // Starting at segment 0 lists the whole register.
     let entries = Register { writer, name: &last.listener }.around(0).await?.unwrap_or_default();
     // The register lists the segments stored under a name. If it is empty, this is a different warehouse and not a
     // restored one.
