@@ -80,6 +80,7 @@ pub fn take_messages(
     out: &mut Decoded,
 ) -> Option<Redacted> {
     let rows_before = out.rows.of::<MessageRows>().len();
+    // The datagram's metric values, one per line.
     let mut values = Vec::new();
     let mut keep = |part: &[u8]| values.extend(part.iter().chain(b"\n"));
     match code {
@@ -139,17 +140,26 @@ pub fn edit_spans(code: u8, datagram: &[u8], judge: Judge<'_>) -> Redacted {
     if code == spans::Spans::CODE {
         return spans::edit(datagram, judge);
     }
+    edit_otlp_spans(datagram, judge)
+}
+
+/// Like [`edit_spans`], for an OTLP request.
+fn edit_otlp_spans(datagram: &[u8], judge: Judge<'_>) -> Redacted {
     let mut request = Vec::with_capacity(datagram.len());
     let mut replaced = Vec::new();
     let mut has_spans = false;
     // A replaced span is left out of the copy, and its replacement is appended afterwards.
-    let mut is_kept = |span: &[u8]| {
-        let fate = judge(otlp_span_id(span));
-        has_spans |= !matches!(fate, Fate::Drop);
-        if let Fate::Replace(data) = &fate {
-            replaced.append(&mut data.encode_to_vec());
+    let mut is_kept = |span: &[u8]| match judge(otlp_span_id(span)) {
+        Fate::Drop => false,
+        Fate::Keep => {
+            has_spans = true;
+            true
         }
-        matches!(fate, Fate::Keep)
+        Fate::Replace(data) => {
+            has_spans = true;
+            replaced.append(&mut data.encode_to_vec());
+            false
+        }
     };
     let path = [request_field::RESOURCES, resource_group_field::SCOPES, scope_group_field::ITEMS];
     if let Err(malformed) = retain(datagram, &path, &mut is_kept, &mut request) {

@@ -207,6 +207,7 @@ fn read_references<'a, P: Protocol<'a>>(
 /// Writes a link that records the reference kind.
 pub(super) fn write_link(kind: Reference, trace: &[u8], span: &[u8], row: &mut SpanRow<'_>) {
     let word = if kind == Reference::ChildOf { "child_of" } else { "follows_from" };
+    // Jaeger's references have no trace state, no flags and no count of dropped attributes.
     row.link(trace, span, "", 0, 0).link_attribute("opentracing.ref_type", Value::Str(word));
 }
 

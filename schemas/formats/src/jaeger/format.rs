@@ -89,7 +89,8 @@ enum Method {
 
 /// Reads the field header of a call's only argument, which must have the `expected` type.
 fn argument<'a, P: Protocol<'a>>(reader: &mut P, expected: FieldType) -> Result<(), Error> {
-    match reader.field(&mut 0)? {
+    let mut last_field_id = 0;
+    match reader.field(&mut last_field_id)? {
         Some((call_field::ARGUMENT, kind)) if kind == expected => Ok(()),
         _ => Err(Error::Malformed),
     }

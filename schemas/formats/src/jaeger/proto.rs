@@ -85,12 +85,14 @@ const NANOS_PER_SECOND: i64 = 1_000_000_000;
 pub(super) fn each(message: &[u8], field: u32) -> impl Iterator<Item = &[u8]> {
     let mut cursor = Cursor::new(message);
     std::iter::from_fn(move || {
-        loop {
-            match cursor.next().ok()?? {
-                (number, Field::Bytes(bytes)) if number == field => return Some(bytes),
-                _ => (),
+        while let Ok(Some((number, value))) = cursor.next() {
+            if let Field::Bytes(bytes) = value
+                && number == field
+            {
+                return Some(bytes);
             }
         }
+        None
     })
 }
 
@@ -113,6 +115,7 @@ pub(super) fn decode(request: &[u8], at: Entry, out: &mut Decoded) {
     }
 }
 
+/// Decodes a `Batch`. The batch's process is the resource of each span that has no process of its own.
 fn decode_batch(batch: &[u8], at: Entry, out: &mut Decoded) {
     let process = each(batch, batch_field::PROCESS).last().unwrap_or_default();
     let mut cursor = Cursor::new(batch);
@@ -275,7 +278,10 @@ fn read_reference(message: &[u8]) -> Result<SpanRef, Malformed> {
 
 /// Reads a `Log` as an event of the span.
 fn read_log(log: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
-    let time = each(log, log_field::TIMESTAMP).last().map_or(Ok(0), nanos)?;
+    let time = match each(log, log_field::TIMESTAMP).last() {
+        Some(timestamp) => nanos(timestamp)?,
+        None => 0,
+    };
     // The row needs the event's name before its attributes, but Jaeger sends the name as the field `event`.
     let mut name = "";
     for field in each(log, log_field::FIELDS) {

@@ -17,7 +17,10 @@ pub fn batch(bytes: &[u8]) -> Result<Vec<u8>> {
         return Err(Error::Malformed);
     }
     let mut writer = Writer::default();
-    writer.call(b"emitBatch", call::ONE_WAY, 0, true).field(code::STRUCT, call_field::ARGUMENT).raw(bytes).stop();
+    let sequence = 0;
+    let is_strict = true;
+    writer.call(b"emitBatch", call::ONE_WAY, sequence, is_strict);
+    writer.field(code::STRUCT, call_field::ARGUMENT).raw(bytes).stop();
     Ok(writer.bytes)
 }
 

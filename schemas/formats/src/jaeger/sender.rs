@@ -44,11 +44,14 @@ pub(super) fn note<'a, P: Protocol<'a>>(datagram: &'a [u8], entry: Entry, state:
 
 /// Writes a batch with the datagram's sender and sequence number, but no spans; `None` if the datagram has no number.
 pub(super) fn stub<'a, P: Protocol<'a>>(datagram: &'a [u8]) -> Option<Vec<u8>> {
-    let fields = read_batch_fields(P::new(datagram)).ok()??;
+    let Ok(Some(fields)) = read_batch_fields(P::new(datagram)) else { return None };
     let number = fields.number?;
     let tags = [("client-uuid", fields.uuid), ("hostname", fields.hostname)];
     let mut writer = Writer::default();
-    writer.call(b"emitBatch", call::ONE_WAY, 0, true).field(code::STRUCT, call_field::ARGUMENT);
+    let sequence = 0;
+    let is_strict = true;
+    writer.call(b"emitBatch", call::ONE_WAY, sequence, is_strict);
+    writer.field(code::STRUCT, call_field::ARGUMENT);
     writer.field(code::STRUCT, batch_field::PROCESS);
     writer.field(code::BYTES, process_field::SERVICE_NAME).string(fields.service.as_bytes());
     writer.field(code::LIST, process_field::TAGS).list(code::STRUCT, tags.len());
@@ -71,9 +74,12 @@ pub(super) fn stub<'a, P: Protocol<'a>>(datagram: &'a [u8]) -> Option<Vec<u8>> {
 /// Reads the sender's fields from an `emitBatch` call; `None` for another call, or a process without `client-uuid`.
 fn read_batch_fields<'a, P: Protocol<'a>>(mut reader: P) -> Result<Option<BatchFields<'a>>> {
     let mut fields = BatchFields::default();
-    if reader.call()?.name != b"emitBatch"
-        || !matches!(reader.field(&mut 0)?, Some((call_field::ARGUMENT, FieldType::Struct)))
-    {
+    if reader.call()?.name != b"emitBatch" {
+        return Ok(None);
+    }
+    let mut last_argument_id = 0;
+    let argument = reader.field(&mut last_argument_id)?;
+    if argument != Some((call_field::ARGUMENT, FieldType::Struct)) {
         return Ok(None);
     }
     let mut last_field_id = 0;
@@ -130,6 +136,7 @@ fn read_process_fields<'a, P: Protocol<'a>>(reader: &mut P, fields: &mut BatchFi
 fn identity(service: &str, uuid: &str) -> u64 {
     const OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
     const PRIME: u64 = 0x0100_0000_01b3;
+    // A zero byte follows each text, so that the boundaries between the texts affect the hash.
     let bytes = ["jaeger", service, uuid].into_iter().flat_map(|text| text.bytes().chain([0]));
     bytes.fold(OFFSET_BASIS, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(PRIME))
 }

@@ -156,6 +156,7 @@ impl<'t> Lexer<'t> {
         // The fast path takes a short integer without a sign or a leading zero, if a delimiter follows directly.
         let digits = rest.iter().take(FAST_DIGITS_MAX).take_while(|byte| byte.is_ascii_digit()).count();
         match rest.split_at(digits) {
+            // A single digit, or several that do not start with 0; then `,`, `}` or `]`.
             ([_] | [b'1'..=b'9', ..], [b',' | b'}' | b']', ..]) => self.position += digits,
             _ => self.delegate(|jiter| jiter.known_number_bytes(peek).map(drop))?,
         }

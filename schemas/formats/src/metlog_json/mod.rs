@@ -150,22 +150,33 @@ pub fn is_json(datagram: &[u8]) -> bool {
 pub fn objects(datagram: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = datagram.trim_ascii();
     std::iter::from_fn(move || {
-        let mut from = 0;
-        while let Some(at) = memchr(b'\n', &rest[from..]).map(|at| from + at) {
-            let before = rest[..at].trim_ascii_end();
-            let after = rest[at..].trim_ascii_start();
-            let continues = matches!(before.last(), Some(b'{' | b'[' | b',' | b':'))
-                || matches!(after.first(), Some(b'}' | b']' | b',' | b':'));
-            if !continues {
-                rest = after;
-                return Some(before);
-            }
-            // The other line breaks in this run of white space have the same neighbours, so they are skipped too.
-            from = rest.len() - after.len();
+        if rest.is_empty() {
+            return None;
         }
-        let last = std::mem::take(&mut rest);
-        (!last.is_empty()).then_some(last)
+        let (object, after) = split_first_object(rest);
+        rest = after;
+        Some(object)
     })
+}
+
+/// Splits `text` at the first line break that ends an object, and drops the white space around the break. Without such
+/// a break, the whole text is the object.
+#[inline]
+fn split_first_object(text: &[u8]) -> (&[u8], &[u8]) {
+    let mut from = 0;
+    while let Some(distance) = memchr(b'\n', &text[from..]) {
+        let line_break = from + distance;
+        let before = text[..line_break].trim_ascii_end();
+        let after = text[line_break..].trim_ascii_start();
+        let continues = matches!(before.last(), Some(b'{' | b'[' | b',' | b':'))
+            || matches!(after.first(), Some(b'}' | b']' | b',' | b':'));
+        if !continues {
+            return (before, after);
+        }
+        // The other line breaks in this run of white space have the same neighbours, so they are skipped too.
+        from = text.len() - after.len();
+    }
+    (text, &[])
 }
 
 /// The raw items of a JSON array of messages.

@@ -182,10 +182,9 @@ impl Rewriter<'_> {
         let within = self.path[position.root..].trim_start_matches('.');
         let is_covered = !position.is_redacted && self.rules.covers(path, within, &path[name_start..]);
         let value_start = self.out.len();
-        self.value(
-            peek,
-            Position { depth: position.depth + 1, is_redacted: position.is_redacted || is_covered, ..position },
-        )?;
+        let is_redacted = position.is_redacted || is_covered;
+        // A covered value is copied too, which moves the parser past the value. The copy is then replaced or removed.
+        self.value(peek, Position { depth: position.depth + 1, is_redacted, ..position })?;
         if is_covered {
             self.is_changed = true;
             let raw = self.text.get(start..self.jiter.current_index()).ok_or(Stop::NotJson)?;

@@ -70,6 +70,7 @@ impl Reading<'_, '_, '_> {
             Some(b'[' | b'"' | b'0'..=b'9' | b'-' | b't' | b'f' | b'n') => return Err(Refusal::NotAnObject),
             Some(_) => return Err(Refusal::NotJson),
         }
+        // Peeking moves the lexer past any white space, to the `{`.
         self.lexer.peek()?;
         let mut has_type = false;
         let mut key = self.lexer.known_object()?;
@@ -248,9 +249,10 @@ impl Reading<'_, '_, '_> {
     /// `is_fields_itself` is true if the value is the message's whole `fields`, which then is not an object. An empty
     /// array yields no field in that case.
     fn member(&mut self, peek: Peek, is_fields_itself: bool) -> Result<(), Refusal> {
-        let fields = self.row.field_count();
+        let fields_before = self.row.field_count();
         let start = self.lexer.current_index();
-        if fields >= FIELDS_MAX {
+        if fields_before >= FIELDS_MAX {
+            // The row is full, so the member joins the others in `rest`.
             self.skip(peek)?;
             let value = self.text.get(start..self.lexer.current_index()).ok_or(Refusal::NotJson)?;
             let key = serde_json::Value::from(self.path.as_str());
@@ -260,8 +262,8 @@ impl Reading<'_, '_, '_> {
             return self.flatten(peek, 1);
         }
         let key_bytes = self.path.len();
-        let bytes = self.row.field_bytes();
-        self.bytes_max = bytes + self.budget;
+        let bytes_before = self.row.field_bytes();
+        self.bytes_max = bytes_before + self.budget;
         self.is_over_budget = false;
         if is_fields_itself && peek == Peek::Array {
             let first = self.lexer.known_array()?;
@@ -270,12 +272,13 @@ impl Reading<'_, '_, '_> {
             self.flatten(peek, 1)?;
         }
         if self.check_budget() {
-            self.row.truncate_fields(fields);
+            // Undo the flattening, and keep the member's JSON text instead.
+            self.row.truncate_fields(fields_before);
             self.path.truncate(key_bytes);
             let text = self.text.get(start..self.lexer.current_index()).ok_or(Refusal::NotJson)?;
             self.row.field(self.path, text);
         } else {
-            self.budget -= self.row.field_bytes() - bytes;
+            self.budget -= self.row.field_bytes() - bytes_before;
         }
         Ok(())
     }

@@ -40,9 +40,11 @@ fn own_fields_first(row: &Row<'_>, message: &mut Message) {
     if kind_of(row).is_none() {
         return;
     }
+    // `own_fields` is the range of the fields that came from inside the message's `fields`, such as `name#2` above.
     let own_keys: Vec<String> = message.fields[row.own_fields.clone()].iter().map(|(key, _)| key.clone()).collect();
     for numbered_key in own_keys {
         let Some(name) = numbered_key.strip_suffix("#2") else { continue };
+        // `field_value` gives the value that the metric uses: `b` in the example.
         let Some(own_value) = row.field_value(name) else { continue };
         let index_of = |wanted: &str| message.fields.iter().position(|(key, _)| key == wanted);
         if let (Some(first), Some(second)) = (index_of(name), index_of(&numbered_key))

@@ -47,8 +47,10 @@ fn read(row: &Row<'_>, kind: MetricKind) -> Result<Statistic, Refusal> {
         name = name.replace("::", ".").replace([':', '|', '@'], "_");
     }
     let value = finite(row.get(Text::Payload)).ok_or(Refusal::BadPayload)?;
-    let rate = row.field_value("rate").map_or(Some(1.0), finite);
-    let rate = rate.filter(|rate| *rate > 0.0).ok_or(Refusal::BadRate)?;
+    let rate = match row.field_value("rate") {
+        Some(text) => finite(text).filter(|rate| *rate > 0.0).ok_or(Refusal::BadRate)?,
+        None => 1.0,
+    };
     Ok(Statistic { kind, name, value, rate })
 }
 

@@ -18,9 +18,11 @@ pub fn replaced(text: &str) -> Option<String> {
 
 /// Like [`replaced`], for JSON that may not be UTF-8. Every byte keeps its offset.
 pub(crate) fn replace_surrogates(text: &[u8]) -> Option<Vec<u8>> {
-    // A text without a `\u` escape has no surrogate.
     let first = memchr(b'\\', text)?;
-    memmem::find(&text[first..], b"\\u")?;
+    let has_unicode_escape = memmem::find(&text[first..], b"\\u").is_some();
+    if !has_unicode_escape {
+        return None;
+    }
     let mut repaired: Option<Vec<u8>> = None;
     let mut at = first;
     while let Some(escape) = memchr(b'\\', &text[at..]).map(|found| at + found) {
@@ -43,7 +45,11 @@ pub(crate) fn replace_surrogates(text: &[u8]) -> Option<Vec<u8>> {
 /// The code unit of the `\uXXXX` escape at `at`.
 fn unit(text: &[u8], at: usize) -> Option<u32> {
     let digits = text.get(at..at + ESCAPE_BYTES)?.strip_prefix(b"\\u")?;
-    digits.iter().try_fold(0, |unit, digit| Some(unit << 4 | char::from(*digit).to_digit(16)?))
+    let mut unit = 0;
+    for digit in digits {
+        unit = unit * 16 + char::from(*digit).to_digit(16)?;
+    }
+    Some(unit)
 }
 
 #[cfg(test)]

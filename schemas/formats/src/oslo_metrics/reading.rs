@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+/// A datagram as it is sent; the parent module has an example.
 #[derive(Deserialize)]
 struct Metric<'a> {
     #[serde(borrow)]
@@ -16,6 +17,7 @@ struct Metric<'a> {
     labels: BTreeMap<String, Value>,
 }
 
+/// What the datagram does to the metric: `inc` or `observe`, with a value.
 #[derive(Deserialize)]
 struct Action<'a> {
     #[serde(borrow)]
@@ -67,8 +69,9 @@ impl Reading {
         };
         let value = value.ok_or("bad_value")?;
         let mut reading = Reading { module, metric: name, kind, value, tags: tags(metric.labels)? };
-        let (_, canonical) = canonical(reading.series().as_bytes(), b"").map_err(|refused| refused.reason())?;
-        reading.tags = canonical;
+        // The statsd rules sort the tags and make them valid for carbon, Graphite's storage daemon.
+        let (_, canonical_tags) = canonical(reading.series().as_bytes(), b"").map_err(|refused| refused.reason())?;
+        reading.tags = canonical_tags;
         Ok(reading)
     }
 
@@ -97,6 +100,7 @@ impl Reading {
     }
 }
 
+/// Converts a datagram's labels to tags, and leaves out those that are null or blank.
 fn tags(labels: BTreeMap<String, Value>) -> Result<Vec<(String, String)>, &'static str> {
     let mut tags = Vec::with_capacity(labels.len());
     for (key, value) in labels {

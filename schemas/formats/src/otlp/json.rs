@@ -121,7 +121,7 @@ impl Reader<'_> {
                 is_fatal: false,
             });
         }
-        // `find` gives `None` for an unknown key, whose value is skipped.
+        // The loop runs once per key. `field` is `None` for an unknown key, whose value is skipped.
         let find = |key: &str| message.fields.iter().find(|field| field.name == key || field.original == key);
         let mut next = self.json.next_object().map(|key| key.map(find));
         while let Some(field) = next.map_err(|error| self.error(&error))? {
@@ -173,15 +173,19 @@ impl Reader<'_> {
             return self.message(message, depth, to);
         }
         let start = to.len();
+        // Invalid values inside this part spoil only this part, so the enclosing part's count is set aside meanwhile.
         let outer_invalid_count = std::mem::take(&mut self.invalid_count);
         self.recovering(to, |reader, to| reader.message(message, depth, to))?;
         let inner_invalid_count = self.invalid_count;
         self.invalid_count = outer_invalid_count;
-        match inner_invalid_count {
-            0 if field.is_item() => self.valid_items += 1,
-            0 => (),
-            _ if is(&METRIC) => invalidate_metric(start, to),
-            _ => to.extend_from_slice(INVALID_BYTES),
+        if inner_invalid_count == 0 {
+            if field.is_item() {
+                self.valid_items += 1;
+            }
+        } else if is(&METRIC) {
+            invalidate_metric(start, to);
+        } else {
+            to.extend_from_slice(INVALID_BYTES);
         }
         Ok(())
     }
@@ -206,6 +210,7 @@ impl Reader<'_> {
         Ok(())
     }
 
+    /// Reads a string. Any other value is an error.
     fn text(&mut self, field: &Field, peek: Peek) -> Result<&str, Error> {
         if peek != Peek::String {
             return Err(self.type_error(field, "a string"));
@@ -219,6 +224,7 @@ impl Reader<'_> {
         self.json.known_str().map_err(invalid)
     }
 
+    /// Transcodes one value of a field, according to the field's type.
     fn value(&mut self, field: &'static Field, peek: Peek, depth: usize, to: &mut Vec<u8>) -> Result<(), Error> {
         let number = field.number;
         match field.kind {
@@ -239,8 +245,9 @@ impl Reader<'_> {
             ProtoType::Unsigned => put_number(number, self.integer(field, peek, 0..=u64::MAX.into())? as u64, to),
             ProtoType::Signed => {
                 let value = self.integer(field, peek, i32::MIN.into()..=i32::MAX.into())? as i32;
-                // A `sint32` is zigzag-encoded.
-                put_number(number, u64::from((value << 1 ^ value >> 31).cast_unsigned()), to);
+                // A `sint32` is zigzag-encoded: 0, -1, 1, -2, … are written as 0, 1, 2, 3, ….
+                let zigzag = (value << 1) ^ (value >> 31);
+                put_number(number, u64::from(zigzag.cast_unsigned()), to);
             }
             ProtoType::Fixed64 => put_fixed64(number, self.integer(field, peek, 0..=u64::MAX.into())? as u64, to),
             ProtoType::Fixed32 => put_fixed32(number, self.integer(field, peek, 0..=u32::MAX.into())? as u32, to),
@@ -335,6 +342,7 @@ fn nested_length(json: &[u8]) -> Option<usize> {
     let mut bytes = json.iter().enumerate();
     while let Some((at, byte)) = bytes.next() {
         match (byte, in_string) {
+            // The byte after a backslash is skipped, because an escaped quote does not end the string.
             (b'\\', true) => _ = bytes.next(),
             (b'"', _) => in_string = !in_string,
             (b'[' | b'{', false) => depth += 1,

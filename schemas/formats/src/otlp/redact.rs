@@ -191,7 +191,8 @@ impl Writer<'_> {
             put_bytes(number, pair, to);
             return Ok(());
         }
-        let (text, Some(redacted)) = self.texts(pair, (key, value), context)? else { return Ok(()) };
+        let (text, redacted) = self.texts(pair, (key, value), context)?;
+        let Some(redacted) = redacted else { return Ok(()) };
         if redacted == text {
             put_bytes(number, pair, to);
             return Ok(());
@@ -219,8 +220,8 @@ impl Writer<'_> {
         (key, value): Attribute<'_>,
         context: &'c Context,
     ) -> Result<(Cow<'c, str>, Option<String>), Reason> {
-        if let Some(redacted) = &context.redacted {
-            let (text, redacted) = redacted.get(&bytes.as_ptr()).ok_or(UNREADABLE)?;
+        if let Some(redacted_texts) = &context.redacted {
+            let (text, redacted) = redacted_texts.get(&bytes.as_ptr()).ok_or(UNREADABLE)?;
             let redacted = match redacted {
                 Some(redacted) => Some(self.redact_payload(redacted, context)?),
                 None => None,
@@ -282,10 +283,17 @@ impl Writer<'_> {
     /// Passes several attributes to the rules as the fields of one `Message`. Each attribute is paired with its bytes
     /// in the request, whose address identifies the attribute in the result.
     fn redact_attributes(&self, fields: &[(&[u8], Attribute<'_>)], context: &Context) -> Result<RedactedTexts, Reason> {
-        let texts = fields.iter().map(|(_, (key, value))| Ok(((*key).to_owned(), text_of(*value)?)));
-        let message = Message { fields: texts.collect::<Result<_, Reason>>()?, ..context.message() };
-        let redacted = redact_fields(self.rules, message)?.map(|((_, text), redacted)| (text, redacted));
-        Ok(fields.iter().map(|(bytes, _)| bytes.as_ptr()).zip(redacted).collect())
+        let mut message = context.message();
+        for (_, (key, value)) in fields {
+            message.fields.push(((*key).to_owned(), text_of(*value)?));
+        }
+        // The results come in the order of the fields.
+        let results = redact_fields(self.rules, message)?;
+        let mut texts = RedactedTexts::with_capacity(fields.len());
+        for ((bytes, _), ((_key, original), redacted)) in fields.iter().zip(results) {
+            texts.insert(bytes.as_ptr(), (original, redacted));
+        }
+        Ok(texts)
     }
 
     /// Applies the payload rules to a text.

@@ -140,8 +140,8 @@ fn decode_scope(
         }
         let rows = out.rows.of::<MessageRows>();
         let fields = scoped.fields.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-        let stream = *stream.get_or_insert_with(|| rows.stream(fields));
-        match decode_record(bytes, &scoped, stream, entry.received_at, rows) {
+        let stream_id = *stream.get_or_insert_with(|| rows.stream(fields));
+        match decode_record(bytes, &scoped, stream_id, entry.received_at, rows) {
             Ok(()) => out.counts.fact(),
             Err(reason) => out.reject(entry, reason, 1, bytes),
         }
@@ -181,7 +181,9 @@ fn decode_record(
     row.text(Text::Hostname, &shared.hostname);
     row.pid = shared.pid;
     fill(bytes, &mut row).map_err(|Malformed| MALFORMED)?;
-    if !row.timestamp.is_none_or(decoded::in_range) {
+    if let Some(timestamp) = row.timestamp
+        && !decoded::in_range(timestamp)
+    {
         return Err("timestamp_out_of_range");
     }
     row.share(stream);
@@ -306,7 +308,7 @@ pub(super) fn describe(request: &[u8]) -> Result<Vec<Json>, String> {
         });
         Some(())
     });
-    read.map(|()| values).ok_or_else(|| MALFORMED.to_owned())
+    if read.is_some() { Ok(values) } else { Err(MALFORMED.to_owned()) }
 }
 
 /// Calls `visit` for each log record: with the message and its own time, or with the record's bytes if they are
@@ -335,6 +337,7 @@ fn visit_scope(
     read_scope(scope_logs, &mut scoped)?;
     each(scope_logs, scope_group_field::ITEMS, |bytes| {
         let message = to_message(bytes, &scoped, rows).map_err(|Malformed| bytes);
+        // An error is the only way to stop `each`.
         visit(message).ok_or(Malformed)
     })
 }

@@ -230,6 +230,7 @@ impl<S: InOrder> RowWriter<'_, S> {
         point.check(metric.kind).map_err(|Malformed| "otlp_bad_histogram")?;
         let mut converted = convert_total(metric, &series, &mut point, self.entry, self.revision, self.state)?;
         let row = row(metric, shared, &series, &point, converted.is_whole, self.entry)?;
+        // Only the current revision stores the sender's own numbers, for PromQL.
         let mut sent = None;
         if self.revision >= Revision::Third {
             converted.sent.buckets = self.keeper.buckets(&point, metric.kind, row.sketch.as_deref());
@@ -279,7 +280,8 @@ fn convert_total(
     };
     let start = if is_cumulative { keep::start_of(point) } else { 0.0 };
     // Only a cumulative point that has a total can be converted. A point without a number leaves the state unchanged.
-    if !is_cumulative || !point.has_value || (revision != Revision::First && point.lacks_total(metric.kind)) {
+    let has_total = point.has_value && (revision == Revision::First || !point.lacks_total(metric.kind));
+    if !is_cumulative || !has_total {
         let sent = Sent { start, ..keep::unconverted(point, metric.is_gauge_like(), is_cumulative) };
         return Ok(Converted { is_cumulative, is_whole: true, sent });
     }
@@ -328,23 +330,23 @@ fn row<'a>(
     let hostname = &shared.hostname;
     let tags = &series.tags;
     let mut row = Row { time, start, name, kind, hostname, tags, ..Row::default() };
-    match metric.kind {
-        _ if !point.has_value => (),
-        _ if metric.is_gauge_like() => row.value = point.value,
-        PointKind::Sum => {
-            row.count = point.value;
-            row.sum = point.value;
+    if !point.has_value {
+        return Ok(row);
+    }
+    if metric.is_gauge_like() {
+        row.value = point.value;
+    } else if metric.kind == PointKind::Sum {
+        row.count = point.value;
+        row.sum = point.value;
+    } else {
+        row.count = Some(point.count as f64);
+        row.sum = point.sum;
+        row.samples = Some(point.count.cast_signed());
+        if is_whole {
+            row.min = point.min;
+            row.max = point.max;
         }
-        _ => {
-            row.count = Some(point.count as f64);
-            row.sum = point.sum;
-            row.samples = Some(point.count.cast_signed());
-            if is_whole {
-                row.min = point.min;
-                row.max = point.max;
-            }
-            row.sketch = point.sketch(metric.kind);
-        }
+        row.sketch = point.sketch(metric.kind);
     }
     Ok(row)
 }

@@ -81,7 +81,7 @@ impl<'a> Point<'a> {
     }
 
     fn read_flags(&mut self, field: Field<'_>) -> Result<(), Malformed> {
-        self.has_value = field.varint()? & NO_VALUE == 0;
+        self.has_value = (field.varint()? & NO_VALUE) == 0;
         Ok(())
     }
 
@@ -103,6 +103,7 @@ impl<'a> Point<'a> {
             histogram_field::BUCKET_COUNTS => {
                 let mut counts = Vec::new();
                 field.fixed64s(&mut counts)?;
+                // The counts may be split over several fields, each of which continues the previous one.
                 let first_index = self.buckets.last().map_or(0, |((_, index), _)| index + 1);
                 let is_negative = false;
                 self.add(is_negative, first_index, &counts)?;
@@ -241,7 +242,7 @@ impl<'a> Point<'a> {
     pub fn lacks_total(&self, kind: PointKind) -> bool {
         match kind {
             PointKind::Gauge | PointKind::Sum => self.value.is_none(),
-            _ => self.count == 0 && self.sum.is_none() && (1..self.time).contains(&self.start),
+            _ => self.count == 0 && self.sum.is_none() && self.start != 0 && self.start < self.time,
         }
     }
 
@@ -309,6 +310,7 @@ impl<'a> Point<'a> {
         const MARGIN: f64 = 0.011;
         const NOT_ZERO: f64 = 2e-9;
         let at = usize::try_from(index).ok()?;
+        // Bucket `at` lies between `bounds[at - 1]` and `bounds[at]`. The first and the last bucket are open-ended.
         let lower = if at == 0 { None } else { self.bounds.get(at - 1) };
         let lower = self.within_range(lower.copied().unwrap_or(f64::NEG_INFINITY));
         let upper = self.within_range(self.bounds.get(at).copied().unwrap_or(f64::INFINITY));

@@ -258,6 +258,7 @@ fn number_and_sort(tags: &mut [Sourced]) {
 /// Gives each repeated key the first unused suffix.
 fn number_duplicates(tags: &mut [Sourced]) {
     let mut seen = HashSet::new();
+    // For each repeated key, the last suffix that was tried.
     let mut numbers = HashMap::new();
     for ((key, _), source) in tags {
         if seen.insert(key.clone()) {

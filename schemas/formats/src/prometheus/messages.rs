@@ -129,6 +129,7 @@ pub(crate) struct Metadata<'a> {
 impl<'a> Series<'a> {
     /// Parses a `TimeSeries` of version 1.0, or of version 2.0 if the request's `symbols` are given.
     pub fn read(&mut self, message: &'a [u8], symbols: Option<&[Option<&'a str>]>) -> Result<(), Malformed> {
+        // Reset all fields, but keep the memory of `labels`.
         self.labels.clear();
         *self = Series { labels: std::mem::take(&mut self.labels), is_readable: true, message, ..Series::default() };
         self.is_plain = symbols.is_none();
@@ -349,6 +350,7 @@ impl<'a> Metadata<'a> {
         Metadata { name: suffixes.iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name), ..self }
     }
 
+    /// The name of the metric's type; `unknown` for a number that is not in [`TYPES`].
     pub fn kind(&self) -> &'static str {
         usize::try_from(self.kind).ok().and_then(|kind| TYPES.get(kind)).unwrap_or(&TYPES[0])
     }
@@ -409,7 +411,8 @@ pub(crate) fn put_series(labels: &[u8], sample: Sample, to: &mut Vec<u8>) {
 
 /// The symbol that a reference stands for; `None` if there is no such symbol, or the symbol is not UTF-8.
 fn symbol<'a>(symbols: &[Option<&'a str>], reference: u64) -> Option<&'a str> {
-    *symbols.get(usize::try_from(reference).ok()?)?
+    let index = usize::try_from(reference).ok()?;
+    symbols.get(index).copied().flatten()
 }
 
 /// Visits the numbers of a field, single or packed.

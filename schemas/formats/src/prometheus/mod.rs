@@ -140,15 +140,16 @@ pub fn prepare(version: Version, request: &[u8], receiver: &mut impl Receiver) -
         match (number, version) {
             _ if number == series_field => {
                 let message = value.bytes()?;
+                // The outline is a cheap reading without the labels, which suffices for a series that is already known.
                 let outline = if version == Version::First { Outline::read(message) } else { None };
-                if let Some(outline) = outline {
-                    let is_added = reader.add_known(outline, message);
-                    if is_added {
-                        continue;
-                    }
+                let is_added = match outline {
+                    Some(outline) => reader.add_known(outline, message),
+                    None => false,
+                };
+                if !is_added {
+                    series.read(message, symbols.as_deref())?;
+                    reader.add_series(&mut series, outline)?;
                 }
-                series.read(message, symbols.as_deref())?;
-                reader.add_series(&mut series, outline)?;
             }
             (METADATA, Version::First) => reader.add_metadata(Metadata::read(value.bytes()?)?)?,
             // These fields belong to the other version. Such a request would otherwise be accepted as empty.
@@ -200,7 +201,9 @@ impl<'a, R: Receiver> Reader<'a, '_, R> {
 
     /// Validates a parsed series, and keeps its valid samples and its metadata if the receiver accepts the series.
     fn add_series(&mut self, series: &mut Series<'a>, outline: Option<Outline<'_>>) -> Result<(), Invalid> {
-        self.spend((series.label_bytes.min(LABEL_BYTES_MAX) + ROW_BYTES) * series.samples.max(1) as usize)?;
+        let bytes_per_row = series.label_bytes.min(LABEL_BYTES_MAX) + ROW_BYTES;
+        self.spend(bytes_per_row * series.samples.max(1) as usize)?;
+        // The number of samples whose times are in range.
         let mut valid = 0;
         let mut ends = false;
         let mut newest = i64::MIN;
@@ -256,6 +259,7 @@ fn check_labels(series: &mut Series<'_>) -> Result<(), &'static str> {
     if series.label_bytes > LABEL_BYTES_MAX {
         return Err("labels_too_long");
     }
+    // The order is strict, so labels that are still out of order after sorting have a repeated name.
     let is_ordered = |labels: &[(&str, &str)]| labels.is_sorted_by(|a, b| a.0 < b.0);
     let mut has_repeats = false;
     if !is_ordered(&series.labels) {
@@ -263,7 +267,9 @@ fn check_labels(series: &mut Series<'_>) -> Result<(), &'static str> {
         series.is_plain = false;
         has_repeats = !is_ordered(&series.labels);
     }
-    if !series.is_readable || has_repeats || series.labels.first().is_some_and(|(name, _)| name.is_empty()) {
+    // An empty name sorts first.
+    let has_empty_name = series.labels.first().is_some_and(|(name, _)| name.is_empty());
+    if !series.is_readable || has_repeats || has_empty_name {
         return Err("bad_labels");
     }
     if series.label(NAME).is_empty() { Err("no_metric_name") } else { Ok(()) }

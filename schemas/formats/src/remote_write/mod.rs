@@ -120,11 +120,12 @@ fn decode(
 ) -> Result<(), Malformed> {
     let rows = out.rows.of::<samples::Rows>();
     let counts = &mut out.counts;
-    let named: Vec<_> = constants
+    let constant_labels: Vec<_> = constants
         .iter()
         .filter(|(key, value)| !key.is_empty() && !value.is_empty())
         .map(|(key, value)| Constant { key, name: underscored(key), value })
         .collect();
+    // Every series' key starts with the constant fields, which are therefore written only once.
     key.clear();
     serde_json::to_writer(&mut *key, constants).map_err(|_| Malformed)?;
     let constants_end = key.len();
@@ -136,7 +137,7 @@ fn decode(
             Some(index) => index,
             None => {
                 series.read(message, None)?;
-                add_constants(&mut series, &named);
+                add_constants(&mut series, &constant_labels);
                 let labels = write_labels(&series.labels, json)?;
                 rows.add_series(key, [series.label(NAME), series.label("job"), series.label("instance"), labels])
             }
@@ -164,9 +165,11 @@ struct Constant<'c> {
 /// Adds a label for each constant field, unless the series has such a label.
 fn add_constants<'a>(series: &mut Series<'a>, constants: &'a [Constant<'_>]) {
     for Constant { key, name, value } in constants {
-        if let Err(place) = series.labels.binary_search_by_key(&name.as_str(), |(name, _)| name)
-            && (key == name || series.label(key).is_empty())
-        {
+        // The labels are sorted. A failed search gives the place for a new label.
+        let Err(place) = series.labels.binary_search_by_key(&name.as_str(), |(name, _)| name) else { continue };
+        // The series may also have the label under the field's own key, such as `k8s.pod` for `k8s_pod`.
+        let has_label_for_key = key != name && !series.label(key).is_empty();
+        if !has_label_for_key {
             series.labels.insert(place, (name, value));
         }
     }
@@ -196,9 +199,10 @@ fn redact(request: &[u8], rules: &dyn Redactor) -> Result<Vec<u8>, Malformed> {
     let mut covered = HashMap::new();
     each_series(request, |series| {
         let mut is_covered = |name| *covered.entry(name).or_insert_with(|| rules.covers_tag(name));
-        let (hidden, mut labels): (Vec<_>, Vec<_>) =
+        let (covered_labels, mut labels): (Vec<_>, Vec<_>) =
             series.labels.iter().copied().partition(|(name, _)| *name != NAME && is_covered(*name));
-        let mut tags: Vec<_> = hidden.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let mut tags: Vec<_> =
+            covered_labels.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         rules.tags(&mut tags);
         labels.extend(tags.iter().map(|(name, value)| (name.as_str(), value.as_str())));
         labels.sort_unstable();

@@ -106,7 +106,8 @@ struct Children {
 /// times of a root span, which has no events.
 fn calls_by_parent(message: &[u8]) -> HashMap<Children, Bounds> {
     let mut calls: HashMap<Children, Bounds> = HashMap::new();
-    for span in frames(message).filter_map(|frame| read_span(Binary::new(span_of(frame)?)).ok()) {
+    for encoded in frames(message).filter_map(span_of) {
+        let Ok(span) = read_span(Binary::new(encoded)) else { continue };
         let Some(bounds) = span.call_bounds() else { continue };
         let is_client_side = span.bounds_of(&CLIENT_EVENTS).is_some();
         let children = Children { trace_id: span.trace_id, parent_id: span.parent_id, is_client_side };
@@ -212,6 +213,7 @@ fn read_events<'a>(reader: &mut Binary<'a>, span: &mut Span<'a>) -> Result<()> {
             match (id, kind) {
                 (event_field::TIMESTAMP, FieldType::I64) => event.timestamp = u64::try_from(reader.i64()?).unwrap_or(0),
                 (event_field::TYPE, FieldType::I32) => {
+                    // A number that is not in `EVENTS` becomes 0, `UNKNOWN`.
                     event.r#type =
                         usize::try_from(reader.i32()?).ok().filter(|index| *index < EVENTS.len()).unwrap_or(0);
                 }
@@ -268,6 +270,7 @@ impl Span<'_> {
         self.name.split_once('.').map_or(fallback, |(service, _)| service)
     }
 
+    /// Writes the span as a row, or counts its refusal. `bytes` is the span's frame.
     fn write(&self, times: Option<Bounds>, entry: Entry, out: &mut Decoded, bytes: &[u8]) {
         let rows = out.rows.of::<SpanRows>();
         let kind = self.kind();
@@ -301,6 +304,7 @@ impl Span<'_> {
         }
     }
 
+    /// Writes the span's start, end and events. A span without times starts when it was received.
     fn write_times(&self, row: &mut SpanRow<'_>, times: Option<Bounds>, entry: Entry) {
         let nanos = |micros: u64| micros.checked_mul(NANOS_PER_MICRO).unwrap_or(0);
         match times {

@@ -75,6 +75,7 @@ pub(super) fn parse(line: &[u8]) -> Result<Annotation<'_>, Reason> {
     }
 }
 
+/// Parses an event. The lengths in `_e{5,4}:title|text` are in bytes, so the title and the text may contain `|`.
 fn event(line: &str) -> Option<Event<'_>> {
     let (lengths, rest) = line.strip_prefix("_e{")?.split_once("}:")?;
     let (title_bytes, text_bytes) = lengths.split_once(',')?;
@@ -96,6 +97,7 @@ fn event(line: &str) -> Option<Event<'_>> {
     (!title.is_empty()).then_some(event)
 }
 
+/// Parses what follows `_sc|` in a service check.
 fn check(rest: &str) -> Option<Check<'_>> {
     let (name, rest) = rest.split_once('|')?;
     let (status, rest) = rest.split_at_checked(1)?;
@@ -181,6 +183,7 @@ impl Check<'_> {
     }
 }
 
+/// Turns each escaped `\n` into a line break.
 fn line_breaks(text: &str) -> Cow<'_, str> {
     if text.contains("\\n") { Cow::Owned(text.replace("\\n", "\n")) } else { Cow::Borrowed(text) }
 }

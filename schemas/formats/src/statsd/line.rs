@@ -72,10 +72,12 @@ fn name_end(line: &[u8], has_bracket_tags: bool) -> Option<usize> {
             && is_in_bracket_tags(&line[start..at])
             && let Some(close) = closing_bracket(&line[at..])
         {
+            // The `:` is inside the brackets, so the search continues from the `]`.
             start = at + close;
         } else if line[at] == b':' {
             return Some(at);
         } else {
+            // A `|` that does not start tags is part of the name.
             start = at + 1;
         }
     }
@@ -135,14 +137,17 @@ struct Group<'a> {
 }
 
 impl<'a> Line<'a> {
+    /// Parses the line's groups, one by one.
     fn groups(&self) -> impl Iterator<Item = Group<'a>> {
         let mut sections = self.rest.split(|byte| *byte == b'|');
-        let mut next = sections.next();
+        let mut next_values = sections.next();
         std::iter::from_fn(move || {
+            let values = next_values?;
+            // A group has no type until `read_sections` finds one.
             let r#type = Err(Reason::NoType);
             let is_dogstatsd = self.tags.is_some();
-            let mut group = Group { values: next?, r#type, rate: Ok(1.0), timestamp: None, is_dogstatsd };
-            next = self.read_sections(&mut group, &mut sections);
+            let mut group = Group { values, r#type, rate: Ok(1.0), timestamp: None, is_dogstatsd };
+            next_values = self.read_sections(&mut group, &mut sections);
             Some(group)
         })
     }
@@ -177,6 +182,7 @@ impl<'a> Line<'a> {
         None
     }
 
+    /// Parses a type, such as `c` or `ms`. `is_last` is false if a `:` follows the type.
     fn type_of(&self, text: &[u8], is_last: bool) -> Result<Type, Reason> {
         let (kind, timer) = match text.trim_ascii() {
             b"c" => (MetricKind::Counter, TimerTypes::UNKNOWN),
@@ -198,6 +204,7 @@ impl<'a> Line<'a> {
 
     /// Checks all values of the line without reporting any, and returns the first reason to reject the line.
     fn check(&self) -> Result<(), Reason> {
+        /// Ignores valid values, and remembers the reason for the first invalid one.
         struct FirstReason(Result<(), Reason>);
         impl Lines for FirstReason {
             fn sample(&mut self, _: Sample<'_>) {}
@@ -215,7 +222,8 @@ impl<'a> Line<'a> {
             let is_ambiguous = index == 0 && group.may_continue_tag() && series::ends_in_tags(self.name);
             // Several values may not share one timestamp, because each would become a row with its own copy of the
             // tags. DogStatsD's clients never send such lines.
-            if is_ambiguous || (group.own_time().is_some() && group.values.contains(&b':')) {
+            let shares_timestamp = group.own_time().is_some() && group.values.contains(&b':');
+            if is_ambiguous || shares_timestamp {
                 return Err(Reason::BadValue);
             }
         }
@@ -264,7 +272,10 @@ impl Group<'_> {
     /// A set's member often contains colons, so a set is ambiguous only if its member starts like a port or like the
     /// rest of a URL.
     fn may_continue_tag(&self) -> bool {
-        let (first, Some(_)) = split(self.values) else { return false };
+        let (first, others) = split(self.values);
+        if others.is_none() {
+            return false;
+        }
         let is_ipv6 = || std::str::from_utf8(self.values).is_ok_and(|text| text.parse::<Ipv6Addr>().is_ok());
         let is_port = !first.is_empty() && first.iter().all(u8::is_ascii_digit);
         !self.is_set() || first.starts_with(b"//") || (is_port && !is_ipv6())
@@ -278,6 +289,7 @@ impl Group<'_> {
     }
 }
 
+/// Parses one value of a group with this type.
 fn value(r#type: Type, text: &[u8]) -> Result<Value<'_>, Reason> {
     if r#type.kind == MetricKind::Set {
         // An empty member is read as `0`, as in etsy's server.

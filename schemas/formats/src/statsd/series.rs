@@ -52,7 +52,8 @@ pub fn canonical_in(revision: Revision, name: &[u8], tags: &[u8]) -> Result<(Str
     if name.is_empty() {
         return Err(Reason::NoName);
     }
-    Ok((name, numbered(tags.into_iter().filter_map(|(key, value)| tag(key, value)).collect())))
+    let safe_tags = tags.into_iter().filter_map(|(key, value)| tag(key, value)).collect();
+    Ok((name, numbered(safe_tags)))
 }
 
 fn utf8(bytes: &[u8]) -> Result<&str, Reason> {
@@ -71,11 +72,13 @@ pub(super) fn parts<'a>(revision: Revision, name: &'a [u8], tags: &'a [u8]) -> R
     let tags = utf8(tags)?;
     let pair = |tag: &'a str| tag.split_once('=').unwrap_or((tag, ""));
     let mut parts = Parts { name: String::new(), tags: Vec::new() };
-    let has_bracket_tags = revision != Revision::First;
-    while has_bracket_tags && let Some((before, inside, after)) = bracket_tags(rest) {
-        parts.name.push_str(before);
-        parts.tags.extend(inside.split(',').map(pair));
-        rest = after;
+    // The first revision does not know SignalFx's tags.
+    if revision != Revision::First {
+        while let Some((before, inside, after)) = bracket_tags(rest) {
+            parts.name.push_str(before);
+            parts.tags.extend(inside.split(',').map(pair));
+            rest = after;
+        }
     }
     let (name, divider, in_name) = split_name(rest);
     parts.name.push_str(name);
@@ -93,6 +96,7 @@ fn bracket_tags(name: &str) -> Option<(&str, &str, &str)> {
         if inside.contains('=') {
             return Some((&name[..open], inside, after));
         }
+        // Brackets without a `=`, as in `disk[0]`, are part of the name.
         search_start = name.len() - after.len();
     }
 }
@@ -134,6 +138,7 @@ fn numbered(mut tags: Vec<(String, String)>) -> Vec<(String, String)> {
     let mut repeated_key = String::new();
     let mut number = 2u64;
     for (key, value) in tags {
+        // Equal keys are adjacent. The first of them stays, and each later one gets the next unused number.
         if numbered.is_empty() || key != repeated_key {
             repeated_key = key.clone();
             number = 2;

@@ -53,7 +53,13 @@ const REASON: &str = "zipkin_bad_protobuf";
 /// The number of spans in the readable part of a list.
 pub(super) fn count(list: &[u8]) -> usize {
     let mut cursor = Cursor::new(list);
-    std::iter::from_fn(|| cursor.next().ok().flatten()).filter(|(field, _)| *field == list_field::SPANS).count()
+    let mut spans = 0;
+    while let Ok(Some((field, _))) = cursor.next() {
+        if field == list_field::SPANS {
+            spans += 1;
+        }
+    }
+    spans
 }
 
 /// Decodes a `ListOfSpans`. Each span becomes a row or is refused individually; invalid protobuf between spans ends the

@@ -106,6 +106,7 @@ impl Span<'_> {
             row.duration(self.duration.wrapping_mul(NANOS_PER_MICRO));
         }
         self.write_tags(row);
+        self.write_remote(row);
         for (timestamp, value) in &self.annotations {
             row.event(timestamp.checked_mul(NANOS_PER_MICRO).unwrap_or(0), value, 0);
         }
@@ -119,7 +120,7 @@ impl Span<'_> {
         }
     }
 
-    /// Writes the tags, then the remote endpoint under the keys that other tracers use.
+    /// Writes the tags as attributes, and the status that follows from them.
     fn write_tags(&self, row: &mut SpanRow<'_>) {
         let mut status = Status::Unset;
         let mut message = "";
@@ -131,7 +132,9 @@ impl Span<'_> {
                 ("error", "false") => (),
                 ("error", text) => {
                     status = Status::Error;
-                    message = if matches!(text, "true" | "") { message } else { text };
+                    if !matches!(text, "true" | "") {
+                        message = text;
+                    }
                 }
                 ("otel.status_code", word) if status == Status::Unset => {
                     status = Status::of_word(&word.to_ascii_lowercase()).unwrap_or_default();
@@ -143,6 +146,11 @@ impl Span<'_> {
         if status != Status::Unset {
             row.status(status, message);
         }
+    }
+
+    /// Writes the remote endpoint as an extra, and as attributes under the keys that other tracers use, unless a tag
+    /// has such a key. The extra `zipkin.tags` tells a reader how many of the attributes were tags.
+    fn write_remote(&self, row: &mut SpanRow<'_>) {
         if self.remote.is_empty() {
             return;
         }

@@ -87,12 +87,12 @@ fn text<'a, P: Protocol<'a>>(reader: &mut P) -> Result<Cow<'a, str>> {
 
 fn read_span<'a, P: Protocol<'a>>(reader: &mut P) -> Result<V1Span<'a>> {
     let mut span = V1Span::default();
-    let mut low = 0;
-    let mut high = 0;
+    let mut trace_low = 0;
+    let mut trace_high = 0;
     let mut last_field_id = 0;
     while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
-            (span_field::TRACE_ID_LOW, FieldType::I64) => low = reader.i64()?,
+            (span_field::TRACE_ID_LOW, FieldType::I64) => trace_low = reader.i64()?.cast_unsigned(),
             (span_field::NAME, FieldType::Bytes) => span.name = text(reader)?,
             (span_field::ID, FieldType::I64) => span.id = reader.i64()?.to_be_bytes(),
             (span_field::PARENT_ID, FieldType::I64) => span.parent_id = reader.i64()?.to_be_bytes(),
@@ -104,11 +104,11 @@ fn read_span<'a, P: Protocol<'a>>(reader: &mut P) -> Result<V1Span<'a>> {
                 span.timestamp = u64::try_from(reader.i64()?).unwrap_or(u64::MAX)
             }
             (span_field::DURATION, FieldType::I64) => span.duration = u64::try_from(reader.i64()?).unwrap_or(0),
-            (span_field::TRACE_ID_HIGH, FieldType::I64) => high = reader.i64()?,
+            (span_field::TRACE_ID_HIGH, FieldType::I64) => trace_high = reader.i64()?.cast_unsigned(),
             _ => reader.skip(kind)?,
         }
     }
-    span.trace_id = (u128::from(i64::cast_unsigned(high)) << 64 | u128::from(i64::cast_unsigned(low))).to_be_bytes();
+    span.trace_id = (u128::from(trace_high) << 64 | u128::from(trace_low)).to_be_bytes();
     Ok(span)
 }
 
@@ -166,6 +166,7 @@ fn read_binary<'a, P: Protocol<'a>>(reader: &mut P, span: &mut V1Span<'a>) -> Re
 /// A binary annotation's value as text. Numbers are big-endian. A value that is neither a bool nor a number is taken
 /// as text, or as base64 if it is not UTF-8.
 fn value_text(r#type: i32, value: &[u8]) -> Cow<'_, str> {
+    // `try_into` fails if the value's length does not fit the type.
     let number = match (r#type, value.len()) {
         (value_type::BOOL, 1) => Some((value[0] != 0).to_string()),
         (value_type::I16, _) => value.try_into().ok().map(|bytes| i16::from_be_bytes(bytes).to_string()),

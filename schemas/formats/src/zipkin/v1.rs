@@ -192,9 +192,8 @@ pub(super) fn write(v1_span: &V1Span<'_>, at: Entry, out: &mut Decoded, bytes: &
         let side = side_of(&mut spans, endpoint.as_ref());
         side.annotations.push((*timestamp, value.clone()));
     }
-    for BinaryAnnotation { key, value, endpoint } in
-        v1_span.binary_annotations.iter().filter(|binary| !is_address(binary))
-    {
+    let tags = v1_span.binary_annotations.iter().filter(|binary| !is_address(binary));
+    for BinaryAnnotation { key, value, endpoint } in tags {
         // `lc` names a local component; without a value it only supplies the endpoint.
         if key == "lc" && value.is_empty() {
             continue;
@@ -210,6 +209,6 @@ pub(super) fn write(v1_span: &V1Span<'_>, at: Entry, out: &mut Decoded, bytes: &
 
 /// The span whose local endpoint is `endpoint`, or else the first span.
 fn side_of<'s, 'a>(spans: &'s mut [Span<'a>], endpoint: Option<&Endpoint<'a>>) -> &'s mut Span<'a> {
-    let at = spans.iter().position(|span| endpoint.is_some_and(|endpoint| span.local == *endpoint)).unwrap_or(0);
+    let at = spans.iter().position(|span| Some(&span.local) == endpoint).unwrap_or(0);
     &mut spans[at]
 }

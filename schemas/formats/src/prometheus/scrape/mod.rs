@@ -162,9 +162,12 @@ pub fn prepare_end(time: i64, previous: &Page, receiver: &mut impl Receiver) -> 
 /// series whose samples have their own timestamps gets no marker.
 fn mark_ended(previous: &Page, present: &HashSet<&[u8]>, time: i64, receiver: &mut impl Receiver) -> Prepared {
     let mut prepared = Prepared::default();
-    for (labels, _) in previous.samples().filter(|(labels, sample)| sample.time.is_none() && !present.contains(labels))
-    {
-        add(&mut prepared, labels, Sample::new(time, None), false, receiver);
+    for (labels, sample) in previous.samples() {
+        if sample.time.is_none() && !present.contains(labels) {
+            let marker = Sample::new(time, None);
+            let is_limited = false;
+            add(&mut prepared, labels, marker, is_limited, receiver);
+        }
     }
     prepared
 }

@@ -89,7 +89,10 @@ impl Page {
                 Line::Sample(value, time) => {
                     page.scraped += 1;
                     // The last label is `__name__`.
-                    let Some((_, name)) = labels.last().filter(|(_, name)| keeps(name)) else { continue };
+                    let Some((_, name)) = labels.last() else { continue };
+                    if !keeps(name) {
+                        continue;
+                    }
                     page.describe(&mut family, name);
                     normalise_bounds(&mut labels, kind);
                     add_target(&mut labels, target).map_err(invalid)?;
@@ -186,6 +189,7 @@ fn add_target<'l>(labels: &mut Vec<Label<'l>>, target: &'l Target) -> Result<(),
     if !labels.is_sorted_by(|a, b| a.0 < b.0) {
         return Err(Expected("each label only once"));
     }
+    // The page's labels whose names the target's labels have taken.
     let mut displaced = Vec::new();
     for (name, value) in &target.labels {
         match labels.iter_mut().find(|(other, _)| other == name) {

@@ -37,7 +37,8 @@ pub(super) fn line<'p>(text: &'p str, syntax: Syntax, labels: &mut Vec<Label<'p>
     if cursor.rest.is_empty() && syntax == Syntax::Text {
         return Ok(Line::Comment);
     }
-    let mut name = cursor.word(true).map(Cow::Borrowed);
+    let is_metric = true;
+    let mut name = cursor.word(is_metric).map(Cow::Borrowed);
     cursor.padding();
     if cursor.take("{") {
         cursor.labels(labels, &mut name)?;
@@ -70,7 +71,11 @@ impl<'p> Cursor<'p> {
 
     /// Skips blanks, which the text format allows anywhere and OpenMetrics nowhere. Returns true if any were skipped.
     fn padding(&mut self) -> bool {
-        self.syntax == Syntax::Text && !self.take_while(|byte| matches!(byte, b' ' | b'\t')).is_empty()
+        if self.syntax != Syntax::Text {
+            return false;
+        }
+        let blanks = self.take_while(|byte| matches!(byte, b' ' | b'\t'));
+        !blanks.is_empty()
     }
 
     /// Skips the space between two words. Returns true if there was any.
@@ -84,7 +89,8 @@ impl<'p> Cursor<'p> {
             return None;
         }
         let is_part = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || (is_metric && byte == b':');
-        Some(self.take_while(is_part)).filter(|word| !word.is_empty())
+        let word = self.take_while(is_part);
+        if word.is_empty() { None } else { Some(word) }
     }
 
     /// Consumes and unescapes a quoted string; `None` if no quote comes next.
@@ -120,7 +126,9 @@ impl<'p> Cursor<'p> {
             } else {
                 return Err(Expected("`=` after a label's name"));
             }
-            if !self.take(",") && self.syntax == Syntax::OpenMetrics && !self.rest.starts_with('}') {
+            // The text format tolerates a missing comma.
+            let has_comma = self.take(",");
+            if !has_comma && self.syntax == Syntax::OpenMetrics && !self.rest.starts_with('}') {
                 return Err(Expected("`,` or `}` after a label"));
             }
         }
@@ -129,11 +137,16 @@ impl<'p> Cursor<'p> {
     /// Consumes the next word after the labels, which is the value or the timestamp; `None` at the end of the line or
     /// at an exemplar.
     fn part(&mut self) -> Option<&'p str> {
-        let has_part = !self.starts_exemplar() && (self.separator() || self.syntax == Syntax::Text);
-        if !has_part {
+        if self.starts_exemplar() {
             return None;
         }
-        Some(self.take_while(|byte| !matches!(byte, b' ' | b'\t'))).filter(|part| !part.is_empty())
+        // Only the text format lets the value follow the labels directly.
+        let has_separator = self.separator();
+        if !has_separator && self.syntax != Syntax::Text {
+            return None;
+        }
+        let part = self.take_while(|byte| !matches!(byte, b' ' | b'\t'));
+        if part.is_empty() { None } else { Some(part) }
     }
 
     fn starts_exemplar(&self) -> bool {
@@ -159,7 +172,8 @@ impl<'p> Cursor<'p> {
     fn comment(&mut self) -> Result<Line<'p>, Expected> {
         let keyword = if self.separator() { self.word(false) } else { None };
         let is_strict = self.syntax == Syntax::OpenMetrics;
-        let keyword = match (keyword, self.separator()) {
+        let has_separator = self.separator();
+        let keyword = match (keyword, has_separator) {
             (Some("EOF"), false) if is_strict && self.rest.is_empty() => return Ok(Line::End),
             (Some(keyword @ ("HELP" | "TYPE")), true) => keyword,
             (Some("UNIT"), true) if is_strict => "UNIT",
