@@ -10,11 +10,15 @@ const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const NODE_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Why a request to the API has failed.
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 
+/// A client of one API server.
 pub struct Client {
     http: reqwest::Client,
+    /// The server's URL, without a final slash.
     server: String,
+    /// The file with the bearer token, which is read again for each request.
     token_file: Option<PathBuf>,
 }
 

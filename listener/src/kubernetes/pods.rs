@@ -42,6 +42,7 @@ pub(super) struct Metadata {
     pub resource_version: String,
 }
 
+/// An object that owns a pod, such as a ReplicaSet. `controller` is true for the one owner that manages the pod.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Owner {
@@ -173,7 +174,9 @@ impl Pods {
             // Wait for the API even if annotations were saved: they may be out of date, and come without labels.
             None => container.is_pending = unknown.is_awaited(&full_name, name.uid, now),
         }
-        let Some(pod) = pod else { return container.is_pending.then_some(container) };
+        let Some(pod) = pod else {
+            return if container.is_pending { Some(container) } else { None };
+        };
         container.is_excluded = pod.annotation(EXCLUDE, name.container).and_then(parse_exclusion) == Some(true);
         container.format = pod.annotation(FORMAT, name.container).and_then(parse_format);
         let keys =

@@ -57,6 +57,7 @@ pub(super) enum Within<'r> {
 /// Applies a rule's action to the copies of the `found` values in a message's fields and payload. For a payload rule,
 /// call this before the payload is changed.
 pub(super) fn redact(message: &mut Message, mut found: CoveredValues<'_>) -> Result<(), Unreadable> {
+    // Punctuation and JSON's constants reveal nothing, and would match all over a line.
     let is_informative =
         |value: &str| value.contains(char::is_alphanumeric) && !matches!(value, "true" | "false" | "null");
     found.values.retain(|value| is_informative(value));

@@ -37,7 +37,10 @@ pub(super) fn covered<'t>(field: &str, text: &'t str, key: &Key) -> Result<Vec<P
     })
 }
 
-/// Finds the values of the members for whose path, a list of keys, `is_wanted` returns true.
+/// Finds the values of the members for whose path, a list of keys, `is_wanted` returns true. In
+/// `{"user": {"id": 7}}`, the paths are `[user]` and `[user, id]`.
+///
+/// The text is read once, byte by byte. Brackets track the depth, and each colon may end the key of a member.
 ///
 /// # Errors
 /// Like [`covered`].
@@ -118,7 +121,9 @@ fn is_too_long(path: &[Cow<'_, str>]) -> bool {
 fn key_before(text: &str, is_in_object: bool) -> Option<Cow<'_, str>> {
     let text = text.trim_ascii_end();
     if let Some(quoted) = text.strip_suffix(['"', '\'']) {
+        // The key begins after its opening quote or, if that was lost, after a brace or a comma.
         let name = quoted.rsplit(['"', '\'', '{', ',']).next()?;
+        // The backslashes before the closing quote show how often the key was escaped.
         let unescaped = name.trim_end_matches('\\');
         let quote = Quote { mark: b'"', backslashes: name.len() - unescaped.len() };
         let key = quote.unescaped(unescaped);

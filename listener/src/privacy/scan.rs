@@ -36,7 +36,8 @@ impl Redaction for Rules {
                 return Ok(None);
             }
             let mut message = record.to_message();
-            self.message(&mut message).map(|()| Some(message))
+            self.message(&mut message)?;
+            Ok(Some(message))
         })
     }
 }
@@ -137,6 +138,7 @@ impl<'r> Screen<'r> {
             changes_source |= changed & source != 0;
             must_not_change |= with_json_chars | covered | payload_if(matches!(compiled.matcher, Matcher::Payload(_)));
         }
+        // A change of the source matters only if a wanted field was parsed from the source.
         !(changes_source && self.has_wanted_field(&record.payload))
     }
 
@@ -169,7 +171,7 @@ fn ends_with_pair(text: &str) -> bool {
 /// False if the rule is for other messages. Broken JSON may have been meant as any message.
 fn may_apply(compiled: &CompiledRule, record: &Record) -> bool {
     let rule = &compiled.rule;
-    let file = rule.logger.as_ref().and_then(|_| file_among(record.fields.iter()));
+    let file = if rule.logger.is_some() { file_among(record.fields.iter()) } else { None };
     rule.applies_to(&record.r#type, &record.logger, file) || record.payload.contains('{')
 }
 
@@ -193,6 +195,7 @@ fn texts_with_json_chars(record: &Record) -> Option<TextSet> {
 /// Whether a text is no JSON, and has no member of broken JSON either.
 fn is_plain(text: &str) -> bool {
     let has_member = Cell::new(false);
+    // `find` calls the closure for each member. No value is wanted, so the closure only notes the call.
     let searched = members::find(text, |_| {
         has_member.set(true);
         false

@@ -84,6 +84,8 @@ impl Rules {
     /// Updates the fields that were parsed from the payload, after rules have changed the payload. Each such field gets
     /// the value that the new payload has, or is removed. `received` is the message before the rules.
     fn follow_payload(&self, received: &Message, message: &mut Message) {
+        // Compare the keys and values in the payload after the rules with those before. `changed` keeps the old pairs
+        // that are gone.
         let new_pairs: HashSet<_> = fields_within(&message.payload).into_iter().collect();
         let mut changed: HashSet<_> = fields_within(&received.payload).into_iter().collect();
         changed.retain(|pair| !new_pairs.contains(pair));

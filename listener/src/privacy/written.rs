@@ -64,6 +64,7 @@ impl Rules {
         let file = file_among(row.own.iter().chain(row.shared.iter()).copied());
         let rules = self.field_rules(scope, file);
         let secrets = find_secrets(written, row.r#type, &rules)?;
+        // Remove the secrets from each of the row's texts. `lines` are the texts that have a secret among other text.
         let mut message = row.to_message();
         let fields = row.own.iter().chain(row.shared.iter()).copied();
         let sources = written.iter().map(|field| field.source);
@@ -87,6 +88,7 @@ impl Rules {
             let found = CoveredValues { values: vec![value.to_owned()], within: Within::Tokens, action: &action };
             copies::redact(&mut message, found).map_err(|_| UNREADABLE)?;
         }
+        // Move the temporary fields back into the other texts.
         for (text, (_, cleaned)) in others.iter_mut().zip(message.fields.drain(own_fields..)) {
             **text = cleaned;
         }
@@ -120,6 +122,7 @@ impl Rules {
         let file = file_among(row.own.iter().chain(row.shared.iter()).copied());
         for compiled in &self.rules {
             let has_applied = compiled.rule.applies_to(&message.r#type, former_logger, file);
+            // A rule that was applied on arrival is repeated only for a new payload.
             let is_needed = if has_applied {
                 has_new_payload && matches!(compiled.matcher, Matcher::Payload(_))
             } else {
@@ -244,6 +247,9 @@ fn hashes_in<'a>(
     key: &Key,
     action: &Action,
 ) -> Result<Vec<&'a str>, &'static str> {
+    if !matches!(action, Action::Hash(_)) {
+        return Ok(Vec::new());
+    }
     // The rule has seen only the texts that arrived, so if the source was itself written, go back to its own source.
     let mut field = *field;
     for earlier in written.iter().rev() {
@@ -251,9 +257,7 @@ fn hashes_in<'a>(
             field = Written { source_key: earlier.source_key, source: earlier.source, ..field };
         }
     }
-    let words = hash_words(field.value);
-    let mut words =
-        Vec::from_iter(words.filter(|word| matches!(action, Action::Hash(_)) && field.source.contains(word)));
+    let mut words = Vec::from_iter(hash_words(field.value).filter(|word| field.source.contains(word)));
     if !words.is_empty() {
         let again = redacted(r#type, field.source_key, field.source, key, action)?;
         words.retain(|word| !again.contains(word));

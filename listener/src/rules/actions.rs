@@ -26,6 +26,17 @@ pub(super) enum Verdict<'r> {
     Refused(&'static str),
 }
 
+/// What one rule's filter decides about a row.
+#[derive(Clone, Copy, PartialEq)]
+enum Decision {
+    /// The rule does not select the row.
+    Skip,
+    /// The rule drops the whole row.
+    Drop,
+    /// The rule changes the row. A dropping rule does so by cutting the row down to the failure in its later lines.
+    Change,
+}
+
 impl Rules {
     /// Applies the rules for messages to a row, and calls `selected` with each rule that selects the row. `is_from_log`
     /// is true if the listener made the row from lines of a log.
@@ -48,7 +59,7 @@ impl Rules {
         // text. Lines that a shipper has joined are recognised by their type.
         let may_be_joined = is_from_log || row.r#type == LINE_TYPE;
         for (filter, rule) in &self.message_rules {
-            let decide = |seen: &Row<'_>| rule.drops_row(filter, seen, is_only_failure, may_be_joined);
+            let decide = |seen: &Row<'_>| rule.decide(filter, seen, is_only_failure, may_be_joined);
             // Once privacy rules have rewritten the row, a filter must see the rewritten message.
             let decision = match &verdict {
                 Verdict::Covered(message) => {
@@ -56,9 +67,11 @@ impl Rules {
                 }
                 _ => decide(row),
             };
-            let Some(is_dropped) = decision else { continue };
+            if decision == Decision::Skip {
+                continue;
+            }
             selected(rule);
-            if is_dropped {
+            if decision == Decision::Drop {
                 return Verdict::Dropped(rule);
             }
             if rule.drops {
@@ -87,6 +100,17 @@ impl Rules {
         if matches!(verdict, Verdict::Unchanged) || self.privacy.is_empty() {
             return verdict;
         }
+        self.cover_new_columns(verdict, row, former_logger, former_payload)
+    }
+
+    /// Applies the privacy rules again if rules have given the row another logger, or a payload from a field.
+    fn cover_new_columns<'r>(
+        &self,
+        verdict: Verdict<'r>,
+        row: &Row<'_>,
+        former_logger: &str,
+        former_payload: &str,
+    ) -> Verdict<'r> {
         // A part of the original payload has already been through the privacy rules for payloads.
         let has_new_payload = !former_payload.contains(row.payload);
         if !has_new_payload && row.logger == former_logger {
@@ -101,23 +125,22 @@ impl Rules {
 }
 
 impl Rule {
-    /// Returns `None` if `filter` does not select the row, and otherwise whether this rule drops the whole row. A
-    /// dropping rule spares a *failure*: an exception or crash in the row's later lines. `is_only_failure` means that
-    /// an earlier rule has already reduced the row to such a failure.
+    /// Decides what this rule does with a row. A dropping rule spares a *failure*: an exception or crash in the row's
+    /// later lines. `is_only_failure` means that an earlier rule has already reduced the row to such a failure.
     #[inline]
-    fn drops_row(&self, filter: &RowFilter, row: &Row<'_>, is_only_failure: bool, may_be_joined: bool) -> Option<bool> {
+    fn decide(&self, filter: &RowFilter, row: &Row<'_>, is_only_failure: bool, may_be_joined: bool) -> Decision {
         if !filter.matches(row) {
-            return None;
+            return Decision::Skip;
         }
         if !self.drops {
-            return Some(false);
+            return Decision::Change;
         }
         if is_only_failure {
             // The row's own fields came from the lines that were dropped, so they must not select the failure.
-            return if filter.matches(&joined::without_own_fields(row)) { Some(true) } else { None };
+            return if filter.matches(&joined::without_own_fields(row)) { Decision::Drop } else { Decision::Skip };
         }
         let spares_failure = may_be_joined && joined::has_other_failure(row, filter);
-        Some(!spares_failure)
+        if spares_failure { Decision::Change } else { Decision::Drop }
     }
 
     /// Changes the row, and calls `on_write` with each field that is written. Returns false if the row is unchanged.
@@ -130,26 +153,7 @@ impl Rule {
             on_write(field);
             is_changed = true;
         };
-        let source_key = self.extract_from.as_deref();
-        if let Some(pattern) = &self.extract
-            && let Some(source) = source_key.map_or(Some(row.payload), |key| row.field(key))
-            // Privacy rules locate an extracted value by its memory address, so for a field that equals the payload,
-            // search the payload itself.
-            && let source = if source == row.payload { row.payload } else { source }
-            && let Some(groups) = pattern.captures(source)
-        {
-            for (key, found) in pattern.capture_names().zip(groups.iter()) {
-                let (Some(key), Some(value)) = (key, found.map(|found| found.as_str())) else { continue };
-                if is_message
-                    && key == SEVERITY
-                    && let Some(severity) = Severity::find(value)
-                {
-                    row.severity = severity;
-                } else {
-                    write(row, Written { key, value, source_key, source });
-                }
-            }
-        }
+        self.extract_fields(row, is_message, &mut write);
         // Remove all renamed fields before writing any, so that two keys can be swapped.
         let mut renamed = Vec::new();
         for (former, key) in &self.rename {
@@ -172,6 +176,35 @@ impl Rule {
         }
         row.severity = self.severity.unwrap_or(row.severity);
         is_changed || row.severity != severity
+    }
+
+    /// Searches the row for the `extract` pattern, and calls `write` with each named group that has matched. In a
+    /// message, the group [`SEVERITY`] sets the severity instead, if it holds a valid one.
+    fn extract_fields<'a>(
+        &'a self,
+        row: &mut Row<'a>,
+        is_message: bool,
+        write: &mut impl FnMut(&mut Row<'a>, Written<'a>),
+    ) {
+        let Some(pattern) = &self.extract else { return };
+        let source_key = self.extract_from.as_deref();
+        let Some(source) = source_key.map_or(Some(row.payload), |key| row.field(key)) else { return };
+        // Privacy rules locate an extracted value by its memory address, so for a field that equals the payload, search
+        // the payload itself.
+        let source = if source == row.payload { row.payload } else { source };
+        let Some(groups) = pattern.captures(source) else { return };
+        for (key, found) in pattern.capture_names().zip(groups.iter()) {
+            let (Some(key), Some(found)) = (key, found) else { continue };
+            let value = found.as_str();
+            if is_message
+                && key == SEVERITY
+                && let Some(severity) = Severity::find(value)
+            {
+                row.severity = severity;
+            } else {
+                write(row, Written { key, value, source_key, source });
+            }
+        }
     }
 
     /// Sets a message's payload, time and logger, and removes the fields that they are taken from. Returns false if the

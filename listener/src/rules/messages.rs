@@ -7,7 +7,7 @@ use super::rewriter::{Rewriter, Rewritten};
 use arrow::array::{Array, AsArray, MapArray, RecordBatch};
 use arrow::datatypes::{Int32Type, Int64Type, TimestampMicrosecondType};
 use metlog_filter::row::{Pair, Row};
-use metlog_formats::edit;
+use metlog_formats::edit::{self, Splice};
 use metlog_formats::metlog_json::as_json;
 use metlog_formats::streams::{self, Reader, Writer};
 use metlog_model::streams::FieldsColumn;
@@ -43,18 +43,12 @@ impl<'r> Rewriter<'r> {
         let edited = edit::splice(datagram, |header, frame, splice| {
             let Frame::Message(view) = frame else { return };
             fill(&mut row, &view, &[]);
-            let mut replace = |row: &Row<'_>| {
-                let draft = draft(row, (header.hostname, header.pid.into()));
-                let tokens = row.tokens.iter().copied();
-                let push =
-                    |encoder: &mut Encoder| encoder.push(header.opened_at, &draft, tokens, row.own.iter().copied());
-                splice.replace(size(row), push).map_err(|_| TOO_LONG)
-            };
+            let origin = (header.hostname, i64::from(header.pid));
             let is_from_log = code == streams::CODE;
             let outcome = match rules.judge(&mut row, is_from_log, |_| ()) {
                 Verdict::Unchanged => return,
-                Verdict::Changed => replace(&row),
-                Verdict::Covered(message) => replace(&Row::of(&message)),
+                Verdict::Changed => push_replacement(splice, &row, origin, header.opened_at),
+                Verdict::Covered(message) => push_replacement(splice, &Row::of(&message), origin, header.opened_at),
                 Verdict::Dropped(rule) => {
                     self.count(rule);
                     Ok(())
@@ -162,6 +156,24 @@ impl<'r> Rewriter<'r> {
     }
 }
 
+/// Adds a row to a wire datagram, in place of the current frame. `origin` and `opened_at` are from the header.
+fn push_replacement(
+    splice: &mut Splice,
+    row: &Row<'_>,
+    origin: (&str, i64),
+    opened_at: i64,
+) -> Result<(), &'static str> {
+    let draft = draft(row, origin);
+    let tokens = row.tokens.iter().copied();
+    let push = |encoder: &mut Encoder| encoder.push(opened_at, &draft, tokens, row.own.iter().copied());
+    splice.replace(size(row), push).map_err(|_| TOO_LONG)
+}
+
+/// A writer of at most `bytes`, for a datagram whose header states nothing but the host name.
+fn new_writer(bytes: usize, hostname: &str) -> Writer {
+    Writer::new(Encoder::new(bytes, 0, 0, hostname, "", None))
+}
+
 /// Overwrites `row` with a wire message and its shared fields, reusing the row's buffers.
 #[inline]
 fn fill<'a>(row: &mut Row<'a>, view: &MessageView<'a>, shared: &'a [Pair<'a>]) {
@@ -226,7 +238,7 @@ impl<'h> Output<'h> {
     fn new(bytes: usize, hostname: &'h str, streams: usize) -> Output<'h> {
         // Leave a quarter more room, for what the rules add.
         let bytes = bytes + bytes / 4 + NUMBERS_BYTES_MAX + hostname.len();
-        let writer = Writer::new(Encoder::new(bytes, 0, 0, hostname, "", None));
+        let writer = new_writer(bytes, hostname);
         let rewritten = Rewritten { is_taken: true, ..Rewritten::default() };
         Output { hostname, bytes, writer, streams: vec![None; streams], rewritten }
     }
@@ -242,9 +254,10 @@ impl<'h> Output<'h> {
         if self.try_push(row, stream) {
             return;
         }
+        // The datagram is full, so start another one that has room for this row.
         self.rewritten.kept.extend(self.writer.finish());
         self.streams.fill(None);
-        self.writer = Writer::new(Encoder::new(self.bytes + size(row), 0, 0, self.hostname, "", None));
+        self.writer = new_writer(self.bytes + size(row), self.hostname);
         if !self.try_push(row, stream) {
             self.rewritten.rejected.push((TOO_LONG, 1));
         }

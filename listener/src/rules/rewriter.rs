@@ -112,8 +112,8 @@ impl<'r> Rewriter<'r> {
                 let Some(mut rewritten) = self.rewrite_spans(code, datagram) else {
                     return self.rewrite_wire(code, datagram);
                 };
-                if let Some(with_messages) =
-                    rewritten.kept.first().and_then(|remainder| self.rewrite_wire(code, remainder))
+                if let Some(remainder) = rewritten.kept.first()
+                    && let Some(with_messages) = self.rewrite_wire(code, remainder)
                 {
                     rewritten.kept = with_messages.kept;
                     rewritten.rejected.extend(with_messages.rejected);

@@ -20,7 +20,7 @@ const KEPT_ROWS_MAX: usize = 2_048;
 /// apply to the fields that later rules write.
 type FormerServices = HashMap<String, Vec<String>>;
 
-impl Rewriter<'_> {
+impl<'r> Rewriter<'r> {
     pub(super) fn selects_a_span(&mut self, code: u8, datagram: &[u8]) -> bool {
         let Some(batch) = self.spans_of(code, datagram) else { return false };
         self.rules.span_rules.iter().any(|(rule, _)| !selected(rule, &batch).is_empty())
@@ -43,33 +43,8 @@ impl Rewriter<'_> {
             };
             let Some(batch) = self.spans_of(code, bytes) else { break };
             let Ok(spans) = Spans::new(&batch) else { break };
-            // A span's *fate* says whether the span is kept, dropped or replaced.
-            let mut fates = Vec::from_iter(spans.iter().map(|_| Fate::Keep));
             let mut rejected = Vec::new();
-            for (rule, service_privacy) in rules.by_ref() {
-                for index in selected(rule, &batch) {
-                    if matches!(fates[index], Fate::Drop) {
-                        continue;
-                    }
-                    if rule.drops {
-                        self.count(rule);
-                        fates[index] = Fate::Drop;
-                        continue;
-                    }
-                    let span = spans.get(index);
-                    let former = note_service(&mut former_services, span, rule);
-                    fates[index] = match change(span, rule, &all_rules.privacy, service_privacy, former) {
-                        Ok(fate) => fate,
-                        Err(reason) => {
-                            rejected.push((reason, 1));
-                            Fate::Drop
-                        }
-                    };
-                }
-                if fates.iter().any(|fate| matches!(fate, Fate::Replace(_))) {
-                    break;
-                }
-            }
+            let fates = self.decide_fates(&mut rules, &batch, &spans, &mut former_services, &mut rejected);
             if fates.iter().all(|fate| matches!(fate, Fate::Keep)) {
                 break;
             }
@@ -81,6 +56,44 @@ impl Rewriter<'_> {
             rewritten = Some(edited);
         }
         rewritten
+    }
+
+    /// Runs the next `rules` until one of them replaces a span, and returns each span's *fate*: whether the span is
+    /// kept, dropped or replaced. The spans that privacy rules refuse are dropped, and added to `rejected`.
+    fn decide_fates(
+        &mut self,
+        rules: &mut std::slice::Iter<'r, (Rule, privacy::Rules)>,
+        batch: &RecordBatch,
+        spans: &Spans,
+        former_services: &mut FormerServices,
+        rejected: &mut Vec<(&'static str, u64)>,
+    ) -> Vec<Fate> {
+        let mut fates = Vec::from_iter(spans.iter().map(|_| Fate::Keep));
+        for (rule, service_privacy) in rules {
+            for index in selected(rule, batch) {
+                if matches!(fates[index], Fate::Drop) {
+                    continue;
+                }
+                if rule.drops {
+                    self.count(rule);
+                    fates[index] = Fate::Drop;
+                    continue;
+                }
+                let span = spans.get(index);
+                let former = note_service(former_services, span, rule);
+                fates[index] = match change(span, rule, &self.rules.privacy, service_privacy, former) {
+                    Ok(fate) => fate,
+                    Err(reason) => {
+                        rejected.push((reason, 1));
+                        Fate::Drop
+                    }
+                };
+            }
+            if fates.iter().any(|fate| matches!(fate, Fate::Replace(_))) {
+                break;
+            }
+        }
+        fates
     }
 
     /// The rows of a datagram's spans, if it has any and there are rules for them.
@@ -150,6 +163,7 @@ fn change(
     if !is_changed && service.is_none() {
         return Ok(Fate::Keep);
     }
+    // Rebuild the span as OTLP, apply the privacy rules to the written fields, and copy the row into that span.
     let mut data = otlp::traces([span]);
     let covered = match span_in(&mut data) {
         Some(otlp_span) if !written.is_empty() => Some(cover(otlp_span, &row, &written, privacy, former_services)?),
@@ -157,15 +171,7 @@ fn change(
     };
     let row = covered.as_ref().map_or(row, Row::of);
     if let Some(otlp_span) = span_in(&mut data) {
-        row.payload.clone_into(&mut otlp_span.name);
-        // A value keeps its type unless its text has changed. `typed` maps each former key and text to its attribute.
-        let mut typed: HashMap<_, _> = former.into_iter().zip(otlp_span.attributes.drain(..)).collect();
-        for &(key, text) in &row.own {
-            let former_key = rule.rename.iter().find(|(_, new)| new == key).map_or(key, |(former, _)| former);
-            let same = typed.remove(&(former_key, text)).or_else(|| typed.remove(&(key, text)));
-            let value = same.map_or_else(|| string(text), |pair| pair.value);
-            otlp_span.attributes.push(KeyValue { key: key.to_owned(), value });
-        }
+        write_back(otlp_span, &row, former, rule);
     }
     let Some(service) = service else { return Ok(Fate::Replace(data)) };
     set_service(&mut data, service);
@@ -173,6 +179,25 @@ fn change(
     match rejected.first() {
         Some((reason, _)) => Err(*reason),
         None => Ok(Fate::Replace(data)),
+    }
+}
+
+/// Gives a span the name and the attributes of the row that `rule` has changed. `former` holds the key and the text of
+/// each of the span's attributes before the change.
+fn write_back<'a>(span: &mut proto::Span, row: &Row<'a>, former: Vec<(&'a str, &'a str)>, rule: &'a Rule) {
+    row.payload.clone_into(&mut span.name);
+    // A value keeps its type unless its text has changed. `typed` maps each former key and text to its attribute.
+    let mut typed: HashMap<_, _> = former.into_iter().zip(span.attributes.drain(..)).collect();
+    for &(key, text) in &row.own {
+        let former_key = match rule.rename.iter().find(|(_, new_key)| new_key == key) {
+            Some((former_key, _)) => former_key.as_str(),
+            None => key,
+        };
+        let value = match typed.remove(&(former_key, text)).or_else(|| typed.remove(&(key, text))) {
+            Some(attribute) => attribute.value,
+            None => string(text),
+        };
+        span.attributes.push(KeyValue { key: key.to_owned(), value });
     }
 }
 

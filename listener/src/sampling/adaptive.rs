@@ -189,6 +189,7 @@ impl Adaptive {
             for operation in service.operations.values_mut() {
                 operation.step(&service.polls, &goal);
             }
+            // Drop the oldest count of polls, and start the next step's count.
             service.polls.rotate_right(1);
             service.polls[0] = 0;
         }
@@ -303,6 +304,7 @@ impl Operation {
         }
         // Average the previous estimate and this step, each weighted by the seconds that it stands for. This step also
         // stands for the part of the gap before it that may be chance.
+        // The previous estimate stands for at least two steps.
         let remembered = PREVIOUS_WEIGHT * self.seconds.max(2.0 * STEP_SECONDS);
         self.seconds = remembered + STEP_SECONDS + gap.min(GAP_TRACES_MAX / expected_per_second);
         self.traffic = Some((remembered * previous + traces) / self.seconds);

@@ -42,6 +42,7 @@ pub struct Strategies {
     pub warnings: Vec<String>,
 }
 
+/// The JSON of a whole file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct File {
@@ -49,6 +50,8 @@ struct File {
     service_strategies: Vec<Entry>,
 }
 
+/// A strategy as the file has it, such as `{"service": "shop", "type": "probabilistic", "param": 0.5}`. `param` is a
+/// probability or, for the type `ratelimiting`, traces per second.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Entry {

@@ -112,6 +112,7 @@ impl Sample {
 
     /// True if the file begins like the one that the position describes.
     pub fn starts_like(&self, position: &Position) -> bool {
+        // A file that is shorter than the marked head can only be compared by its first line.
         let mark = if self.head.len() < position.head.bytes { position.first_line } else { position.head };
         mark.bytes > 0 && mark.starts(&self.head)
     }
@@ -317,6 +318,7 @@ fn seek(file: &Arc<File>, offset: u64, fetched: Arc<AtomicU64>) -> io::Result<(S
         let source = Verified { file: file.clone(), offset, recent: tail.clone(), fetched };
         return Ok((Sample { offset, is_compressed: false, head, tail }, Box::new(source)));
     }
+    // A compressed file cannot be entered in the middle, so decompress all content before the offset.
     let signature = head;
     let open = || {
         let source = Verified { file: file.clone(), offset: 0, recent: Vec::new(), fetched: Arc::clone(&fetched) };
@@ -356,6 +358,7 @@ impl Read for Verified {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut overlap = [0; MARK_BYTES];
         let overlap = &mut overlap[..self.recent.len()];
+        // One system call reads both the overlap and the new bytes.
         let from = self.offset - overlap.len() as u64;
         let length = rustix::io::preadv(&*self.file, &mut [IoSliceMut::new(overlap), IoSliceMut::new(buffer)], from)?;
         if length < overlap.len() || *overlap != *self.recent {

@@ -243,9 +243,12 @@ impl<'s> Identification<'s> {
     fn sample_if_same(&mut self, entry: &Entry, candidate: &Candidate) -> Option<Sample> {
         // Checking the start first is cheaper than decompressing the whole file.
         let start = self.sample(candidate, 0).ok()?;
+        // If nothing has been read, only the entry's open file can show what the content was.
+        if entry.position.offset == 0 && entry.file.is_none() {
+            return None;
+        }
         if entry.position.offset == 0 {
-            // Nothing has been read, so only the entry's open file can show what the content was.
-            let end = if entry.file.is_some() { self.sample(candidate, END).ok()? } else { return None };
+            let end = self.sample(candidate, END).ok()?;
             return (end.offset > 0 && holds(entry, &end.position())).then_some(start);
         }
         if !start.starts_like(&entry.position) {
@@ -351,7 +354,8 @@ impl<'s> Identification<'s> {
         is_read && !self.differs(candidate, File::open(original).map(Arc::new))
     }
 
-    /// Whether `candidate`, whose last bytes are `end`, is a copy of the file of `entry`, which belongs to `log`.
+    /// Whether `candidate`, whose last bytes are `end`, is a copy of the file of `entry`, which belongs to `log`. The
+    /// original must be live or unlisted, be no younger than the copy, and have the copy's content.
     fn is_copy_of(&self, candidate: &Candidate, end: &Sample, entry: &Entry, log: usize) -> bool {
         let is_named = candidate.named.is_some();
         (is_live_file_of(entry, log) || entry.found.is_none())
@@ -392,15 +396,7 @@ impl<'s> Identification<'s> {
                 entry.is_current = false;
             } else if self.scope.log_of(&entry).is_some_and(|log| exists[log]) {
                 // A file counts as lost only once its log exists again: until then, the volume may just be unmounted.
-                let is_rotation = originals(&entry.log.name).iter().any(|path| self.scope.log_at(path).is_some());
-                let was_live = entry.is_current && !is_rotation;
-                if entry.role == Role::Read && entry.position.offset > 0 && (was_live || entry.has_unread()) {
-                    let notice = format!(
-                        "the file was truncated or replaced, and no copy was found: any data after byte {} is lost",
-                        entry.position.offset
-                    );
-                    self.notices.push((entry.log.name, notice));
-                }
+                self.report_loss(entry);
                 continue;
             } else {
                 entry.file = None;
@@ -408,6 +404,18 @@ impl<'s> Identification<'s> {
             self.tracked.files.push(entry);
         }
         Identified { tracked: self.tracked, notices: self.notices, truncated }
+    }
+
+    /// Adds a notice about a lost file, if lines may have been lost with the file.
+    fn report_loss(&mut self, entry: Entry) {
+        let is_rotation = originals(&entry.log.name).iter().any(|path| self.scope.log_at(path).is_some());
+        let was_live = entry.is_current && !is_rotation;
+        let offset = entry.position.offset;
+        if entry.role == Role::Read && offset > 0 && (was_live || entry.has_unread()) {
+            let cause = "the file was truncated or replaced, and no copy was found";
+            let notice = format!("{cause}: any data after byte {offset} is lost");
+            self.notices.push((entry.log.name, notice));
+        }
     }
 
     /// Whether the entry's live file has lost its content since it was matched. A file whose stamp was verified is

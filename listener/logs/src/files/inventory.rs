@@ -137,6 +137,7 @@ impl Inventory {
         {
             return Some(name.clone());
         }
+        // Look for a new `app.log.1` that has taken the place of `app.log.1.gz`.
         let gone = self.files.keys().filter(|name| !now.files.contains_key(*name));
         let mut unpacked = gone.filter_map(|name| rotation::uncompressed(Path::new(name))).map(|path| text(&path));
         unpacked.find(|name| now.files.contains_key(name) && !self.files.contains_key(name))

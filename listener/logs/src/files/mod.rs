@@ -385,6 +385,7 @@ impl Follower {
 
     /// For each log, whether it or its pattern has been scanned before.
     fn known_logs(&self) -> Vec<bool> {
+        // An entry from a state file of version 1 does not show that its log's rotations have been seen.
         let entries = self.tracked.files.iter().filter(|entry| entry.imported.is_empty());
         let known = entries.flat_map(|entry| entry.log.paths()).chain(&self.tracked.logs);
         let known: HashSet<_> = known.map(|path| path.as_os_str()).collect();

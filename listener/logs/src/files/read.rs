@@ -83,6 +83,7 @@ impl Reading {
         // A held stack trace waits as long as the unterminated line that may belong to it.
         let is_in_trace = self.planner.held_from().is_some_and(|held| held.offset < self.last_start);
         let waited = if self.reader.has_left_a_line && is_in_trace { &entry.abandoned } else { &entry.settled };
+        // Held records and partial lines that end within these offsets count as complete.
         let settled = Settled {
             records: if self.is_final { u64::MAX } else { waited.bytes },
             partials: if self.is_final && !may_go_on { u64::MAX } else { entry.abandoned.bytes },
@@ -151,7 +152,8 @@ impl Follower {
         let (Some(input), Some(file)) = (entry.input, entry.open()) else { return };
         if self.skips_binary_files
             && entry.position.offset == 0
-            && let Ok(Err(error)) = file.as_ref().map(require_text)
+            && let Ok(file) = &file
+            && let Err(error) = require_text(file)
         {
             return self.problems.note(format!("{}: skipped: {error}", entry.path().display()));
         }
@@ -160,9 +162,12 @@ impl Follower {
         let entry = &self.tracked.files[at];
         let encoding = self.options.inputs[input].encoding;
         let reads_json = self.parsers[input].reads_json();
-        let opened = file.and_then(|file| Ok((Reader::open(&file, &entry.position, end, encoding, reads_json)?, file)));
-        let (reader, file) = match opened {
-            Ok(opened) => opened,
+        let file = match file {
+            Ok(file) => file,
+            Err(error) => return self.fail(at, &error),
+        };
+        let reader = match Reader::open(&file, &entry.position, end, encoding, reads_json) {
+            Ok(reader) => reader,
             Err(error) => return self.fail(at, &error),
         };
         joiner.source.list = reader.framing.list();
@@ -234,7 +239,7 @@ impl Follower {
             planner.activate(parser, position.offset, plan, progress);
         }
         // The calendar of a backlog is kept between turns, because each turn would otherwise read the whole rest of the
-        // file.
+        // file. A *backlog* is more unread content than one turn takes. A compressed file's end is `u64::MAX`.
         let is_backlog = |end: u64| self.options.follow && end != u64::MAX && end > position.offset + TURN_BYTES;
         let (calendar, end) = match calendar {
             Some((calendar, end)) if is_backlog(*end) => (calendar.clone(), *end),
@@ -321,8 +326,14 @@ impl Follower {
             entry.counted_until = reading.reader.position.offset;
             entry.lines += 1;
         }
+        self.after_read(at, has_line, waits_because);
+    }
+
+    /// Moves the position of the entry `at` after an attempt to read a line, and reports any problem. Closes the file
+    /// unless there was a line.
+    fn after_read(&mut self, at: usize, has_line: io::Result<bool>, waits_because: Option<&str>) {
         if matches!(has_line, Ok(false)) && self.options.follow {
-            let is_holding = reading.planner.held_from().is_some();
+            let is_holding = self.reading.as_ref().is_some_and(|reading| reading.planner.held_from().is_some());
             self.check_zone(at, is_holding);
         }
         self.move_position();
@@ -349,6 +360,7 @@ impl Follower {
             entry.plan.clone_from(planner.plan());
             entry.progress.clone_from(&planner.progress);
         }
+        // The inherited plan is needed only until the file's first line has been passed on.
         if !entry.previous.is_at_start() {
             entry.heritage = Plan::default();
         }
@@ -423,9 +435,11 @@ fn finish_partial_lines(
             continue;
         };
         let position = files[next].position;
-        let open = |file| Reader::open(&file, &position, position.offset + CONTINUATION_BYTES, encoding, false);
         // Errors are ignored here, because the next file reports them in its own turn.
-        let Some(Ok(mut rest)) = files[next].open().map(|file| file.and_then(open)) else { continue };
+        let Some(Ok(file)) = files[next].open() else { continue };
+        let limit = position.offset + CONTINUATION_BYTES;
+        let takes_arrays = false;
+        let Ok(mut rest) = Reader::open(&file, &position, limit, encoding, takes_arrays) else { continue };
         let next_line = || rest.read_terminated();
         let end = joiner.finish(stream, next_line, &mut parser.output(&mut files[at].previous, now, each));
         if let Some(end) = end {

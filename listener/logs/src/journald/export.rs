@@ -89,6 +89,7 @@ impl Export {
             self.field.push(b'=');
             return State::Length { bytes_read: 0, length: 0 };
         };
+        // In an entry that is already large, only the first `MESSAGE` may still have the full size.
         let is_late = self.entry_bytes >= LINE_BYTES_MAX && (name != "MESSAGE" || self.entry.get(name).is_some());
         let bytes_max = if is_late { LATE_FIELD_BYTES_MAX } else { LINE_BYTES_MAX };
         let value = &full_value[..full_value.floor_char_boundary(bytes_max)];

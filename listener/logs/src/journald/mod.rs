@@ -11,6 +11,7 @@ mod position;
 mod reader;
 #[cfg(test)]
 mod tests;
+mod tracked;
 mod writers;
 
 pub use entries::Entries;

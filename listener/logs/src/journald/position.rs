@@ -64,6 +64,7 @@ impl Cursor {
         if file.sequence == self.sequence {
             return file.last_number < self.number;
         }
+        // The clock may have been set back, so within one boot the uptime must be later too.
         file.last_time < self.time && (file.last_boot != self.boot || file.last_uptime < self.uptime)
     }
 }
@@ -190,6 +191,7 @@ impl Position {
         let run = self.runs.entry(entry.boot).or_default();
         run.add(identity, entry.uptime, elsewhere);
         let is_copy = run.is_within(elsewhere);
+        // From the first entry that reaches the cutoff on, all entries are wanted, whatever their times.
         if self.cutoff.is_some_and(|cutoff| entry.time >= cutoff) {
             self.cutoff = None;
         }

@@ -8,10 +8,14 @@
 //! conclude                      passes on quiet messages, and notices deleted files
 //! take_changes                  the positions, to be stored with the messages
 //! ```
+//!
+//! A *claim* is a position that a copy of this reader has stored, as after restoring a backup. A claim is adopted only
+//! once the file has been found to have the same entry there.
 use super::directory::{self, Header, JournalFile, VOLATILE};
 use super::export::Export;
 use super::messages::{Messages, Selection, fill};
 use super::position::{Cursor, Elsewhere, Position, Run, identity};
+use super::tracked::{Failure, Tracked};
 use super::writers::Writers;
 use crate::files::{Change, Start};
 use crate::parse::Parsed;
@@ -30,34 +34,6 @@ const RETRY_MAX: Duration = Duration::from_secs(600);
 /// How long a position is kept after its file is gone, in case the volume is mounted again.
 const FORGET_AFTER: Duration = Duration::from_secs(3_600);
 
-/// What is known about one journal file, whether or not it still exists.
-#[derive(Debug, Default)]
-struct Tracked {
-    position: Position,
-    /// The position as it was last stored, in JSON.
-    stored: String,
-    /// The file, if the last scan found it.
-    found: Option<JournalFile>,
-    gone_since: Option<Instant>,
-    /// Whether the file was open when it was deleted, and had no unread entries.
-    was_read: bool,
-    failure: Option<Failure>,
-}
-
-/// Why a file could not be read, and how long after `at` it is tried again.
-#[derive(Debug)]
-struct Failure {
-    cause: String,
-    at: Instant,
-    wait: Duration,
-}
-
-impl Tracked {
-    fn has_unread(&self, header: &Header) -> bool {
-        self.position.count < header.entries || !self.position.held.is_empty()
-    }
-}
-
 /// A file with entries to read.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -73,7 +49,9 @@ pub struct Unread {
 struct Reading {
     key: u64,
     header: Header,
+    /// The decoder of `journalctl`'s output.
     export: Export,
+    /// How far the other files have been read, in case this file has copies of their entries.
     elsewhere: Elsewhere,
     /// A position that a copy of this reader has reached. If set, only the last entry before that position is read, to
     /// verify that this file has the same entry.
@@ -236,11 +214,13 @@ impl Journal {
                 && tracked.has_unread(header)
             {
                 // Volatile files sort first, so that originals are read before their copies.
-                queue.push((!path.starts_with(VOLATILE), header.sequence, header.first_number, *key));
+                let is_persistent = !path.starts_with(VOLATILE);
+                let order = (is_persistent, header.sequence, header.first_number);
+                queue.push((order, *key));
             }
         }
         queue.sort_unstable();
-        self.queue = queue.into_iter().rev().map(|(.., key)| key).collect();
+        self.queue = queue.into_iter().rev().map(|(_, key)| key).collect();
     }
 
     /// The next file in which the last scan found new entries.
@@ -308,19 +288,8 @@ impl Journal {
         let Journal { messages, writers, files, scanned_at, reading, losses, .. } = self;
         let Some(Reading { key, header, export, elsewhere, claimed }) = reading else { return false };
         let Some(tracked) = files.get_mut(key) else { return false };
-        // Only compare the first entry with the claimed position, and adopt that position if the entry is the same.
         if let Some(claimed) = claimed {
-            // `None` until the first entry is complete.
-            let mut is_same_entry = None;
-            export.feed(bytes, |entry, _| {
-                if is_same_entry.is_none() {
-                    is_same_entry = Some(entry.get("__CURSOR").map(identity) == Some(&claimed.last_entry));
-                }
-            });
-            if is_same_entry == Some(true) {
-                tracked.position = Position { path: tracked.position.path.clone(), ..claimed.clone() };
-            }
-            return is_same_entry.is_none();
+            return verify_claim(export, bytes, claimed, &mut tracked.position);
         }
         export.feed(bytes, |entry, is_truncated| {
             let Some(cursor) = entry.get("__CURSOR") else { return };
@@ -389,7 +358,7 @@ impl Journal {
         self.writers.flush_quiet(now, &mut |record, kind| {
             self.messages.pass(record, kind, each);
         });
-        // While the listing is incomplete, no file is known to be gone.
+        // While the listing is incomplete, no file is known to be gone. A damaged file hides no other files.
         let is_listing_complete = self.unreadable.iter().all(|(_, error)| error.kind() == ErrorKind::InvalidData);
         let is_missing =
             |tracked: &Tracked| is_listing_complete && tracked.found.is_none() && !tracked.position.is_finished;
@@ -455,7 +424,9 @@ impl Journal {
             if !position.held.is_empty() && tracked.found.is_some() {
                 position.is_finished = false;
             }
-            if let Some(value) = serde_json::to_string(&position).ok().filter(|value| *value != tracked.stored) {
+            if let Ok(value) = serde_json::to_string(&position)
+                && value != tracked.stored
+            {
                 tracked.stored.clone_from(&value);
                 changes.push((*key, value));
             }
@@ -489,4 +460,20 @@ impl Journal {
             (found.header.is_archived == is_archived).then(|| format!("{}: {}", tracked.position.path, failure.cause))
         })
     }
+}
+
+/// Compares the first entry of `journalctl`'s output with a claim, and makes the claim the file's `position` if the
+/// entry is the same. Returns true if more bytes are needed to complete the first entry.
+fn verify_claim(export: &mut Export, bytes: &[u8], claimed: &Position, position: &mut Position) -> bool {
+    // `None` until the first entry is complete.
+    let mut is_same_entry: Option<bool> = None;
+    export.feed(bytes, |entry, _| {
+        if is_same_entry.is_none() {
+            is_same_entry = Some(entry.get("__CURSOR").map(identity) == Some(claimed.last_entry.as_str()));
+        }
+    });
+    if is_same_entry == Some(true) {
+        *position = Position { path: position.path.clone(), ..claimed.clone() };
+    }
+    is_same_entry.is_none()
 }

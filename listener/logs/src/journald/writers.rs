@@ -194,6 +194,7 @@ impl Writer {
         let mut output = parser.output(&mut previous, 0, &mut emit_joined);
         if let Some(NextLine { text, index }) = next {
             let is_json = text.starts_with('{') && text.ends_with('}');
+            // The line's index serves as both its start and its end.
             joiner.push(Line { text, ..Line::default() }, index, index, &mut output);
             // No stack trace follows a line of JSON, so pass the line on at once.
             if is_json && joiner.held_from() == Some(index) {

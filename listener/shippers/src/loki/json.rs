@@ -50,31 +50,46 @@ fn elements<'j>(jiter: &mut Jiter<'j>, mut each: impl FnMut(&mut Jiter<'j>) -> R
     Ok(())
 }
 
+/// A key of a stream's object. The parser lends a key only until its next call, so the key is classified at once.
+#[derive(Clone, Copy, PartialEq)]
+enum StreamKey {
+    Labels,
+    Values,
+    Other,
+}
+
+impl StreamKey {
+    fn new(key: &str) -> StreamKey {
+        match key {
+            "stream" => StreamKey::Labels,
+            "values" => StreamKey::Values,
+            _ => StreamKey::Other,
+        }
+    }
+}
+
 /// Reads one stream. Values that precede the labels are skipped at first, and read once the labels are known.
 fn stream(jiter: &mut Jiter<'_>, push: &mut Push<'_, '_>) -> Result<(), Error> {
-    // The parser lends each key only until its next call, so the key is classified at once.
-    let kind_of = |key: &str| (key == "stream", key == "values");
     let mut has_labels = false;
     let mut has_values = false;
     let mut deferred_values = Vec::new();
     let mut line = String::new();
     push.labels.clear();
-    let mut next = jiter.next_object()?.map(kind_of);
-    while let Some((is_labels, is_values)) = next {
-        if is_labels {
-            labels(jiter, &mut push.labels)?;
-        } else if is_values && has_labels {
-            elements(jiter, |jiter| entry(jiter, push, &mut line))?;
-        } else {
-            let start = jiter.current_index();
-            jiter.next_skip()?;
-            if is_values {
+    let mut next = jiter.next_object()?.map(StreamKey::new);
+    while let Some(key) = next {
+        match key {
+            StreamKey::Labels => labels(jiter, &mut push.labels)?,
+            StreamKey::Values if has_labels => elements(jiter, |jiter| entry(jiter, push, &mut line))?,
+            StreamKey::Values => {
+                let start = jiter.current_index();
+                jiter.next_skip()?;
                 deferred_values.push(jiter.slice_to_current(start));
             }
+            StreamKey::Other => jiter.next_skip()?,
         }
-        has_labels = has_labels || is_labels;
-        has_values = has_values || is_values;
-        next = jiter.next_key()?.map(kind_of);
+        has_labels |= key == StreamKey::Labels;
+        has_values |= key == StreamKey::Values;
+        next = jiter.next_key()?.map(StreamKey::new);
     }
     for values in deferred_values {
         elements(&mut Jiter::new(values), |jiter| entry(jiter, push, &mut line))?;

@@ -117,6 +117,7 @@ impl Naming {
     fn log_of(&self, path: &Path) -> PathBuf {
         for original in originals(path) {
             if let Some(configured) = self.configured_path(&original) {
+                // The original may itself be a rotation. If a link leads to the original, the link names the log.
                 return if *configured == original { self.log_of(&original) } else { configured.clone() };
             }
             if is_surely_rotation(path, &original) || original.is_file() {
@@ -169,6 +170,7 @@ fn is_surely_rotation(path: &Path, original: &Path) -> bool {
     let has_extension =
         original.extension().is_some_and(|extension| extension.as_bytes().iter().all(u8::is_ascii_alphabetic));
     let ends_with_letter = original_name.last().is_some_and(u8::is_ascii_alphabetic);
+    // In order: `notes.gz`, `app.log-1`, `syslog.1` and `messages-20250304`.
     suffix.is_empty() || has_extension || (ends_with_letter && (is_counter || adds_date(path, original)))
 }
 

@@ -151,6 +151,7 @@ impl Batches {
             let _ = std::thread::Builder::new().name("parser".into()).spawn(move || work(jobs, &files, &selection));
             self.workers.push(worker);
         }
+        // Bring the next worker in turn to the front.
         self.workers.rotate_right(1);
         let (reply, guess) = mpsc::channel();
         let _ = self.workers[0].send(Job { block, earlier, reply });

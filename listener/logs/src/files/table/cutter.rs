@@ -1,6 +1,6 @@
 //! Reads one file from its start, and cuts it into blocks.
 use super::block::{Block, Content, Piece, State};
-use super::files::Files;
+use super::files::{Files, spanning};
 use crate::files::content::{Changed, Reader, Sample};
 use crate::parse::Previous;
 use metlog_model::time::SECOND;
@@ -8,7 +8,7 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// The largest size of a run, and the smallest size of a block's lead-in.
+/// The largest size of a run, and the smallest size of a [`Block::lead_in`].
 pub const RUN_BYTES: usize = 8 << 10;
 /// The line count at which a block is closed. Short lines take much more memory as rows than they take in the file.
 const BLOCK_LINES: u64 = 8_000;
@@ -33,7 +33,8 @@ impl Cutter {
     /// failure and returns `None`.
     pub fn open(files: &Files, entry: usize) -> Option<(Cutter, State)> {
         let follower = &mut files.lock().follower;
-        follower.open(entry, u64::MAX, true, files.started_at);
+        let is_final = true;
+        follower.open(entry, u64::MAX, is_final, files.started_at);
         // Opening sets `has_more` if the file has changed since the follower scanned it.
         let has_changed = std::mem::take(&mut follower.has_more);
         if has_changed {
@@ -104,8 +105,9 @@ impl Cutter {
         let offset = self.size.saturating_sub(TAIL_BYTES);
         if offset > self.reader.position.offset {
             let position = Sample::take(&file, offset).ok()?.position();
-            self.reader =
-                Reader::open(&file, &position, u64::MAX, follower.options.inputs[entry.input?].encoding, false).ok()?;
+            let encoding = follower.options.inputs[entry.input?].encoding;
+            let takes_arrays = false;
+            self.reader = Reader::open(&file, &position, u64::MAX, encoding, takes_arrays).ok()?;
             // Discard the rest of the line in which the jump has landed.
             self.reader.read(|_| true).ok()?;
         }
@@ -151,7 +153,7 @@ pub fn estimated_times(files: &Files, entry: usize) -> Option<RangeInclusive<i64
     }
     let last = if can_read_end { times_of_block(&mut cutter, files, usize::MAX, &mut state, &mut now) } else { None };
     let last = last.unwrap_or(*first.start()..=cutter.written_at.unwrap_or(i64::MAX));
-    Some(*first.start().min(last.start())..=*first.end().max(last.end()))
+    Some(spanning(first, last))
 }
 
 /// Parses the cutter's next block, of about `bytes`, and returns the range of the times that its lines state.

@@ -4,6 +4,7 @@ use crate::parse::{Parser, Plan, Seen, Tally};
 use metlog_model::time::SECOND;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 /// This many of the newest files are kept open, so that a rotation during a query cannot remove them.
 const OPEN_FILES: usize = 64;
@@ -60,10 +61,14 @@ impl Counted {
                 None => self.seen.formats.push((format, messages)),
             }
         }
-        // Widen the range of times to include both ranges.
         let times = self.seen.times.take().into_iter().chain(more.seen.times);
-        self.seen.times = times.reduce(|one, other| *one.start().min(other.start())..=*one.end().max(other.end()));
+        self.seen.times = times.reduce(spanning);
     }
+}
+
+/// The smallest range of times that includes both ranges.
+pub fn spanning(one: RangeInclusive<i64>, other: RangeInclusive<i64>) -> RangeInclusive<i64> {
+    *one.start().min(other.start())..=*one.end().max(other.end())
 }
 
 impl Files {

@@ -25,7 +25,7 @@ use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use batches::Batches;
 use columns::Selection;
-use files::Files;
+use files::{Files, spanning};
 use regex::Regex;
 use search::Search;
 use std::collections::{BTreeMap, BTreeSet};
@@ -154,6 +154,6 @@ impl FileTable {
             entries.drain(SAMPLED_FILES..entries.len() - SAMPLED_FILES);
         }
         let ranges = entries.into_iter().filter_map(|entry| cutter::estimated_times(&self.files, entry));
-        ranges.reduce(|one, other| *one.start().min(other.start())..=*one.end().max(other.end()))
+        ranges.reduce(spanning)
     }
 }

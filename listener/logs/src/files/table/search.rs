@@ -189,7 +189,8 @@ impl Skipper {
             return None;
         }
         let planner = &held.end.planner;
-        self.files.record(entry, &parsed.counted, planner.plan(), false);
+        let is_at_end = false;
+        self.files.record(entry, &parsed.counted, planner.plan(), is_at_end);
         let mut parser = LoneParser::new(parser, &planner.joiner.source);
         // The plan is incomplete if a sample reaches beyond the head, or if lines of an earlier file were skipped.
         let has_true_plan = planner.first_open_sample().is_none() && !self.files.has_predecessor(entry);
@@ -249,6 +250,7 @@ impl Skipper {
         collector: &mut Collector<'_>,
     ) -> Option<()> {
         let may_match = |text: &str| self.texts.is_match(text) || lone::may_change_text(text);
+        // One check of the whole text usually spares the checks of its single lines.
         let any_may_match = may_match(text);
         for (line, now) in lines.into_iter().zip(now..).filter(|(line, _)| !line.is_empty()) {
             if !lone::is_lone(line) {
