@@ -8,16 +8,15 @@
 //!     => time 2025-03-04T05:06:07Z, severity warning, payload "slow", fields {message, user}
 //! ```
 mod template;
+mod times;
 
 use super::counts::Counts;
 use super::severity::Scale;
 use super::time::Stamp;
 use super::{severity, short};
 use crate::record::{Fields, Record};
-use metlog_formats::syslog::zones;
-use metlog_model::time::HOUR;
 use metlog_model::wire::Severity;
-use std::ops::RangeInclusive;
+use times::{PLAUSIBLE, fraction_beside, time_among};
 
 /// A column of a message that a field can supply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,9 +38,6 @@ const AMBIGUOUS: u8 = 9;
 pub const NO_FIELD: usize = usize::MAX;
 /// The keys of OpenTelemetry's numeric severity.
 const SEVERITY_NUMBERS: [&str; 3] = ["severity_number", "severityNumber", "SeverityNumber"];
-/// The plausible times of a line, relative to when a shipper or runtime passed the line on. A value outside the range
-/// is something else, such as the time of a booking or a duration. The day ahead allows for any time zone.
-const PLAUSIBLE: RangeInclusive<i64> = -20 * 365 * 24 * HOUR..=24 * HOUR;
 /// Column names that hold a severity in some tables, and something else in others.
 const SEVERITY_OR_OTHER: [&str; 6] = ["status", "type", "entrytype", "eventtype", "logtype", "messagetype"];
 
@@ -302,72 +298,32 @@ pub fn extract(
     record: &mut Record,
     line: Line,
     column_of: impl Fn(usize, &Fields) -> Option<(Column, u8)>,
-    mut read_time: impl FnMut(&str) -> Option<Stamp>,
+    read_time: impl FnMut(&str) -> Option<Stamp>,
     scratch: &mut String,
     counts: &mut Counts,
 ) -> ColumnValues {
-    let Line { takes_logger, passed_at, .. } = line;
-    let mut found = ColumnValues::default();
+    let mut reader = FieldReader { line, read_time, scratch, found: ColumnValues::default() };
     // For each column: the rank and index of the best readable field so far, and whether any key promised a value.
     let mut ranks = [u8::MAX; COLUMNS];
     let mut taken = [NO_FIELD; COLUMNS];
     let mut is_expected = [false; COLUMNS];
     for at in 0..record.fields.len() {
         let Some((column, rank)) = column_of(at, &record.fields) else { continue };
-        let (key, value) = record.fields.at(at);
+        let (key, _) = record.fields.at(at);
         // pino writes its text last, after any field of the application that has the same key.
         let is_later_text =
             || line.is_pino && column == Column::Message && record.fields.at(taken[column as usize]).0 == key;
         if rank >= ranks[column as usize] && !is_later_text() {
             continue;
         }
-        let is_read = match column {
-            Column::Time if rank == AMBIGUOUS && passed_at.is_some() => continue,
-            Column::Time => match (time_among(value, &record.fields, &mut read_time, scratch), passed_at) {
-                (Some(time), Some(passed_at)) if !PLAUSIBLE.contains(&(time.micros - passed_at)) => continue,
-                (Some(time), _) => {
-                    found.time = Some(Stamp { micros: time.micros + fraction_beside(key, &record.fields), ..time });
-                    true
-                }
-                (None, _) => false,
-            },
-            Column::Severity => {
-                let (severity, number) = line.severity(key, value, &record.fields);
-                if severity.is_some() || found.severity.is_none() {
-                    found.severity = severity.map(Severity::number);
-                    found.number = number;
-                }
-                severity.is_some()
-            }
-            // Traefik's access log has an empty `msg`.
-            Column::Message if key == "msg" && value.is_empty() => continue,
-            Column::Message => {
-                value.clone_into(&mut record.payload);
-                true
-            }
-            Column::Logger if !takes_logger => false,
-            Column::Logger | Column::Hostname if matches!(value, "" | "null") => false,
-            Column::Logger => {
-                short(value).clone_into(&mut record.logger);
-                true
-            }
-            Column::Hostname => {
-                short(value).clone_into(record.hostname.get_or_insert_default());
-                true
-            }
-            Column::Pid => {
-                let pid = value.parse().ok();
-                record.pid = pid.or(record.pid);
-                pid.is_some()
-            }
-            Column::TraceId | Column::SpanId => is_id(value),
-        };
-        is_expected[column as usize] |= rank < AMBIGUOUS;
-        if is_read {
+        let outcome = reader.read(record, at, column, rank);
+        is_expected[column as usize] |= outcome != Outcome::Ignored && rank < AMBIGUOUS;
+        if outcome == Outcome::Read {
             ranks[column as usize] = rank;
             taken[column as usize] = at;
         }
     }
+    let FieldReader { mut found, scratch, .. } = reader;
     counts.without_time += u64::from(is_expected[Column::Time as usize] && found.time.is_none());
     counts.without_severity += u64::from(is_expected[Column::Severity as usize] && found.severity.is_none());
     found.severity = found.severity.or_else(|| implied_severity(&record.fields, line.is_row).map(Severity::number));
@@ -385,6 +341,68 @@ pub fn extract(
     ColumnValues { taken, ..found }
 }
 
+/// The result of reading one field for a column.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Read,
+    /// The column cannot take the value.
+    Refused,
+    /// The field is not meant for the column after all, so its value is no error.
+    Ignored,
+}
+
+/// Reads the fields of one line for [`extract`], and collects the time and severity in `found`.
+struct FieldReader<'s, T> {
+    line: Line,
+    read_time: T,
+    scratch: &'s mut String,
+    found: ColumnValues,
+}
+
+impl<T: FnMut(&str) -> Option<Stamp>> FieldReader<'_, T> {
+    /// Stores the value of the field at index `at` as the `column`, if the value is readable.
+    #[inline(always)]
+    fn read(&mut self, record: &mut Record, at: usize, column: Column, rank: u8) -> Outcome {
+        let (key, value) = record.fields.at(at);
+        match column {
+            Column::Time if rank == AMBIGUOUS && self.line.passed_at.is_some() => return Outcome::Ignored,
+            Column::Time => {
+                let time = time_among(value, &record.fields, &mut self.read_time, self.scratch);
+                let Some(time) = time else { return Outcome::Refused };
+                if self.line.passed_at.is_some_and(|passed_at| !PLAUSIBLE.contains(&(time.micros - passed_at))) {
+                    return Outcome::Ignored;
+                }
+                self.found.time = Some(Stamp { micros: time.micros + fraction_beside(key, &record.fields), ..time });
+            }
+            Column::Severity => {
+                let (severity, number) = self.line.severity(key, value, &record.fields);
+                if severity.is_some() || self.found.severity.is_none() {
+                    self.found.severity = severity.map(Severity::number);
+                    self.found.number = number;
+                }
+                if severity.is_none() {
+                    return Outcome::Refused;
+                }
+            }
+            // Traefik's access log has an empty `msg`.
+            Column::Message if key == "msg" && value.is_empty() => return Outcome::Ignored,
+            Column::Message => value.clone_into(&mut record.payload),
+            Column::Logger if !self.line.takes_logger => return Outcome::Refused,
+            Column::Logger | Column::Hostname if matches!(value, "" | "null") => return Outcome::Refused,
+            Column::Logger => short(value).clone_into(&mut record.logger),
+            Column::Hostname => short(value).clone_into(record.hostname.get_or_insert_default()),
+            Column::Pid => {
+                let Ok(pid) = value.parse() else { return Outcome::Refused };
+                record.pid = Some(pid);
+            }
+            // `push_ids` stores the IDs later.
+            Column::TraceId | Column::SpanId if is_id(value) => (),
+            Column::TraceId | Column::SpanId => return Outcome::Refused,
+        }
+        Outcome::Read
+    }
+}
+
 /// Adds the `taken` trace and span IDs under one key each, in lower case. A record has no columns for IDs.
 #[inline(always)]
 fn push_ids(fields: &mut Fields, taken: &[usize; COLUMNS], scratch: &mut String) {
@@ -396,38 +414,6 @@ fn push_ids(fields: &mut Fields, taken: &[usize; COLUMNS], scratch: &mut String)
             fields.push(key, scratch);
         }
     }
-}
-
-/// Reads a time, together with a date or zone that the line has in other fields.
-#[inline]
-fn time_among(
-    time: &str,
-    fields: &Fields,
-    read_time: &mut impl FnMut(&str) -> Option<Stamp>,
-    scratch: &mut String,
-) -> Option<Stamp> {
-    let stamp = read_time(with_date(time, fields, scratch))?;
-    // Only a numeric offset is applied: beside a full timestamp, a zone's name may be a customer's setting.
-    let offset = if stamp.is_local { fields.get("tz").filter(|zone| zone.starts_with(['+', '-'])) } else { None };
-    let Some(offset) = offset else { return Some(stamp) };
-    scratch.clear();
-    scratch.extend([time, " ", offset]);
-    read_time(scratch).or(Some(stamp))
-}
-
-/// Completes a time of day with the `date` field, and with the `tz` or `timezone` field that firewalls write.
-fn with_date<'v>(time: &'v str, fields: &Fields, scratch: &'v mut String) -> &'v str {
-    let is_time_of_day = time.bytes().take(3).any(|byte| byte == b':');
-    if !is_time_of_day {
-        return time;
-    }
-    let Some((_, date)) = fields.iter().find(|(key, _)| key.eq_ignore_ascii_case("date")) else { return time };
-    let is_zone = |zone: &&str| zone.starts_with(['+', '-']) || zones::abbreviations().any(|known| known == *zone);
-    let zone = fields.get("tz").or_else(|| fields.get("timezone")).filter(is_zone);
-    scratch.clear();
-    let zone = if time.contains(['+', '-', 'Z']) { "" } else { zone.unwrap_or_default() };
-    scratch.extend([date, " ", time, " ", zone]);
-    scratch
 }
 
 /// Infers the severity of a line that has no severity key. The keys used here carry other information too, so they stay
@@ -462,15 +448,6 @@ fn severity_by_name(value: &str) -> Option<Severity> {
 fn may_hold_severity(name: &str) -> bool {
     let letters = name.bytes().filter(|byte| !b" _".contains(byte)).map(|byte| byte.to_ascii_lowercase());
     SEVERITY_OR_OTHER.iter().any(|known| known.bytes().eq(letters.clone()))
-}
-
-/// The microseconds to add to the time under `key`: log4j2 writes seconds and nanoseconds under separate keys.
-fn fraction_beside(key: &str, fields: &Fields) -> i64 {
-    if key != "instant.epochSecond" {
-        return 0;
-    }
-    let nanoseconds = fields.get("instant.nanoOfSecond").and_then(|text| text.parse::<u32>().ok());
-    i64::from(nanoseconds.unwrap_or(0) / 1_000)
 }
 
 /// True if the fields have a key that only a logger would write.

@@ -30,18 +30,34 @@ use std::borrow::Cow;
 /// How many of the first lines are examined for [`Parser::suggestion`].
 const EXAMINED_LINES: u64 = 10;
 
+/// The time and severity of a message, and how they were found.
+#[derive(Clone, Copy)]
+struct Reading {
+    head: Option<Head>,
+    time: Option<Stamp>,
+    severity: Option<u8>,
+    /// False for plain text.
+    is_in_format: bool,
+    /// Whether the time and severity are the line's own. Plain text without a head only inherits them.
+    is_own: bool,
+    /// Whether the line has a time of day without a date.
+    has_clock: bool,
+}
+
 impl Parser {
     /// Fills the record. `now` is the runtime's time if the text has one.
     fn read(&mut self, text: &Text, source: &Source, previous: &mut Previous, now: i64) -> Found {
-        let is_in_container = text.runtime_time().is_some();
         let container = if self.format == Format::Lines { None } else { text.container(source) };
-        let takes_logger = self.logger.is_none() && container.is_none() && !source.is_name_configured;
-        let before = previous.timestamp;
-        let shown = previous.shown;
-        let has_layout = text.head.is_some_and(|head| !head.is_placed());
-        let plan = &source.plan;
-        let is_dated = is_in_container || self.is_dated;
-        let context = Context { now, before, is_in_container, is_dated, shown, has_layout, takes_logger, plan };
+        let context = Context {
+            now,
+            before: previous.timestamp,
+            is_in_container: text.runtime_time().is_some(),
+            is_dated: text.runtime_time().is_some() || self.is_dated,
+            shown: previous.shown,
+            has_layout: text.head.is_some_and(|head| !head.is_placed()),
+            takes_logger: self.logger.is_none() && container.is_none() && !source.is_name_configured,
+            plan: &source.plan,
+        };
         if self.is_verbatim() && self.counts.texts <= EXAMINED_LINES && self.suggestion.is_none() {
             self.suggestion = self.suggest(&text.lines, context);
         }
@@ -51,13 +67,52 @@ impl Parser {
         }
         self.begin_record(container.unwrap_or(&source.name));
 
+        // The counts before this line, which show whether reading the line has raised them.
+        let invalid_times = self.counts.without_time;
+        let unknown_severities = self.counts.without_severity;
+        let reading = self.read_contents(text, source, container, previous, context);
+        let Reading { head, time, severity, .. } = reading;
+        if self.record.hostname.as_ref().is_some_and(String::is_empty) {
+            self.record.hostname = None;
+        }
+        self.count_guesses(time, context);
+        self.note_for_survey(text, &reading, context);
+
+        let timestamp = time.map(|time| time.micros);
+        if reading.is_in_format {
+            *previous = Previous { timestamp, severity, in_stack_trace: false, ..*previous };
+        }
+        self.is_local = time.is_some_and(|time| time.is_local);
+        self.seen.last_time = if reading.is_own { time } else { None };
+        if let (Some(days), Some(dated)) = (&mut self.days, self.seen.last_time.filter(|time| !time.lacks_date)) {
+            days.push_dated(dated.micros);
+        }
+        self.record.timestamp = self.timestamp(timestamp, invalid_times, previous, context);
+        self.record.severity = severity.unwrap_or(Severity::default().number());
+        self.remove_colours();
+
+        let has_level = severity.is_some() && !self.is_severity_inferred;
+        let is_counted = self.counts.without_severity > unknown_severities;
+        self.more.with_level += u64::from(has_level);
+        self.more.without_level += u64::from(severity.is_none() && !is_counted && !text.lines.is_empty());
+        Found { head, time, lacks_time: time.is_none() && !context.is_dated, lacks_level: !has_level }
+    }
+
+    /// Fills the record's payload and fields, and finds the message's time and severity.
+    #[inline(always)]
+    fn read_contents(
+        &mut self,
+        text: &Text,
+        source: &Source,
+        container: Option<&str>,
+        previous: &mut Previous,
+        context: Context<'_>,
+    ) -> Reading {
         let table = match &source.table {
             Some(table) if self.reads_tables() => Some(table),
             _ => None,
         };
-        // The counts before this line, which show whether reading the line has raised them.
         let invalid_times = self.counts.without_time;
-        let unknown_severities = self.counts.without_severity;
         // `stated` is the time and severity of a line in some format, and `None` for plain text.
         let stated = self.read_in_any_format(text, table, container, context, &mut previous.shown);
         // The joiner does not look for a head in the lines of a table.
@@ -78,57 +133,37 @@ impl Parser {
             time = self.time_in_head(head, &text.lines, context);
         }
         let may_have_pairs = time.is_none()
-            && !is_dated
+            && !context.is_dated
             && !head.is_some_and(|head| head.has_time())
             && matches!(self.format_name, "text" | "syslog");
         let paired = if may_have_pairs { self.time_in_pairs(&text.lines, context) } else { None };
         time = time.or(paired);
-        let clock = if time.is_none() && !is_dated { self.find_clock(head, &text.lines) } else { None };
+        let clock = if time.is_none() && !context.is_dated { self.find_clock(head, &text.lines) } else { None };
         if let Some(stamp) = clock.and_then(|clock| self.date_clock(clock, source, previous, context)) {
             self.counts.without_time = invalid_times;
             time = Some(stamp);
         }
 
-        // Whether the time and severity are the line's own. Plain text without a head only inherits them.
-        let is_own = stated.is_some() || head.is_some() || paired.is_some() || plan.has_json_after_header;
-        let own_time = if is_own { time } else { None };
-        if self.record.hostname.as_ref().is_some_and(String::is_empty) {
-            self.record.hostname = None;
-        }
-        self.count_guesses(time, context);
-        if let Some(observed) = self.observed.as_mut().and_then(|all| all.last_mut()) {
-            *observed = Observed {
-                line: text.first_line().to_owned(),
-                head,
-                format: self.format_name,
-                time: own_time,
-                severity: if is_own { severity } else { None },
-                has_clock: clock.is_some(),
-                number: self.number,
-                is_in_container,
-                keyed: observed.keyed.take(),
-                pairs: observed.pairs.take(),
-            };
-        }
+        let is_own = stated.is_some() || head.is_some() || paired.is_some() || context.plan.has_json_after_header;
+        Reading { head, time, severity, is_in_format: stated.is_some(), is_own, has_clock: clock.is_some() }
+    }
 
-        let timestamp = time.map(|time| time.micros);
-        if stated.is_some() {
-            *previous = Previous { timestamp, severity, in_stack_trace: false, ..*previous };
-        }
-        self.is_local = time.is_some_and(|time| time.is_local);
-        self.seen.last_time = own_time;
-        if let (Some(days), Some(dated)) = (&mut self.days, self.seen.last_time.filter(|time| !time.lacks_date)) {
-            days.push_dated(dated.micros);
-        }
-        self.record.timestamp = self.timestamp(timestamp, invalid_times, previous, context);
-        self.record.severity = severity.unwrap_or(Severity::default().number());
-        self.remove_colours();
-
-        let has_level = severity.is_some() && !self.is_severity_inferred;
-        let is_counted = self.counts.without_severity > unknown_severities;
-        self.more.with_level += u64::from(has_level);
-        self.more.without_level += u64::from(severity.is_none() && !is_counted && !text.lines.is_empty());
-        Found { head, time, lacks_time: time.is_none() && !is_dated, lacks_level: !has_level }
+    /// Records how the message was read, if a sample is being surveyed.
+    #[inline]
+    fn note_for_survey(&mut self, text: &Text, reading: &Reading, context: Context<'_>) {
+        let Some(observed) = self.observed.as_mut().and_then(|all| all.last_mut()) else { return };
+        *observed = Observed {
+            line: text.first_line().to_owned(),
+            head: reading.head,
+            format: self.format_name,
+            time: if reading.is_own { reading.time } else { None },
+            severity: if reading.is_own { reading.severity } else { None },
+            has_clock: reading.has_clock,
+            number: self.number,
+            is_in_container: context.is_in_container,
+            keyed: observed.keyed.take(),
+            pairs: observed.pairs.take(),
+        };
     }
 
     /// Tries the user's pattern, then the table, and then the allowed formats. Returns `None` for plain text.

@@ -274,6 +274,7 @@ impl Head {
             Part::NameBefore(end) => {
                 let is_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-.".contains(byte);
                 let length = text.bytes().take_while(is_name).count();
+                // The `end` directly follows the name, or is itself a character of names, such as `-`.
                 let at = if text[length..].starts_with(end) { Some(length) } else { text[..length].rfind(end) };
                 return at.filter(|at| *at > 0).map(|at| &text[at + 1..]);
             }
@@ -288,8 +289,8 @@ impl Head {
                 return if is_like(text, shape) { Some(self.take_time(text, at, time)) } else { None };
             }
             Part::End => {
-                return Some(text.trim_start_matches([' ', ']']))
-                    .filter(|rest| rest.is_empty() || rest.starts_with('\n'));
+                let rest = text.trim_start_matches([' ', ']']);
+                return (rest.is_empty() || rest.starts_with('\n')).then_some(rest);
             }
             Part::Capitals => in_capitals(text)?,
             Part::OneOf(names) => names.iter().find_map(|(name, level)| Some((*level, text.strip_prefix(name)?)))?,

@@ -306,21 +306,22 @@ impl<P> Channel<P> {
     fn push(&mut self, mut line: Held<P>, source: &Source, output: &mut Output<'_>) {
         let text = line.text.lines.as_str();
         let parser = &*output.parser;
-        let multiline = &parser.multiline;
+        let is_auto = matches!(parser.multiline, Multiline::Auto);
         // An access log's line has no layout, and neither continues a message nor begins a stack trace.
-        if matches!(multiline, Multiline::Auto) && is_usual_request(text) {
+        if is_auto && is_usual_request(text) {
             self.pass_record(source, output);
             self.record = Some((line, Trace::default()));
             return;
         }
-        if parser.format != Format::Lines || matches!(multiline, Multiline::Auto) {
+        if parser.format != Format::Lines || is_auto {
             line.text.head = Head::with_places(text, &parser.times, &source.plan.places);
         }
+
         let opening = Opening { line: text, head: line.text.head.as_ref() };
         let guess = allowed_guess(&line.text, source, parser, output.previous);
         if let Some((held, trace)) = &mut self.record
             && held.text.container(source) == line.text.container(source)
-            && let Some(next) = held.state_after(*trace, opening, multiline, guess)
+            && let Some(next) = held.state_after(*trace, opening, &parser.multiline, guess)
         {
             if held.text.lines.len() + text.len() >= LINE_BYTES_MAX {
                 self.pass_record(source, output);
@@ -328,26 +329,16 @@ impl<P> Channel<P> {
                 self.record = Some((line, next));
                 return;
             }
-            held.append(&line, next, matches!(multiline, Multiline::Auto));
+            held.append(&line, next, is_auto);
             *trace = next;
             return output.parser.reuse(line.text.lines);
         }
+
         // Blank lines after JSON are dropped like those after any other message.
-        if matches!(multiline, Multiline::Auto) && output.parser.format != Format::Lines && text.trim_ascii().is_empty()
-        {
+        if is_auto && parser.format != Format::Lines && text.trim_ascii().is_empty() {
             return output.parser.reuse(line.text.lines);
         }
-        // A line that nothing can continue has no `Trace`, and is passed on at once.
-        let trace = match multiline {
-            Multiline::Off => None,
-            Multiline::Auto if text.is_empty() => None,
-            Multiline::Auto
-                if text.starts_with('{') && text.ends_with('}') && output.parser.format != Format::Lines =>
-            {
-                None
-            }
-            _ => Some(Trace::after_first(opening)),
-        };
+        let trace = first_trace(opening, parser);
         self.pass_record(source, output);
         match trace {
             Some(trace) => self.record = Some((line, trace)),
@@ -390,10 +381,12 @@ impl<P> Channel<P> {
     /// Passes on the held record, split into several messages at an uncaught traceback or at its doubtful lines.
     fn pass_record(&mut self, source: &Source, output: &mut Output<'_>) {
         let Some((held, _)) = &mut self.record else { return };
-        let uncaught = held.traceback.take().filter(|cut| trace::is_uncaught(&held.text.lines[cut.0..]));
-        let mut removed_bytes = 0;
         let doubtful = std::mem::take(&mut held.doubtful);
-        let cuts = uncaught.map_or(doubtful, |cut| vec![*cut]);
+        let cuts = match held.traceback.take() {
+            Some(cut) if trace::is_uncaught(&held.text.lines[cut.0..]) => vec![*cut],
+            _ => doubtful,
+        };
+        let mut removed_bytes = 0;
         for (at, envelope) in cuts {
             // Offsets refer to the text before any cut. The line break at a cut belongs to neither message.
             let lines = held.text.lines.split_off(at - removed_bytes)[1..].to_owned();
@@ -461,6 +454,18 @@ impl<P> Held<P> {
     fn finish(self, source: &Source, output: &mut Output<'_>) {
         self.pass(source, output);
         output.parser.reuse(self.text.lines);
+    }
+}
+
+/// The state of a record that begins with this line. `None` if nothing can continue the line, which is then passed on
+/// at once.
+#[inline]
+fn first_trace(first: Opening<'_>, parser: &Parser) -> Option<Trace> {
+    let is_json = first.line.starts_with('{') && first.line.ends_with('}') && parser.format != Format::Lines;
+    match parser.multiline {
+        Multiline::Off => None,
+        Multiline::Auto if first.line.is_empty() || is_json => None,
+        _ => Some(Trace::after_first(first)),
     }
 }
 

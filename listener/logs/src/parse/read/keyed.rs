@@ -6,7 +6,7 @@ use crate::parse::columns::{self, Column, ColumnValues};
 use crate::parse::head::places::paired_times;
 use crate::parse::table::Table;
 use crate::parse::time::{Moment, Stamp};
-use crate::parse::{Context, Parser, access, severity};
+use crate::parse::{Context, Parser, Plan, access, severity};
 use crate::record::Fields;
 use metlog_model::wire::Severity;
 
@@ -31,65 +31,39 @@ impl Parser {
 
     /// Moves the record's fields into its columns. `rest` holds the continuation lines, which are added to the payload.
     pub(super) fn extract(&mut self, table: Option<&Table>, rest: &str, context: Context<'_>) -> ColumnValues {
-        let Parser { record, times, counts, keys, more, scratch, observed, last_keys, last_time, .. } = self;
         let plan = context.plan;
         let moment = Moment { is_utc: table.is_some_and(|table| table.is_w3c), ..context.moment() };
-        let line = columns::Line {
-            takes_logger: context.takes_logger,
-            passed_at: context.is_dated.then_some(context.now),
-            is_row: table.is_some(),
-            ..columns::Line::new(&record.fields, keys.severity_scale, plan.scale.map(|scale| scale.value))
-        };
-        last_keys.update(line, &record.fields);
-        let has_usual_keys = table.is_none() && !keys.names_any();
-        let column_of = |at: usize, fields: &Fields| {
-            if has_usual_keys {
-                return last_keys.columns[at];
-            }
-            let (key, _) = fields.at(at);
-            let usual = table.and_then(|table| table.column_of(key)).or(last_keys.columns[at]);
-            keys.choose(key, fields, usual)
-        };
-        more.keyless += u64::from(keys.names_any() && keys.named().any(|(key, _)| record.fields.get(key).is_none()));
         // A survey needs all fields, including those that are about to become columns.
-        let observed = observed.as_mut().and_then(|all| all.last_mut()).map(|last| (last, record.fields.clone()));
+        let all_fields = if self.observed.is_some() { Some(self.record.fields.clone()) } else { None };
         // The counts before this line, which are restored if a key of the plan supplies what the usual keys lack.
-        let invalid_times = counts.without_time;
-        let unknown_severities = counts.without_severity;
-        let read_time = |text: &str| last_time.read(text, times, moment);
-        let mut found = columns::extract(record, line, column_of, read_time, scratch, counts);
-        last_keys.payload_index =
-            Some(found.taken[Column::Message as usize]).filter(|index| *index != columns::NO_FIELD);
-        if last_keys.has_duration {
-            access::complete(&mut record.fields);
-        }
-        record.payload.push_str(rest);
+        let invalid_times = self.counts.without_time;
+        let unknown_severities = self.counts.without_severity;
+        let mut found = self.extract_known_keys(table, moment, context);
+        self.record.payload.push_str(rest);
 
         // The plan's keys also stay fields, so that nothing is lost if the plan is wrong.
         let mut time_key = None;
-        if found.time.is_none() && !context.is_dated {
-            let read = |key: &str| times.stamp(record.fields.get(key)?, moment);
-            if let Some((key, time)) = plan.time_keys.iter().find_map(|key| Some((key, read(&key.value)?))) {
-                // If a usual key had an unreadable time, that key may still be the right one, so the time is doubtful.
-                let has_other = counts.without_time > invalid_times;
-                counts.without_time = invalid_times;
-                more.doubtful_times += u64::from(key.is_guess || has_other);
-                found.time = Some(time);
-                time_key = Some(&key.value);
-            }
+        if found.time.is_none()
+            && !context.is_dated
+            && let Some((key, time)) = self.time_under_planned_key(plan, moment, invalid_times)
+        {
+            found.time = Some(time);
+            time_key = Some(key);
         }
         let mut severity_key = None;
         for key in &plan.severity_keys {
             if found.severity.is_none()
-                && let Some(value) = record.fields.get(key)
+                && let Some(value) = self.record.fields.get(key)
             {
                 found.severity = severity::from_word(value.trim()).map(Severity::number);
-                counts.without_severity = unknown_severities + u64::from(found.severity.is_none());
+                self.counts.without_severity = unknown_severities + u64::from(found.severity.is_none());
                 severity_key = Some(key);
             }
         }
 
-        if let Some((observed, fields)) = observed {
+        if let Some(fields) = all_fields
+            && let Some(observed) = self.observed.as_mut().and_then(|all| all.last_mut())
+        {
             observed.keyed = Some(keys_used(fields, &found, time_key, severity_key));
         }
         self.number = found.number;
@@ -105,6 +79,54 @@ impl Parser {
             found.severity = severity;
         }
         found
+    }
+
+    /// Extracts the columns under the keys that the user has named, that the table has, or that loggers usually write.
+    #[inline(always)]
+    fn extract_known_keys(&mut self, table: Option<&Table>, moment: Moment, context: Context<'_>) -> ColumnValues {
+        let Parser { record, times, counts, keys, more, scratch, last_keys, last_time, .. } = self;
+        let line = columns::Line {
+            takes_logger: context.takes_logger,
+            passed_at: context.is_dated.then_some(context.now),
+            is_row: table.is_some(),
+            ..columns::Line::new(&record.fields, keys.severity_scale, context.plan.scale.map(|scale| scale.value))
+        };
+        last_keys.update(line, &record.fields);
+        let has_usual_keys = table.is_none() && !keys.names_any();
+        let column_of = |at: usize, fields: &Fields| {
+            if has_usual_keys {
+                return last_keys.columns[at];
+            }
+            let (key, _) = fields.at(at);
+            let usual = table.and_then(|table| table.column_of(key)).or(last_keys.columns[at]);
+            keys.choose(key, fields, usual)
+        };
+        more.keyless += u64::from(keys.names_any() && keys.named().any(|(key, _)| record.fields.get(key).is_none()));
+        let read_time = |text: &str| last_time.read(text, times, moment);
+        let found = columns::extract(record, line, column_of, read_time, scratch, counts);
+        last_keys.payload_index =
+            Some(found.taken[Column::Message as usize]).filter(|index| *index != columns::NO_FIELD);
+        if last_keys.has_duration {
+            access::complete(&mut record.fields);
+        }
+        found
+    }
+
+    /// The first of the plan's time keys that has a readable value, and that time. If there is one, resets the count of
+    /// invalid times to `invalid_times`, which is the count before this line.
+    fn time_under_planned_key<'p>(
+        &mut self,
+        plan: &'p Plan,
+        moment: Moment,
+        invalid_times: u64,
+    ) -> Option<(&'p String, Stamp)> {
+        let read = |key: &str| self.times.stamp(self.record.fields.get(key)?, moment);
+        let (key, time) = plan.time_keys.iter().find_map(|key| Some((key, read(&key.value)?)))?;
+        // If a usual key had an unreadable time, that key may still be the right one, so the time is doubtful.
+        let has_other = self.counts.without_time > invalid_times;
+        self.counts.without_time = invalid_times;
+        self.more.doubtful_times += u64::from(key.is_guess || has_other);
+        Some((&key.value, time))
     }
 }
 

@@ -30,18 +30,9 @@ impl Parser {
             return (None, None);
         }
 
-        // The joiner has seen only the first line, but a layout may have its level in the second.
-        let needs_level = text.lines.contains('\n') && head.is_some_and(|head| head.severity.is_none());
-        let head = if needs_level { Head::with_places(&text.lines, &self.times, &context.plan.places) } else { head };
-        let head = if self.format == Format::Lines { None } else { head };
+        let head = self.head_of_all_lines(&text.lines, head, context);
         let after_time = head.and_then(|head| head.after_leading_time(&text.lines));
-
-        // JSON directly after the time is read below, like any other inner line.
-        let json_start = if context.plan.has_json_after_header { json::start_in(first) } else { None };
-        let json = match json_start {
-            Some(at) if json_start != after_time => Some(self.unpack(Outer::Header(at), context)),
-            _ => None,
-        };
+        let json = self.unpack_json_after_header(first, after_time, context);
         let (json_time, json_severity) = json.unwrap_or_default();
 
         let starts_message = head.is_some() || json.is_some();
@@ -57,19 +48,11 @@ impl Parser {
         let inherited_time = if inherits_time { previous.timestamp.map(Stamp::new) } else { None };
         if starts_message {
             previous.timestamp = time.map(|time| time.micros);
-            // `kubectl logs --timestamps` puts its time before a program's whole line.
             let inner_severity = match after_time {
-                Some(at) if json.is_none() && (head_severity.is_none() || is_structured(&text.lines[at..])) => {
-                    self.unpack(Outer::Text(at), context).1
-                }
+                Some(at) if json.is_none() => self.severity_of_inner_line(&text.lines, at, head_severity, context),
                 _ => None,
             };
-            let stated = inner_severity.or(head_severity).or(json_severity);
-            let stated = stated.or_else(|| severity::from_cisco_tag(first).map(Severity::number));
-            // Go's `log` and many scripts write no level, even for a panic.
-            let implied = || trace::has_stack_trace(split_first(&text.lines).1).then_some(Severity::ERROR);
-            previous.severity = stated.or_else(|| implied().map(Severity::number));
-            self.is_severity_inferred = stated.is_none();
+            previous.severity = self.severity_or_implied(text, inner_severity.or(head_severity).or(json_severity));
         } else if self.format != Format::Lines && trace::is_failure(first, split_first(&text.lines).1) {
             // A failure is at least an error. A lower number is more severe.
             previous.severity = Some(previous.severity.unwrap_or(u8::MAX).min(Severity::ERROR.number()));
@@ -82,6 +65,63 @@ impl Parser {
         // If lines are joined, the stack trace has ended with this record.
         previous.in_stack_trace &= matches!(self.multiline, Multiline::Off);
         (time.or(inherited_time), severity)
+    }
+
+    /// Completes the `head` that the joiner has found. The joiner has seen only the first line, but a layout may have
+    /// its level in the second.
+    #[inline]
+    fn head_of_all_lines(&self, lines: &str, head: Option<Head>, context: Context<'_>) -> Option<Head> {
+        if self.format == Format::Lines {
+            return None;
+        }
+        let needs_level = lines.contains('\n') && head.is_some_and(|head| head.severity.is_none());
+        if needs_level { Head::with_places(lines, &self.times, &context.plan.places) } else { head }
+    }
+
+    /// Reads the JSON after a line's header, if the plan expects any. JSON that begins at the offset `after_time` is
+    /// left to [`Parser::severity_of_inner_line`].
+    #[inline]
+    fn unpack_json_after_header(
+        &mut self,
+        line: &str,
+        after_time: Option<usize>,
+        context: Context<'_>,
+    ) -> Option<Stated> {
+        if !context.plan.has_json_after_header {
+            return None;
+        }
+        let start = json::start_in(line)?;
+        if after_time == Some(start) { None } else { Some(self.unpack(Outer::Header(start), context)) }
+    }
+
+    /// Reads the text from offset `at` as another program's line, since `kubectl logs --timestamps` puts its time
+    /// before whole lines. If the head has a severity, only JSON and logfmt are read.
+    #[inline]
+    fn severity_of_inner_line(
+        &mut self,
+        lines: &str,
+        at: usize,
+        head_severity: Option<u8>,
+        context: Context<'_>,
+    ) -> Option<u8> {
+        if head_severity.is_some() && !is_structured(&lines[at..]) {
+            return None;
+        }
+        let (_, severity) = self.unpack(Outer::Text(at), context);
+        severity
+    }
+
+    /// The `stated` severity, or else that of a Cisco tag, or else `error` if the text has a stack trace. Also notes
+    /// whether the severity had to be inferred.
+    #[inline]
+    fn severity_or_implied(&mut self, text: &Text, stated: Option<u8>) -> Option<u8> {
+        let stated = stated.or_else(|| severity::from_cisco_tag(text.first_line()).map(Severity::number));
+        self.is_severity_inferred = stated.is_none();
+        // Go's `log` and many scripts write no level, even for a panic.
+        if stated.is_none() && trace::has_stack_trace(split_first(&text.lines).1) {
+            return Some(Severity::ERROR.number());
+        }
+        stated
     }
 }
 
