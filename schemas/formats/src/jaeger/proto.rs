@@ -287,6 +287,7 @@ fn read_log(log: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
     for field in each(log, log_field::FIELDS) {
         if let (key, Value::Str(event)) = read_tag(field)?
             && key == "event"
+            && !event.is_empty()
         {
             name = event;
             break;

@@ -102,6 +102,20 @@ fn both_sides_of_a_v1_span_are_two_spans() {
     assert_eq!(server.events().map(|event| event.name).collect::<Vec<_>>(), ["cache"]);
 }
 
+#[test]
+fn a_v1_consumer_runs_from_the_wire_to_the_application() {
+    let mut out = decode(
+        br#"[{"traceId":"1","id":"2","annotations":[
+            {"timestamp":10,"value":"wr","endpoint":{"serviceName":"mail"}},
+            {"timestamp":50,"value":"mr","endpoint":{"serviceName":"mail"}}]},
+            {"traceId":"1","id":"3","annotations":[{"timestamp":70,"value":"mr","endpoint":{"serviceName":"mail"}}]}]"#,
+    );
+    let spans = spans(&mut out);
+    let rows: Vec<_> =
+        spans.iter().map(|span| (span.kind().word(), span.start_unix_nanos(), span.duration_nanos())).collect();
+    assert_eq!(rows, [("consumer", 10_000, Some(40_000)), ("consumer", 70_000, None)]);
+}
+
 /// A span with server annotations and a numeric tag.
 fn thrift_list(spans: usize) -> Vec<u8> {
     let mut writer = Writer::default();

@@ -65,13 +65,13 @@ struct Side {
 /// client     cs  client send      cr  client receive  sa  server address
 /// server     sr  server receive   ss  server send     ca  client address
 /// producer   ms  message send     ws  wire send       ma  message broker's address
-/// consumer   mr  message receive  wr  wire receive    ma
+/// consumer   wr  wire receive     mr  message receive ma
 /// ```
 const SIDES: [Side; 4] = [
     Side { kind: SpanKind::Client, begin: "cs", end: "cr", address: "sa" },
     Side { kind: SpanKind::Server, begin: "sr", end: "ss", address: "ca" },
     Side { kind: SpanKind::Producer, begin: "ms", end: "ws", address: "ma" },
-    Side { kind: SpanKind::Consumer, begin: "mr", end: "wr", address: "ma" },
+    Side { kind: SpanKind::Consumer, begin: "wr", end: "mr", address: "ma" },
 ];
 
 impl<'a> V1Span<'a> {
@@ -120,6 +120,9 @@ impl<'a> V1Span<'a> {
                 // A duration of 0 would mean "not given", so the minimum is 1 µs.
                 span.duration = end.timestamp.saturating_sub(begin.timestamp).max(1);
             }
+        } else if kind == SpanKind::Consumer {
+            // Most consumers record only `mr`, and are then an instant at that time.
+            span.timestamp = first.timestamp;
         }
         if is_only_side || kind != SpanKind::Server {
             if self.timestamp != 0 {
