@@ -22,6 +22,7 @@ pub struct Closer {
     known: HashMap<Arc<Identity>, LastValues>,
 }
 
+/// What the closer remembers of one series.
 #[derive(Debug)]
 struct LastValues {
     /// The end of the series' last window with a value, in µs.
@@ -70,6 +71,7 @@ impl Closer {
     /// Like [`Closer::close`], but also returns the ended gauges, which the table `metrics` needs.
     pub(crate) fn close_with_ends(&mut self, closing: Closing, percentiles: &[f64]) -> Option<Closed> {
         let Closing { open, parts, expired_until, set_back } = closing;
+        // The *fresh* series are those that had values in the window. All other known series are *idle*.
         let fresh = Part::into_merged(parts);
         self.known.retain(|_, known| known.last_value > expired_until);
         let mut rows = Vec::with_capacity(self.known.len().max(fresh.len()));

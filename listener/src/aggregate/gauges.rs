@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The value of an expired series is *saved* under a hash of the series. Alternatively, if `repeats` is set, the
-//! gauge is repeated into new windows, so that the series does not expire.
+//! gauge is *repeated*: its value is written into a new window, so that the series does not expire.
 //!
 //! When the constant fields (configured tags) of an input change, each of the input's gauges becomes another series.
 //! With its first value, the new series takes over the value of the former series, which ends.
@@ -35,6 +35,7 @@ const SAVED_VALUE_BYTES: usize = 128;
 const SAVED_FRACTION: usize = 8;
 
 type Tags = Vec<(String, String)>;
+/// The hash of a series: see [`key`].
 type Key = [u8; 16];
 
 /// The state of gauges that outlives their series. Kept in a section of its own in the state file. Cheap to clone.

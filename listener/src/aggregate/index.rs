@@ -124,7 +124,8 @@ impl Index {
         let hash = spelling_hash(&self.hasher, kind, name, tags);
         for known in self.spellings.iter_hash(widened(hash)) {
             if equal(&known.name, name) && known.kind == kind && equal(&known.tags, tags) {
-                return (self.series[known.series as usize].generation == known.generation).then_some(known.series);
+                let is_stale = self.series[known.series as usize].generation != known.generation;
+                return if is_stale { None } else { Some(known.series) };
             }
         }
         None
@@ -256,7 +257,9 @@ impl Index {
     /// The index of a series, if it is alive.
     pub fn find_alive(&self, identity: &Identity) -> Option<u32> {
         let at = self.index_of(identity, self.identity_hash(identity))?;
-        (self.series[at as usize].last_value > self.swept_until.max(0)).then_some(at)
+        let last_window = self.series[at as usize].last_value;
+        let is_alive = last_window > 0 && last_window > self.swept_until;
+        if is_alive { Some(at) } else { None }
     }
 
     /// The gauges that have a value, and whose last window ended after `after` but not after `until`. If there are any,

@@ -21,6 +21,7 @@ mod identity;
 mod index;
 mod losses;
 mod part;
+mod resume;
 mod state;
 mod timer;
 
@@ -32,7 +33,6 @@ pub use state::{State, v01};
 pub(crate) use timer::Weights;
 
 use crate::config::WindowConfig;
-use census::Load;
 use index::{Index, is_unset};
 use metlog_formats::Revision;
 use metlog_formats::statsd::{MetricKind, Reason, Sample, Value};
@@ -88,9 +88,13 @@ pub struct Open {
     /// In µs. Fixed when the window opens, even if the configuration changes before it ends.
     length: i64,
     hostname: Arc<str>,
+    /// The number of values that were accepted.
     values: u64,
+    /// The number of lines or values that were refused.
     bad_lines: u64,
+    /// The number of datagrams or stream reads.
     packets: u64,
+    /// The number of lines in those packets.
     lines: u64,
     /// The window's serial number: two windows can have the same end if the clock was set back.
     serial: u64,
@@ -135,6 +139,7 @@ pub struct Aggregator {
     length: i64,
     open: Open,
     index: Index,
+    /// The current part, which takes new values.
     part: Part,
     /// The current part's number. A series with a different epoch has no slot in the current part.
     epoch: u32,
@@ -149,61 +154,6 @@ pub struct Aggregator {
 }
 
 impl Aggregator {
-    /// Resumes from `state`, and returns the matching closer. The open window is the one `state` left open or, if that
-    /// is empty, the one containing `now`.
-    pub fn new(config: WindowConfig, hostname: Arc<str>, state: State, now: i64) -> (Aggregator, Closer) {
-        let length = (config.flush_interval.as_micros() as i64).max(1);
-        let State { mut open, series, data, overflow, gauges } = state;
-        // Check `data` as well as `values`, because the listener's counters of losses are not counted as values.
-        if open.values == 0 && data.is_empty() && (open.end <= now || open.length != length) {
-            open = Open { serial: open.serial + 1, ..Open::at(now, length, &hostname) };
-        }
-        let identities: Vec<_> = series.iter().map(|series| series.identity()).collect();
-        let window_bytes_max =
-            config.memory_bytes.map_or(usize::MAX, |bytes| bytes / WINDOW_FRACTION).min(WINDOW_BYTES_MAX);
-        let mut index =
-            Index::new(Load::limit(config.series_max, config.memory_bytes.map(|bytes| bytes - window_bytes_max)));
-        let mut part = Part::default();
-        for (series, identity) in series.iter().zip(&identities) {
-            index.restore(identity.clone(), series.last_value, series.gauge);
-        }
-        let mut has_open_data = vec![false; series.len()];
-        for (at, mut data) in data {
-            if let Data::Timer(samples) = &mut data {
-                samples.assume_equal_weights();
-            }
-            if let Some(has_open_data) = has_open_data.get_mut(at as usize) {
-                *has_open_data = true;
-            }
-            if let Some(identity) = identities.get(at as usize) {
-                part.slots.push((identity.clone(), data));
-            }
-        }
-        // Give the closer only the series without data in the open window. It learns of the others when the window
-        // closes.
-        let idle = (0..series.len()).filter(|&at| !has_open_data[at]);
-        let closer = Closer::new(idle.map(|at| (identities[at].clone(), series[at].last_value, series[at].gauge)));
-        let earlier_parts = if part.slots.is_empty() { Vec::new() } else { vec![Arc::new(part)] };
-        let part = Part::default();
-        let mut aggregator = Aggregator {
-            config,
-            hostname,
-            length,
-            open,
-            index,
-            part,
-            epoch: 1,
-            earlier_parts,
-            window_bytes_max,
-            overflow,
-            constants: Default::default(),
-            gauges,
-            input: 0,
-        };
-        aggregator.expire();
-        (aggregator, closer)
-    }
-
     /// A series whose last window ended at or before this time has expired as of the open window.
     fn expired_until(&self) -> i64 {
         self.open.end - self.open.length - self.config.idle_after.as_micros() as i64
@@ -324,6 +274,7 @@ impl Aggregator {
     /// huge set does not shut out all other metrics.
     #[cold]
     fn has_reserve(&self, kind: MetricKind) -> bool {
+        // Timers may exceed the window's limit by a quarter, and counters and gauges by half.
         let reserve = match kind {
             MetricKind::Set => 0,
             MetricKind::Timer => self.window_bytes_max / 4,
@@ -416,6 +367,7 @@ impl Aggregator {
     /// Like [`Aggregator::close`], but opens the window with this end and serial number. For replay, where the journal
     /// specifies them.
     pub fn close_into(&mut self, end: i64, serial: u64) -> Closing {
+        // A window's end is exclusive, so `end - 1` is the last moment in the window.
         let closing = self.close(end - 1);
         self.open.serial = serial;
         closing

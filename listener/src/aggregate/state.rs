@@ -24,6 +24,7 @@ pub struct State {
 /// One series.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct SeriesState {
+    /// The index of the series' kind in [`KINDS`].
     kind: u8,
     pub name: Arc<str>,
     pub tags: Arc<[(String, String)]>,
@@ -66,17 +67,26 @@ impl State {
     /// The statsd types with which the open window's timers were sent. The types are saved in a separate section of the
     /// state file, so that older releases can read the rest.
     pub(crate) fn timer_types(&self) -> Vec<TimerTypes> {
-        let types = |(_, data): &(u32, Data)| if let Data::Timer(samples) = data { Some(samples.types) } else { None };
-        self.data.iter().filter_map(types).collect()
+        let mut types = Vec::new();
+        for (_, data) in &self.data {
+            if let Data::Timer(samples) = data {
+                types.push(samples.types);
+            }
+        }
+        types
     }
 
     /// The weights of the open window's sampled timers, by series index. The weights also have a separate section.
     pub(crate) fn timer_weights(&self) -> BTreeMap<u32, Box<Weights>> {
-        let weights = |(series, data): &(u32, Data)| match data {
-            Data::Timer(samples) => Some((*series, samples.weights.clone()?)),
-            _ => None,
-        };
-        self.data.iter().filter_map(weights).collect()
+        let mut by_series = BTreeMap::new();
+        for (series, data) in &self.data {
+            if let Data::Timer(samples) = data
+                && let Some(weights) = &samples.weights
+            {
+                by_series.insert(*series, weights.clone());
+            }
+        }
+        by_series
     }
 
     /// Restores what [`State::timer_weights`] returned.

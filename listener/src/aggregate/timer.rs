@@ -95,10 +95,13 @@ impl Samples {
         self.runs = merged(&self.runs, &later.runs);
     }
 
+    /// Adds the weights of later samples. A side without recorded weights has samples that each weigh 1.
     fn merge_weights(&mut self, mut later: Samples) {
         later.sort_pending();
         let unsampled = || Box::new(Weights::new(1.0));
-        self.weights.get_or_insert_with(unsampled).merge(&later.weights.unwrap_or_else(unsampled), &later.runs);
+        let weights = self.weights.get_or_insert_with(unsampled);
+        let later_weights = later.weights.unwrap_or_else(unsampled);
+        weights.merge(&later_weights, &later.runs);
     }
 
     /// Sorts pending samples into the runs.

@@ -141,12 +141,14 @@ async fn segment(
     // A copy sink (HTTP or Kafka) identifies what it has already delivered by content or position, so each attempt must
     // give it the rows in the same order.
     let in_order = sink.role() == Role::Copy;
+    // Only the warehouse accepts compact batches, in which rows share the fields that they have in common.
     let read =
         if matches!(sink.destination(), Destination::Parquet(_)) { Outbox::compact_batch } else { Outbox::batch };
     let batch = match blocking(outbox, move |outbox| read(outbox, number, in_order)).await {
         Ok(batch) => batch,
         Err(error) => return handle_read_error(outbox, sink.name(), number, error).await,
     };
+    // Messages that were counted on arrival, but are not in the batch, were in damaged records.
     let unreadable = outbox.expected(number).saturating_sub(batch.fact_rows() + batch.value_count());
     set_aside_unreadable(outbox, number, sink.name(), unreadable, states)?;
     let bytes = metlog_model::streams::memory_bytes(batch.rows.iter().flat_map(|(_, rows)| rows)) as u64;
@@ -222,7 +224,9 @@ async fn windows(
     }
     *cursor = advanced;
     if last {
-        blocking(outbox, move |outbox| outbox.acknowledge(name, segment, false, 0)).await?;
+        let is_set_aside = false;
+        let unreadable = 0;
+        blocking(outbox, move |outbox| outbox.acknowledge(name, segment, is_set_aside, unreadable)).await?;
     }
     Ok(true)
 }
@@ -241,7 +245,8 @@ async fn handle_read_error(
     let work = move |outbox: &Outbox| {
         let messages = outbox.expected(number);
         set_aside(outbox, number, sink, messages, &format!("it cannot be read back: {error}"))?;
-        outbox.acknowledge(sink, number, true, 0)
+        let is_set_aside = true;
+        outbox.acknowledge(sink, number, is_set_aside, 0)
     };
     blocking(outbox, work).await?;
     Ok(true)

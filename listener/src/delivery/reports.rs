@@ -55,24 +55,25 @@ async fn send(reporter: &Reporter, pipeline: &Arc<Pipeline>, is_final: bool, is_
 async fn report_until_stopped(reporter: Reporter, pipeline: Arc<Pipeline>, mut stopped: oneshot::Receiver<()>) {
     let mut is_failing = false;
     loop {
-        // A stop never interrupts this send, or the report could arrive late and overwrite the final one.
         let is_final = false;
         // Log only the first of several failures in a row.
         let is_quiet = is_failing;
+        // A stop never interrupts this send, or the report could arrive late and overwrite the final one.
         let is_sent = send(&reporter, &pipeline, is_final, is_quiet).await;
         is_failing = !is_sent;
         let wait = if is_failing { reporter.interval.min(RETRY_AFTER) } else { reporter.interval };
         tokio::select! {
-            () = sleep(wait) => (),
-            stopped = &mut stopped => {
-                if stopped.is_ok() {
-                    let is_final = true;
-                    let is_quiet = false;
-                    send(&reporter, &pipeline, is_final, is_quiet).await;
+                    () = sleep(wait) => (),
+                    stopped = &mut stopped => {
+        // An error means that the handle was dropped without a stop, and then no final report is sent.
+                        if stopped.is_ok() {
+                            let is_final = true;
+                            let is_quiet = false;
+                            send(&reporter, &pipeline, is_final, is_quiet).await;
+                        }
+                        return;
+                    }
                 }
-                return;
-            }
-        }
     }
 }
 

@@ -77,6 +77,7 @@ pub fn for_sinks(
         }
         (None, None) => Receipts::default(),
     };
+    // If the kind of store has changed, the new store takes over the receipt of the previous one.
     if let Some(last) = last_stored(&receipts, store) {
         receipts.sinks.insert(store.to_owned(), last);
     }

@@ -415,6 +415,7 @@ impl<'k> Reading<'k> {
     fn finish(mut self, sealed: Option<Sealed>) -> io::Result<Replayed> {
         let open_until = self.replayed.ordered.aggregator.window_end();
         match sealed {
+            // This arm is for the current format. The next three reproduce how version 0.1 closed windows.
             Some(Sealed { until, serial, .. }) if !self.framing.is_v1() => self.window_began(until, serial)?,
             // At start-up, version 0.1 closed only the last window, and skipped the windows of the downtime.
             Some(Sealed { until, by_start: true, .. }) if open_until < until => {
@@ -427,6 +428,7 @@ impl<'k> Reading<'k> {
         self.emit_rows()?;
         let corrupt = self.replayed.corrupt.len() as u64;
         let unknown = self.replayed.unknown.len() as u64;
+        // A record that cannot be read counts as one received message.
         self.counted.received += corrupt + unknown;
         self.counted.corrupt_records += corrupt;
         self.counted.unknown_records += unknown;

@@ -95,9 +95,12 @@ impl Reserve {
         let bytes = self.bytes.load(Ordering::Relaxed);
         let length = self.path.metadata().map_or(0, |file| file.len());
         let unfinished = self.path.with_extension("new");
-        let create =
-            || std::fs::write(&unfinished, vec![0; bytes]).and_then(|()| std::fs::rename(&unfinished, &self.path));
-        let has_full_size = length == bytes as u64 || create().is_ok();
+        let mut has_full_size = length == bytes as u64;
+        if !has_full_size {
+            let written = std::fs::write(&unfinished, vec![0; bytes]);
+            let renamed = written.and_then(|()| std::fs::rename(&unfinished, &self.path));
+            has_full_size = renamed.is_ok();
+        }
         let _ = std::fs::remove_file(&unfinished);
         // Keep a smaller file if a larger one does not fit.
         if has_full_size || length >= RESERVE_BYTES as u64 {

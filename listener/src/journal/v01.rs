@@ -19,6 +19,7 @@ use std::time::Duration;
 /// The only checkpoint version ever written.
 const CHECKPOINT_VERSION: u32 = 2;
 
+/// The first record of a segment.
 #[derive(Debug, Deserialize)]
 struct Checkpoint {
     #[expect(dead_code, reason = "it is looked at before the rest is read")]
@@ -30,6 +31,7 @@ struct Checkpoint {
     senders: Senders,
 }
 
+/// The former [`Context`].
 #[derive(Debug, Deserialize)]
 struct OldContext {
     hostname: Arc<str>,
@@ -37,6 +39,7 @@ struct OldContext {
     replay_window: Option<i64>,
 }
 
+/// The former [`WindowConfig`].
 #[derive(Debug, Deserialize)]
 struct Windows {
     flush_interval: Duration,
@@ -46,6 +49,7 @@ struct Windows {
     tags_max: usize,
 }
 
+/// The former [`Totals`]: the counts of all input.
 #[derive(Debug, Deserialize)]
 struct Tally {
     received: u64,
@@ -57,6 +61,7 @@ struct Tally {
     corrupt_records: u64,
 }
 
+/// The former [`senders::Senders`].
 #[derive(Debug, Deserialize)]
 struct Senders {
     senders: HashMap<u64, Sender>,
@@ -64,6 +69,7 @@ struct Senders {
     forgotten_dropped: u64,
 }
 
+/// The former [`senders::Sender`], which describes the fields.
 #[derive(Debug, Deserialize)]
 struct Sender {
     id: u64,

@@ -289,6 +289,7 @@ impl Active {
         let mut journal = self.writer.journal.lock();
         let mut ordered = self.ordered.lock();
         let aggregator = &mut ordered.aggregator;
+        // The next window is the one that contains `next_time`: the wall clock, corrected for a slight drift.
         let next_time = label(next_start.wall, aggregator.window_end(), aggregator.window_length());
         let closing = aggregator.close(next_time);
         self.window.schedule_end(aggregator, next_start);

@@ -230,16 +230,17 @@ impl Background {
         let values = closing.values();
         let percentiles = &self.config.statsd_windows.percentiles;
         let closed = closer.close_with_ends(closing, percentiles);
-        let rows = closed.as_ref().map(|closed| closed.rows());
-        let window = closed.map(|closed| Arc::new(closed.window));
+        // Build the rows before taking the lock.
+        let built = closed.map(|closed| (closed.rows(), Arc::new(closed.window)));
         let mut segments = self.outbox.segments.lock();
         let Some(segment) = segments.get(segment) else { return };
         segment.closing -= 1;
         segment.closing_values -= values;
-        match (window, rows) {
-            (Some(window), Some(Ok(rows))) => segment.content.add_window(window, rows),
-            (Some(_), Some(Err(error))) => tracing::error!("cannot convert a window to rows: {error}"),
-            _ => (),
+        match built {
+            Some((Ok(rows), window)) => segment.content.add_window(window, rows),
+            Some((Err(error), _)) => tracing::error!("cannot convert a window to rows: {error}"),
+            // The window had nothing to report.
+            None => (),
         }
         drop(segments);
         self.outbox.notify();

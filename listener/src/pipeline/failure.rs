@@ -29,12 +29,12 @@ impl Failure {
     }
 
     /// True while the operation is failing.
-    pub fn is(&self) -> bool {
+    pub fn is_failing(&self) -> bool {
         self.is_failing.load(Ordering::Relaxed)
     }
 
     /// The description of the problem, while the failure lasts.
     pub fn problem(&self) -> Option<String> {
-        self.is().then(|| self.problem.to_owned())
+        self.is_failing().then(|| self.problem.to_owned())
     }
 }

@@ -44,6 +44,19 @@ enum Appended {
     Refused,
 }
 
+impl Appended {
+    /// The outcome for the batch's sender. `dropped` is the number of messages that the journal refused.
+    fn into_outcome(self, contents: Contents, retry: Retry, dropped: u64) -> IngestOutcome {
+        match self {
+            // The sender must not be told that the whole batch is on disk.
+            Appended::UpTo(_) if dropped > 0 && retry != Retry::Never => IngestOutcome::Dropped,
+            Appended::UpTo(position) => IngestOutcome::Journaled { position, contents },
+            Appended::Nothing => IngestOutcome::NothingToJournal(contents),
+            Appended::Refused => IngestOutcome::Dropped,
+        }
+    }
+}
+
 /// Whether the sender of a batch retries if the batch is not acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Retry {
@@ -232,20 +245,17 @@ impl Ingest {
         let mut counts = Totals::default();
         counts.count(&std::mem::take(&mut slot.decoded.counts));
         self.counters.add(&mut counts, &unrecorded);
-        // Wake the clock thread, unless the input is so small that its periodic work can wait.
-        let is_light = matches!(appended, Appended::UpTo(position) if self.counters.activity.is_light(position));
-        if !is_light || self.active.has_subscribers() {
-            self.counters.activity.note();
-        }
+        self.note_activity(&appended);
         self.active.flush_if_full(slot);
         counts.accept_filtered();
-        let contents = Contents { window, counts, rejected };
-        match appended {
-            // The sender must not be told that the whole batch is on disk.
-            Appended::UpTo(_) if unrecorded.dropped > 0 && retry != Retry::Never => IngestOutcome::Dropped,
-            Appended::UpTo(position) => IngestOutcome::Journaled { position, contents },
-            Appended::Nothing => IngestOutcome::NothingToJournal(contents),
-            Appended::Refused => IngestOutcome::Dropped,
+        appended.into_outcome(Contents { window, counts, rejected }, retry, unrecorded.dropped)
+    }
+
+    /// Wakes the clock thread, unless the input is so small that the thread's periodic work can wait.
+    fn note_activity(&self, appended: &Appended) {
+        let is_light = matches!(appended, Appended::UpTo(position) if self.counters.activity.is_light(*position));
+        if !is_light || self.active.has_subscribers() {
+            self.counters.activity.note();
         }
     }
 
@@ -287,6 +297,7 @@ impl Ingest {
         let mut buffers = std::mem::take(&mut slot.buffers);
         let mut rewriter = Rewriter::new(&checks.rules, constants, self.active.clock.now().wall, &mut buffers);
         for (mut datagram, source) in datagrams {
+            // A fragment is kept until all pieces of its datagram have arrived, and the whole datagram goes on.
             let reassembled;
             if let Some(fragment) = Fragment::decode(datagram)
                 && code == METLOG
@@ -300,7 +311,13 @@ impl Ingest {
             let admitted = checks.admit(code, datagram, trust, is_low_on_space, &mut rewriter);
             self.add_to_record(slot, admitted, datagram, source, checks, unrecorded);
         }
-        // Collect the messages that the rewriter has held back until the end of the batch.
+        self.finish_rewriting(slot, &mut rewriter, unrecorded);
+        slot.buffers = buffers;
+    }
+
+    /// Collects the messages that the rewriter has held back until the end of the batch, and counts the messages that
+    /// rules have filtered out.
+    fn finish_rewriting(&self, slot: &mut Slot, rewriter: &mut Rewriter<'_>, unrecorded: &mut Totals) {
         let Rewritten { kept, rejected, .. } = rewriter.finish();
         self.count_rejected(&rejected, None, b"", unrecorded);
         if !kept.is_empty() {
@@ -311,7 +328,6 @@ impl Ingest {
         for (rule, count) in rewriter.filtered.iter() {
             unrecorded.filter(&rule.name, *count);
         }
-        slot.buffers = buffers;
     }
 
     /// Adds what admission has left of one datagram to the slot's record, and counts the rest as rejected.

@@ -32,8 +32,8 @@ impl Items {
         self.outcomes.push(ItemOutcome::Undecided);
     }
 
-    /// Notes that rules turned the next item into this many datagrams of the record. `is_accepted` is true if a part of
-    /// the item went into another record.
+    /// Notes that rules turned the next item into this many datagrams of the record. `is_accepted` is true if the item
+    /// counts as accepted whatever becomes of the datagrams, as when a part of the item went into another record.
     pub fn rewritten(&mut self, datagrams: usize, is_accepted: bool) {
         self.in_record.extend(std::iter::repeat_n(self.outcomes.len(), datagrams));
         self.outcomes.push(if is_accepted { ItemOutcome::Accepted } else { ItemOutcome::Undecided });
@@ -53,6 +53,7 @@ impl Items {
             *outcome = ItemOutcome::Accepted;
         }
         self.accepted = accepted;
+        // A pair of reason and count that was not there before shows which reason's count has grown.
         let changed_count = decoded.counts.rejected.iter().find(|count| !self.rejected.contains(count));
         if let Some((reason, _)) = changed_count {
             if *outcome == ItemOutcome::Undecided {

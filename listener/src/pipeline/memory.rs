@@ -72,7 +72,7 @@ impl Memory {
 
     /// Whether there is memory for more rows. If not, this also counts a refusal in the budget.
     pub(super) fn admits_rows(&self) -> bool {
-        let is_over = self.failure.is();
+        let is_over = self.failure.is_failing();
         if is_over {
             self.budget().refuse(Use::Rows);
         }

@@ -64,6 +64,8 @@ const REST_MAX: Duration = Duration::from_millis(500);
 /// clock thread, which calls `tick`.
 const LIGHT_FRACTION: u64 = 64;
 const LIGHT_BYTES_MAX: u64 = 512 << 10;
+/// A segment is long-lived if it may stay active for this multiple of `REST_MAX`.
+const LONG_LIVED_RESTS: u32 = 10;
 
 /// Everything between the sockets and the sinks, wired together. Intake needs only `ingest`, delivery only `outbox`.
 #[derive(Debug)]
@@ -106,7 +108,7 @@ impl Pipeline {
         self.active.feed_subscribers();
         self.ingest.journal_counts();
         self.ingest.expire_fragments();
-        if self.writer.failure.is() && !self.writer.is_full() {
+        if self.writer.failure.is_failing() && !self.writer.is_full() {
             self.ingest.probe();
         }
     }
@@ -114,12 +116,14 @@ impl Pipeline {
     /// Rests the clock thread: if little input has arrived since the last call, sleeps until more arrives or a tick has
     /// work to do.
     pub fn rest(&self) {
-        let roll = &self.config.journal;
+        let limits = &self.config.journal;
+        let has_long_lived_segments = limits.roll_after >= LONG_LIVED_RESTS * REST_MAX;
         // Ignoring light input can delay a seal, which is not acceptable with a small budget or short-lived segments.
-        if !is_small(&self.config.budget) && roll.roll_after >= 10 * REST_MAX {
+        if !is_small(&self.config.budget) && has_long_lived_segments {
             let position = self.writer.journal.lock().position();
-            self.counters.activity.set_light_until(position + LIGHT_BYTES_MAX.min(roll.roll_bytes / LIGHT_FRACTION));
+            self.counters.activity.set_light_until(position + LIGHT_BYTES_MAX.min(limits.roll_bytes / LIGHT_FRACTION));
         }
+        // Sleep no longer than until the segment is due to be sealed, or the window to be closed.
         self.counters.activity.rest(|| {
             let now = self.active.clock.now();
             let due = self.sealer.due_at(now).min(self.active.window.due_at());

@@ -7,7 +7,8 @@ use crate::clock::Now;
 use crate::config::Config;
 use crate::journal;
 use crate::journal::begin::Begin;
-use crate::journal::segment::Segment;
+use crate::journal::ordered::Ordered;
+use crate::journal::segment::{Segment, Segments};
 use crate::ledger::Totals;
 use std::io;
 use std::sync::Arc;
@@ -131,15 +132,7 @@ impl Sealer {
         self.active.release_slots();
         let mut journal = writer.journal.lock();
         let mut ordered = self.active.ordered.lock();
-        let begin = Begin {
-            context: ordered.context.clone(),
-            by_start: false,
-            totals: self.counters.totals(),
-            open_values: ordered.aggregator.open_values(),
-            window_end: ordered.aggregator.window_end(),
-            window_serial: ordered.aggregator.window_serial(),
-            receipts: segments.receipts.clone(),
-        };
+        let begin = self.first_record(&ordered, &segments);
         let bytes = journal.bytes();
         if let Err((spare, error)) = journal.switch(spare, &begin, now.wall) {
             drop((ordered, journal));
@@ -171,5 +164,18 @@ impl Sealer {
         self.memory.sealed();
         outbox.notify();
         Ok(())
+    }
+
+    /// The first record of the next segment: the settings, counts and open window at this moment.
+    fn first_record(&self, ordered: &Ordered, segments: &Segments) -> Begin {
+        Begin {
+            context: ordered.context.clone(),
+            by_start: false,
+            totals: self.counters.totals(),
+            open_values: ordered.aggregator.open_values(),
+            window_end: ordered.aggregator.window_end(),
+            window_serial: ordered.aggregator.window_serial(),
+            receipts: segments.receipts.clone(),
+        }
     }
 }

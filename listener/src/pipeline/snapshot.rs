@@ -46,7 +46,8 @@ impl Pipeline {
         let accepted = self.active.with_ordered(|ordered| ordered.senders.accepted(sender, from));
         // A datagram is appended before it is accepted, so the current position is beyond all accepted datagrams.
         let position = if accepted.is_empty() { 0 } else { self.writer.journal.lock().position() };
-        self.syncer.synced(position).wait().await.then_some(accepted)
+        let is_on_disk = self.syncer.synced(position).wait().await;
+        if is_on_disk { Some(accepted) } else { None }
     }
 
     /// An exact snapshot of the ledger.
@@ -93,18 +94,21 @@ impl Pipeline {
     pub fn restore_warning(&self) -> Option<String> {
         let may_repeat = self.outbox.checkpoints.may_repeat_lines.load(Ordering::Relaxed);
         let repeats_lines = may_repeat && self.active.with_ordered(|ordered| !ordered.senders.positions.is_empty());
-        repeats_lines.then(|| {
+        if !repeats_lines {
+            return None;
+        }
+        Some(
             "the data directory was restored, reverted or cloned: log lines that were read since its copy was made are \
              stored again"
-                .to_owned()
-        })
+                .to_owned(),
+        )
     }
 
     /// True if messages were lost recently: refused by the disk or dropped by the kernel.
     pub fn is_losing(&self) -> bool {
         self.writer.is_gone()
-            || self.writer.failure.is()
-            || self.memory.failure.is()
+            || self.writer.failure.is_failing()
+            || self.memory.failure.is_failing()
             || self.counters.kernel_problem().is_some()
     }
 }

@@ -100,7 +100,8 @@ impl WindowClock {
         }
         let ended_at = pause.recent_end(now)?;
         let slowest = pause.reached.iter().copied().min()?;
-        (due <= ended_at || slowest < ended_at).then_some(slowest)
+        let must_wait = due <= ended_at || slowest < ended_at;
+        if must_wait { Some(slowest) } else { None }
     }
 
     /// Adds a reader that windows wait for after a pause, and returns its number.

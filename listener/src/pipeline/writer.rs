@@ -66,7 +66,7 @@ impl Writer {
 
     /// True if the last check found the `journal` directory moved or deleted.
     pub fn is_gone(&self) -> bool {
-        self.gone.is()
+        self.gone.is_failing()
     }
 
     /// Why nothing may be appended, even if the write would succeed.
@@ -90,7 +90,7 @@ impl Writer {
 
     /// True while the disk or its budget refuses writes.
     pub fn is_failing(&self) -> bool {
-        self.failure.is()
+        self.failure.is_failing()
     }
 
     /// True if the journal has no room for another large batch.

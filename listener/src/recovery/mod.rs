@@ -111,13 +111,10 @@ pub fn open(
     let list = scan_segments(config, &folder, &saved_receipts, store, &reserve, &mut damage)?;
     let oldest_number = list.front().map(|segment| segment.number);
     let oldest_begin = list.front().map(|segment| &segment.head.begin);
-    let mut receipts = receipts::for_sinks(saved_receipts, sinks, store, oldest_number, oldest_begin, now);
+    let receipts = receipts::for_sinks(saved_receipts, sinks, store, oldest_number, oldest_begin, now);
     // The new segment's number is above every number in the journal and in the receipts.
     let known = list.iter().map(|segment| segment.number).chain(receipts.sinks.values().copied());
     let number = known.max().unwrap_or_default() + 1;
-    for last in receipts.sinks.values_mut() {
-        *last = (*last).min(number - 1);
-    }
     damage::log_gaps(&list.iter().map(|segment| segment.number).collect::<Vec<_>>(), &receipts, store);
     let mut segments = Segments { list: VecDeque::new(), receipts, store };
     let mut start_state = StartState::new(config, options, StateAt::default(), Totals::default(), now);
@@ -276,13 +273,17 @@ fn scan_segments(
             }
         }
     }
-    // Delete the state files whose segments are gone.
-    for (number, _) in states {
-        if !list.iter().any(|segment| segment.number == number) {
+    remove_orphaned_states(folder, &states, &list);
+    Ok(list)
+}
+
+/// Deletes the state files whose segments are gone. `states` has the segment number and the size of each state file.
+fn remove_orphaned_states(folder: &Path, states: &[(u64, u64)], segments: &VecDeque<OnDisk>) {
+    for &(number, _) in states {
+        if !segments.iter().any(|segment| segment.number == number) {
             let _ = fs::remove_file(state_file::path(folder, number));
         }
     }
-    Ok(list)
 }
 
 /// True for a file that never held a record: a spare file, or one whose first record was torn while being written.
@@ -290,7 +291,10 @@ fn is_unused(path: &Path) -> io::Result<bool> {
     if path.metadata()?.len() < SPARE_BYTES {
         return Ok(true);
     }
-    let Some(mut reader) = Reader::open(path)?.filter(|reader| !reader.framing().is_v1()) else { return Ok(false) };
+    let Some(mut reader) = Reader::open(path)? else { return Ok(false) };
+    if reader.framing().is_v1() {
+        return Ok(false);
+    }
     let torn = match reader.next()? {
         None => return Ok(true),
         Some((torn, Entry::Torn)) => torn,

@@ -163,13 +163,7 @@ async fn redeliver_segment(
     let is_for_store = note.as_ref().is_none_or(|note| receipts::is_same_store(&note.sink, store.name()));
     if is_for_store {
         let cold = Cold::in_folder(&folder, number, note.as_ref().map(|note| note.sealed));
-        let mut written = write(store, &batch, &cold, readable, History::SetAside).await;
-        // The number is taken by other rows in the store, so use the name for recovered data.
-        if matches!(written, Err(Unstored::Reused)) {
-            let renamed = Batch { listener: recovered_name(&config.name).into(), ..batch.clone() };
-            written = write(store, &renamed, &cold, readable, History::Recovered).await;
-        }
-        if let Err(error) = written {
+        if let Err(error) = write_set_aside(config, store, &batch, &cold, readable).await {
             return Ok(undelivered(error));
         }
         stored = count_as_stored(config, receipts, number, recovered)?;
@@ -183,11 +177,8 @@ async fn redeliver_segment(
         });
     }
     if let Some(mut note) = note {
-        while let Some(name) = note.other_sinks.pop() {
-            if let Some(reason) = offer(&batch, &name, others).await {
-                return Ok(Redelivered { stored, ..undelivered(reason) });
-            }
-            note.write(&folder, number)?;
+        if let Some(reason) = offer_to_other_sinks(&batch, &mut note, &folder, others).await? {
+            return Ok(Redelivered { stored, ..undelivered(reason) });
         }
         if !is_for_store {
             if let Some(reason) = offer(&batch, &note.sink, others).await {
@@ -198,6 +189,40 @@ async fn redeliver_segment(
     }
     remove_segment_files(&folder, number)?;
     Ok(Redelivered { file: PathBuf::new(), stored, left: None })
+}
+
+/// Gives the store a set-aside segment that has this many messages. If other rows in the store have taken the segment's
+/// number, the segment is stored under the name for recovered data.
+async fn write_set_aside(
+    config: &Config,
+    store: &mut dyn Sink,
+    batch: &Batch,
+    cold: &Cold,
+    messages: u64,
+) -> Result<(), Unstored> {
+    let written = write(store, batch, cold, messages, History::SetAside).await;
+    if !matches!(written, Err(Unstored::Reused)) {
+        return written;
+    }
+    let renamed = Batch { listener: recovered_name(&config.name).into(), ..batch.clone() };
+    write(store, &renamed, cold, messages, History::Recovered).await
+}
+
+/// Offers a segment to each of its note's `other_sinks`, and saves the note in `folder` without each sink that takes
+/// the segment. Stops at the first sink that fails, and returns the reason.
+async fn offer_to_other_sinks(
+    batch: &Batch,
+    note: &mut Note,
+    folder: &Path,
+    sinks: &mut [Box<dyn Sink>],
+) -> io::Result<Option<String>> {
+    while let Some(name) = note.other_sinks.pop() {
+        if let Some(reason) = offer(batch, &name, sinks).await {
+            return Ok(Some(reason));
+        }
+        note.write(folder, batch.segment)?;
+    }
+    Ok(None)
 }
 
 /// Records in the receipts that `recovered` messages of a set-aside segment are in the store. Returns how many of those

@@ -48,6 +48,7 @@ pub fn merge(points: Vec<(Point, Rule)>) -> Vec<Point> {
     let mut merged: Vec<(Point, Rule)> = Vec::with_capacity(by_path.len());
     drop(by_path);
     for ((point, rule), index) in points.into_iter().zip(merged_indices) {
+        // The first point of a path has the next free index, and later points are combined with that first point.
         let Some((first, first_rule)) = merged.get_mut(index) else {
             merged.push((point, rule));
             continue;

@@ -191,8 +191,8 @@ impl Points {
     fn counter(&mut self, name: &str, tags: &str, count: f64) {
         self.counters.push(counter_id(name, tags));
         let rate = count / self.seconds;
-        let value = |number| if number == Number::Count { count } else { rate };
-        self.statistics(MetricKind::Counter, name, tags, |number| Some(value(number)));
+        let value = |number: Number| Some(if number == Number::Count { count } else { rate });
+        self.statistics(MetricKind::Counter, name, tags, value);
     }
 
     fn timer(&mut self, name: &str, tags: &str, timer: &Timer) {

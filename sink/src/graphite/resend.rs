@@ -107,6 +107,7 @@ impl Resend {
         for window in take(&mut self.windows) {
             points.extend(totals.add_window(windows_segment, window).points);
         }
+        // Leave out the timestamped points whose paths a window has too, since carbon keeps only one point.
         if !timestamped.is_empty() {
             let in_windows: HashSet<_> = points.iter().map(|point| stored_path(&point.path)).collect();
             timestamped.retain(|point| !in_windows.contains(&stored_path(&point.path)));
@@ -131,6 +132,7 @@ impl Resend {
         while !self.batch.is_empty() {
             attempts_left -= 1;
             match self.sender.send(&self.batch).await {
+                // This receiver does confirm batches, so the earlier unconfirmed batches may have met an outage.
                 Ok(true) if !self.result.is_confirmed => {
                     return Err(SinkError::retry(
                         "carbon confirmed only the later batches, and may lack earlier points",

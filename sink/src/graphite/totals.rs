@@ -93,8 +93,10 @@ impl FloatBits {
 }
 
 impl Total {
+    /// Adds a count to the sum, or replaces a gauge's value.
     fn add(&mut self, segment: u64, share: &Share) {
         self.last_segment = segment;
+        // The time may change only during the first segment, before the total's first point is sent.
         if segment == self.first_segment {
             self.at = self.at.max(share.point.at);
         }
@@ -181,6 +183,7 @@ impl Totals {
             self.windowed.entry(*id).and_modify(|last| *last = at.max(*last)).or_insert(at);
         }
         self.is_unsaved |= self.windowed.len() > known_counters;
+        // If too many counters are remembered, forget those whose last window is an earlier one.
         if self.windowed.len() > counters.len() + POINTS_MAX {
             self.windowed.retain(|_, last| *last >= at);
         }
@@ -237,6 +240,7 @@ impl Totals {
             && let Some((_, start)) = by_age.pop_first()
         {
             count -= self.intervals.remove(&start).map_or(0, |totals| totals.len());
+            // Widen the range of forgotten intervals to include this interval.
             let (first, last) = self.forgotten.take().map_or((start, start), RangeInclusive::into_inner);
             self.forgotten = Some(first.min(start)..=last.max(start));
         }

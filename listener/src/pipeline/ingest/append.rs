@@ -1,10 +1,11 @@
 //! Appends the records of a batch to the journal, and decodes them into the worker's buffers (its *slot*). A request
 //! that was already journaled is recognised by its digest, and counted as a duplicate instead: see `retries`.
 use super::{Appended, BatchContext, Ingest, Retry};
-use crate::journal::ordered;
+use crate::journal::ordered::{self, Ordered};
 use crate::journal::record::{Builder, code};
 use crate::ledger::Totals;
 use crate::pipeline::active::Slot;
+use crate::pipeline::lock::Guard;
 use crate::retries::{DUPLICATE, Digest, Note};
 use metlog_formats::Decoded;
 
@@ -14,6 +15,7 @@ impl Ingest {
         let retry = context.retry;
         let mut moved = std::mem::take(&mut slot.moved).into_iter().peekable();
         let mut position = None;
+        // Each round appends the slot's record, then builds the next from a run of moved messages of one format.
         loop {
             if !slot.builder.is_empty() {
                 match self.append(slot, context, unrecorded) {
@@ -113,8 +115,7 @@ impl Ingest {
             self.count_rejected(&[(DUPLICATE, slot.messages())], source, b"", unrecorded);
             return Some(position);
         }
-        let Slot { builder, decoded, scratch, sources, items, window, .. } = slot;
-        if let Err(error) = journal.append(builder, received_at) {
+        if let Err(error) = journal.append(&mut slot.builder, received_at) {
             drop(journal);
             self.writer.failure.began(format_args!("dropping messages: {error}"));
             return None;
@@ -124,11 +125,29 @@ impl Ingest {
         let mut ordered = self.active.ordered.lock();
         drop(journal);
         self.writer.failure.ended();
-        let Some(record) = builder.record() else { return Some(position) };
         if let Some(digest) = digest {
             ordered.senders.requests.insert(digest, original, received_at, position);
         }
-        let accepted_before = decoded.counts.facts;
+        let accepted_before = slot.decoded.counts.facts;
+        self.apply_record(slot, ordered);
+        // Forget a request of which nothing was accepted, so that a retry gets the same response.
+        if let Some(digest) = digest
+            && slot.decoded.counts.facts == accepted_before
+        {
+            self.active.ordered.lock().senders.requests.remove(digest);
+        }
+        for reject in slot.decoded.rejects.drain(..) {
+            let source = slot.sources.get(reject.index).copied().flatten();
+            self.counters.rejects.note(reject.reason, source, checks.shown(&reject.bytes), received_at);
+        }
+        Some(position)
+    }
+
+    /// Applies the slot's journaled record, in the three phases that the module `ordered` describes. The lock `ordered`
+    /// is released after the first phase, so that workers decode in parallel.
+    fn apply_record(&self, slot: &mut Slot, mut ordered: Guard<'_, Ordered>) {
+        let Slot { builder, decoded, scratch, items, window, .. } = slot;
+        let Some(record) = builder.record() else { return };
         let mut observe = |index, decoded: &Decoded| {
             if let Some(items) = items.as_mut() {
                 items.observe(index, decoded);
@@ -150,16 +169,5 @@ impl Ingest {
                 *window = ordered.aggregator.window_if_grown(values_before);
             }
         }
-        // Forget a request of which nothing was accepted, so that a retry gets the same response.
-        if let Some(digest) = digest
-            && decoded.counts.facts == accepted_before
-        {
-            self.active.ordered.lock().senders.requests.remove(digest);
-        }
-        for reject in decoded.rejects.drain(..) {
-            let source = sources.get(reject.index).copied().flatten();
-            self.counters.rejects.note(reject.reason, source, checks.shown(&reject.bytes), received_at);
-        }
-        Some(position)
     }
 }

@@ -23,6 +23,7 @@ use tokio::runtime::{Builder, Runtime};
 /// The compression level and the rows per row group of each gateway.
 const SETTINGS: [(i32, usize); 3] = [(1, 128 << 10), (Config::SNAPPY, 3), (Config::LZ4, 7)];
 
+/// The gateways of one simulated host, and the warehouse that they share.
 pub(super) struct Gateways {
     runtime: Runtime,
     warehouse: PathBuf,
@@ -54,6 +55,7 @@ impl Gateways {
         self.runtime.block_on(gateway.store(self.host.clone(), envelope, room)).is_ok()
     }
 
+    /// The keys of all objects in the warehouse.
     fn keys(&self) -> BTreeSet<String> {
         let mut keys = BTreeSet::new();
         let mut folders = vec![self.warehouse.clone()];
@@ -82,11 +84,6 @@ impl Gateways {
             let rows = ParquetRecordBatchReader::try_new(file, 1024).unwrap().map(Result::unwrap);
             segments.entry(path.segment).or_default()[path.table].extend(rows);
         }
-        let comparable = |mut stored: Stored| {
-            stored.retain(|_, (payloads, hits)| !payloads.is_empty() || *hits > 0.0);
-            stored.values_mut().for_each(|(payloads, _)| payloads.sort());
-            stored
-        };
         let found = comparable(segments.iter().map(|(number, rows)| (*number, contents(rows))).collect());
         match comparable(acknowledged.clone()) {
             expected if expected == found => Ok(()),
@@ -95,7 +92,17 @@ impl Gateways {
     }
 }
 
+/// Leaves out empty segments, and sorts each segment's payloads.
+fn comparable(mut stored: Stored) -> Stored {
+    stored.retain(|_, (payloads, hits)| !payloads.is_empty() || *hits > 0.0);
+    for (payloads, _) in stored.values_mut() {
+        payloads.sort();
+    }
+    stored
+}
+
 impl World {
+    /// Packs a sealed segment for a gateway, and makes the deliberate mistake, if any.
     fn envelope(&mut self, number: u64) -> Vec<u8> {
         let outbox = &self.pipeline.outbox;
         let messages = self.pipeline.outbox.expected(number);

@@ -9,8 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// A wire v1 datagram without messages. The array has the sender's ID, the datagram's sequence number, and how many
-/// messages the client has dropped. `more` follows the ordinary header: a heartbeat has the sender ID 0, and there
-/// reports a sender's ID, its number of sent datagrams, and its number of dropped messages.
+/// messages the client has dropped. The numbers in `more` are appended to the header.
+///
+/// A heartbeat has zeros in the array. Its `more` has the ID of the sender that it reports on, how many datagrams that
+/// sender has sent, and how many messages that sender has dropped.
 fn datagram([sender, sequence, dropped]: [u64; 3], logger: &str, more: &[u64]) -> Vec<u8> {
     let mut header: Vec<u8> = [sender, sequence, 0, dropped].into_iter().flat_map(u64::to_le_bytes).collect();
     let pid = 7_u32;

@@ -203,6 +203,7 @@ impl World {
         "tick"
     }
 
+    /// One of the two background threads does its next job.
     fn work(&mut self) -> &'static str {
         if self.random.random_range(0..2) == 0 {
             self.pipeline.background.make_once();
@@ -214,6 +215,7 @@ impl World {
         "write"
     }
 
+    /// The journal is synced, and the senders whose messages are now durable are acknowledged.
     fn sync(&mut self) -> &'static str {
         self.pipeline.syncer.sync();
         self.note_durable();
@@ -246,6 +248,7 @@ impl World {
         }
         let rows = self.rows(number, in_order);
         self.store.insert(number, rows);
+        // One receipt in four is lost, so that the segment is delivered again.
         if self.random.random_range(0..4) > 0 {
             self.pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
         }
@@ -323,11 +326,11 @@ impl World {
 
 /// The payloads, and the sum of the counter.
 fn contents(rows: &TableMap<Vec<arrow::array::RecordBatch>>) -> (Vec<String>, f64) {
-    let texts = |rows: &arrow::array::RecordBatch| {
-        let payloads = rows.column_by_name("payload").unwrap().as_string::<i32>().clone();
-        payloads.iter().flatten().map(str::to_owned).collect::<Vec<_>>()
-    };
-    let payloads = rows[Table::Messages].iter().flat_map(texts).collect();
+    let mut payloads = Vec::new();
+    for messages in &rows[Table::Messages] {
+        let column = messages.column_by_name("payload").unwrap().as_string::<i32>();
+        payloads.extend(column.iter().flatten().map(str::to_owned));
+    }
     let mut hits = 0.0;
     for metrics in &rows[Table::Metrics] {
         let names = metrics.column_by_name("name").unwrap().as_string::<i32>().clone();

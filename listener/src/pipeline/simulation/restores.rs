@@ -28,6 +28,7 @@ use tokio::runtime::{Builder, Runtime};
 
 const STEPS: usize = 60;
 const MACHINES_MAX: usize = 3;
+/// The listener name in the keys of merged objects.
 const MERGED: &str = "metlog.merged";
 
 /// A deliberate mistake, which the audit must find. Each is simulated without changing the code under test.
@@ -47,6 +48,7 @@ enum Bug {
     NeverLooks,
 }
 
+/// One simulated listener, and the sink through which it writes to the shared warehouse.
 struct Machine {
     world: World,
     store: Parquet,
@@ -76,6 +78,7 @@ struct Site {
     folder: TempDir,
 }
 
+/// The files in a directory and below it.
 fn files(directory: &Path) -> BTreeSet<PathBuf> {
     let paths = fs::read_dir(directory).into_iter().flatten().map(|entry| entry.unwrap().path());
     paths.flat_map(|path| if path.is_dir() { files(&path) } else { [path].into() }).collect()
@@ -169,6 +172,7 @@ impl Site {
         let data = self.new_directory();
         copy(&self.backups[backup].data, &data);
         let mut record: Value = serde_json::from_slice(&fs::read(data.join("owner.json")).unwrap()).unwrap();
+        // `owner.json` records the inode and creation time of a file, by which a listener recognises a copy.
         let created = if is_image { Value::Null } else { json!({"secs_since_epoch": 1, "nanos_since_epoch": 0}) };
         record["file"] = json!({"inode": 0, "created": created});
         fs::write(data.join("owner.json"), record.to_string()).unwrap();
@@ -191,11 +195,13 @@ impl Site {
                 }
                 return;
             }
-            self.stored.extend(contents(&batch.rows).0);
+            let (payloads, _) = contents(&batch.rows);
+            self.stored.extend(payloads);
             self.machines[at].world.pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
         }
     }
 
+    /// Stores one segment of the machine with the index `at`, and makes the deliberate mistake, if any.
     fn store(&mut self, at: usize, batch: &Batch) {
         let root = self.root();
         let merged: Vec<_> = self.objects(Table::Messages).into_iter().filter(|path| path.listener == MERGED).collect();
@@ -325,6 +331,7 @@ impl Site {
         contents(&rows)
     }
 
+    /// Stores everything, and checks that each payload is in the warehouse exactly once.
     fn end(&mut self) -> Result<(), String> {
         for at in 0..self.machines.len() {
             self.seal(at);

@@ -118,6 +118,7 @@ impl Queue {
 
     /// Waits until each queued part is on disk, delivered or given up. The journal may then delete the parts' segments.
     pub(super) async fn save(&self) {
+        // The inner error is the disk's. The first such error is logged, and the save is retried until it succeeds.
         let Ok(Err(error)) = self.with_spool(Spool::save).await else { return };
         tracing::warn!("graphite: windows stay in the journal for now: {}", self.disk_error(error));
         while let Ok(Err(_)) = self.with_spool(Spool::save).await {
@@ -128,6 +129,7 @@ impl Queue {
     /// The segment of the oldest window that is not delivered, and when that window was queued.
     pub fn oldest(&self) -> Option<(u64, SystemTime)> {
         let Summary { oldest, held, .. } = self.summary();
+        // Take the older of the oldest part and the oldest held count. Either may be absent.
         oldest.into_iter().chain(held).min()
     }
 

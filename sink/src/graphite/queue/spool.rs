@@ -366,15 +366,18 @@ impl Spool {
     /// Removes parts and their files. A waiting part is first noted as given up, and an unconfirmed one stays in doubt.
     fn remove(&mut self, ids: &[u64], reason: &str) {
         let removed: Vec<_> = ids.iter().filter_map(|id| self.parts.remove_entry(id)).collect();
-        let lost = removed.iter().filter(|(_, part)| part.stage.is_waiting());
-        let lost = lost.map(|(_, part)| part.label.times).reduce(Times::join);
+        let unsent = removed.iter().filter(|(_, part)| part.stage.is_waiting());
+        let lost = unsent.map(|(_, part)| part.label.times).reduce(Times::join);
         if let Some(times) = lost {
             tracing::error!("graphite: the windows {times} are given up: {reason}");
         }
+        // Add the lost range to the note, together with any earlier range that could not be noted.
         if let Some(times) = lost.into_iter().chain(self.state.unnoted).reduce(Times::join) {
             let all_given_up = given_up(&self.directory, Some(times));
-            let is_noted =
-                serde_json::to_vec(&all_given_up).is_ok_and(|note| write(&self.directory, GIVEN_UP, &note).is_ok());
+            let is_noted = match serde_json::to_vec(&all_given_up) {
+                Ok(note) => write(&self.directory, GIVEN_UP, &note).is_ok(),
+                Err(_) => false,
+            };
             self.state.unnoted = if is_noted { None } else { all_given_up };
         }
         for (id, part) in removed {
@@ -386,6 +389,7 @@ impl Spool {
     }
 }
 
+/// Writes and syncs one of the queue's files, and creates the queue's directory if necessary.
 fn write(directory: &Path, name: &str, content: &[u8]) -> io::Result<()> {
     // Creating the parent too would hide that the data directory was deleted.
     match fs::create_dir(directory) {
