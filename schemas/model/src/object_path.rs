@@ -4,7 +4,7 @@
 //! values are Hive's name for the unknown partition. The listener name is validated when configured and every other
 //! part is a number, so external input cannot escape the prefix.
 use crate::table::Table;
-use crate::time::{Hour, days_from_civil};
+use crate::time::Hour;
 
 /// Maximum length of a listener name.
 pub const LISTENER_BYTES_MAX: usize = 64;
@@ -62,13 +62,9 @@ impl Partition {
         if (date, hour) == (UNKNOWN_PARTITION, UNKNOWN_PARTITION) {
             return Some(Partition::Unknown);
         }
-        let mut parts = date.splitn(3, '-');
-        let year: i64 = parts.next()?.parse().ok()?;
-        let month: i64 = parts.next()?.parse().ok()?;
-        let day: i64 = parts.next()?.parse().ok()?;
-        let midnight = days_from_civil(year, month, day).checked_mul(24)?;
+        let midnight = Hour::from_date(date)?;
         let hour_of_day: i64 = hour.parse().ok()?;
-        Some(Partition::Hour(Hour(midnight.checked_add(hour_of_day)?)))
+        Some(Partition::Hour(Hour(midnight.0.checked_add(hour_of_day)?)))
     }
 }
 
@@ -148,6 +144,7 @@ mod tests {
         check(&unknown.replace("/hour=__HIVE_DEFAULT_PARTITION__", "/hour=03"), None);
         check("messages/dt=1970-01-02/hour=3/host-000000000007.parquet", None);
         check("messages/dt=1970-13-02/hour=03/host-000000000007.parquet", None);
+        check("messages/dt=9223372036854775807-03-01/hour=03/host-000000000007.parquet", None);
         check("messages/dt=1970-01-02/hour=24/host-000000000007.parquet", None);
         check("messages/dt=1970-01-02/hour=03/../x-000000000007.parquet", None);
         check("other/dt=1970-01-02/hour=03/host-000000000007.parquet", None);

@@ -13,6 +13,9 @@ pub const TIMESTAMP_MIN: i64 = 0;
 /// The exclusive upper bound on message timestamps: 10000-01-01, when years need a fifth digit.
 pub const TIMESTAMP_END: i64 = 253_402_300_800 * SECOND;
 
+/// A year that no [`Hour`] reaches, and up to which [`days_from_civil`] cannot overflow.
+const YEAR_MAX: i64 = i64::MAX / (24 * 365);
+
 /// The start of the minute that a timestamp is in.
 pub fn minute_of(at: i64) -> i64 {
     at - at.rem_euclid(MINUTE)
@@ -43,6 +46,19 @@ impl Hour {
     pub fn date(self) -> String {
         let (year, month, day) = civil_from_days(self.days());
         format!("{year:04}-{month:02}-{day:02}")
+    }
+    /// The first hour of a date. Accepts only the form that [`Hour::date`] writes, and no negative year.
+    pub fn from_date(date: &str) -> Option<Hour> {
+        let mut parts = date.splitn(3, '-');
+        let year: i64 = parts.next()?.parse().ok()?;
+        let month: u8 = parts.next()?.parse().ok()?;
+        let day: u8 = parts.next()?.parse().ok()?;
+        if year > YEAR_MAX {
+            return None;
+        }
+        let midnight = Hour(days_from_civil(year, month.into(), day.into()).checked_mul(24)?);
+        // The comparison refuses other spellings, and dates that do not exist, such as 30 February.
+        (midnight.date() == date).then_some(midnight)
     }
 }
 
@@ -98,6 +114,28 @@ mod tests {
         assert_eq!(civil_from_days(0), (1970, 1, 1));
         assert_eq!(days_from_civil(2012, 7, 18), 15_539);
         assert_eq!(rfc3339(15_539 * 24 * HOUR + 21 * HOUR + 3_661 * SECOND + 7), "2012-07-18T22:01:01.000007Z");
+    }
+
+    #[test]
+    fn the_date_of_any_hour_is_read_back() {
+        assert_eq!(Hour::from_date("0000-01-01"), Some(Hour(-719_528 * 24)));
+        assert_eq!(Hour::from_date("2012-07-18"), Some(Hour(15_539 * 24)));
+        let hours_of_every_magnitude = (0..63).map(|shift| i64::MAX >> shift);
+        for hour in (-20_000..20_000).chain(hours_of_every_magnitude).map(Hour) {
+            assert_eq!(Hour::from_date(&hour.date()), Some(Hour(hour.days() * 24)), "{}", hour.date());
+        }
+    }
+
+    #[test]
+    fn other_dates_are_refused_without_overflow() {
+        for date in ["", "2026-01", "2026-1-02", "+2026-01-02", "-001-01-02", "2026-01-02-03", "2026-02-30"] {
+            assert_eq!(Hour::from_date(date), None, "{date}");
+        }
+        for number in [YEAR_MAX, YEAR_MAX + 1, i64::MAX, i64::MIN] {
+            for date in [format!("{number}-03-01"), format!("2026-{number}-01"), format!("2026-03-{number}")] {
+                assert_eq!(Hour::from_date(&date), None, "{date}");
+            }
+        }
     }
 
     #[test]

@@ -57,17 +57,14 @@ impl Hours {
     /// The hour of this day that a folder such as `hour=03` covers; `None` for any other name.
     pub(crate) fn of_folder_in(self, name: &str) -> Option<Hours> {
         let of_day = name.strip_prefix("hour=").filter(|digits| digits.len() == 2)?.parse::<i64>().ok()?;
-        let hour = Hour(self.first.0 + of_day);
+        let hour = Hour(self.first.0.checked_add(of_day)?);
         (self.first.0..=self.last.0).contains(&hour.0).then(|| Hours::of_object(hour))
     }
 
     /// The whole day that a folder such as `dt=2026-01-02` covers; `None` for any other name.
     pub(crate) fn of_folder(name: &str) -> Option<Hours> {
-        let date = name.strip_prefix("dt=")?;
-        let mut parts = date.splitn(3, '-').map(|part| part.parse::<i64>().ok());
-        let days = metlog_model::time::days_from_civil(parts.next()??, parts.next()??, parts.next()??);
-        let first = Hour(days.checked_mul(24)?);
-        (first.date() == date).then_some(Hours { first, last: Hour(first.0 + 23) })
+        let first = Hour::from_date(name.strip_prefix("dt=")?)?;
+        Some(Hours { first, last: Hour(first.0.saturating_add(23)) })
     }
 }
 
