@@ -1,12 +1,19 @@
 //! A TOML file as written: its tables, read key by key, and every problem found in them.
 //!
 //! A **section** is a table in the file. Its reader requests keys one by one; any key never requested is unknown. A
-//! problem never stops the reading, so one run reports them all:
+//! problem never stops the reading, so one run reports them all. For example:
 //!
 //! ```text
-//! [listener]      let mut listener = document.root().section("listener");
-//! statsd = 3      listener.read("statsd", value::text);   line 2, listener.statsd: must be a string, not the number 3
-//! colour = "red"  listener.finish();                      line 3, listener.colour: unknown key, expected one of: ...
+//! file       [listener]
+//!            statsd = 3
+//!            colour = "red"
+//!
+//! reader     let mut listener = document.root().section("listener");
+//!            listener.read("statsd", value::text);
+//!            listener.finish();
+//!
+//! problems   line 2, listener.statsd: must be a string, not the number 3
+//!            line 3, listener.colour: unknown key, expected one of: statsd
 //! ```
 //!
 //! This crate is internal: its API may change in any release.

@@ -239,24 +239,31 @@ impl FleetStatus {
     /// If Arrow refuses the columns, which would be a bug.
     pub fn batch(&self) -> Result<RecordBatch, ArrowError> {
         let rows = || self.listeners.iter();
-        let text =
-            |get: fn(&ListenerRow) -> Option<&str>| -> ArrayRef { Arc::new(StringArray::from_iter(rows().map(get))) };
-        let number = |get: &dyn Fn(&Report) -> Option<u64>| -> ArrayRef {
-            Arc::new(rows().map(|row| i64::try_from(get(&row.report)?).ok()).collect::<Int64Array>())
-        };
-        let counts = counts().map(|(name, count)| (name, number(&|report| Some(count(&report.ledger)))));
         let contacts = TimestampMicrosecondArray::from_iter_values(rows().map(|row| row.last_contact));
-        let columns = [
-            ("name", text(|row| Some(&row.name))),
-            ("state", text(|row| Some(row.state.name()))),
-            ("version", text(|row| Some(&row.report.version))),
-            ("address", text(|row| row.address.as_deref())),
+        let mut columns: Vec<(&str, ArrayRef)> = vec![
+            ("name", self.text_column(|row| Some(&row.name))),
+            ("state", self.text_column(|row| Some(row.state.name()))),
+            ("version", self.text_column(|row| Some(&row.report.version))),
+            ("address", self.text_column(|row| row.address.as_deref())),
             ("last_contact", Arc::new(contacts.with_data_type(timestamp_type()))),
             ("lag_seconds", Arc::new(Float64Array::from_iter_values(rows().map(|row| row.report.lag_seconds)))),
-            ("stored_segment", number(&|report| report.stored_segment)),
-            ("problem", text(|row| row.problem.as_deref())),
+            ("stored_segment", self.number_column(|report| report.stored_segment)),
+            ("problem", self.text_column(|row| row.problem.as_deref())),
         ];
-        let columns = columns.into_iter().chain(counts);
-        RecordBatch::try_from_iter_with_nullable(columns.map(|(name, column)| (name, column, true)))
+        for (name, count) in counts() {
+            columns.push((name, self.number_column(|report| Some(count(&report.ledger)))));
+        }
+        RecordBatch::try_from_iter_with_nullable(columns.into_iter().map(|(name, column)| (name, column, true)))
+    }
+
+    /// A column with one text for each listener.
+    fn text_column(&self, get: fn(&ListenerRow) -> Option<&str>) -> ArrayRef {
+        Arc::new(StringArray::from_iter(self.listeners.iter().map(get)))
+    }
+
+    /// A column with one number for each listener. A number that does not fit an `i64` becomes null.
+    fn number_column(&self, get: impl Fn(&Report) -> Option<u64>) -> ArrayRef {
+        let numbers = self.listeners.iter().map(|row| i64::try_from(get(&row.report)?).ok());
+        Arc::new(numbers.collect::<Int64Array>())
     }
 }

@@ -105,27 +105,25 @@ impl MergeStatus {
         let mut stopped = Vec::new();
         let mut sentences = Vec::new();
         for table in &tables {
-            let backlog_and_size = self.backlogs.get(*table).map(|backlog| (size(backlog.bytes), backlog));
-            sentences.push(match (self.outlook(warehouse, table, now), backlog_and_size) {
-                (Outlook::CatchesUp(seconds), Some((bytes, _))) => {
-                    format!(
-                        "Merging of {table} is catching up: at least {bytes} left, for about {} min.",
-                        seconds.div_ceil(60)
-                    )
-                }
-                (Outlook::FallsBehind, Some((bytes, backlog))) => format!(
-                    "Merging of {table} is falling behind: at least {bytes} left, {}/s arriving and {}/s merged. \
+            match (self.outlook(warehouse, table, now), self.backlogs.get(*table)) {
+                (Outlook::CatchesUp(seconds), Some(backlog)) => sentences.push(format!(
+                    "Merging of {table} is catching up: at least {} left, for about {} min.",
+                    size(backlog.bytes),
+                    seconds.div_ceil(60)
+                )),
+                (Outlook::FallsBehind, Some(backlog)) => sentences.push(format!(
+                    "Merging of {table} is falling behind: at least {} left, {}/s arriving and {}/s merged. \
                      Raise `warehouse.workers` and `warehouse.memory`, or add a server.",
+                    size(backlog.bytes),
                     size(backlog.stored_per_second),
                     size(backlog.merged_per_second),
-                ),
-                (Outlook::FallsBehind, None) => format!("Merging of {table} is waiting for another table."),
-                (Outlook::Stopped, _) => {
-                    stopped.push(*table);
-                    continue;
+                )),
+                (Outlook::FallsBehind, None) => {
+                    sentences.push(format!("Merging of {table} is waiting for another table."))
                 }
-                _ => continue,
-            });
+                (Outlook::Stopped, _) => stopped.push(*table),
+                _ => (),
+            }
         }
         if !stopped.is_empty() {
             sentences.push(format!("No compactor has merged {} for over half an hour.", stopped.join(", ")));

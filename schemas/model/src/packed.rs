@@ -86,6 +86,7 @@ impl Packed {
     #[inline]
     pub fn extend(&mut self, texts: &StringArray, range: Range<usize>) {
         let offsets = &texts.value_offsets()[range.start..=range.end];
+        // The shift turns an offset in the array's bytes into an offset in this column's bytes.
         let shift = (self.bytes.len() as i32).wrapping_sub(offsets[0]);
         self.ends.extend(offsets[1..].iter().map(|end| end.wrapping_add(shift)));
         append(&mut self.bytes, &texts.value_data()[offsets[0] as usize..offsets[range.len()] as usize]);
@@ -195,6 +196,7 @@ impl KeySet {
                     index.remove(keys.get(at), at - first);
                 }
             }
+            // So few keys are found by a linear scan, which needs no index.
             index => *index = None,
         }
         keys.truncate(first + count);
@@ -216,6 +218,7 @@ pub fn repeat_ends(ends: &mut Vec<i32>, other: &[i32], times: usize) {
     let bases = (0..times as i32).map(|nth| start.wrapping_add(step.wrapping_mul(nth)));
     match other {
         [] => (),
+        // A single value is the common case, and needs no inner loop.
         [_] => ends.extend(bases.map(|base| base.wrapping_add(step))),
         _ => {
             for base in bases {
@@ -225,6 +228,7 @@ pub fn repeat_ends(ends: &mut Vec<i32>, other: &[i32], times: usize) {
     }
 }
 
+/// Appends `other` to `bytes`, `times` times.
 fn repeat_bytes(bytes: &mut Vec<u8>, other: &[u8], times: usize) {
     let start = bytes.len();
     append(bytes, other);

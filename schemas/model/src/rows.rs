@@ -29,11 +29,12 @@ pub enum Text {
     EnvVersion,
 }
 
+/// The number of variants of [`Text`].
 const TEXTS: usize = 5;
 /// The indexes of the columns `tokens` and `fields`.
 const TOKENS_AT: usize = 7;
 const FIELDS_AT: usize = 9;
-/// A duplicate key gets the first free suffix from `#2` that is below this number, or else one from the row's counter.
+/// A duplicate key gets the first free suffix from `#2` to `#9`. Suffixes from this number on come from a counter.
 const FIRST_COUNTED_SUFFIX: usize = 10;
 
 /// Builds a [`RecordBatch`] for the `messages` table.
@@ -294,15 +295,22 @@ impl Row<'_> {
         self.rows.streams = streams;
     }
 
+    /// Inserts a key that the row already has, with an unused suffix such as `#2`.
     #[cold]
     fn insert_duplicate(&mut self, key: &str) {
-        let mut is_inserted = (2..FIRST_COUNTED_SUFFIX).any(|number| self.insert_key(&format!("{key}#{number}")));
+        for number in 2..FIRST_COUNTED_SUFFIX {
+            if self.insert_key(&format!("{key}#{number}")) {
+                return;
+            }
+        }
+        let mut is_inserted = false;
         while !is_inserted {
             is_inserted = self.insert_key(&format!("{key}#{}", self.next_suffix));
             self.next_suffix += 1;
         }
     }
 
+    /// Appends a key, unless the row has that key. Returns true if the key is new.
     #[inline(always)]
     fn insert_key(&mut self, key: &str) -> bool {
         let first = self.fields().start;

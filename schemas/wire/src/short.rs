@@ -73,7 +73,8 @@ pub fn repeat_tail<T: Copy>(items: &mut Vec<T>, start: usize, times: usize) {
     let end = start + (items.len() - start) * times;
     items.truncate(end);
     while items.len() < end {
-        items.extend_from_within(start..items.len().min(start + end - items.len()));
+        let missing = end - items.len();
+        items.extend_from_within(start..items.len().min(start + missing));
     }
 }
 
@@ -89,9 +90,11 @@ pub fn find(bytes: &[u8], matches: impl Fn(u64) -> u64) -> Option<usize> {
     for (index, word) in words.iter().enumerate() {
         let marks = matches(u64::from_le_bytes(*word));
         if marks != 0 {
+            // The lowest set bit is in the first marked byte.
             return Some(8 * index + marks.trailing_zeros() as usize / 8);
         }
     }
+    // Each of the remaining bytes is checked as the lowest byte of a word of its own.
     rest.iter().position(|byte| matches(u64::from(*byte)) & 0x80 != 0).map(|at| 8 * words.len() + at)
 }
 
@@ -119,6 +122,7 @@ fn fold(a: &[u8], b: &[u8], combine: impl Fn(u64, u64) -> u64) -> u64 {
     let combine_16 = |a: &[u8; 16], b: &[u8; 16]| ends(a, b, combine_8).unwrap_or_default();
     let pieces = match a.len() {
         0 => Some(0),
+        // The first, the middle and the last byte cover a string of one to three bytes.
         len @ 1..4 => {
             Some([0, len / 2, len - 1].into_iter().fold(0, |bits, at| bits | combine(a[at].into(), b[at].into())))
         }

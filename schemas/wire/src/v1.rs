@@ -357,6 +357,7 @@ fn read_message<'a>(body: &'a [u8], header: &Header<'a>) -> Result<MessageView<'
     let logger = if flags & MESSAGE_LOGGER != 0 { Some(reader.name()?) } else { None };
     let origin = if flags & MESSAGE_ORIGIN != 0 { Some((reader.name()?, reader.varint()?)) } else { None };
     let env_version = if flags & MESSAGE_ENV_VERSION != 0 { Some(reader.name()?) } else { None };
+    // A token is one text, and a field is two: its key and its value.
     let (tokens, tokens_utf8) = read_texts(&mut reader, 1)?;
     let payload = reader.text()?;
     let (fields, fields_utf8) = read_texts(&mut reader, 2)?;

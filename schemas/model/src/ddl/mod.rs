@@ -11,7 +11,7 @@ pub use iceberg::{ICEBERG_CURRENT_METADATA, ICEBERG_DIRECTORY, IcebergError};
 use crate::object_path::UNKNOWN_PARTITION;
 use crate::sql;
 use crate::table::{PARTITION_COLUMNS, Table};
-use arrow::datatypes::{DataType, Field, FieldRef, Schema, TimeUnit};
+use arrow::datatypes::{DataType, Field, FieldRef, Fields, Schema, TimeUnit};
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -233,8 +233,8 @@ impl TableDdl<'_> {
     /// The names and SQL types of the partition columns.
     fn partitions(self) -> Result<[(&'static str, String); PARTITION_COLUMNS.len()], UnknownType> {
         let mut typed = PARTITION_COLUMNS.map(|(name, _)| (name, String::new()));
-        for ((name, text), (_, r#type)) in typed.iter_mut().zip(&PARTITION_COLUMNS) {
-            *text = type_name(self.engine, r#type, name)?;
+        for (index, (name, r#type)) in PARTITION_COLUMNS.iter().enumerate() {
+            typed[index] = (*name, type_name(self.engine, r#type, name)?);
         }
         Ok(typed)
     }
@@ -244,7 +244,7 @@ impl TableDdl<'_> {
 fn type_name(engine: Engine, r#type: &DataType, path: &str) -> Result<String, UnknownType> {
     let unknown = || UnknownType { column: path.to_owned(), r#type: r#type.to_string(), dialect: engine.name() };
     let inner = |field: &Field| type_name(engine, field.data_type(), &format!("{path}.{}", field.name()));
-    let is_standard = matches!(engine, Engine::Trino | Engine::Duckdb | Engine::Datafusion);
+    let is_standard = has_standard_types(engine);
     // Chooses between a type's name in the engines that follow Hive, and its name in standard SQL.
     let either = |hive: &str, standard: &str| Ok(if is_standard { standard } else { hive }.to_owned());
     match r#type {
@@ -276,25 +276,34 @@ fn type_name(engine: Engine, r#type: &DataType, path: &str) -> Result<String, Un
             let value = inner(value)?;
             Ok(if is_standard { format!("MAP({key}, {value})") } else { format!("MAP<{key}, {value}>") })
         }
-        DataType::Struct(parts) => {
-            let mut declarations = Vec::new();
-            for part in parts.iter() {
-                let part_type = inner(part)?;
-                declarations.push(if is_standard {
-                    format!("{} {part_type}", sql::identifier(part.name()))
-                } else {
-                    format!("`{}`: {part_type}", part.name())
-                });
-            }
-            let parts = declarations.join(", ");
-            Ok(match engine {
-                Engine::Trino => format!("ROW({parts})"),
-                _ if is_standard => format!("STRUCT({parts})"),
-                _ => format!("STRUCT<{parts}>"),
-            })
-        }
+        DataType::Struct(parts) => struct_type_name(engine, parts, path),
         _ => Err(unknown()),
     }
+}
+
+/// Like [`type_name`], for a struct with these fields.
+fn struct_type_name(engine: Engine, parts: &Fields, path: &str) -> Result<String, UnknownType> {
+    let is_standard = has_standard_types(engine);
+    let mut declarations = Vec::new();
+    for part in parts.iter() {
+        let part_type = type_name(engine, part.data_type(), &format!("{path}.{}", part.name()))?;
+        declarations.push(if is_standard {
+            format!("{} {part_type}", sql::identifier(part.name()))
+        } else {
+            format!("`{}`: {part_type}", part.name())
+        });
+    }
+    let parts = declarations.join(", ");
+    Ok(match engine {
+        Engine::Trino => format!("ROW({parts})"),
+        _ if is_standard => format!("STRUCT({parts})"),
+        _ => format!("STRUCT<{parts}>"),
+    })
+}
+
+/// True if the engine writes types as standard SQL does, and false if it follows Hive.
+fn has_standard_types(engine: Engine) -> bool {
+    matches!(engine, Engine::Trino | Engine::Duckdb | Engine::Datafusion)
 }
 
 /// The expression that selects a partition column in DuckDB or DataFusion. The value is null for objects with rows from

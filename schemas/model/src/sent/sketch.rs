@@ -157,39 +157,44 @@ impl Reader<'_> {
     }
 
     /// Reads all blocks of a sketch; `None` if the sketch is damaged or has an unknown block.
-    fn blocks(&mut self, Bins { bins, min, max }: &mut Bins) -> Option<()> {
+    fn blocks(&mut self, sketch: &mut Bins) -> Option<()> {
         let mut gamma = None;
         while let Some(flag) = self.byte() {
             match flag {
                 // `Bins` keeps neither the total count nor the sum, so these two blocks are skipped.
                 COUNT => _ = self.count()?,
                 SUM => _ = self.double()?,
-                MIN => *min = self.double()?,
-                MAX => *max = self.double()?,
+                MIN => sketch.min = self.double()?,
+                MAX => sketch.max = self.double()?,
                 MAPPING => {
                     gamma = Some(self.double()?);
                     let _index_offset = self.double()?;
                 }
-                ZEROS => bins.push((0.0, self.count()?)),
+                ZEROS => sketch.bins.push((0.0, self.count()?)),
                 POSITIVE | NEGATIVE => {
-                    let gamma = gamma?;
                     let sign = if flag == POSITIVE { 1.0 } else { -1.0 };
-                    let mut bin_index = 0.0_f64;
-                    let logarithm = f64::ln(gamma);
-                    // This factor turns a bin's bound, gamma^index, into the value with the least relative error.
-                    let middle = sign * 2.0 * gamma / (1.0 + gamma);
-                    for _ in 0..self.unsigned()? {
-                        let step = self.unsigned()?;
-                        // The step is zigzag-encoded.
-                        bin_index += ((step >> 1).cast_signed() ^ -(step & 1).cast_signed()) as f64;
-                        // Clamp the bin's value to the exact minimum and maximum. A timer whose values are all equal
-                        // then gets exactly that value, and falls into the right histogram bucket.
-                        let value = ((bin_index * logarithm).exp() * middle).max(*min).min(*max);
-                        bins.push((value, self.count()?));
-                    }
+                    self.bins(gamma?, sign, sketch)?;
                 }
                 _ => return None,
             }
+        }
+        Some(())
+    }
+
+    /// Reads a block of bins into `sketch`. `sign` is 1 for the bins of positive values, and -1 for negative ones.
+    fn bins(&mut self, gamma: f64, sign: f64, sketch: &mut Bins) -> Option<()> {
+        let mut bin_index = 0.0_f64;
+        let logarithm = f64::ln(gamma);
+        // This factor turns a bin's bound, gamma^index, into the value with the least relative error.
+        let middle = sign * 2.0 * gamma / (1.0 + gamma);
+        for _ in 0..self.unsigned()? {
+            let step = self.unsigned()?;
+            // The step is zigzag-encoded: 0, 1, 2, 3 stand for 0, -1, 1, -2.
+            bin_index += ((step >> 1).cast_signed() ^ -(step & 1).cast_signed()) as f64;
+            // Clamp the bin's value to the exact minimum and maximum. A timer whose values are all equal then gets
+            // exactly that value, and falls into the right histogram bucket.
+            let value = ((bin_index * logarithm).exp() * middle).max(sketch.min).min(sketch.max);
+            sketch.bins.push((value, self.count()?));
         }
         Some(())
     }

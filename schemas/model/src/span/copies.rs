@@ -10,7 +10,9 @@ use std::borrow::Cow;
 /// The attribute values that privacy rules have changed, and their replacements.
 #[derive(Debug, Default)]
 pub struct Copies {
+    /// Finds the original values in a text; `None` if no value was changed.
     finder: Option<AhoCorasick>,
+    /// The replacement of each value that `finder` searches for, in the same order.
     replacements: Vec<String>,
 }
 
@@ -39,6 +41,9 @@ impl Copies {
 
     /// Replaces each occurrence of a changed value in `text`. Values under `DISTINCT_BYTES_MIN` are not searched for.
     pub fn replace<'t>(&self, text: &'t str) -> Cow<'t, str> {
-        self.finder.as_ref().map_or(text.into(), |finder| finder.replace_all(text, &self.replacements).into())
+        match &self.finder {
+            Some(finder) => Cow::Owned(finder.replace_all(text, &self.replacements)),
+            None => Cow::Borrowed(text),
+        }
     }
 }

@@ -5,7 +5,8 @@
 pub(super) fn write_hex(bytes: &[u8], to: &mut Vec<u8>) {
     let start = to.len();
     to.resize(start + 2 * bytes.len(), 0);
-    for (digits, byte) in to[start..].as_chunks_mut().0.iter_mut().zip(bytes) {
+    let (digit_pairs, _) = to[start..].as_chunks_mut::<2>();
+    for (digits, byte) in digit_pairs.iter_mut().zip(bytes) {
         // The compiler vectorises this arithmetic, but not the table lookup that the `hex` crate uses.
         *digits = [byte >> 4, byte & 15].map(|digit| digit + if digit < 10 { b'0' } else { b'a' - 10 });
     }

@@ -78,6 +78,7 @@ impl Parts {
         self.attributes.truncate(parts);
     }
 
+    /// Builds the list column, with a struct of `columns` for each part, and drains `ends`.
     pub(super) fn finish(
         &mut self,
         list_type: &DataType,

@@ -13,6 +13,7 @@ use arrow::datatypes::{DataType, SchemaRef};
 use arrow::error::ArrowError;
 use std::sync::Arc;
 
+/// The resource attribute that names a span's service.
 const SERVICE: &str = "service.name";
 
 /// A row's scalar string columns, in the order of [`SpanRows::texts`].
@@ -35,6 +36,7 @@ pub(super) enum Text {
     ScopeSchemaUrl,
 }
 
+/// The number of variants of [`Text`].
 const TEXTS: usize = 14;
 /// The number of string columns that a span sets itself. The later columns come from the resource and the scope.
 pub(super) const OWN_TEXTS: usize = Text::ScopeName as usize;
@@ -51,6 +53,7 @@ pub(super) enum Number {
     ScopeDropped,
 }
 
+/// The number of variants of [`Number`].
 const NUMBERS: usize = 6;
 /// The number of integer columns that a span sets itself. The later columns come from the resource and the scope.
 pub(super) const OWN_NUMBERS: usize = Number::ResourceDropped as usize;
@@ -83,6 +86,7 @@ pub struct SpanRows {
     pub(super) scope: Shared,
     /// The resource's `service.name`.
     service: String,
+    /// Attributes that the listener is configured to add to every resource.
     constants: Vec<(String, String)>,
     /// Bytes of resources and scopes that were copied to rows of this journal record.
     pub(super) shared_bytes: usize,
@@ -285,6 +289,7 @@ impl SpanRows {
     /// Links the row being committed to the current resource and scope. Sets the row's service if the span named none,
     /// and counts the bytes that [`SpanRows::fill_shared_columns`] will later copy to the row.
     pub(super) fn attach_shared(&mut self) {
+        // Only the first span of a resource and scope has to close them, and to look up the service.
         if self.unfilled_rows() == 0 {
             self.resource.close(&self.constants);
             self.scope.close(&[]);

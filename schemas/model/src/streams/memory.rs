@@ -50,6 +50,7 @@ impl Meter {
                 measured.held += shared.keys().get_array_memory_size();
             }
             last_indexes = indexes;
+            // The dictionary's uncounted memory counts as held, up to the size that copies in each row would have.
             let copies = view.shared_bytes();
             let uncounted = self.uncounted_bytes(shared.values());
             let counted = copies.min(*uncounted);

@@ -300,28 +300,36 @@ impl MetricRows {
         for (builder, number) in self.timer_statistics.iter_mut().zip([None, None, at_rank(0.5)]) {
             builder.append_option(number);
         }
+        let has_quantiles = self.push_quantiles(quantiles);
+        if let Some(point) = point {
+            self.push_sent(row.tags, &tags, point);
+        }
+        // This ends the row's map, which is null if it has no entries.
+        let _ = self.percentiles.append(has_quantiles || point.is_some());
+    }
+
+    /// Stores a sender's quantiles in the `percentiles` map, under names such as `upper_90`. The rank 0 and repeated
+    /// ranks are skipped. Returns true if any quantile was stored.
+    fn push_quantiles(&mut self, quantiles: &[(f64, f64)]) -> bool {
         let mut names = HashSet::new();
         for (rank, value) in quantiles {
-            // The percentage is rounded, because 0.07 * 100 is not exactly 7 in floating point. The third name is that
-            // of the upper bound, such as `upper_90`.
-            let [_, _, name, ..] = percentile_names((rank * 1e10).round() / 1e8);
+            // The percentage is rounded to 8 decimals, because 0.07 * 100 is not exactly 7 in floating point.
+            let percent = (rank * 1e10).round() / 1e8;
+            let [_count, _mean, name, ..] = percentile_names(percent);
             if *rank > 0.0 && names.insert(name.clone()) {
                 self.percentiles.keys().append_value(&name);
                 self.percentiles.values().append_value(*value);
                 self.text_bytes += name.len() + size_of::<f64>();
             }
         }
-        if let Some(point) = point {
-            self.push_sent(row.tags, &tags, point);
-        }
-        // This ends the row's map, which is null if it has no entries.
-        let _ = self.percentiles.append(!names.is_empty() || point.is_some());
+        !names.is_empty()
     }
 
     /// Stores the details of an OTLP point in the `percentiles` map. `sent_tags` are the point's tags, and `stored`
     /// also includes the constants, which are recorded as attributes of the resource.
     fn push_sent(&mut self, sent_tags: &[(String, String)], stored: &[(String, String)], point: SentPoint<'_>) {
         const ADDED: TagSource = TagSource { origin: Origin::Resource, is_numbered: false };
+        // Both lists are sorted by key, so a stored tag is either the next of the point's tags, or a constant.
         let mut sent_tags = sent_tags.iter().zip(point.tags).peekable();
         let sources = stored.iter().map(|(key, _)| match sent_tags.next_if(|((sent_key, _), _)| sent_key == key) {
             Some((_, source)) => *source,

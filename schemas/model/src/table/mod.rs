@@ -29,6 +29,8 @@ pub use metrics::metrics_rows;
 use arrow::datatypes::SchemaRef;
 use std::sync::LazyLock;
 
+/// Defines the enum `Table` and its methods from a list such as `messages: Messages`. Each entry has a table's module,
+/// whose name is also the table's name in SQL, and its variant. An entry may begin with a `#[cfg]` attribute.
 macro_rules! tables {
     ($($(#[$attribute:meta])* $module:ident: $table:ident),* $(,)?) => {
         /// A table of the warehouse.

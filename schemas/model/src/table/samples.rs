@@ -119,6 +119,7 @@ impl RowBuilder for Rows {
         }
         let texts = texts?;
         let schema = Table::Samples.schema();
+        // The text columns are either all plain strings or all dictionaries.
         let schema = if *texts[0].data_type() == Utf8 { schema } else { with_shared_texts(&schema) };
         let mut columns: Vec<ArrayRef> = vec![Arc::new(times)];
         columns.extend(texts);

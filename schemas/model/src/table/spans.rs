@@ -23,6 +23,8 @@ pub(super) fn definition() -> Definition {
         .owned_by(Owner::Column("service"))
 }
 
+/// The encodings of an event's Parquet leaves: time, name, the attributes' keys, values, types and nested values, and
+/// the number of dropped attributes.
 const EVENT_ENCODINGS: &[ColumnEncoding] = &[
     ColumnEncoding::Time,
     ColumnEncoding::Word,
@@ -32,6 +34,8 @@ const EVENT_ENCODINGS: &[ColumnEncoding] = &[
     ColumnEncoding::Text,
     ColumnEncoding::Number,
 ];
+/// The encodings of a link's Parquet leaves: trace id, span id, trace state, flags, and then the same five leaves for
+/// attributes as in an event.
 const LINK_ENCODINGS: &[ColumnEncoding] = &[
     ColumnEncoding::Word,
     ColumnEncoding::Word,

@@ -145,6 +145,7 @@ impl Encoder {
             self.opened_at = now;
         }
         let Some(end) = self.put(draft, tokens.clone(), fields.clone()) else {
+            // The message can never fit if the datagram is empty, or if its texts alone exceed an empty datagram.
             let texts = tokens.map(str::len).chain(fields.map(|(key, value)| key.len() + value.len()));
             let room = self.capacity.saturating_sub(self.header_end);
             return Err(DoesNotFit { never: self.messages == 0 || draft.payload.len() + texts.sum::<usize>() > room });

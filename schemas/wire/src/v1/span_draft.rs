@@ -178,6 +178,7 @@ impl SpanDraft<'_> {
         room.bytes(&self.trace_id)?;
         room.bytes(&self.span_id)?;
         room.bytes(&self.parent_span_id)?;
+        // The start is sent in ns relative to `opened_at`, which is in µs.
         room.varint(zigzag(self.start_unix_nanos.saturating_sub(opened_at.saturating_mul(1_000))))?;
         room.varint(zigzag(self.duration_nanos))?;
         room.varint(self.flags.into())?;
