@@ -63,17 +63,17 @@ async fn report_until_stopped(reporter: Reporter, pipeline: Arc<Pipeline>, mut s
         is_failing = !is_sent;
         let wait = if is_failing { reporter.interval.min(RETRY_AFTER) } else { reporter.interval };
         tokio::select! {
-                    () = sleep(wait) => (),
-                    stopped = &mut stopped => {
-        // An error means that the handle was dropped without a stop, and then no final report is sent.
-                        if stopped.is_ok() {
-                            let is_final = true;
-                            let is_quiet = false;
-                            send(&reporter, &pipeline, is_final, is_quiet).await;
-                        }
-                        return;
-                    }
+            () = sleep(wait) => (),
+            stopped = &mut stopped => {
+                // An error means that the handle was dropped without a stop, and then no final report is sent.
+                if stopped.is_ok() {
+                    let is_final = true;
+                    let is_quiet = false;
+                    send(&reporter, &pipeline, is_final, is_quiet).await;
                 }
+                return;
+            }
+        }
     }
 }
 

@@ -13,9 +13,6 @@ pub const TIMESTAMP_MIN: i64 = 0;
 /// The exclusive upper bound on message timestamps: 10000-01-01, when years need a fifth digit.
 pub const TIMESTAMP_END: i64 = 253_402_300_800 * SECOND;
 
-/// A year that no [`Hour`] reaches, and up to which [`days_from_civil`] cannot overflow.
-const YEAR_MAX: i64 = i64::MAX / (24 * 365);
-
 /// The start of the minute that a timestamp is in.
 pub fn minute_of(at: i64) -> i64 {
     at - at.rem_euclid(MINUTE)
@@ -47,16 +44,14 @@ impl Hour {
         let (year, month, day) = civil_from_days(self.days());
         format!("{year:04}-{month:02}-{day:02}")
     }
-    /// The first hour of a date. Accepts only the form that [`Hour::date`] writes, and no negative year.
+    /// The first hour of a date. Accepts only the form that [`Hour::date`] writes, and only the years 0 to
+    /// 65535, whose timestamps are far from overflowing.
     pub fn from_date(date: &str) -> Option<Hour> {
         let mut parts = date.splitn(3, '-');
-        let year: i64 = parts.next()?.parse().ok()?;
+        let year: u16 = parts.next()?.parse().ok()?;
         let month: u8 = parts.next()?.parse().ok()?;
         let day: u8 = parts.next()?.parse().ok()?;
-        if year > YEAR_MAX {
-            return None;
-        }
-        let midnight = Hour(days_from_civil(year, month.into(), day.into()).checked_mul(24)?);
+        let midnight = Hour(days_from_civil(year.into(), month.into(), day.into()) * 24);
         // The comparison refuses other spellings, and dates that do not exist, such as 30 February.
         (midnight.date() == date).then_some(midnight)
     }
@@ -120,7 +115,7 @@ mod tests {
     fn the_date_of_any_hour_is_read_back() {
         assert_eq!(Hour::from_date("0000-01-01"), Some(Hour(-719_528 * 24)));
         assert_eq!(Hour::from_date("2012-07-18"), Some(Hour(15_539 * 24)));
-        let hours_of_every_magnitude = (0..63).map(|shift| i64::MAX >> shift);
+        let hours_of_every_magnitude = (0..63).map(|shift| Hour::of(TIMESTAMP_END >> shift).0);
         for hour in (-20_000..20_000).chain(hours_of_every_magnitude).map(Hour) {
             assert_eq!(Hour::from_date(&hour.date()), Some(Hour(hour.days() * 24)), "{}", hour.date());
         }
@@ -131,7 +126,7 @@ mod tests {
         for date in ["", "2026-01", "2026-1-02", "+2026-01-02", "-001-01-02", "2026-01-02-03", "2026-02-30"] {
             assert_eq!(Hour::from_date(date), None, "{date}");
         }
-        for number in [YEAR_MAX, YEAR_MAX + 1, i64::MAX, i64::MIN] {
+        for number in [65_536, 300_000, i64::MAX, i64::MIN] {
             for date in [format!("{number}-03-01"), format!("2026-{number}-01"), format!("2026-03-{number}")] {
                 assert_eq!(Hour::from_date(&date), None, "{date}");
             }

@@ -426,7 +426,7 @@ pub fn secret(text: &str) -> Result<Vec<u8>, &'static str> {
 
 /// Decodes one or more pairs of hexadecimal digits; `None` for any other text.
 fn decode_hex(digits: &str) -> Option<Vec<u8>> {
-    let is_hex = digits.len() % 2 == 0 && !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_hexdigit());
+    let is_hex = digits.len().is_multiple_of(2) && !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_hexdigit());
     if !is_hex {
         return None;
     }

@@ -5,7 +5,7 @@
 use crate::rollup::Resolution;
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::{Owner, Table};
-use metlog_model::time::{Hour, days_from_civil};
+use metlog_model::time::Hour;
 use metlog_model::trace_summary;
 use metlog_store::MOVED;
 use serde::{Deserialize, Serialize};
@@ -31,9 +31,6 @@ impl Day {
     #[doc(hidden)]
     pub const UNPARTITIONED: Day = Day(-1);
 
-    /// The last day that [`Day::parse`] accepts. The limit keeps a day's timestamps, in µs, well within an `i64`.
-    const LAST: Day = Day(days_from_civil(65_535, 12, 31));
-
     /// Its 24 hours, in order.
     pub fn hours(self) -> impl DoubleEndedIterator<Item = Hour> {
         (self.0 * 24..self.0 * 24 + 24).map(Hour)
@@ -46,8 +43,7 @@ impl Day {
 
     /// The day that [`Day::date`] writes like this, if any.
     pub fn parse(date: &str) -> Option<Day> {
-        let day = Day::from(Hour::from_date(date)?);
-        (day <= Day::LAST).then_some(day)
+        Hour::from_date(date).map(Day::from)
     }
 
     /// Its directory below `root`, such as a table's name.

@@ -64,7 +64,7 @@ impl Hours {
     /// The whole day that a folder such as `dt=2026-01-02` covers; `None` for any other name.
     pub(crate) fn of_folder(name: &str) -> Option<Hours> {
         let first = Hour::from_date(name.strip_prefix("dt=")?)?;
-        Some(Hours { first, last: Hour(first.0.saturating_add(23)) })
+        Some(Hours { first, last: Hour(first.0 + 23) })
     }
 }
 

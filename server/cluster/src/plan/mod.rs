@@ -69,6 +69,7 @@ impl<'p> Planner<'p> {
         match self.place(plan).and_then(|placed| self.gathered(placed, plan)) {
             Ok(spread) => spread,
             Err(error) => {
+                tracing::warn!("a query runs on one server, because its plan cannot be cut into stages: {error}");
                 self.notes = vec![format!("on this server: the plan cannot be cut into stages: {error}")];
                 Arc::clone(plan)
             }
