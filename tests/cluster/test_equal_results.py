@@ -212,13 +212,29 @@ def test_a_chart_has_the_numbers_of_one_server(cluster, name):
     assert_remote(work)
 
 
-def test_flight_runs_its_queries_on_all_servers(cluster):
+def flight_call(sql):
+    """A client of the server `forced`, the command for a query, and the options of a call."""
     # A protobuf `Any` that holds a statement.
-    statement = b"\x0a" + length_and_text(BY_LOGGER)
+    statement = b"\x0a" + length_and_text(sql)
     kind = length_and_text("type.googleapis.com/arrow.flight.protocol.sql.CommandStatementQuery")
     command = pyarrow.flight.FlightDescriptor.for_command(b"\x0a" + kind + bytes([0x12, len(statement)]) + statement)
     options = pyarrow.flight.FlightCallOptions(headers=[(b"authorization", b"Bearer root")])
-    client = pyarrow.flight.connect(f"grpc://127.0.0.1:{FLIGHT_PORT}")
+    return pyarrow.flight.connect(f"grpc://127.0.0.1:{FLIGHT_PORT}"), command, options
+
+
+def test_a_query_that_ends_with_calls_under_way_blames_no_server(cluster):
+    forced = cluster.servers["forced"]
+    client, command, options = flight_call(BY_LOGGER)
+    with client:
+        for _ in range(40):
+            # Flight plans the query for its schema, and then drops it.
+            client.get_flight_info(command, options)
+            assert len(forced.rows("select payload from messages where payload like '%a%' limit 1")) == 1
+    assert {name: row["problem"] for name, row in forced.servers().items() if row["problem"]} == {}
+
+
+def test_flight_runs_its_queries_on_all_servers(cluster):
+    client, command, options = flight_call(BY_LOGGER)
     with client, cluster.watch(cluster.servers["forced"]) as work:
         ticket = client.get_flight_info(command, options).endpoints[0].ticket
         assert [tuple(row.values()) for row in client.do_get(ticket, options).read_all().to_pylist()] == COUNTS

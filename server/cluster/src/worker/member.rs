@@ -242,14 +242,22 @@ impl Member {
         self.failure.send_modify(|known| match known {
             Some(earlier) => first = earlier.clone(),
             None => {
-                // Only the coordinator's server chooses the servers of the next attempt.
-                if let (Failure::Server { id: Some(server), why }, Some(_)) = (failure.clone(), self.servers.get()) {
-                    drop(self.process.link.request(Request::Avoid { server, why }, &[]));
-                }
+                self.report(&failure);
                 *known = Some(failure);
             }
         });
         self.error_for(first)
+    }
+
+    /// Has the coordinator's server, which chooses the servers of later attempts, avoid a server that has failed.
+    fn report(&self, failure: &Failure) {
+        let Failure::Server { id: Some(server), why } = failure.clone() else { return };
+        let is_coordinator = self.servers.initialized();
+        // Leaving ends the loan, so the calls that are still under way then fail through no fault of their servers.
+        let has_left = self.running.lock().is_none();
+        if is_coordinator && !has_left {
+            drop(self.process.link.request(Request::Avoid { server, why }, &[]));
+        }
     }
 
     pub(super) fn fail_with(&self, error: DataFusionError) -> DataFusionError {
