@@ -24,8 +24,8 @@ pub enum Framing {
     CarriageReturns,
     /// Each object is a line. So is any text between the objects, other than an array's punctuation.
     Array,
-    /// Like [`Framing::Array`], for an array that is the only member of an object, as CloudTrail and Azure write their
-    /// events. Holds the matching entry of [`OPENINGS`], and the array's key.
+    /// Each object is a line, in an array that is the only member of an outer object, as CloudTrail and Azure write
+    /// their events. Holds the matching entry of [`OPENINGS`], and the array's key.
     Records(&'static str, ListKey),
 }
 
@@ -180,6 +180,7 @@ impl Splitter {
     pub fn step(&mut self, unit: u16) -> Step {
         let character = char::from_u32(u32::from(unit)).unwrap_or(char::REPLACEMENT_CHARACTER);
         let (state, step) = match (self.framing, self.state, character) {
+            // NULs before a line are the hole that a writer leaves when its file is truncated.
             (_, State::Start, '\0') => (State::Start, Step::Skip),
             (Framing::Array, ..) => self.in_array(character),
             (Framing::Records(opening, _), ..) => self.in_records(opening, character),
@@ -192,7 +193,8 @@ impl Splitter {
         step
     }
 
-    /// Like [`Splitter::in_array`], but also treats the object around the array as punctuation.
+    /// The next state and step within [`Framing::Records`]. The `opening`, such as `{"records":[`, is first read as if
+    /// it began an object of the array, and is discarded once all of it has matched. The outer `}` is punctuation too.
     fn in_records(&mut self, opening: &str, character: char) -> (State, Step) {
         if self.state == State::Start && character == '}' {
             return (State::Start, Step::Keep);

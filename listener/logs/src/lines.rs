@@ -1,4 +1,7 @@
 //! Turns a stream of bytes into lines of text: compression, encodings and line endings.
+//!
+//! A text's *framing* says what ends its lines: a newline, a carriage return, or the end of an object in a JSON array.
+//! A *unit* is a byte, or two bytes in UTF-16.
 use crate::framing::{Framing, START_BYTES_MAX, Splitter, Step, is_otlp};
 use flate2::read::MultiGzDecoder;
 use std::io::{self, BufRead, BufReader, Cursor, ErrorKind, Read};
@@ -82,7 +85,7 @@ impl Encoding {
         }
     }
 
-    /// The framing of a text that starts with these bytes.
+    /// The framing of a text that starts with these bytes. With `takes_arrays`, a JSON array's objects count as lines.
     pub(crate) fn framing(self, start: &[u8], takes_arrays: bool) -> Framing {
         Framing::detect(&self.decode_start(start), takes_arrays)
     }
@@ -139,7 +142,7 @@ pub struct Line {
     /// Whether the line was longer than [`LINE_BYTES_MAX`].
     pub is_truncated: bool,
     /// Set if invalid bytes were replaced with U+FFFD. For UTF-8, holds the line's original bytes, because they may be
-    /// one part of a longer line that is valid.
+    /// one part of a longer line that is valid. For UTF-16, the vector is empty.
     pub invalid: Option<Vec<u8>>,
 }
 
@@ -235,6 +238,7 @@ impl Lines {
             consumed(&available[..taken]);
             self.reader.consume(taken);
         }
+        // The source has ended with only an array's punctuation, such as the closing `]`, which is no line.
         if splitter.is_between_objects() {
             return Ok(None);
         }
@@ -260,7 +264,8 @@ fn take_bytes(available: &[u8], line: &mut Vec<u8>) -> (usize, bool) {
     (text.len() + usize::from(end.is_some()), end.is_some())
 }
 
-/// Like [`take_bytes`], for any encoding and framing. `half` is the first byte of an incomplete unit of UTF-16.
+/// Appends units until the `splitter` finds the end of the line, in any encoding and framing. Returns the number of
+/// bytes taken, and whether the line is complete. `half` is the first byte of an incomplete unit of UTF-16.
 fn take_units(
     available: &[u8],
     encoding: Encoding,

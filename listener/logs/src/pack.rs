@@ -109,6 +109,7 @@ impl Packer {
         if fits_one_datagram {
             return Some(vec![self.encoder.finish(sequence, 0).to_vec()]);
         }
+        // The batch is too long for a socket: encode it as one oversized datagram, and split that into fragments.
         let bytes: usize = batch.iter().map(|record| record.bytes(NAME_BYTES_MAX)).sum();
         let mut long_encoder = self.origin.encoder(bytes.min(RECORD_BYTES_MAX));
         let now = now - now % FRAGMENTED_MICROSECONDS;
@@ -144,7 +145,8 @@ impl Bulk {
         Bulk { writer, origin, datagrams: Vec::new(), bytes: 0, has_streams: false, last_stream: None }
     }
 
-    /// Like [`Bulk::new`], but writes datagrams in the format of [`metlog_formats::streams`].
+    /// Creates a collector that writes the fields which records share only once per datagram, in the format of
+    /// [`metlog_formats::streams`].
     #[doc(hidden)]
     pub fn with_streams(hostname: &str) -> Bulk {
         Bulk { has_streams: true, ..Bulk::new(hostname) }

@@ -7,6 +7,9 @@
 //! [ head, up to 1 KiB ] ...... [ tail, up to 1 KiB ] | unread
 //!                                                    ^ offset
 //! ```
+//!
+//! A [`Sample`] has the head and the tail themselves, and a [`Mark`] is the checksum of either. The *framing* of a file
+//! says what ends its lines: a newline, a carriage return, or the end of an object in a JSON array.
 use super::run::Run;
 use crate::framing::Framing;
 use crate::lines::{Encoding, Line, Lines, Source, decompress, is_compressed, peek_framing, refuse_archive};
@@ -91,7 +94,7 @@ impl Sample {
         sample.position()
     }
 
-    /// Like [`Sample::position`], but reuses the head's checksums from an `earlier` position in the same file.
+    /// The position at this sample's offset. Reuses the head's checksums from an `earlier` position in the same file.
     fn position_after(&self, earlier: Position) -> Position {
         let offset = self.offset;
         let tail = Mark::new(&self.tail);
@@ -131,7 +134,7 @@ impl Sample {
 /// Reads lines from a position.
 pub struct Reader {
     lines: Lines,
-    /// See [`Reader::fetched_bytes`].
+    /// The offset reached in the file on disk, shared with the source that updates it.
     fetched: Arc<AtomicU64>,
     /// The sample at the end of the last line that was returned.
     sample: Sample,
@@ -213,9 +216,9 @@ impl Reader {
         self.sample.is_compressed
     }
 
-    /// Reads the next whole lines, up to `bytes_max`. Before the position advances, `take` is called with the run and
-    /// the sample at its start. Returns `None` if the next line needs [`Reader::read`].
-    pub(super) fn read_run(&mut self, bytes_max: usize, take: impl FnOnce(&Run, &Sample)) -> Option<Run> {
+    /// Reads a *run*: the next whole lines, up to `bytes_max`, in one buffer. Before the position advances, `inspect`
+    /// is called with the run and the sample at its start. Returns `None` if the next line needs [`Reader::read`].
+    pub(super) fn read_run(&mut self, bytes_max: usize, inspect: impl FnOnce(&Run, &Sample)) -> Option<Run> {
         let mut run = Run { text: String::new(), start: self.sample.offset };
         if self.is_at_line_start() {
             self.lines.read_run(bytes_max, &mut run.text);
@@ -223,14 +226,14 @@ impl Reader {
         if run.text.is_empty() {
             return None;
         }
-        take(&run, &self.sample);
+        inspect(&run, &self.sample);
         self.sample.advance(run.text.as_bytes());
         self.position = self.sample.position_after(self.position);
         Some(run)
     }
 
-    /// Reads the next line. An unterminated line is only returned if `takes` accepts it. `None` ends the reading.
-    pub fn read(&mut self, takes: impl FnOnce(Unterminated) -> bool) -> io::Result<Option<Line>> {
+    /// Reads the next line. An unterminated line is only returned if `accepts` returns true. `None` ends the reading.
+    pub fn read(&mut self, accepts: impl FnOnce(Unterminated) -> bool) -> io::Result<Option<Line>> {
         let (line, was_at_line_start) = loop {
             let was_at_line_start = self.is_at_line_start();
             match self.lines.read(|bytes| self.sample.advance(bytes))? {
@@ -244,7 +247,7 @@ impl Reader {
             let end = self.sample.offset;
             let splits_code_unit = !end.is_multiple_of(self.encoding.unit_bytes() as u64);
             let is_inseparable = splits_code_unit || self.framing.is_array() || line.text.ends_with('\0');
-            self.has_left_a_line = !takes(Unterminated { end, is_inseparable });
+            self.has_left_a_line = !accepts(Unterminated { end, is_inseparable });
             if self.has_left_a_line {
                 return Ok(None);
             }
@@ -274,6 +277,7 @@ impl Reader {
     /// Whether the bytes between the position and `size` hold neither a line nor preallocated space for one. Only valid
     /// once the reading has ended.
     pub fn is_blank_until(&self, size: u64) -> bool {
+        // The sample moves past all bytes that were consumed, but the position only past the lines that were returned.
         let is_passed = self.position.offset < size && size <= self.sample.offset;
         // Trailing NULs are preallocated space. A single NUL may be half of a character in UTF-16.
         is_passed && !self.has_left_a_line && !self.sample.tail.ends_with(&[0, 0])
@@ -308,7 +312,7 @@ pub fn is_start_of(copy: &Arc<File>, original: &Arc<File>, limit: u64) -> io::Re
 }
 
 /// Returns the sample at `offset` and a source for the content after it. The source updates `fetched` with its offset
-/// in the file on disk.
+/// in the file on disk; a caller that does not need that offset passes `Arc::default()`.
 fn seek(file: &Arc<File>, offset: u64, fetched: Arc<AtomicU64>) -> io::Result<(Sample, Source)> {
     let head = read_at(file, 0, MARK_BYTES)?;
     if !is_compressed(&head)? {

@@ -1,4 +1,8 @@
 //! The state that a follower keeps for each file.
+//!
+//! A *log* is a path such as `app.log`, and has many files over time: the current one and its rotations. A *scan*
+//! matches the files on disk with the entries, and then each file with new lines is read in its *turn*. A [`Stamp`] is
+//! a file's size and modification time.
 use super::content::Position;
 use super::listing::{Candidate, FileId, Log, Stamp};
 use crate::parse::{Calendar, Plan, Previous, Progress, Seen, Tally};
@@ -55,9 +59,10 @@ pub(super) struct Entry {
     /// up to date until this file's first line is passed on.
     #[serde(default, skip_serializing_if = "Plan::is_empty")]
     pub heritage: Plan,
-    /// The indexes of the entries whose files were written before and after this one.
+    /// The index of the entry whose file was written before this one, and from which this one inherits its plan.
     #[serde(skip)]
     pub predecessor: Option<usize>,
+    /// The index of the entry whose file was written after this one.
     #[serde(skip)]
     pub heir: Option<usize>,
     /// Whether this process has queued the file for reading.
@@ -84,7 +89,8 @@ pub(super) struct Entry {
     /// closing bracket of a JSON array, because the writer may overwrite that bracket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blank_rest: Option<Stamp>,
-    /// Whether the file last grew by a multiple of the usual buffer size.
+    /// Whether the file last grew by a multiple of the usual buffer size, which suggests that its writer buffers output
+    /// and may have stopped in the middle of a line.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub grew_by_buffers: bool,
     /// Whether this process has reported that it leaves the file's last line for the next run.
@@ -105,7 +111,7 @@ pub(super) struct Entry {
     /// The file's indexes in a state file of version 1.
     #[serde(skip)]
     pub imported: Vec<usize>,
-    /// The entry's key in a journal; 0 until one is assigned.
+    /// The key under which the entry is stored in the listener's journal; 0 until one is assigned.
     #[serde(skip)]
     pub serial: u64,
     /// The stamp at which the content was last verified. Only set if any later write is sure to change the stamp.
@@ -117,10 +123,10 @@ pub(super) struct Entry {
     /// Whether the file is among those that may stay open between scans.
     #[serde(skip)]
     pub stays_open: bool,
-    /// A record that ends within this size has had time to be continued.
+    /// A message that ends within this size is complete: no line has continued it in time.
     #[serde(skip)]
     pub settled: PastSize,
-    /// A container's partial line that ends within this size has had time to be continued.
+    /// A container's partial line that ends within this size is complete: its next part has not come in time.
     #[serde(skip)]
     pub abandoned: PastSize,
     /// When a scan first saw the file's current stamp.
@@ -181,6 +187,7 @@ impl PastSize {
 }
 
 impl Entry {
+    /// Where the last scan found the file, or else the path of the file's log.
     pub fn path(&self) -> &Path {
         self.found.as_ref().map_or(&self.log.name, |found| &found.path)
     }
@@ -195,6 +202,7 @@ impl Entry {
         [&self.plan, &self.heritage].into_iter().find(|plan| !plan.is_empty())
     }
 
+    /// Whether the file can no longer be read: the last scan did not find it, and it is not open.
     pub fn is_missing(&self) -> bool {
         self.found.is_none() && self.file.is_none()
     }

@@ -9,8 +9,11 @@
 //! An inode counts only if the content matches too, because files are truncated and inode numbers reused. Content alone
 //! counts only among a log's rotations, and only once the original is gone, because different logs can be identical.
 //!
-//! A *live* file is one that a log is currently written to. A *named* file is one that a configured path or pattern
-//! leads to. A log's *family* is the entries whose files are read for that log.
+//! An [`Entry`] records a file from earlier scans, and a [`Candidate`] is a file that this scan found. A *log* is a
+//! watched path, given by its index. The file at that path is *named*, and also *live* unless it is another log's
+//! rotation. The entry whose file was at that path in the last scan is *current*. A log's *family* is the entries that
+//! are read for that log. A [`Stamp`] is a file's size and modification time. A [`Sample`] is a file's first bytes and
+//! the bytes before an offset; a [`Position`] is an offset with the checksums of that sample.
 use super::content::{Position, Sample, is_start_of};
 use super::entry::{Entry, Role, Tracked};
 use super::listing::{Candidate, FileId, Log, Stamp, are_related};
@@ -33,7 +36,7 @@ const END: u64 = u64::MAX;
 /// Samples of compressed files, which are expensive to take, by file, stamp and offset.
 pub type Cache = HashMap<(FileId, Stamp, u64), Sample>;
 
-/// The file that matches an entry, and the sample for the entry's new position if one was taken.
+/// The file that matches an entry, and the sample for the entry's new position, or `None` to keep the old position.
 type Match = (Candidate, Option<Sample>);
 
 /// Maps the name and the link target of each log to the log's index.
@@ -104,8 +107,7 @@ impl<'s> Identification<'s> {
             entry.found = None;
             entry.is_unsettled = false;
         }
-        // Match the furthest positions first: an entry that has read only a header would match other entries' files
-        // too.
+        // The furthest positions choose first: an entry that has read only a header would match other files too.
         tracked.files.sort_by_key(|entry| std::cmp::Reverse(entry.position.offset));
         let unclaimed = candidates.iter().map(|candidate| (candidate.id.number(), candidate.clone())).collect();
         let copies = tracked.files.iter().filter(|entry| entry.role == Role::Copy);
@@ -136,7 +138,7 @@ impl<'s> Identification<'s> {
             this.join_family(at);
         }
         let new = this.unclaimed.values().filter(|candidate| candidate.log().is_some());
-        for candidate in oldest_first(new) {
+        for candidate in live_then_oldest(new) {
             this.add(candidate);
         }
         this.finish(candidates)
@@ -177,10 +179,10 @@ impl<'s> Identification<'s> {
         let is_rotation = paths.iter().any(|path| !originals(path).is_empty());
         let archives: &[(u64, u64)] = if is_rotation { &self.archives } else { &[] };
         let others = archives.iter().filter_map(|number| self.unclaimed.get(number));
-        oldest_first(own.chain(others.filter(|other| paths.iter().any(|path| are_related(path, &other.path)))))
+        live_then_oldest(own.chain(others.filter(|other| paths.iter().any(|path| are_related(path, &other.path)))))
     }
 
-    /// Calls `find` for each unmatched entry with one of the `roles`, and assigns the file that it returns.
+    /// Calls `find` for each unmatched entry with one of the `roles`, and stores the result in the entry's `found`.
     fn match_entries(&mut self, roles: &[Role], find: fn(&mut Self, &Entry) -> Option<Match>) {
         for at in 0..self.tracked.files.len() {
             let entry = &self.tracked.files[at];
@@ -207,6 +209,7 @@ impl<'s> Identification<'s> {
     /// Finds the file that has the entry's inode, and still has the content that was read.
     fn match_inode(&mut self, entry: &Entry) -> Option<Match> {
         let candidate = self.unclaimed.get(&entry.id.number()).filter(|found| found.id.is(entry.id))?.clone();
+        // `verified` is the stamp at which the content was last compared. An unchanged file needs no new sample.
         let is_verified = entry.verified == Some(candidate.stamp);
         if entry.stamp == candidate.stamp && (is_verified || entry.is_compressed || entry.role != Role::Read) {
             return Some((candidate, None));
@@ -249,7 +252,7 @@ impl<'s> Identification<'s> {
         }
         if entry.position.offset == 0 {
             let end = self.sample(candidate, END).ok()?;
-            return (end.offset > 0 && holds(entry, &end.position())).then_some(start);
+            return (end.offset > 0 && has_content(entry, &end.position())).then_some(start);
         }
         if !start.starts_like(&entry.position) {
             return None;
@@ -291,15 +294,14 @@ impl<'s> Identification<'s> {
         self.join_family(self.tracked.files.len() - 1);
     }
 
-    /// The latest plan among the files of `log`, which a new file inherits.
+    /// The latest plan (where lines have their time, level and text) of the files of `log`, for a new file to inherit.
     fn latest_plan(&self, log: usize) -> Plan {
         let family = self.families[log].iter().map(|at| &self.tracked.files[*at]);
         let last = family.filter(|entry| entry.latest_plan().is_some()).max_by_key(|entry| entry.place_in_log());
         last.and_then(Entry::latest_plan).cloned().unwrap_or_default()
     }
 
-    /// Decides the role of a new file that is named like a rotation of `log`. `None` means that it is too early to
-    /// tell.
+    /// Decides whether a new rotation of `log` is read, ignored or a copy. `None` means that it is too early to tell.
     fn role_of_rotation(&mut self, candidate: &Candidate, log: usize) -> Option<Role> {
         let family: Vec<Entry> = self.families[log].iter().map(|at| self.tracked.files[*at].clone()).collect();
         self.compared.insert(log);
@@ -327,7 +329,7 @@ impl<'s> Identification<'s> {
         }
         // The new file may be a rotation of a file that was empty when it was last seen.
         let has_lost_empty = family.iter().any(|entry| entry.found.is_none() && entry.position.offset == 0);
-        // If the live file is known not to have been rotated, the new file only happens to be named like a rotation.
+        // The new file is no rotation if the live file still has what was read before the last scan (`is_anchored`).
         let unrotated =
             family.iter().find(|entry| entry.is_current && entry.is_anchored && is_live(entry) && !has_lost_empty);
         match (end, unrotated) {
@@ -360,7 +362,7 @@ impl<'s> Identification<'s> {
         let is_named = candidate.named.is_some();
         (is_live_file_of(entry, log) || entry.found.is_none())
             && entry.found.as_ref().map_or(entry.id, |found| found.id).created <= candidate.id.created
-            && holds(entry, &end.position())
+            && has_content(entry, &end.position())
             && !(is_named && entry.open().is_some_and(|original| self.differs(candidate, original)))
     }
 
@@ -388,7 +390,7 @@ impl<'s> Identification<'s> {
                     truncated.push(found.clone());
                 }
                 self.update(&mut entry, &found);
-            } else if holds(&entry, &entry.position) && !listed.contains(&entry.id.number()) {
+            } else if has_content(&entry, &entry.position) && !listed.contains(&entry.id.number()) {
                 // The file was deleted or moved away, but is still open, and so can be read to its end.
                 let stamp =
                     entry.file.as_ref().and_then(|file| file.metadata().ok()).map(|now| Stamp::from_metadata(&now));
@@ -470,7 +472,7 @@ fn is_live_file_of(entry: &Entry, log: usize) -> bool {
     entry.found.as_ref().is_some_and(|found| found.named == Some(log))
 }
 
-/// Stores a changed stamp, and restarts the entry's timers.
+/// Stores a changed stamp, notes whether the writer seems to buffer its output, and restarts the entry's idle timers.
 fn set_stamp(entry: &mut Entry, stamp: Option<Stamp>) {
     if let Some(stamp) = stamp.filter(|stamp| *stamp != entry.stamp) {
         if stamp.size > entry.stamp.size {
@@ -483,7 +485,7 @@ fn set_stamp(entry: &mut Entry, stamp: Option<Stamp>) {
 }
 
 /// Sorts files without duplicates: live files first, and then the others in the order in which they were written.
-fn oldest_first<'c>(candidates: impl Iterator<Item = &'c Candidate>) -> Vec<Candidate> {
+fn live_then_oldest<'c>(candidates: impl Iterator<Item = &'c Candidate>) -> Vec<Candidate> {
     let mut candidates: Vec<&Candidate> = candidates.collect();
     candidates.sort_by_key(|file| (!file.is_live(), file.stamp.modified, file.id.created, &file.path));
     candidates.dedup_by_key(|file| file.id);
@@ -491,7 +493,7 @@ fn oldest_first<'c>(candidates: impl Iterator<Item = &'c Candidate>) -> Vec<Cand
 }
 
 /// Whether the entry's file has the content that `position` describes.
-fn holds(entry: &Entry, position: &Position) -> bool {
+fn has_content(entry: &Entry, position: &Position) -> bool {
     let file = entry.open().and_then(Result::ok);
     file.and_then(|file| Sample::take(&file, position.offset).ok()).is_some_and(|sample| sample.matches(position))
 }

@@ -44,10 +44,12 @@ pub(super) struct Problems {
 }
 
 impl Problems {
+    /// Adds a problem that may go away by itself.
     pub fn note(&mut self, problem: String) {
         self.all.insert(problem);
     }
 
+    /// Adds a problem that needs someone to act.
     pub fn fail(&mut self, problem: String) {
         self.failures.insert(problem.clone());
         self.note(problem);
@@ -74,6 +76,7 @@ pub(super) struct Reason {
 /// The logs of one scan. A log that several inputs match belongs to the first of them.
 #[derive(Debug, Default)]
 pub(super) struct Watched {
+    /// Each log has a `name`, which is its absolute path, and a `target`, which differs if that path is a link.
     pub logs: Vec<Log>,
     /// One reason for each of the `logs`.
     pub reasons: Vec<Reason>,
@@ -85,8 +88,8 @@ pub(super) struct Watched {
 
 impl Watched {
     /// Finds the logs that exist. Also includes missing logs that `entries` remember, because such a log may be in the
-    /// middle of a rotation. The first `settings_only` of the inputs are not searched. `before` is the result of the
-    /// previous scan.
+    /// middle of a rotation. `settings_only` counts the leading inputs that only supply settings, and are not searched.
+    /// The files and directories in `excluded` are left out. `before` is the result of the previous scan.
     pub fn find(
         inputs: &[Input],
         settings_only: usize,
@@ -103,6 +106,8 @@ impl Watched {
                 report_unread_containers(path, input, problems);
             }
         }
+        // Add the logs that have tracked files but were not found above. `scope` looks up an entry's log among those
+        // found.
         let scope = Scope::new(&watched.logs);
         let gone: Vec<&Log> =
             entries.iter().filter(|entry| scope.log_of(entry).is_none()).map(|entry| &entry.log).collect();

@@ -92,7 +92,8 @@ impl Inventory {
         self.update_with(&input.paths, &|_| (input.clone(), keys.clone()))
     }
 
-    /// Like [`Inventory::update`], for files that each have their own `settings`.
+    /// Takes a new inventory of `paths`, whose files each have their own `settings`. Also returns the reason, if there
+    /// is one, why the rows that were read for `self` cannot be kept.
     ///
     /// # Errors
     /// If a directory cannot be read.
@@ -104,10 +105,12 @@ impl Inventory {
         let logs: Vec<Log> = paths.iter().map(|path| Log::resolve(path)).collect();
         let mut now = Inventory::default();
         let mut outdated = None;
+        // List only the logs' files and rotations: no further directories, no renamed files and no exclusions.
         for found in listing::list(&logs, &[], &HashSet::new(), &[])? {
             if found.rotation_of.is_some() {
                 now.rotations.insert(text(&found.path), (found.id, found.stamp));
             }
+            // `named` is the index of the log whose path leads to the file. Only such files get checksums.
             let Some(name) = found.named.map(|log| text(&logs[log].name)) else { continue };
             if let Ok((content, change)) = self.examine(&name, &found, settings) {
                 now.files.insert(name, content);
@@ -165,6 +168,8 @@ impl Inventory {
             } else if log_name != before.log_name {
                 outdated = Some(Outdated::Rotated);
             } else if size > before.bytes {
+                // The file has grown. Reading only the new data is right if parsing the file in two parts, cut at its
+                // old end, gives the same messages as parsing it at once.
                 let (input, keys) = settings(Path::new(name));
                 let cut = Cut { offset: before.bytes, modified: before.modified };
                 if !seam::is_clean(&file, Path::new(name), cut, &input, &keys)? {
@@ -177,7 +182,8 @@ impl Inventory {
     }
 
     /// Adds the bytes that were appended between taking the inventory and reading the files. Returns false if the files
-    /// changed in any other way.
+    /// changed in any other way. `read` has each file's size when it was read (`bytes`), and how much of that was left
+    /// unread (`lag_bytes`).
     pub fn extend_to(&mut self, read: &[Lag]) -> bool {
         let by_target = self.files.iter_mut().map(|(name, content)| (Log::resolve(Path::new(name)).target, content));
         let mut by_target: BTreeMap<PathBuf, &mut Content> = by_target.collect();

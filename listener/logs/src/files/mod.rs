@@ -9,6 +9,10 @@
 //! message has not been yielded.
 //!
 //! `table` reads the same files for a query, without positions.
+//!
+//! An *input* is a group of paths and patterns with the same settings. An *entry* is the tracked state of one file,
+//! including its *position*: how far the file has been read. A file is *unsettled* if it moved during a scan, which
+//! then cannot identify it. *Keys* say under which names structured lines have their time, severity and text.
 mod catch_up;
 mod changes;
 mod content;
@@ -112,8 +116,9 @@ pub struct Follower {
     settings_only: usize,
     /// The texts of rules and queries that may name rotations.
     mentions: Vec<String>,
+    /// The logs that the last scan found.
     watched: Watched,
-    /// The identity of each of the watched logs.
+    /// The name and the settings of each of the watched logs.
     identities: Vec<Identity>,
     tracked: Tracked,
     /// The indexes of the entries read since the last [`Changes::take`]. `None` if a scan may have changed any entry.
@@ -122,19 +127,21 @@ pub struct Follower {
     cache: Cache,
     /// The entries still to be read before the next scan.
     queue: VecDeque<Turn>,
+    /// The file whose turn it is.
     reading: Option<Reading>,
-    /// See [`Follower::set_containers`].
+    /// The callback that looks up a Kubernetes container's fields and settings.
     describe: Option<Describe>,
     docker: docker::Containers,
     /// How the messages of the file that is being read are handled.
     treatment: Treatment,
-    /// See [`Follower::has_more`].
+    /// Whether there is more to read, which takes another scan.
     has_more: bool,
     skips_binary_files: bool,
     /// How long the last scan took.
     scan_time: Duration,
     notices: Vec<String>,
     problems: Problems,
+    /// Tells whether a program may still complete a file's last line.
     writers: Writers,
 }
 
@@ -184,7 +191,7 @@ impl Follower {
         }
     }
 
-    /// Sets the service of each input, in the order of the inputs. See [`Parser::set_service`].
+    /// Sets the `service.name` of each input's messages, in the order of the inputs. See [`Parser::set_service`].
     pub fn set_services(&mut self, services: impl IntoIterator<Item = Option<String>>) {
         for (parser, service) in self.parsers.iter_mut().zip(services) {
             parser.set_service(service);
@@ -202,7 +209,8 @@ impl Follower {
         self.settings_only = count;
     }
 
-    /// Sets the texts of rules and queries. See [`Naming::new`].
+    /// Sets the texts of rules and queries. A rotation that one of the texts names keeps its own name as its logger,
+    /// instead of taking that of its log.
     pub fn set_mentions(&mut self, texts: Vec<String>) {
         self.mentions = texts;
     }
@@ -324,6 +332,7 @@ impl Follower {
         self.problems = Problems::default();
         let entries = &self.tracked.files;
         self.watched = Watched::find(inputs, self.settings_only, excluded, entries, &self.watched, &mut self.problems);
+        // If some inputs only supply settings, only those inputs decide the names and settings of the files.
         let naming = if self.settings_only > 0 {
             Naming::new(&inputs[..self.settings_only.min(inputs.len())], &self.mentions)
         } else {
@@ -343,9 +352,11 @@ impl Follower {
     fn identify_and_enqueue(&mut self, before: &[Candidate], is_last: bool, now: Instant) -> io::Result<bool> {
         let logs = &self.watched.logs;
         let is_known = self.known_logs();
+        // Without `follow`, a suspected copy is compared in full. With it, every scan might repeat that comparison.
         let compares_wholly = !self.options.follow;
         let mut identified =
             Identification::run(logs, &is_known, before, self.tracked.clone(), &mut self.cache, compares_wholly);
+        // The identification is valid only if a second listing shows the same files under the same paths.
         let after = self.list()?;
         let is_same = |(a, b): (&Candidate, &Candidate)| a.id == b.id && a.path.as_os_str() == b.path;
         let is_stable = before.len() == after.len() && before.iter().zip(&after).all(is_same);
@@ -356,6 +367,7 @@ impl Follower {
         } else {
             return Ok(false);
         };
+        // Keep the old entries of the unsettled files, and the new entries of all others.
         unsettled.revert(&self.tracked.files, &mut identified);
         // Report the directory, because naming each short-lived file would flood the log.
         for log in logs.iter().filter(|log| unsettled.has(&log.name)) {
@@ -367,6 +379,7 @@ impl Follower {
         self.notices.extend(identified.notices.iter().map(|(path, notice)| format!("{}: {notice}", path.display())));
         let present: HashSet<_> = after.iter().map(|file| (file.id, file.stamp)).collect();
         self.cache.retain(|(id, stamp, _), _| present.contains(&(*id, *stamp)));
+        // In logs that are scanned for the first time, mark the old messages that the user does not want.
         self.mark_skipped(&is_known);
         self.remember_and_forget(&unsettled, now);
         self.enqueue(now);

@@ -1,4 +1,9 @@
 //! After a scan, decides which files are read and in what order, and which stay open.
+//!
+//! An *entry* is the state of one file. A log's *current* file is the one at the log's path; the others are rotations.
+//! An *unsettled* file moved during the scan, and waits for the next one. A *plan* says where a log's lines have their
+//! time, level and text, and is handed on within a *series*: the files of one log, or of logs whose names differ only
+//! in a date.
 use super::Follower;
 use super::entry::{Entry, Role};
 use super::identify::Scope;
@@ -43,6 +48,7 @@ impl Follower {
             if self.options.follow && !entry.is_compressed && (entry.has_unread() || idle < KEEP_OPEN) {
                 active.push(at);
             }
+            // A file that could not be decompressed is not tried again until its size or modification time changes.
             if let Some((_, problem)) = entry.failed.as_ref().filter(|(stamp, _)| *stamp == entry.stamp) {
                 self.problems.fail(problem.clone());
                 continue;
@@ -140,6 +146,7 @@ fn log_to_read(entry: &Entry, scope: &Scope<'_>) -> Option<usize> {
 fn advance_clocks(entry: &mut Entry, now: Instant) -> Duration {
     let active_at = if entry.is_current { now } else { entry.active_at.unwrap_or(now) };
     entry.active_at = Some(active_at);
+    // `settled` and `abandoned` follow the file's size with a delay. What ends within them has waited long enough.
     entry.settled.advance(entry.stamp.size, now, QUIET);
     entry.abandoned.advance(entry.stamp.size, now, ABANDONED_AFTER);
     let unchanged_since = *entry.unchanged_since.get_or_insert(now);

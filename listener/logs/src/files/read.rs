@@ -1,7 +1,18 @@
 //! Reads the files that a scan has queued, one line or one run of lines at a time, and advances their positions.
 //!
-//! A file is read during its *turn*, which ends at the size that the scan found, or after [`TURN_BYTES`]. The stored
-//! position stays before any line that the planner still holds, so that such a line is read again after a restart.
+//! A file is read during its *turn*, which ends at the size that the scan found, or after [`TURN_BYTES`]. A *run* is a
+//! block of whole lines in one buffer, which is cheaper to parse than single lines. Each line takes this way:
+//!
+//! ```text
+//! Reader -> Planner -> Joiner -> Parser -> the caller's `each`
+//! ```
+//!
+//! The planner learns the *plan*: where the log's lines have their time, level and text. The joiner combines a message
+//! with its stack trace, and the parts of a container's long line (*partial lines*). Both *hold* lines until later
+//! lines have been seen. The stored position stays before any held line, so that a restart reads that line again.
+//!
+//! An [`Entry`] is the state of one file, and `at` is always an entry's index. An entry's `previous` is what earlier
+//! lines hand to later ones, such as their time. An *input* is a group of logs with the same settings and parser.
 use super::Follower;
 use super::content::{Changed, Position, Reader, Unterminated};
 use super::entry::Entry;
@@ -43,7 +54,7 @@ impl Reading {
     }
 
     /// Reads the next line of the turn. If a last line without a newline is held back although its file seems finished,
-    /// also returns the reason.
+    /// also returns the reason. `writers` tells whether a program may still complete that line.
     fn next_line(&mut self, entry: &Entry, writers: &mut Writers) -> (io::Result<Option<Line>>, Option<&'static str>) {
         // Lines written after the scan wait for the next scan, so that a busy file cannot starve the others.
         let is_due = entry.is_compressed || self.reader.position.offset < entry.stamp.size;
@@ -79,8 +90,10 @@ impl Reading {
         now: i64,
         each: &mut dyn FnMut(Parsed<'_>),
     ) {
+        // Even a rotated file's partial line may still be continued, in the log's next file.
         let may_go_on = follows && !entry.is_compressed && entry.found.is_some();
-        // A held stack trace waits as long as the unterminated line that may belong to it.
+        // `settled` and `abandoned` are the file's sizes a short and a longer while ago. A held stack trace waits the
+        // longer while if an unterminated line follows, because that line may belong to the trace.
         let is_in_trace = self.planner.held_from().is_some_and(|held| held.offset < self.last_start);
         let waited = if self.reader.has_left_a_line && is_in_trace { &entry.abandoned } else { &entry.settled };
         // Held records and partial lines that end within these offsets count as complete.
@@ -90,6 +103,7 @@ impl Reading {
         };
         self.planner.flush(settled, &mut parser.output(&mut entry.previous, now, each));
         entry.is_complete = entry.is_compressed;
+        // If only punctuation is left, such as the `]` of a JSON array, the file needs no turn until it changes.
         let is_blank = self.planner.held_from().is_none() && self.reader.is_blank_until(entry.stamp.size);
         entry.blank_rest = is_blank.then_some(entry.stamp);
     }
@@ -103,17 +117,20 @@ impl Follower {
         self.step_over(0, &mut now, each)
     }
 
-    /// Like [`Follower::step`], but cheaper: reads as many whole lines as fit into `bytes`, or else one line. `now`
-    /// advances by 1 µs for each line, so that lines without a time keep their order.
+    /// Reads as many whole lines as fit into `bytes`, or else one line, and passes on the messages that they complete.
+    /// Returns false once everything that the last scan found has been read. `now` advances by 1 µs for each line, so
+    /// that lines without a time keep their order.
     pub fn step_over(&mut self, bytes: usize, now: &mut i64, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
         if self.reading.is_none() {
             let Some(turn) = self.queue.pop_front() else { return false };
             self.open(turn.entry, u64::MAX, turn.is_final, *now);
         }
+        // The treatment applies a Kubernetes container's settings: it may drop a message, or parse it in another
+        // format.
         let mut treatment = std::mem::take(&mut self.treatment);
         let mut treat = |parsed: Parsed<'_>| treatment.apply(parsed, each);
         if !self.read_run(bytes, now, &mut treat) {
-            self.read(*now, &mut treat);
+            self.read_line(*now, &mut treat);
             *now += 1;
         }
         self.treatment = treatment;
@@ -126,8 +143,8 @@ impl Follower {
         self.reading.as_ref().map(|reading| reading.input).or_else(queued)
     }
 
-    /// Passes on the lines up to `end` of the file with this `index` in a version 1 state. Returns false if the file's
-    /// log is not among the configured paths.
+    /// Passes on the lines up to the offset `end` of a file that was imported from a state file of version 1, where the
+    /// file had this `index`. Returns false if the file's log is not among the configured paths.
     pub(crate) fn read_imported(&mut self, index: usize, end: u64, now: i64, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
         let Some(at) = self.tracked.files.iter().position(|entry| entry.imported.contains(&index)) else { return true };
         // A scan sets `active_at` for each file that is read.
@@ -140,13 +157,14 @@ impl Follower {
             reading.planner = Planner::new(Joiner::new(&self.tracked.files[at].log.name));
         }
         while self.reading.is_some() {
-            self.read(now, each);
+            self.read_line(now, each);
         }
         self.tracked.files[at].is_complete = false;
         true
     }
 
-    /// Starts reading the entry `at` from its position, up to the offset `end`.
+    /// Starts reading the entry `at` from its position, up to the offset `end` (`u64::MAX` for no limit). `is_final`
+    /// says that no more lines are expected. Leaves `self.reading` unset if the file cannot be read now.
     pub(super) fn open(&mut self, at: usize, end: u64, is_final: bool, now: i64) {
         let entry = &self.tracked.files[at];
         let (Some(input), Some(file)) = (entry.input, entry.open()) else { return };
@@ -173,8 +191,9 @@ impl Follower {
         joiner.source.list = reader.framing.list();
         let is_compressed = reader.is_compressed();
         let size = if is_compressed { u64::MAX } else { entry.stamp.size };
+        // The planner reads the file through `extent`, to sample lines without moving the reader.
         let extent = Extent { file: Arc::clone(&file), encoding, end: size };
-        let planner = self.planner(at, input, joiner, &extent, now);
+        let planner = self.new_planner(at, input, joiner, &extent, now);
         let entry = &mut self.tracked.files[at];
         entry.is_compressed = is_compressed;
         entry.file = (entry.stays_open && !is_compressed).then_some(file);
@@ -220,7 +239,7 @@ impl Follower {
 
     /// Creates the planner for the lines after the position of the entry `at`, with the entry's stored or inherited
     /// plan.
-    fn planner(
+    fn new_planner(
         &mut self,
         at: usize,
         input: usize,
@@ -238,8 +257,9 @@ impl Follower {
         } else {
             planner.activate(parser, position.offset, plan, progress);
         }
-        // The calendar of a backlog is kept between turns, because each turn would otherwise read the whole rest of the
-        // file. A *backlog* is more unread content than one turn takes. A compressed file's end is `u64::MAX`.
+        // A *calendar* dates the lines that have only a time of day, and is made by reading the rest of the file. So a
+        // calendar is kept between turns for a *backlog*: more unread content than one turn takes. A compressed file's
+        // end is `u64::MAX`.
         let is_backlog = |end: u64| self.options.follow && end != u64::MAX && end > position.offset + TURN_BYTES;
         let (calendar, end) = match calendar {
             Some((calendar, end)) if is_backlog(*end) => (calendar.clone(), *end),
@@ -247,6 +267,7 @@ impl Follower {
         };
         let kept = is_backlog(end).then(|| (calendar.clone(), end));
         planner.joiner.source.calendar = Some(calendar);
+        // A sample that the end of the file had cut short is surveyed again, with the lines that the file has now.
         extent.resume(&mut planner, *position, parser, previous, now);
         self.tracked.files[at].calendar = kept;
         planner
@@ -259,6 +280,7 @@ impl Follower {
         let parser = &mut self.parsers[*input];
         let unread_bytes =
             if entry.is_compressed { u64::MAX } else { entry.stamp.size.saturating_sub(reader.position.offset) };
+        // `before` has the bytes that precede the run, which are needed for the checksums of a position within the run.
         let run = reader.read_run(unread_bytes.min(bytes as u64) as usize, |run, before| {
             let tally = parser.tally();
             // Lend the file's statistics to the parser, which all files of the input share.
@@ -268,7 +290,8 @@ impl Follower {
             entry.tally.add_between(tally, parser.tally());
             entry.lines += run.lines_after(entry.counted_until);
             *last_start = run.last_start();
-            // Only a line that is still held can become the file's position, and so needs checksums.
+            // The run's lines were given positions without checksums (`unmarked`). Only a line that is still held can
+            // become the file's position, and so needs checksums.
             for start in planner.starts_mut().filter(|start| start.offset >= run.start) {
                 *start = before.position_within(run, start.offset);
             }
@@ -281,7 +304,7 @@ impl Follower {
     }
 
     /// Reads one line of the open file. Closes the file if it has no more lines.
-    fn read(&mut self, now: i64, each: &mut dyn FnMut(Parsed<'_>)) {
+    fn read_line(&mut self, now: i64, each: &mut dyn FnMut(Parsed<'_>)) {
         let Some(reading) = &mut self.reading else { return };
         let at = reading.entry;
         let start = reading.reader.position;
@@ -291,6 +314,7 @@ impl Follower {
         // Lend the file's statistics to the parser, which all files of the input share.
         std::mem::swap(&mut parser.seen, &mut files[at].seen);
         let (next_line, waits_because) = reading.next_line(&files[at], &mut self.writers);
+        // Without a next line, the planner must stop waiting for its sample to fill.
         if !matches!(next_line, Ok(Some(_))) {
             reading.planner.release(&mut parser.output(&mut files[at].previous, now, each));
         }
@@ -322,6 +346,7 @@ impl Follower {
         let entry = &mut files[at];
         std::mem::swap(&mut parser.seen, &mut entry.seen);
         entry.tally.add_between(tally, parser.tally());
+        // A held line is read again in the next turn, but must be counted only once.
         if reading.reader.position.offset > entry.counted_until.max(start.offset) {
             entry.counted_until = reading.reader.position.offset;
             entry.lines += 1;
@@ -332,6 +357,7 @@ impl Follower {
     /// Moves the position of the entry `at` after an attempt to read a line, and reports any problem. Closes the file
     /// unless there was a line.
     fn after_read(&mut self, at: usize, has_line: io::Result<bool>, waits_because: Option<&str>) {
+        // At the end of a followed file, check whether the lines' times are read in the right zone.
         if matches!(has_line, Ok(false)) && self.options.follow {
             let is_holding = self.reading.as_ref().is_some_and(|reading| reading.planner.held_from().is_some());
             self.check_zone(at, is_holding);
@@ -348,7 +374,8 @@ impl Follower {
         }
     }
 
-    /// Moves the open file's position past what has been passed on, and closes the file if its turn is over.
+    /// Moves the open file's position past what has been passed on, and closes the file if its turn is over. Also
+    /// stores what is needed to resume there: a table's header, the plan, and the progress of planning.
     fn move_position(&mut self) {
         let Some(Reading { entry: at, reader, planner, turn_end, .. }) = &mut self.reading else { return };
         let entry = &mut self.tracked.files[*at];
@@ -365,7 +392,8 @@ impl Follower {
             entry.heritage = Plan::default();
         }
         entry.position = planner.held_from().unwrap_or(reader.position);
-        // A jump by `start::shortcut` lands in the middle of a skipped line, which is not worth a notice.
+        // A line is *split* if its start was read without a newline, and more was appended later. The jump below also
+        // lands in the middle of a line, but that line is skipped, and so is not worth a notice.
         if entry.previous.skipped.is_some_and(|skip| reader.start < skip.until) {
             reader.has_split_a_line = false;
         }
@@ -374,10 +402,12 @@ impl Follower {
             let notice = "a last line was read without its newline: what was appended to it is a message of its own";
             self.notices.push(format!("{}: {notice}", entry.log.name.display()));
         }
+        // If the user wants none of the file's old messages, jump to near the end of the old content.
         let shortcut = start::shortcut(entry);
         entry.position = shortcut.unwrap_or(entry.position);
         let is_turn_over = shortcut.is_some() || entry.position.offset >= *turn_end;
         self.has_more |= is_turn_over;
+        // The log's later files inherit a changed plan. `touched` lists the entries that must be stored again.
         let heirs = if has_new_plan { planning::hand_on(&mut self.tracked.files, *at) } else { Vec::new() };
         if let Some(touched) = &mut self.touched {
             touched.insert(*at);

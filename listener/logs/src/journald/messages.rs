@@ -56,6 +56,7 @@ impl Kind {
 #[derive(Debug)]
 pub struct Messages {
     selection: Selection,
+    /// Parses an entry's text as a log line, and merges the result with the entry's own record.
     relay: Relay,
 }
 
@@ -87,6 +88,7 @@ impl Messages {
             if has_default_severity && FRAMES.iter().any(|start| record.payload.contains(start)) {
                 record.severity = Severity::ERROR.number();
             }
+            // If the entry's priority is only a guess, a severity in the text overrides it.
             let is_severity_a_guess = has_default_severity || kind == Kind::Container;
             self.relay.inside_with(record, is_severity_a_guess)
         };

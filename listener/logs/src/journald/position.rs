@@ -190,6 +190,7 @@ impl Position {
         identity.clone_into(&mut self.last_entry);
         let run = self.runs.entry(entry.boot).or_default();
         run.add(identity, entry.uptime, elsewhere);
+        // The entry is a copy if another file's run with the same first entry has been read at least this far.
         let is_copy = run.is_within(elsewhere);
         // From the first entry that reaches the cutoff on, all entries are wanted, whatever their times.
         if self.cutoff.is_some_and(|cutoff| entry.time >= cutoff) {

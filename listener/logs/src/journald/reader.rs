@@ -9,6 +9,14 @@
 //! take_changes                  the positions, to be stored with the messages
 //! ```
 //!
+//! A file's [`Position`] says how far it was read, and is stored under the file's *key*. Each entry has a number within
+//! a *sequence*, which continues from one file to the next, and a *cursor*, by which `journalctl` names the entry. An
+//! *archived* file is no longer written. A *held* entry was read, but its message waits for more lines, such as a stack
+//! trace; after a restart, held entries are read again.
+//!
+//! journald copies entries from the *volatile* journal in `/run` to the disk, under new numbers. To skip such copies, a
+//! position has a [`Run`] for each boot: the boot's first entry in the file, and how far its entries were read.
+//!
 //! A *claim* is a position that a copy of this reader has stored, as after restoring a backup. A claim is adopted only
 //! once the file has been found to have the same entry there.
 use super::directory::{self, Header, JournalFile, VOLATILE};
@@ -63,7 +71,9 @@ struct Reading {
 #[derive(Debug)]
 pub struct Journal {
     directory: Option<PathBuf>,
+    /// Filters the entries, and parses their texts.
     messages: Messages,
+    /// Joins the lines that each process has printed, and keeps the held entries.
     writers: Writers,
     /// The files, by the keys under which their positions are stored.
     files: BTreeMap<u64, Tracked>,
@@ -243,7 +253,7 @@ impl Journal {
             if position.count == 0 {
                 position.runs = inherited_runs;
             }
-            // The number of the entry to start at.
+            // To verify a claim, start at its last entry. Otherwise start at the first held or unread entry.
             let number = match &claimed {
                 Some(claimed) => claimed.next - 1,
                 None => position.held.first().copied().unwrap_or(position.next).max(header.first_number),
@@ -293,6 +303,7 @@ impl Journal {
         }
         export.feed(bytes, |entry, is_truncated| {
             let Some(cursor) = entry.get("__CURSOR") else { return };
+            // The position gives no number for an entry that was already read, here or in another file, or is too old.
             let Some(number) = tracked.position.advance(cursor, elsewhere) else { return };
             if !messages.has_unit_of(entry) {
                 return;
@@ -337,6 +348,7 @@ impl Journal {
             tracked.position.held.clear();
         }
         if tracked.has_unread(&header) {
+            // `journalctl` stopped before the end of the file, so schedule another attempt.
             let cause = match outcome {
                 Ok(()) => "the rest of the file is damaged".to_owned(),
                 Err(error) => error.to_string(),
@@ -347,6 +359,7 @@ impl Journal {
             };
             tracked.failure = Some(Failure { cause, at: self.scanned_at, wait });
         } else {
+            // The file has been read to its end, so the cursor of an earlier release has nothing left to skip.
             tracked.position.covered_by = None;
         }
     }
@@ -370,7 +383,8 @@ impl Journal {
         self.mark_finished_and_forget(is_listing_complete, now);
     }
 
-    /// Updates [`Position::is_finished`]. Forgets a file that has been gone for long, unless all files are missing.
+    /// Marks the files as *finished* whose deletion needs no report: an archived file that was read to its end, and a
+    /// file that is already gone. Forgets a file that has been gone for long, unless all files are missing.
     fn mark_finished_and_forget(&mut self, is_listing_complete: bool, now: Instant) {
         let has_files = self.files.values().any(|tracked| tracked.found.is_some());
         self.files.retain(|key, tracked| {

@@ -3,6 +3,9 @@
 //!
 //! Held lines are never persisted, because privacy rules have not been applied to them yet. A file's position lists the
 //! numbers of the held entries instead, so that they are read again after a restart.
+//!
+//! A [`Joiner`] takes one text line after another, *holds* lines that may be continued, and yields each joined text. A
+//! joiner knows only the texts, so each writer keeps the records of the held lines beside its joiner.
 use super::messages::{CONTAINER_FIELDS, Kind};
 use crate::lines::{LINE_BYTES_MAX, Line};
 use crate::parse::{Format, Joiner, Multiline, Options, Parsed, Parser, Previous, Settled};
@@ -80,6 +83,7 @@ impl Writers {
     /// Adds an entry and its record, and passes on the messages that are complete as a result.
     pub fn push(&mut self, entry: &Fields, mut record: Record, origin: Origin, now: Instant, emit: Emit<'_>) {
         let kind = Kind::from_entry(entry);
+        // A call of a logging function writes its whole message in one entry, so there is nothing to join.
         if kind == Kind::Call {
             return emit(&mut record, kind);
         }
@@ -88,6 +92,7 @@ impl Writers {
         let writer = self.writers.entry(key).or_insert_with(|| Writer::new(kind, now));
         writer.last_index = self.count;
         writer.last_read_at = now;
+        // The record's size on the wire serves as the estimate. The 0 is the length assumed for a missing host name.
         let bytes = record.bytes(0) + ENTRY_BYTES;
         self.new_bytes += bytes;
         let line = match writer.partial.take() {
@@ -158,6 +163,7 @@ impl Writers {
 
 impl Writer {
     fn new(kind: Kind, now: Instant) -> Writer {
+        // The joiner's path does not matter, because only the joined text is used.
         let joiner = Joiner::new(Path::new(""));
         Writer { kind, joiner, lines: VecDeque::new(), partial: None, last_index: 0, last_read_at: now }
     }

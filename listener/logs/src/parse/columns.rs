@@ -7,6 +7,10 @@
 //! {"ts":"2025-03-04T05:06:07Z","level":"warn","msg":"slow","message":"hi","user":"ann"}
 //!     => time 2025-03-04T05:06:07Z, severity warning, payload "slow", fields {message, user}
 //! ```
+//!
+//! The columns here are those of the table `messages`. A *scale* maps numeric levels to severities: 30 is info for
+//! pino, a logger of Node.js, but a warning for Python. A file's *plan* holds what samples of its lines have shown,
+//! such as their scale. A *shipper* is a program that forwards lines, such as Fluent Bit.
 mod template;
 mod times;
 
@@ -80,6 +84,8 @@ impl Line {
             return (severity::from_priority(value), None);
         }
         let Ok(number) = value.trim_ascii().parse() else { return (severity::from_field(value), None) };
+        // A number is read on the user's scale, or else on the scale that the line's keys reveal. Without either, try a
+        // name beside the number, then the plan's scale, and last a guess from the number and the leading keys.
         let known = self.named_scale.or_else(|| self.own_scale(key, number, fields));
         if known.is_none()
             && let Some(named) = name_beside(key, fields)
@@ -123,7 +129,7 @@ impl Line {
         matches!(key, "record.message" | "v" | "facility")
     }
 
-    /// Like the function [`column_of`], but also considers the key's position in a line that pino wrote.
+    /// The column that a key may supply in this line, and the key's rank. In pino's lines, the key's position matters.
     pub fn column_of(self, key: &str, fields: &Fields) -> Option<(Column, u8)> {
         let (column, rank) = column_of(key, fields)?;
         if !self.is_pino || !matches!(column, Column::Time | Column::Severity) {
@@ -228,6 +234,7 @@ pub fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
         "msg" | "@m" | "RenderedMessage" | "MESSAGE" => (Column::Message, 0),
         "message" => (Column::Message, 1),
         "Message" | "event" | "fields.message" | "log" => (Column::Message, AMBIGUOUS),
+        // This key is the last resort: every other key for the text outranks it.
         "payload" => (Column::Message, AMBIGUOUS + 1),
         "service.name" | "SYSLOG_IDENTIFIER" => (Column::Logger, 0),
         "logger" | "log.logger" => (Column::Logger, 1),
@@ -287,13 +294,15 @@ pub struct ColumnValues {
     pub time: Option<Stamp>,
     pub severity: Option<u8>,
     pub has_message: bool,
+    /// How the level was read, if it was a number.
     pub number: Option<Numbered>,
     /// For each column, the original index of the field that supplied it, or [`NO_FIELD`].
     pub taken: [usize; COLUMNS],
 }
 
 /// Moves fields of the record into its columns. A value that cannot be read stays a field. `column_of` returns the
-/// column and rank of the field at an index, as [`Line::column_of`] does for a key.
+/// column and rank of the field at an index, as [`Line::column_of`] does for a key. A time or severity that is
+/// unreadable under an unambiguous key is counted in `counts`.
 pub fn extract(
     record: &mut Record,
     line: Line,
@@ -328,7 +337,7 @@ pub fn extract(
     counts.without_severity += u64::from(is_expected[Column::Severity as usize] && found.severity.is_none());
     found.severity = found.severity.or_else(|| implied_severity(&record.fields, line.is_row).map(Severity::number));
 
-    // A template gives a better payload than an ambiguous key, which then stays a field.
+    // A Serilog template such as `{User} paid` gives a better payload than an ambiguous key, which then stays a field.
     let message_rank = ranks[Column::Message as usize];
     let is_rendered = message_rank >= AMBIGUOUS && template::render(record);
     if is_rendered {
@@ -367,8 +376,10 @@ impl<T: FnMut(&str) -> Option<Stamp>> FieldReader<'_, T> {
         match column {
             Column::Time if rank == AMBIGUOUS && self.line.passed_at.is_some() => return Outcome::Ignored,
             Column::Time => {
+                // The date, the zone and the fraction of a second may each be in a field of their own.
                 let time = time_among(value, &record.fields, &mut self.read_time, self.scratch);
                 let Some(time) = time else { return Outcome::Refused };
+                // A time that is too far from the shipper's is the time of something else.
                 if self.line.passed_at.is_some_and(|passed_at| !PLAUSIBLE.contains(&(time.micros - passed_at))) {
                     return Outcome::Ignored;
                 }
@@ -376,6 +387,7 @@ impl<T: FnMut(&str) -> Option<Stamp>> FieldReader<'_, T> {
             }
             Column::Severity => {
                 let (severity, number) = self.line.severity(key, value, &record.fields);
+                // An unreadable level never replaces a readable one, but is recorded if there is no other.
                 if severity.is_some() || self.found.severity.is_none() {
                     self.found.severity = severity.map(Severity::number);
                     self.found.number = number;

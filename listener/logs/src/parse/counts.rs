@@ -122,6 +122,7 @@ impl Counts {
 }
 
 impl MoreCounts {
+    /// One remark for each kind of unexpected line that has occurred. A line that simply has no time is not unexpected.
     pub fn warnings(&self) -> Vec<Remark> {
         remarks([
             (self.misdated, HAS, "an invalid time: that of the line before was used: see --time-format"),
@@ -142,6 +143,7 @@ impl Tally {
     /// The remarks for all counters. With `is_verbatim`, lines are not parsed, so a missing time is not reported.
     pub fn remarks(&self, is_verbatim: bool) -> Vec<Remark> {
         let Tally { counts, more } = *self;
+        // Lines with an invalid time count as undated too, but get a remark of their own.
         let undated = if is_verbatim { 0 } else { more.undated.saturating_sub(counts.without_time) };
         let undated_text = "no date and time in a known layout: the current time was used: \
                             see --time-key, --time-format and --line-regex";
@@ -153,6 +155,7 @@ impl Tally {
             (more.inherited, HAS, "no date and time: that of the line before was used"),
             (more.clocks, HAS, "a time of day only: the date was counted back from the file's last change"),
         ]);
+        // Two counts are zeroed here, because `with_advice` has their remarks with a hint at the options to use.
         let mut all = Counts { without_time: 0, without_severity: 0, ..counts }.remarks();
         all.extend(more.warnings());
         all.extend(with_advice);

@@ -1,4 +1,7 @@
 //! Flattens a JSON object into fields, with the keys that Metlog JSON would give them: `a.b`, `list[0]`.
+//!
+//! A flat and simple object is only sliced. Any other object goes through `jiter`, a parser that yields one value at a
+//! time: `peek` tells the kind of the next value, and the `known_…` methods read a value of that kind.
 use crate::record::{Fields, Span, append};
 use jiter::{Jiter, Peek};
 use metlog_formats::metlog_json::{DEPTH_MAX, FIELDS_MAX, PATH_BYTES_MAX, without_lone_surrogates};
@@ -185,6 +188,7 @@ impl Reading<'_, '_> {
                     index += 1;
                 }
             }
+            // A number, a boolean, or a value that is not flattened keeps its JSON text.
             _ => {
                 let start = self.jiter.current_index();
                 self.jiter.known_skip(peek).ok()?;

@@ -4,6 +4,9 @@
 //! app.log.2.gz          app.log, because only a rotation has such a name
 //! app-2025-03-04.log    app.log if that file exists or is configured; otherwise a log of its own
 //! ```
+//!
+//! An *input* is a group of configured paths and patterns with the same settings. The *originals* of a path are the
+//! paths that it could be a rotation of, judging by its name alone.
 mod mentions;
 #[cfg(test)]
 mod tests;
@@ -57,7 +60,7 @@ impl Naming {
         Naming::from_watched(inputs, &watched, mentions)
     }
 
-    /// Like [`Naming::new`], for inputs whose logs have already been found.
+    /// Creates the naming for inputs whose logs have already been found, and are in `watched`.
     pub(super) fn from_watched(inputs: &[Input], watched: &Watched, mentions: &[String]) -> Naming {
         let mut naming = Naming { mentions: mentions.to_vec(), ..Naming::default() };
         for (log, reason) in watched.logs.iter().zip(&watched.reasons) {
@@ -83,6 +86,7 @@ impl Naming {
         self.identify_resolved(&Log::resolve(path))
     }
 
+    /// The identity of a file whose absolute path and link target are already known.
     pub(super) fn identify_resolved(&self, file: &Log) -> Identity {
         let configured = file.paths().into_iter().find_map(|path| self.configured_path(path));
         let path = configured.unwrap_or(&file.name);
@@ -97,12 +101,14 @@ impl Naming {
             Some(at) if !self.matches(at, &log) => own_input,
             _ => log_input,
         };
+        // A rotation takes its log's configured logger, or else its log's name, unless the rotation must keep its own.
         let logger = log_input.and_then(|at| self.inputs[at].parse.logger.clone());
         let is_name_configured = logger.is_some();
         let own_name = file_name(path);
         let log_name = file_name(&log);
         let is_mentioned = self.mentions.iter().any(|text| mentions(text, &own_name, &log_name));
-        // A filter for a name like `worker-1` would not look among the rows of `worker`.
+        // A filter on the logger searches only the logs that `logs_of_logger` gives for the name. There are none for a
+        // name like `worker-1`, so its rows would not be found under `worker`.
         let keeps_name = is_mentioned || logs_of_logger(&own_name).is_empty();
         let name = logger.unwrap_or(if keeps_name { own_name } else { log_name });
         Identity { log, name, is_name_configured, input }

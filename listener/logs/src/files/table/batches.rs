@@ -1,6 +1,10 @@
 //! Runs one scan of a table. Worker threads parse blocks from a guessed start state, and the rows are returned in file
 //! order. A block whose guess was wrong is parsed again from the true state. A worker guesses by parsing the block's
 //! *lead-in*: the last lines of the block before.
+//!
+//! A *block* is a range of lines of one file. A [`State`] is everything that earlier lines hand to later ones, such as
+//! an unfinished message, and the *plan*: where the lines have their time, level and text. A file may inherit its plan
+//! from its *predecessor*, the file that was written before it.
 use super::block::{Block, Outcome, State};
 use super::columns::{Selection, received_from};
 use super::cutter::{Cutter, RUN_BYTES};
@@ -37,7 +41,9 @@ struct Guess {
 enum Progress {
     /// The first block of a file is parsed at once, because the guesses for later blocks build on its end state.
     Parsed(Box<Outcome>),
+    /// A worker has the block, and will send its result here.
     Guessed(Receiver<Guess>),
+    /// The block was not given to a worker, because too many guesses have been wrong.
     Unparsed,
 }
 
@@ -101,6 +107,7 @@ impl Batches {
         let is_first = self.open.is_none();
         let opened = if is_first { self.open_next() } else { self.open.take() };
         let Some((mut cutter, mut latest)) = opened else { return false };
+        // A file's first block is small, because no worker can start until this thread has parsed it.
         let bytes = if is_first { RUN_BYTES.min(self.block_bytes) } else { self.block_bytes };
         let mut block = cutter.cut(&self.files, bytes, &mut self.now);
         // If all earlier blocks are parsed, `latest` is exactly this block's start state, and no lead-in is needed.

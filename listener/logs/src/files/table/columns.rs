@@ -32,12 +32,14 @@ pub struct Selection {
     wanted: WantedParts,
     /// The host name for messages that state none.
     own_hostname: String,
+    /// The privacy rules, if any.
     pub redaction: Option<Arc<dyn Redaction>>,
     /// If set, only the messages whose payload matches become rows. It is never set together with `redaction`.
     pub search: Option<Regex>,
 }
 
 impl Selection {
+    /// Selects the `columns` with these indexes. Of the column `fields`, only `keys` are needed; `None` means all keys.
     pub fn new(columns: &[usize], keys: Option<&BTreeSet<String>>, own_hostname: &str) -> Selection {
         let schema = Table::Messages.schema();
         let has = |name: &str| schema.index_of(name).is_ok_and(|at| columns.contains(&at));
@@ -99,6 +101,7 @@ impl<'c> Collector<'c> {
             Some(redact) => redact(record),
             None => Ok(None),
         };
+        // The privacy rules leave the message as it is, rewrite it, or refuse it.
         match redacted {
             Ok(None) => self.push_row(record, &record.payload, &record.tokens, &record.fields),
             Ok(Some(message)) => self.push_row(record, &message.payload, &message.tokens, &message.fields.into()),

@@ -1,4 +1,9 @@
 //! Reads one file from its start, and cuts it into blocks.
+//!
+//! A *block* is the lines that one thread parses, and consists of *pieces*: the result of one read each. A piece is a
+//! single line, the end of the file, or a *run* of whole lines in one buffer. A block's *lead-in* is the last pieces of
+//! the block before, from which a thread guesses the parser's state. The table's *follower* opens the files, and
+//! collects their problems.
 use super::block::{Block, Content, Piece, State};
 use super::files::{Files, spanning};
 use crate::files::content::{Changed, Reader, Sample};
@@ -34,6 +39,7 @@ impl Cutter {
     pub fn open(files: &Files, entry: usize) -> Option<(Cutter, State)> {
         let follower = &mut files.lock().follower;
         let is_final = true;
+        // Let the follower open the file without an end offset, and then take over its reader and planner.
         follower.open(entry, u64::MAX, is_final, files.started_at);
         // Opening sets `has_more` if the file has changed since the follower scanned it.
         let has_changed = std::mem::take(&mut follower.has_more);
@@ -80,6 +86,7 @@ impl Cutter {
         block
     }
 
+    /// Reads the next piece: a run of at most `run_bytes` if possible, or else one line, or else the end.
     fn read(&mut self, files: &Files, run_bytes: usize) -> io::Result<Content> {
         let is_compressed = self.reader.is_compressed();
         let unread_bytes = if is_compressed { u64::MAX } else { self.size.saturating_sub(self.reader.position.offset) };

@@ -1,4 +1,7 @@
 //! The state that all scans of a table share: the table's files, and the counts and problems found in them.
+//!
+//! An *entry* is the follower's state for one file. A file's *plan* says where its lines have their time, level and
+//! text. The *time of reading* is the time that a line gets if it states none.
 use crate::files::Follower;
 use crate::parse::{Parser, Plan, Seen, Tally};
 use metlog_model::time::SECOND;
@@ -39,7 +42,9 @@ pub struct ScanState {
 #[derive(Default)]
 pub struct Counted {
     pub lines: u64,
+    /// How many lines were parsed in each way, or had each problem.
     pub tally: Tally,
+    /// The formats and the time range of the messages.
     pub seen: Seen,
     /// The number of messages whose time the table cannot hold.
     pub rejected: u64,

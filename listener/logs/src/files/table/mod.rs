@@ -77,7 +77,7 @@ impl FileTable {
         FileTable::from_follower(follower, hostname, now)
     }
 
-    /// Like [`FileTable::new`], for the files and settings of a follower that has not read anything.
+    /// Finds the files of a follower that has not read anything, and reads them with that follower's settings.
     ///
     /// # Errors
     /// If a directory cannot be read.
@@ -106,8 +106,9 @@ impl FileTable {
         Box::new(Batches::new(Arc::clone(&self.files), Arc::new(selection), self.block_bytes))
     }
 
-    /// Like [`FileTable::scan`], but may leave out the rows whose payload `texts` does not match. That pattern is also
-    /// tried on whole lines, so it must be a choice of plain texts, without anchors.
+    /// Returns the rows in file order, but may leave out those whose payload `texts` does not match. That pattern is
+    /// also tried on whole lines, so it must be a choice of plain texts, without anchors. `columns` and `keys` select
+    /// the parts of each row, as for [`FileTable::scan`].
     pub fn search(
         &self,
         columns: &[usize],

@@ -13,6 +13,10 @@
 //! out as many rows as the search has already returned.
 //!
 //! **Invariant.** The rows are those of the ordinary scan, in every column.
+//!
+//! A file's *plan* says where its lines have their time, level and text. A [`Cutter`] reads a file in blocks of lines,
+//! a [`LoneParser`] parses a line without the lines before it, and a [`Collector`] turns messages into rows. Skipped
+//! messages are counted too, because a row's `received_at` grows by 1 µs with each message.
 #[cfg(test)]
 mod tests;
 
@@ -89,6 +93,7 @@ impl Search {
 
     /// Lets the skipper read some more. Starts the ordinary scan if the skipper gives up.
     fn step(&mut self, mut skipper: Skipper) {
+        // With no file left, this step reads nothing, and only confirms the last rows.
         let is_at_end = skipper.open.is_none() && skipper.unopened.as_slice().is_empty();
         let Some(found) = skipper.step(&self.selection) else {
             self.fallback = Some(Batches::new(Arc::clone(&self.files), Arc::clone(&self.selection), self.block_bytes));
@@ -117,6 +122,7 @@ impl Iterator for Search {
             self.rows_ahead += rows.as_ref().map_or(0, RecordBatch::num_rows);
             return Some(rows);
         }
+        // Either the search has ended, or the ordinary scan has taken over and repeats the rows returned so far.
         let rows = match self.fallback.as_mut()?.next()? {
             Ok(rows) => rows,
             Err(error) => return Some(Err(error)),
@@ -172,6 +178,7 @@ impl Skipper {
     fn read_head(&mut self, mut cutter: Cutter, start: State, selection: &Selection) -> Option<Vec<Rows>> {
         let entry = cutter.entry;
         let parser = self.files.parser(entry);
+        // Whether each lone line after this state of the parser would be a message of its own.
         let takes_lone_lines = |state: &State| state.planner.joiner.takes_lone_lines(&parser, &state.previous);
         let mut rows = MessageRows::default();
         let head = cutter.cut(&self.files, self.part_bytes, &mut self.now);
@@ -195,10 +202,11 @@ impl Skipper {
         // The plan is incomplete if a sample reaches beyond the head, or if lines of an earlier file were skipped.
         let has_true_plan = planner.first_open_sample().is_none() && !self.files.has_predecessor(entry);
         let found = if ends_between_messages && has_true_plan {
-            // These rows need not be lone lines, so a file may begin with a banner.
+            // Keep the rows of the ordinary parse. Their lines need not be lone, so a file may begin with a banner.
             vec![self.with_received_at(parsed.messages, parsed.rows), self.with_received_at(held.messages, held.rows)]
         } else {
             let mut collector = Collector::new(selection, &mut rows);
+            // The rows of the ordinary parse may be wrong, so search the head as lone lines instead.
             self.search_block(&head, &mut parser, &mut collector)?;
             vec![self.with_received_at(collector.messages, collector.finish())]
         };
@@ -249,6 +257,7 @@ impl Skipper {
         parser: &mut LoneParser,
         collector: &mut Collector<'_>,
     ) -> Option<()> {
+        // An escape, a colour code or a template can give a payload a text that its line lacks.
         let may_match = |text: &str| self.texts.is_match(text) || lone::may_change_text(text);
         // One check of the whole text usually spares the checks of its single lines.
         let any_may_match = may_match(text);
@@ -259,6 +268,7 @@ impl Skipper {
             let mut record = None;
             if any_may_match && may_match(line) {
                 self.parsed_lines += 1;
+                // Give up if the message depends on earlier lines. A counter or timer gives no record.
                 record = parser.parse(line, now).ok()?;
             }
             match record {

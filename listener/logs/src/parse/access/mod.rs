@@ -130,7 +130,7 @@ fn parts_of(request: &str) -> Option<[(&'static str, &str); 3]> {
     Some([("method", method), ("path", path), ("protocol", protocol)])
 }
 
-/// Like `split_once` with an ASCII character, but quicker for the few bytes of a word.
+/// The text before and the text after the first `byte`, which must be ASCII. Quicker than `split_once` for short words.
 #[inline]
 fn split_at(text: &str, byte: u8) -> Option<(&str, &str)> {
     short::find(text.as_bytes(), |word| short::is_byte(word, byte)).map(|at| (&text[..at], &text[at + 1..]))

@@ -5,7 +5,13 @@
 //! ^^^^^^^^^^^^^^^^^^^ time             ^^^^ severity
 //! ```
 //!
-//! A line is first matched against the known layouts in `layout`, and then against the positions in its file's plan.
+//! A line is first matched against the known *layouts*, each a sequence of [`Part`]s such as a time, a space and a
+//! level. The line is then searched at its file's *places*: the positions of the time and level that a sample of the
+//! file agreed on, as stored in the file's *plan*. A *column* is a word or a group in brackets, and a *level* is a
+//! severity as a line spells it. `lines` is always the text of one message, which may have several lines.
+//!
+//! A level may be only a word of a sentence, as in `TIME got ERROR from peer`. So a [`Head`] records how doubtful its
+//! level is, and [`Shown`] weighs that against the file's earlier lines.
 mod levels;
 mod offsets;
 mod pairs;
@@ -136,13 +142,14 @@ impl Head {
                     let time = if at == 0 { first_time } else { time_at(rest, times) };
                     head.take_time(rest, at, time?)
                 }
-                part => head.take(*part, rest, at)?,
+                part => head.take_part(*part, rest, at)?,
             };
         }
         Some(head)
     }
 
-    /// Like [`Head::from_layouts`], but looks in the plan's `places` for a time or level that the layouts do not find.
+    /// Reads the head with the known layouts, and then looks in the plan's `places` for a time or level that is missing
+    /// or doubtful.
     #[inline]
     pub fn with_places(lines: &str, times: &TimeReader, places: &Places) -> Option<Head> {
         let known = Head::from_layouts(lines, times);
@@ -177,6 +184,7 @@ impl Head {
     /// Builds the head for a time found at a planned position, and looks for a severity before and after that time.
     fn from_place(text: &str, time: Span, known: Option<Head>) -> Head {
         let mut head = Head { time: Some(time), ..Head::new(&PLACED) };
+        // `COMMON` names are in capitals. A lower-case `USUAL` name counts only with a key or delimiters.
         let is_marked = |level: &places::Level<'_>| {
             COMMON.contains(&level.name) || (level.is_enclosed && USUAL.contains(&level.name))
         };
@@ -263,7 +271,7 @@ impl Head {
     }
 
     /// Matches `part` at the start of `text`, and returns the remaining text. `text` begins at offset `at` of the line.
-    fn take<'t>(&mut self, part: Part, text: &'t str, at: usize) -> Option<&'t str> {
+    fn take_part<'t>(&mut self, part: Part, text: &'t str, at: usize) -> Option<&'t str> {
         let if_advanced = |rest: &'t str| Some(rest).filter(|rest| rest.len() < text.len());
         let (severity, rest) = match part {
             Part::Text(expected) => return text.strip_prefix(expected),
@@ -283,6 +291,7 @@ impl Head {
                 let name = text[..text.len() - rest.len()].strip_suffix(':')?;
                 return name.contains(|c: char| c.is_ascii_uppercase()).then_some(rest);
             }
+            // `from_layout` matches this part itself, because only that function has the reader of times.
             Part::Time => return None,
             Part::TimeLike(shape) => {
                 let time = Span { start: 0, end: shape.len(), has_date: true };
@@ -315,6 +324,7 @@ impl Head {
             text = skip(text, is_separator);
             if let Some((severity, rest)) = in_brackets(text).or_else(|| bare_level(text)) {
                 let column = &text[..text.len() - rest.len()];
+                // The column may be a logger that is named like a level, as in `[alert] INFO`.
                 if let Some(real_level) = level_after_namesake(column, rest) {
                     return Some(real_level);
                 }
@@ -378,6 +388,7 @@ impl Head {
             (0, _) if self.is_like_go && !is_common && column == name => self.words = 1,
             _ => (),
         }
+        // Any level counts if no name precedes it. After a name, the level must be common, or clearly set off.
         let is_marked = is_bracketed || (self.words == 0 && !column.starts_with(['(', '{']));
         let last = name.rsplit([':', '/']).next().unwrap_or(name);
         self.names == 0

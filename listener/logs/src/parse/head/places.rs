@@ -173,7 +173,8 @@ pub fn levels(text: &str, time: Span) -> impl Iterator<Item = Level<'_>> {
     levels_among(text, time, |_| true)
 }
 
-/// Like [`levels`], without the columns that look like a word of a sentence, such as the `error` of `no error found`.
+/// Each column around the time that could be a level, except those that look like a word of a sentence, such as the
+/// `error` of `no error found`.
 pub fn marked_levels(text: &str, time: Span) -> impl Iterator<Item = Level<'_>> {
     levels_among(text, time, |column| {
         let is_plain_word = column.text.bytes().all(|byte| byte.is_ascii_lowercase());
@@ -181,6 +182,7 @@ pub fn marked_levels(text: &str, time: Span) -> impl Iterator<Item = Level<'_>> 
     })
 }
 
+/// The levels in the wanted columns: first those before the time, and then those after it.
 fn levels_among(text: &str, time: Span, is_wanted: fn(&Column<'_>) -> bool) -> impl Iterator<Item = Level<'_>> {
     [true, false].into_iter().flat_map(move |is_before_time| {
         let numbered = columns(side(text, time, is_before_time)).zip(0..COLUMNS_MAX);
@@ -204,6 +206,7 @@ fn side(text: &str, time: Span, is_before_time: bool) -> &str {
 
 /// Reads `WARN`, `[w]`, `cache:warn`, `level="warn"` or `W/Tag`.
 fn level(found: Column<'_>, is_before_time: bool, column: u8) -> Option<Level<'_>> {
+    // The level is the last part of the column, as in `cache:warn`, or else the first part, as in `W/Tag`.
     let inside = found.text.trim_matches(|c: char| !c.is_alphanumeric());
     let last = inside.rsplit([':', '=', '"', '.']).next()?;
     let first = inside.split(['/', ':']).next()?;

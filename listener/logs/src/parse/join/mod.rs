@@ -9,6 +9,11 @@
 //! Held lines are never persisted. After a restart, a reader resumes at the first line that was held. A container's
 //! stdout and stderr are joined separately, so some later lines may already have been passed on; [`Previous`] records
 //! which.
+//!
+//! A *record* is the lines of one message, and its [`Trace`] says which part of a stack trace those lines have reached.
+//! An [`Envelope`] is what a container runtime adds to a line: a time, the stream, and whether the line is *partial*. A
+//! line's [`Head`] is its leading time and level, and an [`Opening`] is a line with its head. A *request* is a line of
+//! an access log. To *pass on* a record is to parse it, and to give the message to the [`Output`].
 mod pass;
 mod tables;
 
@@ -122,7 +127,7 @@ impl<P: Copy> Joiner<P> {
         self.titles.clear();
     }
 
-    /// Like [`Joiner::push`], for a complete line of valid UTF-8. The line is copied into a reused buffer.
+    /// Takes a complete line of valid UTF-8, copies it into a reused buffer, and passes on the records it completes.
     pub fn push_str(&mut self, line: &str, start: P, end: u64, output: &mut Output<'_>) {
         let mut text = output.spare();
         text.push_str(line);
@@ -141,7 +146,7 @@ impl<P: Copy> Joiner<P> {
         self.push(Line { text, ..Line::default() }, start, end, output);
     }
 
-    /// Whether each [`lone`] line from here on would be a message of its own.
+    /// Whether each [`lone`] line (a JSON object or a request) from here on would be a message of its own.
     pub fn takes_lone_lines(&self, parser: &Parser, previous: &Previous) -> bool {
         let is_request = |lines: &str| is_usual_request(lines) && !lines.contains('\n');
         self.is_in_plain_log(parser, previous)
@@ -170,11 +175,12 @@ impl<P: Copy> Joiner<P> {
     pub fn push(&mut self, mut line: Line, start: P, end: u64, output: &mut Output<'_>) {
         let parser = &mut *output.parser;
         let envelope = container::unwrap(&mut line, parser.format, &mut parser.scratch, &mut parser.record.fields);
-        // `at` is the index of the line's channel. After a restart, the line may have been passed on already.
+        // `at` is the line's channel. After a restart, the lines up to the offset `passed` have been passed on already.
         let (at, is_partial) = envelope.as_ref().map_or((0, false), |envelope| (envelope.stream, envelope.is_partial));
         if end <= output.previous.passed[at] {
             return;
         }
+        // Only a *bare* line can have Compose's prefix or be a table's row. A shipper's single line is never bare.
         let is_bare = envelope.is_none() && !self.source.is_single && output.parser.reads_tables();
         // A user's pattern is written for the line as it is in the file, so the prefix stays.
         let may_have_prefix = is_bare && output.parser.pattern.is_none();
@@ -204,7 +210,7 @@ impl<P: Copy> Joiner<P> {
             return if is_tabular { self.push_tabular(held, output) } else { channel.push(held, &self.source, output) };
         }
 
-        // The line is one part of a longer line.
+        // The line is one part of a longer line. The latest part decides how soon the next must follow (`gap_max`).
         let part = bytes_of(&held.text.lines, invalid);
         let gap_max = held.text.envelope.as_ref().and_then(|envelope| envelope.gap_max);
         let (first, _) = channel.partial.get_or_insert((held, Vec::new()));
@@ -233,6 +239,7 @@ impl<P: Copy> Joiner<P> {
             _ => Evidence::None,
         };
         previous.has_prefixes |= compose::is_announcement(line);
+        // `evidence` says how strongly the earlier lines suggest a prefix such as `web-1  | `.
         let prefix = Prefix::strip(line, evidence)?;
         previous.has_prefixes = true;
         Some(prefix)
@@ -469,7 +476,7 @@ fn first_trace(first: Opening<'_>, parser: &Parser) -> Option<Trace> {
     }
 }
 
-/// Which messages this `line` may continue on a guess.
+/// Which messages this `line` may continue on a *guess*: when nothing but its lack of a head suggests that it does.
 #[inline]
 fn allowed_guess(line: &Text, source: &Source, parser: &Parser, previous: &Previous) -> Guess {
     match parser.format {
