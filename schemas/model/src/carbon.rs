@@ -7,6 +7,9 @@
 //!
 //! The sink that writes to carbon, Graphite's storage daemon, and the Graphite API that reads the `metrics` table both
 //! use this file. The names follow etsy's statsd (`backends/graphite.js`).
+//!
+//! A *series* is a metric's name, kind and tags, and a *window* is one flush interval, over which its values are
+//! aggregated.
 use crate::window::MetricKind;
 
 /// How names are built.
@@ -167,9 +170,12 @@ pub fn number(value: f64) -> String {
     }
 }
 
-/// Sanitises a metric's name on arrival. This is the same as `clean`, except that whitespace is defined exactly as in
-/// JavaScript, the language of etsy's statsd. Characters beyond ASCII are kept, so that names in other scripts do not
-/// all become the same name.
+/// Sanitises a metric's name on arrival. A run of whitespace becomes `_`, `/` becomes `-`, and control characters and
+/// ASCII punctuation other than `_ - . ; =` are removed. Characters beyond ASCII are kept, so that names in other
+/// scripts do not all become the same name.
+///
+/// The only difference from `clean` is that whitespace is defined exactly as in JavaScript, the language of etsy's
+/// statsd.
 pub fn sanitise(text: &str) -> String {
     let mut clean = String::with_capacity(text.len());
     let mut after_space = false;

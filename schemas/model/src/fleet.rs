@@ -2,6 +2,11 @@
 //! show the listeners, and `/api/fleet/servers` shows the servers.
 //!
 //! The field names are a stable API. A missing field reads as its default, so that versions can be mixed.
+//!
+//! A *listener* receives messages, keeps them in a journal on its own disk, and later *stores* them in the warehouse.
+//! The journal consists of files called *segments*, each of which is *sealed* once nothing more is written to it. Rows
+//! that are only in a journal are *unstored*, so a query can get them only from their listener. A *server* answers
+//! queries, and may spread a query over other servers.
 use crate::status::Ledger;
 use crate::table::timestamp_type;
 use crate::time::SECOND;
@@ -28,7 +33,7 @@ pub fn announcement_key(listener: &str) -> String {
 /// messages.
 pub type Count = fn(&Ledger) -> u64;
 
-/// The entries of [`counts`] that are fields of the ledger, which is all except `filtered`.
+/// The name and reader of each count that is a field of the ledger. [`counts`] adds `filtered`, which is computed.
 pub const COUNTS: [(&str, Count); 9] = [
     ("received", |ledger| ledger.received),
     ("stored", |ledger| ledger.stored),

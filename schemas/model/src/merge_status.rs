@@ -4,6 +4,9 @@
 //! An *original* is an object that a listener wrote, as opposed to a merged object.
 //!
 //! A *compactor* is the task that merges many small originals into fewer large objects.
+//!
+//! A table's *backlog* is its originals that wait to be merged. Several methods also take a `WarehouseStatus`, which
+//! holds each table's size and the time since which its originals have been waiting.
 use crate::time::SECOND;
 use crate::warehouse_status::WarehouseStatus;
 use serde::{Deserialize, Serialize};
@@ -75,7 +78,8 @@ impl MergeStatus {
         Some(format!("the warehouse has lost rows: {first}{more}; run `metlog verify`"))
     }
 
-    /// The outlook of a table at `now`, in µs.
+    /// The outlook of a table at `now`, in µs since 1970 UTC. A table with a reported backlog is judged by the
+    /// backlog's rates, and any other table by its *lag*: the seconds for which its originals may have been waiting.
     pub fn outlook(&self, warehouse: &WarehouseStatus, table: &str, now: i64) -> Outlook {
         let is_fresh = |backlog: &Backlog| now.saturating_sub(backlog.updated_at) / SECOND <= SILENCE_SECONDS_MAX;
         let lag = warehouse.tables.get(table).map_or(0, |table| warehouse.merge_lag_seconds(table, now));

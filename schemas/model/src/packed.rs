@@ -1,4 +1,15 @@
 //! Columns that grow row by row, can roll back the current row, and convert to Arrow arrays.
+//!
+//! Values of varying length are stored as in Arrow: all bytes in one vector, and the *end offset* of each value in
+//! another. A column of lists or maps has a second level of end offsets, which count items instead of bytes:
+//!
+//! ```text
+//! rows        ["a", "bc"], [], ["d"]
+//! items       bytes "abcd", ends [1, 3, 4]
+//! row ends    [2, 2, 3]
+//! ```
+//!
+//! To *drain* a column is to move its values into an Arrow array, which leaves the column empty for the next batch.
 use arrow::array::{ArrayRef, BinaryArray, ListArray, MapArray, StringArray, StructArray};
 use arrow::buffer::{Buffer, OffsetBuffer};
 use arrow::datatypes::DataType;
@@ -121,7 +132,8 @@ impl Packed {
 /// a [`Packed`] column, starting at the index `first` that each method takes.
 #[derive(Debug, Default)]
 pub struct KeySet {
-    /// A Bloom filter of the row's keys, which shows that most keys are new without any comparison.
+    /// A Bloom filter of the row's keys: each key sets one bit, so a key whose bit is clear is new, and needs no
+    /// comparison.
     filter: u64,
     /// A hash index, built once the row has too many keys for a linear scan.
     index: Option<Box<KeyIndex>>,
@@ -174,6 +186,8 @@ impl KeySet {
         is_new
     }
 
+    /// Records `key` in the hash index as the row's next key, and returns true if the key is new. The first call builds
+    /// the index from the row's keys so far. The caller appends the key to `keys`.
     #[cold]
     fn insert_indexed(&mut self, keys: &Packed, first: usize, key: &[u8]) -> bool {
         let count = keys.len() - first;

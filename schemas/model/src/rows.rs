@@ -2,6 +2,10 @@
 //!
 //! A caller starts a row with `MessageRows::begin`, fills it in any order, and commits it. The values go into the
 //! columns at once. If a row is never committed, its values are removed when the next row begins.
+//!
+//! A row's *fields* are its key-value pairs. Fields that many rows share, such as a pod's labels, form a *stream*,
+//! which is held once for the batch. *Constants* are fields that the listener is configured to add to every row. A
+//! *journal record* is a group of inputs that the listener wrote to its journal together.
 use crate::column::timestamp_type;
 use crate::packed::{KeySet, Packed, last_end, list, map, take_values};
 use crate::streams::{StreamColumn, StreamId, with_type_of};
@@ -233,7 +237,8 @@ pub struct Row<'r> {
     keys: KeySet,
     /// The next suffix from `#10` on to try for a duplicate key. Each number is tried only once.
     next_suffix: usize,
-    /// The positions of the fields that came from a JSON message's `fields` object, as opposed to its other keys.
+    /// The positions, counted from the row's first field, of the fields that came from a JSON message's `fields`
+    /// object. A JSON message's unknown top-level keys become fields too, but lie outside this range.
     #[doc(hidden)]
     pub own_fields: std::ops::Range<usize>,
     stream: Option<StreamId>,
@@ -276,9 +281,9 @@ impl Row<'_> {
 
     /// Attaches a stream to the row. If that would repeat a key, copies the stream's fields into the row instead.
     fn add_stream(&mut self, stream: StreamId) {
-        let own_range = self.fields();
+        let row_fields = self.fields();
         let MessageRows { streams, keys, timestamp, .. } = &mut *self.rows;
-        let is_shared = streams.share(stream, timestamp.len(), own_range.map(|at| keys.get(at)));
+        let is_shared = streams.share(stream, timestamp.len(), row_fields.map(|at| keys.get(at)));
         if is_shared {
             return;
         }
@@ -381,6 +386,7 @@ impl Row<'_> {
             self.add_stream(stream);
         }
         let rows = self.rows;
+        // The time of receipt is delayed where needed, so that sorting keeps the order of the record's messages.
         if let Some(Order { latest, delay }) = &mut rows.order {
             let stated = self.timestamp.unwrap_or(received_at);
             if stated <= *latest {
@@ -389,6 +395,7 @@ impl Row<'_> {
             *latest = stated.max(*latest);
             received_at = received_at.saturating_add(*delay);
         }
+        // String columns that the row did not set get an empty value.
         let committed = rows.timestamp.len() + 1;
         for column in &mut rows.texts {
             if column.len() < committed {

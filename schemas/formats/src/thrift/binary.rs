@@ -1,4 +1,7 @@
 //! Thrift's binary protocol. Source: thrift/doc/specs/thrift-binary-protocol.md.
+//!
+//! Numbers are big-endian and have a fixed width. A string is a four-byte length and then its bytes. A struct is a
+//! series of fields, each a type code, a two-byte id and a value, and ends with the code 0.
 use super::{Call, Error, FieldType, Protocol, Result, array, take};
 
 /// In the strict form of a call header, the high 16 bits of the first number are the version, whose top bit is set.
@@ -95,7 +98,7 @@ impl<'a> Protocol<'a> for Binary<'a> {
     #[inline]
     fn list(&mut self) -> Result<(FieldType, usize)> {
         let code = self.u8()?;
-        // Some writers name no type for an empty list.
+        // Some writers name no type for an empty list. `Byte` is then a placeholder, since no element is read.
         if code == 0 {
             return if self.i32()? == 0 { Ok((FieldType::Byte, 0)) } else { Err(Error::Malformed) };
         }
@@ -106,6 +109,7 @@ impl<'a> Protocol<'a> for Binary<'a> {
     fn map(&mut self) -> Result<(FieldType, FieldType, usize)> {
         let key = self.u8()?;
         let value = self.u8()?;
+        // An empty map may name no types. `Byte` is then a placeholder, as for an empty list.
         if key == 0 || value == 0 {
             return if self.i32()? == 0 { Ok((FieldType::Byte, FieldType::Byte, 0)) } else { Err(Error::Malformed) };
         }

@@ -1,4 +1,8 @@
 //! Thrift's compact protocol. Source: thrift/doc/specs/thrift-compact-protocol.md.
+//!
+//! Integers and lengths are *varints*, which have seven bits in each byte and so are short for small numbers. The
+//! header of a field or list usually fits in one byte: `0x15` is a field whose id is the previous id plus 1, of type 5
+//! (`i32`).
 use super::{Call, Error, FieldType, Protocol, Result, array, take};
 use metlog_wire::varint;
 
@@ -47,6 +51,7 @@ impl<'a> Compact<'a> {
         Ok(*first)
     }
 
+    /// Reads an unsigned varint. A failure counts as truncation if fewer bytes remain than the longest varint has.
     #[inline(always)]
     fn varint(&mut self) -> Result<u64> {
         match varint::take(&mut self.rest) {
@@ -124,6 +129,7 @@ impl<'a> Protocol<'a> for Compact<'a> {
         let len = head >> 4;
         let code = head & 0x0f;
         let len = if len == LONG_LIST { self.varint()? } else { u64::from(len) };
+        // An empty list may name no type. `Byte` is then a placeholder, since no element is read.
         if code == 0 && len == 0 {
             return Ok((FieldType::Byte, 0));
         }
@@ -133,6 +139,7 @@ impl<'a> Protocol<'a> for Compact<'a> {
 
     fn map(&mut self) -> Result<(FieldType, FieldType, usize)> {
         let len = self.varint()?;
+        // An empty map has no byte with types, so `Byte` is a placeholder.
         if len == 0 {
             return Ok((FieldType::Byte, FieldType::Byte, 0));
         }

@@ -27,7 +27,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// The reason under which the ledger counts the refusal.
+    /// The reason under which the listener counts the refusal.
     pub fn reason(self) -> &'static str {
         match self {
             Error::Truncated => "thrift_truncated",

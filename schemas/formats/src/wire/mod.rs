@@ -1,5 +1,16 @@
 //! The `Format` implementation for wire v1, the binary format that metlog's own clients send. The bytes are parsed by
 //! `metlog_wire::v1`; this module checks sequence numbers and signatures, and turns the datagram's frames into rows.
+//!
+//! A datagram has a header, which names its sender and sequence number, and then *frames*. Each frame is one message,
+//! span, ping or probe; the last two are results of metlog's network prober. A *heartbeat* is a datagram that only
+//! reports how many datagrams a sender has sent, so that the loss of the last ones is noticed.
+//!
+//! The listener writes datagrams to its journal in groups called *records*, and decodes each record in two phases:
+//!
+//! - `enter` runs in journal order, and gives each datagram a *verdict* on its sequence number: new, late, a repeat or
+//!   implausible.
+//! - `decode` may run in any order. It refuses a datagram with a bad verdict, and otherwise turns each frame into a
+//!   row. `out.counts.fact()` counts one accepted frame, and `out.reject` counts the given number of refused frames.
 pub(crate) mod edit;
 mod ping;
 mod redact;
@@ -29,17 +40,20 @@ pub struct Scratch {
 }
 
 impl Scratch {
+    /// Forgets the verdicts of the previous journal record.
     pub(super) fn begin(&mut self) {
         self.verdicts.clear();
     }
 }
 
+/// The code that marks the journal records with this format's datagrams.
 const CODE: u8 = 2;
 
 impl Format for Wire {
     const NAME: &'static str = "wire";
     const CODE: u8 = CODE;
     const CODE_NAME: &'static str = "metlog";
+    // `yields: false` means that the listener fails to start if another program holds the socket's address.
     const SOCKETS: &'static [Socket] = &[
         Socket {
             key: "metlog",
@@ -92,6 +106,7 @@ impl Format for Wire {
                 Verdict::New
             }
             Ok(datagram) => state.sender(&datagram.header, entry.received_at),
+            // An unreadable datagram has no sequence number, and `decode` will refuse it.
             Err(_) => Verdict::New,
         };
         let verdicts = &mut scratch.wire.verdicts;
@@ -140,6 +155,7 @@ impl Format for Wire {
         }
     }
 
+    /// A datagram as JSON, for operators: one object for the header or heartbeat, and then one for each frame.
     fn describe(bytes: &[u8]) -> Result<Vec<Value>, String> {
         let datagram = Datagram::decode(bytes).map_err(|refusal| refusal.reason().to_owned())?;
         let header = datagram.header;

@@ -1,5 +1,12 @@
 //! Converts the spans of wire datagrams to rows, and to JSON for operators. Also encodes a span again after rules have
 //! changed it.
+//!
+//! A `SpanView` is a span that borrows from a received datagram, and a `SpanDraft` is a span that is about to be
+//! encoded. A view cannot be changed, so a change takes two steps: `Rewritten` collects the new texts and the newly
+//! encoded attributes, events and links, and `Rewritten::draft` combines those with the rest of the view.
+//!
+//! Two kinds of rule change spans. Privacy rules are applied to the view directly, by `Rewritten::new`. The listener's
+//! rules work on OTLP, OpenTelemetry's form of a span, and `Rewritten::from_otlp` takes their result.
 use metlog_model::span::proto::{KeyValue, TracesData, any_value};
 use metlog_model::span::redact::{Change, SpanRules};
 use metlog_model::span::{Refusal, SpanRows, Value, hex};
@@ -7,6 +14,7 @@ use metlog_wire::v1::{Attributes, Encoded, SpanDraft, SpanView};
 use prost::Message as _;
 use serde_json::{Value as Json, json};
 
+/// The value of the column `source`, which names the format that a span arrived in.
 const SOURCE: &str = "metlog";
 
 /// Appends a span as a row.
@@ -52,14 +60,15 @@ pub(super) fn push(view: &SpanView<'_>, received_at: i64, rows: &mut SpanRows) -
 pub fn describe(view: &SpanView<'_>) -> Json {
     let events = view.events.map(|event| {
         json!({
-            "time_unix_nanos": event.unix_nanos.to_string(), "name": event.name, "attributes": pairs(event.attributes),
-            "dropped_attributes": event.dropped_attributes,
+            "time_unix_nanos": event.unix_nanos.to_string(), "name": event.name,
+            "attributes": describe_attributes(event.attributes), "dropped_attributes": event.dropped_attributes,
         })
     });
     let links = view.links.map(|link| {
         json!({
             "trace_id": hex(&link.trace_id), "span_id": hex(&link.span_id), "trace_state": link.trace_state,
-            "flags": link.flags, "attributes": pairs(link.attributes), "dropped_attributes": link.dropped_attributes,
+            "flags": link.flags, "attributes": describe_attributes(link.attributes),
+            "dropped_attributes": link.dropped_attributes,
         })
     });
     json!({
@@ -68,22 +77,23 @@ pub fn describe(view: &SpanView<'_>) -> Json {
         "flags": view.flags,
         "kind": view.kind.word(), "status": view.status.word(), "status_message": view.status_message,
         "name": view.name, "trace_state": view.trace_state, "sampling_probability": view.sampling_probability,
-        "service": view.service, "hostname": view.hostname, "pid": view.pid, "resource": pairs(view.resource),
-        "attributes": pairs(view.attributes), "events": events.collect::<Json>(), "links": links.collect::<Json>(),
+        "service": view.service, "hostname": view.hostname, "pid": view.pid,
+        "resource": describe_attributes(view.resource), "attributes": describe_attributes(view.attributes),
+        "events": events.collect::<Json>(), "links": links.collect::<Json>(),
         "dropped": [view.dropped_attributes, view.dropped_events, view.dropped_links],
     })
 }
 
 /// Each attribute as its key, its type and its value.
-fn pairs(attributes: Attributes<'_>) -> Json {
-    use metlog_wire::span::Value as Sent;
+fn describe_attributes(attributes: Attributes<'_>) -> Json {
+    use metlog_wire::span::Value as WireValue;
     let pairs = attributes.map(|(key, value)| match value {
-        Sent::Str(text) => json!([key, "text", text]),
-        Sent::Int(number) => json!([key, "int", number.to_string()]),
-        Sent::Double(number) => json!([key, "double", number]),
-        Sent::Bool(value) => json!([key, "bool", value]),
-        Sent::Bytes(bytes) => json!([key, "bytes", hex(bytes)]),
-        Sent::Nested(bytes) => json!([key, "nested", hex(bytes)]),
+        WireValue::Str(text) => json!([key, "text", text]),
+        WireValue::Int(number) => json!([key, "int", number.to_string()]),
+        WireValue::Double(number) => json!([key, "double", number]),
+        WireValue::Bool(value) => json!([key, "bool", value]),
+        WireValue::Bytes(bytes) => json!([key, "bytes", hex(bytes)]),
+        WireValue::Nested(bytes) => json!([key, "nested", hex(bytes)]),
     });
     pairs.collect()
 }
@@ -92,6 +102,7 @@ fn pairs(attributes: Attributes<'_>) -> Json {
 /// value.
 #[derive(Debug, Default)]
 pub(super) struct Rewritten {
+    /// The service's name after the listener's rules; `None` keeps the view's service.
     service: Option<String>,
     name: String,
     status_message: String,
@@ -109,22 +120,24 @@ impl Rewritten {
     pub(super) fn new(view: &SpanView<'_>, rules: &mut SpanRules<'_>) -> Result<Rewritten, &'static str> {
         let in_events = view.events.flat_map(|event| event.attributes);
         let all_attributes = view.attributes.chain(in_events).chain(view.links.flat_map(|link| link.attributes));
+        // The rules first see all attributes together, so that a value that is redacted in one attribute is also
+        // replaced in the span's texts.
         rules.begin(view.name, all_attributes.map(|(key, value)| (key, value.into())))?;
         let mut rewritten = Rewritten {
             name: rules.text(view.name)?,
             status_message: rules.text(view.status_message)?,
-            resource: attributes(view.resource, rules)?,
-            attributes: attributes(view.attributes, rules)?,
+            resource: redact_and_encode(view.resource, rules)?,
+            attributes: redact_and_encode(view.attributes, rules)?,
             ..Rewritten::default()
         };
         for event in view.events {
-            let pairs = kept(event.attributes, rules)?;
+            let pairs = redact_attributes(event.attributes, rules)?;
             let since_start = event.unix_nanos.saturating_sub(view.start_unix_nanos);
             rewritten.events.event(since_start, &rules.text(event.name)?, pairs.iter().map(Kept::pair));
             rewritten.events.dropped_attributes(event.dropped_attributes);
         }
         for link in view.links {
-            let pairs = kept(link.attributes, rules)?;
+            let pairs = redact_attributes(link.attributes, rules)?;
             let pairs = pairs.iter().map(Kept::pair);
             rewritten.links.link(link.trace_id, link.span_id, link.trace_state, link.flags, pairs);
             rewritten.links.dropped_attributes(link.dropped_attributes);
@@ -132,8 +145,9 @@ impl Rewritten {
         Ok(rewritten)
     }
 
-    /// Takes the texts and attributes from `data`, which is the span as OTLP after one of the listener's rules changed
-    /// it.
+    /// Takes the texts and attributes from `data`, which holds only this span, as OTLP, after one of the listener's
+    /// rules changed the span. Events and links are matched with those of `view` by position, and keep the view's times
+    /// and ids.
     pub(super) fn from_otlp(view: &SpanView<'_>, data: &TracesData) -> Rewritten {
         let mut rewritten = Rewritten::default();
         let Some(resource_spans) = data.resource_spans.first() else { return rewritten };
@@ -149,16 +163,16 @@ impl Rewritten {
                 rewritten.attributes.attribute(key, value);
             }
         });
-        for (event, sent) in span.events.iter().zip(view.events) {
-            let since_start = sent.unix_nanos.saturating_sub(view.start_unix_nanos);
+        for (event, original) in span.events.iter().zip(view.events) {
+            let since_start = original.unix_nanos.saturating_sub(view.start_unix_nanos);
             with_pairs(&event.attributes, |pairs| rewritten.events.event(since_start, &event.name, pairs));
-            rewritten.events.dropped_attributes(sent.dropped_attributes);
+            rewritten.events.dropped_attributes(original.dropped_attributes);
         }
-        for (link, sent) in span.links.iter().zip(view.links) {
+        for (link, original) in span.links.iter().zip(view.links) {
             with_pairs(&link.attributes, |pairs| {
-                rewritten.links.link(sent.trace_id, sent.span_id, sent.trace_state, sent.flags, pairs);
+                rewritten.links.link(original.trace_id, original.span_id, original.trace_state, original.flags, pairs);
             });
-            rewritten.links.dropped_attributes(sent.dropped_attributes);
+            rewritten.links.dropped_attributes(original.dropped_attributes);
         }
         rewritten
     }
@@ -212,18 +226,18 @@ impl Rewritten {
 /// Converts OTLP attributes to the wire format's, and passes them to `visit`.
 fn with_pairs(list: &[KeyValue], visit: impl FnOnce(std::vec::IntoIter<(&str, metlog_wire::span::Value<'_>)>)) {
     use any_value::Value as Any;
-    use metlog_wire::span::Value as Sent;
+    use metlog_wire::span::Value as WireValue;
     // A nested value is passed as protobuf bytes, which the pairs only borrow. So the values are encoded first.
     let encoded = Vec::from_iter(list.iter().map(|pair| pair.value.as_ref().map(|value| value.encode_to_vec())));
     let mut pairs = Vec::new();
     for (pair, encoded) in list.iter().zip(&encoded) {
         let value = match pair.value.as_ref().and_then(|value| value.value.as_ref()) {
-            Some(Any::StringValue(text)) => Sent::Str(text),
-            Some(Any::BoolValue(flag)) => Sent::Bool(*flag),
-            Some(Any::IntValue(number)) => Sent::Int(*number),
-            Some(Any::DoubleValue(number)) => Sent::Double(*number),
-            Some(Any::BytesValue(bytes)) => Sent::Bytes(bytes),
-            _ => Sent::Nested(encoded.as_deref().unwrap_or_default()),
+            Some(Any::StringValue(text)) => WireValue::Str(text),
+            Some(Any::BoolValue(flag)) => WireValue::Bool(*flag),
+            Some(Any::IntValue(number)) => WireValue::Int(*number),
+            Some(Any::DoubleValue(number)) => WireValue::Double(*number),
+            Some(Any::BytesValue(bytes)) => WireValue::Bytes(bytes),
+            _ => WireValue::Nested(encoded.as_deref().unwrap_or_default()),
         };
         pairs.push((pair.key.as_str(), value));
     }
@@ -234,10 +248,12 @@ fn with_pairs(list: &[KeyValue], visit: impl FnOnce(std::vec::IntoIter<(&str, me
 struct Kept<'a> {
     key: &'a str,
     value: metlog_wire::span::Value<'a>,
+    /// The text that the rules put in place of `value`; `None` if the value is unchanged.
     replacement: Option<String>,
 }
 
 impl Kept<'_> {
+    /// The key, and the value after the rules.
     fn pair(&self) -> (&str, metlog_wire::span::Value<'_>) {
         (self.key, self.replacement.as_deref().map_or(self.value, metlog_wire::span::Value::Str))
     }
@@ -257,9 +273,9 @@ fn kept<'a>(attributes: Attributes<'a>, rules: &mut SpanRules<'_>) -> Result<Vec
 }
 
 /// Applies the rules to attributes, and encodes the attributes that remain.
-fn attributes(original: Attributes<'_>, rules: &mut SpanRules<'_>) -> Result<Encoded, &'static str> {
+fn redact_and_encode(original: Attributes<'_>, rules: &mut SpanRules<'_>) -> Result<Encoded, &'static str> {
     let mut encoded = Encoded::default();
-    for kept in kept(original, rules)? {
+    for kept in redact_attributes(original, rules)? {
         let (key, value) = kept.pair();
         encoded.attribute(key, value);
     }

@@ -1,5 +1,10 @@
 //! Decodes Zipkin's v1 and v2 JSON. A span is v1 if it has `binaryAnnotations`, or annotations with endpoints. List
 //! items that are not spans are refused individually.
+//!
+//! Each item is parsed as a `JsonSpan`, which has the fields of both versions, and is then converted to a `V1Span` or
+//! to a v2 `Span`. Both of those types write themselves as rows. Rows and counts go to `out`: `out.reject(entry,
+//! reason, count, bytes)` counts refused spans, where `entry` is the input's place in the journal and its time of
+//! receipt, and `bytes` is the offending input.
 use super::span::{Endpoint, Span, id};
 use super::v1::{self, Annotation, BinaryAnnotation, V1Span};
 use crate::metlog_json::{array_items, replace_surrogates};
@@ -11,18 +16,20 @@ use std::borrow::Cow;
 use std::fmt;
 
 /// Decodes a JSON array of spans.
-pub(super) fn decode(list: &[u8], at: Entry, out: &mut Decoded) {
+pub(super) fn decode(list: &[u8], entry: Entry, out: &mut Decoded) {
+    // JSON may escape half of a surrogate pair, which a Rust string cannot hold. `repaired` is a copy in which such
+    // escapes are replaced, or `None` if there are none.
     let repaired = replace_surrogates(list);
     let items = match array_items(repaired.as_deref().unwrap_or(list)) {
         Ok(items) => items,
-        Err(_) => return out.reject(at, "zipkin_not_json", 1, list),
+        Err(_) => return out.reject(entry, "zipkin_not_json", 1, list),
     };
     for item in items {
         match serde_json::from_slice::<JsonSpan<'_>>(item) {
-            Err(_) => out.reject(at, "zipkin_not_a_span", 1, item),
+            Err(_) => out.reject(entry, "zipkin_not_a_span", 1, item),
             Ok(span) => {
-                if let Err(reason) = write(span, at, out, item) {
-                    out.reject(at, reason, 1, item);
+                if let Err(reason) = write(span, entry, out, item) {
+                    out.reject(entry, reason, 1, item);
                 }
             }
         }
@@ -48,9 +55,9 @@ fn ids(span: &JsonSpan<'_>) -> Result<Ids, &'static str> {
 }
 
 /// Appends a span's rows, or returns the refusal reason for an invalid id. `item` is the span's JSON.
-fn write(span: JsonSpan<'_>, at: Entry, out: &mut Decoded, item: &[u8]) -> Result<(), &'static str> {
+fn write(span: JsonSpan<'_>, entry: Entry, out: &mut Decoded, item: &[u8]) -> Result<(), &'static str> {
     let Ids { trace_id, id, parent_id } = ids(&span)?;
-    let is_v1 = !span.binary_annotations.is_empty() || span.annotations.iter().any(|entry| entry.endpoint.is_some());
+    let is_v1 = !span.binary_annotations.is_empty() || span.annotations.iter().any(|event| event.endpoint.is_some());
     if is_v1 {
         let mut v1_span = V1Span { trace_id, id, parent_id, name: span.name.0, ..V1Span::default() };
         v1_span.timestamp = span.timestamp;
@@ -58,7 +65,7 @@ fn write(span: JsonSpan<'_>, at: Entry, out: &mut Decoded, item: &[u8]) -> Resul
         v1_span.debug = span.debug;
         v1_span.annotations = span.annotations.into_iter().map(JsonAnnotation::into_v1).collect();
         v1_span.binary_annotations = span.binary_annotations.into_iter().map(JsonBinary::into_v1).collect();
-        v1::write(&v1_span, at, out, item);
+        v1::write(&v1_span, entry, out, item);
         return Ok(());
     }
     let v2_span = Span {
@@ -71,12 +78,12 @@ fn write(span: JsonSpan<'_>, at: Entry, out: &mut Decoded, item: &[u8]) -> Resul
         duration: span.duration,
         local: span.local_endpoint.map(JsonEndpoint::endpoint).unwrap_or_default(),
         remote: span.remote_endpoint.map(JsonEndpoint::endpoint).unwrap_or_default(),
-        annotations: span.annotations.into_iter().map(|entry| (entry.timestamp, entry.value.0)).collect(),
+        annotations: span.annotations.into_iter().map(|event| (event.timestamp, event.value.0)).collect(),
         tags: span.tags.0,
         debug: span.debug,
         shared: span.shared,
     };
-    v2_span.write(at, out, item);
+    v2_span.write(entry, out, item);
     Ok(())
 }
 
@@ -114,6 +121,7 @@ struct JsonSpan<'a> {
     shared: bool,
 }
 
+/// The service and network address of one end of a call.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct JsonEndpoint<'a> {
@@ -134,6 +142,7 @@ impl<'a> JsonEndpoint<'a> {
     }
 }
 
+/// An event in a span. Only v1 gives an annotation an endpoint.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct JsonAnnotation<'a> {
@@ -155,7 +164,7 @@ impl<'a> JsonAnnotation<'a> {
     }
 }
 
-/// A binary annotation of v1.
+/// A binary annotation, which is v1's form of a tag or of a peer's address.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct JsonBinary<'a> {

@@ -1,4 +1,8 @@
 //! Decodes Zipkin's v2 protobuf. Source: openzipkin/zipkin-api, zipkin.proto.
+//!
+//! A `Cursor` yields the number and value of each field of a protobuf message. Rows and counts go to `out`:
+//! `out.reject(entry, reason, count, bytes)` counts refused spans, where `entry` is the input's place in the journal
+//! and its time of receipt, and `bytes` is the offending input.
 use super::span::{Endpoint, Span, id_of_bytes};
 use super::thrift::{ipv4, ipv6};
 use crate::otlp::proto::{Cursor, Malformed, Value};
@@ -48,6 +52,7 @@ mod tag_field {
     pub const VALUE: u32 = 2;
 }
 
+/// The reason under which all refusals of invalid protobuf are counted.
 const REASON: &str = "zipkin_bad_protobuf";
 
 /// The number of spans in the readable part of a list.
@@ -133,6 +138,7 @@ fn read_endpoint(bytes: &[u8]) -> Result<Endpoint<'_>, Malformed> {
     Ok(endpoint)
 }
 
+/// Reads an annotation, which is an event in a span: its time in µs since 1970 UTC, and its text.
 fn read_annotation(bytes: &[u8]) -> Result<(u64, Cow<'_, str>), Malformed> {
     let mut timestamp = 0;
     let mut label = Cow::Borrowed("");

@@ -1,4 +1,16 @@
 //! A Zipkin v2 span, and its conversion to a row of `spans`. All of Zipkin's encodings are decoded into this type.
+//!
+//! ```text
+//! Zipkin                           row of spans
+//! local endpoint                   the resource's service.name and host.ip
+//! remote endpoint                  the attributes peer.service, net.peer.ip and net.peer.port
+//! tags                             attributes; error and otel.status_* also set the status
+//! annotations                      events
+//! debug, shared, whole endpoints   extras
+//! ```
+//!
+//! An *extra* is an entry of the column `extras`, which keeps what has no column of its own, so that the span can be
+//! returned as Zipkin sent it.
 use crate::{Decoded, Entry};
 use metlog_model::span::{Refusal, SpanKind, SpanRow, SpanRows, Status, Value};
 use serde_json::json;
@@ -25,6 +37,7 @@ impl Endpoint<'_> {
         !self.ipv4.is_empty() || !self.ipv6.is_empty() || self.port != 0
     }
 
+    /// The IPv4 address, or else the IPv6 address; empty if there is neither.
     fn ip(&self) -> &str {
         if self.ipv4.is_empty() { &self.ipv6 } else { &self.ipv4 }
     }
@@ -67,20 +80,21 @@ pub(super) struct Span<'a> {
 }
 
 impl Span<'_> {
-    /// Writes the span as a row, or counts its refusal. `bytes` is the original input.
-    pub fn write(&self, at: Entry, out: &mut Decoded, bytes: &[u8]) {
+    /// Writes the span as a row of `out` and counts it as accepted (a *fact*), or counts its refusal. `entry` holds the
+    /// time of receipt, and `bytes` is the original input, which is reported with a refusal.
+    pub fn write(&self, entry: Entry, out: &mut Decoded, bytes: &[u8]) {
         let rows = out.rows.of::<SpanRows>();
         // Nanosecond timestamps overflow in 2554.
         let Some(start) = self.timestamp.checked_mul(NANOS_PER_MICRO) else {
-            return out.reject(at, Refusal::Timestamp.reason(), 1, bytes);
+            return out.reject(entry, Refusal::Timestamp.reason(), 1, bytes);
         };
         self.write_resource(rows);
         let mut row = rows.begin();
         row.start(start);
-        self.write_row(&mut row, at);
-        match row.commit(at.received_at) {
+        self.write_row(&mut row, entry);
+        match row.commit(entry.received_at) {
             Ok(()) => out.counts.fact(),
-            Err(refusal) => out.reject(at, refusal.reason(), 1, bytes),
+            Err(refusal) => out.reject(entry, refusal.reason(), 1, bytes),
         }
     }
 
@@ -92,14 +106,16 @@ impl Span<'_> {
         }
     }
 
-    fn write_row(&self, row: &mut SpanRow<'_>, at: Entry) {
+    /// Fills a row whose start is already set to the span's timestamp.
+    fn write_row(&self, row: &mut SpanRow<'_>, entry: Entry) {
         row.trace_id(self.trace_id).span_id(self.id).name(&self.name).kind(self.kind);
         // As in Zipkin, a span that is its own parent is a root.
         if self.parent_id != self.id {
             row.parent_span_id(self.parent_id);
         }
+        // Every row needs a time, so a span without one starts at its time of receipt, and an extra records that.
         if self.timestamp == 0 {
-            row.start(at.received_at.cast_unsigned().saturating_mul(NANOS_PER_MICRO));
+            row.start(entry.received_at.cast_unsigned().saturating_mul(NANOS_PER_MICRO));
             row.extra("zipkin.timestamp", "absent");
         }
         if self.duration != 0 {
@@ -107,6 +123,7 @@ impl Span<'_> {
         }
         self.write_tags(row);
         self.write_remote(row);
+        // An event's last argument is its number of dropped attributes, which Zipkin does not have.
         for (timestamp, value) in &self.annotations {
             row.event(timestamp.checked_mul(NANOS_PER_MICRO).unwrap_or(0), value, 0);
         }

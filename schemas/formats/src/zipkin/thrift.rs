@@ -1,4 +1,10 @@
 //! Decodes Zipkin's v1 Thrift. Source: openzipkin/zipkin-api, thrift/zipkinCore.thrift.
+//!
+//! Each span is read into a `V1Span`, which `v1::write` converts to rows. A `Protocol` is a reader of Thrift's binary
+//! or compact encoding. A field with an unknown id or an unexpected type is skipped.
+//!
+//! Rows and counts go to `out`: `out.reject(entry, reason, count, bytes)` counts refused spans, where `entry` is the
+//! input's place in the journal and its time of receipt, and `bytes` is the offending input.
 use super::span::Endpoint;
 use super::v1::{self, Annotation, BinaryAnnotation, V1Span};
 use crate::thrift::{Error, FieldType, Protocol, Result};
@@ -59,6 +65,7 @@ pub fn decode_list<'a, P: Protocol<'a>>(mut reader: P, entry: Entry, out: &mut D
     let bytes = reader.rest();
     let len = match reader.list() {
         Ok((FieldType::Struct, len)) => len,
+        // The element type of an empty list does not matter.
         Ok((_, 0)) => 0,
         Ok(_) => return out.reject(entry, Error::Malformed.reason(), 1, bytes),
         Err(error) => return out.reject(entry, error.reason(), 1, bytes),
@@ -72,7 +79,7 @@ pub fn decode_list<'a, P: Protocol<'a>>(mut reader: P, entry: Entry, out: &mut D
     }
 }
 
-/// Decodes a single span, as carried by Scribe.
+/// Decodes a single span that is not in a list, as the log transport Scribe carries it.
 pub(crate) fn decode_one<'a, P: Protocol<'a>>(mut reader: P, entry: Entry, out: &mut Decoded) {
     let bytes = reader.rest();
     match read_span(&mut reader) {
@@ -112,6 +119,7 @@ fn read_span<'a, P: Protocol<'a>>(reader: &mut P) -> Result<V1Span<'a>> {
     Ok(span)
 }
 
+/// Reads a span's annotations, which are its timed events.
 fn read_annotations<'a, P: Protocol<'a>>(reader: &mut P, span: &mut V1Span<'a>) -> Result<()> {
     let (kind, len) = reader.list()?;
     for _ in 0..len {

@@ -181,8 +181,10 @@ fn marks_a_side(value: &str) -> bool {
     SIDES.iter().any(|side| value == side.begin || value == side.end)
 }
 
-/// Writes the v2 equivalent of a v1 span.
-pub(super) fn write(v1_span: &V1Span<'_>, at: Entry, out: &mut Decoded, bytes: &[u8]) {
+/// Converts a v1 span to one v2 span for each of its sides, and writes those spans as rows of `out`. Each event and tag
+/// goes to the side whose endpoint recorded it. `entry` holds the time of receipt, and `bytes` is the original input,
+/// which is reported with a refusal.
+pub(super) fn write(v1_span: &V1Span<'_>, entry: Entry, out: &mut Decoded, bytes: &[u8]) {
     let has_one_side = SIDES.iter().filter(|side| v1_span.has_side(side)).count() == 1;
     let mut spans: Vec<Span<'_>> = SIDES.iter().filter_map(|side| v1_span.side(side, has_one_side)).collect();
     if spans.is_empty() {
@@ -206,7 +208,7 @@ pub(super) fn write(v1_span: &V1Span<'_>, at: Entry, out: &mut Decoded, bytes: &
     }
     // Each side counts as a span of its own, so one v1 span may be counted as two rows.
     for span in &spans {
-        span.write(at, out, bytes);
+        span.write(entry, out, bytes);
     }
 }
 

@@ -4,7 +4,7 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Engine {
-    /// See [`Dialect::Hive`].
+    /// Hive before version 4, and anything else that reads Parquet with Hive's library.
     Hive,
     /// Hive 4 and later.
     Hive4,
@@ -112,7 +112,8 @@ impl Engine {
     }
 }
 
-/// The engines that [`super::statements`] accepts; [`Engine`] has more.
+/// The engines that [`super::statements`] accepts. Programs may match this enum exhaustively, so further engines are
+/// added only to [`Engine`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Dialect {
     /// Hive before version 4, and anything else that uses its Parquet SerDe. The SerDe reads our timestamps only as

@@ -2,6 +2,12 @@
 //!
 //! The statements are generated from [`Table::schema`] and [`PARTITION_COLUMNS`], so that they match the files. No
 //! statement modifies a file: tables are external, and existing definitions are left alone, except for views.
+//!
+//! A *warehouse* is a folder with a subfolder for each table, whose Parquet files (*objects*) are partitioned by date
+//! and hour, as in `messages/dt=2025-03-01/hour=14/`. The partition columns `dt` and `hour` exist only in those paths.
+//! An object with rows from many hours lies in the *unknown partition*, where both columns are null.
+//!
+//! `TableDdl` has a method for each engine, which takes the URL of the table's folder and returns the statements.
 mod engine;
 mod iceberg;
 
@@ -104,6 +110,7 @@ impl TableDdl<'_> {
         ))
     }
 
+    /// The statements that declare a Hive table called `name`, and then register the partitions that exist in `folder`.
     fn hive_table(self, name: &str, folder: &str) -> Result<String, UnknownType> {
         let note = azure_note(folder);
         let table = self.external_table(name)?;
@@ -123,6 +130,7 @@ impl TableDdl<'_> {
         ))
     }
 
+    /// Trino's statements: a table that lists the partition columns last, and a call that registers its partitions.
     fn trino(self, folder: &str) -> Result<String, UnknownType> {
         let name = self.table;
         let table_columns =
@@ -160,6 +168,7 @@ impl TableDdl<'_> {
         Ok(sql)
     }
 
+    /// Spark's statements: a table that lists the partition columns last, and a command that registers its partitions.
     fn spark(self, folder: &str) -> Result<String, UnknownType> {
         let name = self.table;
         let mut columns = self.columns()?;
@@ -191,6 +200,8 @@ impl TableDdl<'_> {
         ))
     }
 
+    /// DataFusion's statements: an external table `NAME_objects` over the files, and a view `NAME` that gives the
+    /// partition columns their types and nulls.
     fn datafusion(self, folder: &str) -> Result<String, UnknownType> {
         self.check_types()?;
         let name = self.table;
@@ -281,7 +292,8 @@ fn type_name(engine: Engine, r#type: &DataType, path: &str) -> Result<String, Un
     }
 }
 
-/// Like [`type_name`], for a struct with these fields.
+/// The name of a struct type with the fields `parts`, such as `ROW("a" BIGINT)` in Trino. `path` identifies the column
+/// in errors.
 fn struct_type_name(engine: Engine, parts: &Fields, path: &str) -> Result<String, UnknownType> {
     let is_standard = has_standard_types(engine);
     let mut declarations = Vec::new();
@@ -306,8 +318,8 @@ fn has_standard_types(engine: Engine) -> bool {
     matches!(engine, Engine::Trino | Engine::Duckdb | Engine::Datafusion)
 }
 
-/// The expression that selects a partition column in DuckDB or DataFusion. The value is null for objects with rows from
-/// many hours; see `tables.md`.
+/// The expression that selects a partition column in DuckDB or DataFusion. The expression turns the directory name of
+/// the unknown partition into null.
 fn known_partition(name: &str, r#type: &DataType) -> String {
     match r#type {
         DataType::Utf8 => format!("NULLIF(CAST(\"{name}\" AS VARCHAR), '{UNKNOWN_PARTITION}') AS \"{name}\""),

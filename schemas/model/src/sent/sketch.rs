@@ -11,6 +11,7 @@
 //! POSITIVE, NEGATIVE     the number of bins, then each bin's distance from the previous index, and its count
 //! ```
 
+// The flag bytes of the blocks that the table above describes.
 const COUNT: u8 = 0xa0;
 const SUM: u8 = 0x84;
 const MIN: u8 = 0x88;

@@ -10,6 +10,9 @@
 //! map    {"route": "/a", "retries": "2", "retries#2": "3"}
 //! types  "siI"
 //! ```
+//!
+//! `AnyValue` is the protobuf message in which OTLP, OpenTelemetry's protocol, sends an attribute's value. A *nested*
+//! value is one that its text cannot restore, such as a list or a map, so its encoded `AnyValue` is kept as well.
 use super::{Value, text};
 use crate::column::list_of;
 use crate::packed::{KeySet, Packed, last_end, list, map, repeat_ends};
@@ -73,7 +76,7 @@ struct Open {
     is_plain: bool,
     /// Detects repeated keys.
     keys: KeySet,
-    /// The next `#` suffix.
+    /// A number above every `#` suffix that a duplicate key of the set has been given.
     next_suffix: usize,
 }
 
@@ -113,6 +116,7 @@ impl Attributes {
         if self.open_len() == 0 {
             self.open.clear();
         }
+        // Strings and integers are the common cases, so they are written without the general `write_value`.
         let letter = match value {
             Value::Str(text) => {
                 append(&mut self.values.bytes, text.as_bytes());
@@ -212,8 +216,9 @@ impl Attributes {
         self.nested.repeat(&other.nested, times);
     }
 
-    /// Like [`Attributes::repeat`] for a single set, but stores the keys and values only once, as a shared *stream* in
-    /// `streams`. Only the types and nested values are repeated here.
+    /// Appends the one closed set of `other` `times` times, but stores its keys and values only once, in `streams`,
+    /// which holds the sets that many rows share. The maps in `self` stay empty, and only the types and nested values
+    /// are repeated here.
     pub(super) fn share(&mut self, other: &Attributes, times: usize, streams: &mut StreamColumn) {
         debug_assert!(self.keys.ends.is_empty() && other.len() == 1 && other.open_len() == 0);
         let rows = self.len()..self.len() + times;

@@ -1,4 +1,15 @@
 //! Reads rows of `spans` back as spans that borrow from their batch.
+//!
+//! `Spans` holds the typed columns of one batch, and a `Span` is one row of that batch. The attributes of a span,
+//! resource, scope, event or link form a *set*, which is stored in three columns:
+//!
+//! ```text
+//! map      {"route": "/a", "retries": "2", "ids": "[1,2]"}   each value as text
+//! types    "sij"                                             a letter for each value: string, integer, nested
+//! nested   [the protobuf of the list]                        the values that their text cannot restore
+//! ```
+//!
+//! The iterator `Attributes` walks the three columns together, and restores each value's type.
 use super::attributes::letter;
 use super::{SpanKind, Status, text};
 use arrow::array::{
@@ -41,8 +52,7 @@ pub struct Attribute<'b> {
     pub value: Stored<'b>,
 }
 
-/// Attribute sets, one per row. A set is stored as a map of texts, a string with a letter for the type of each value,
-/// and a list of the values that cannot be restored from their text.
+/// The three columns that hold attribute sets, with one set for each span, event or link.
 #[derive(Debug)]
 struct Sets {
     map: MapArray,
@@ -172,6 +182,7 @@ impl Parts {
         })
     }
 
+    /// The indexes, in this type's columns, of the events or links of the span in `row`.
     fn range(&self, row: usize) -> Range<usize> {
         let offsets = self.list.value_offsets();
         offsets[row] as usize..offsets[row + 1] as usize
@@ -415,7 +426,7 @@ impl<'b> Span<'b> {
         self.spans.probability.is_valid(self.row).then(|| self.spans.probability.value(self.row))
     }
 
-    /// Looks up format-specific data by key.
+    /// Looks up an *extra*: data of the span's input format that has no column of its own, such as `zipkin.shared`.
     pub fn extra(self, key: &str) -> Option<&'b str> {
         self.extras().find(|(known, _)| *known == key).map(|(_, value)| value)
     }
@@ -428,7 +439,7 @@ impl<'b> Span<'b> {
         (offsets[self.row] as usize..offsets[self.row + 1] as usize).map(|at| (keys.value(at), values.value(at)))
     }
 
-    /// See [`super::presence`].
+    /// The bits that record which parts of an OTLP span were absent or empty, as listed in [`super::presence`].
     pub fn presence(self) -> i32 {
         self.spans.presence.value(self.row)
     }

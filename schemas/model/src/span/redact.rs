@@ -7,6 +7,10 @@
 //!
 //! Free-form text means the span name, the status message and event names. [Copies](super::copies) of redacted
 //! attribute values are replaced in that text too.
+//!
+//! A span is redacted in two passes. `SpanRules::begin` shows all of the span's attributes to the rules, and remembers
+//! the results. The caller then walks the span, and calls `value` or `field` for each attribute and `text` for each
+//! free-form text. `SpanRules::span` does both passes for a span in OTLP, OpenTelemetry's protobuf form.
 use super::copies::Copies;
 use super::proto::{AnyValue, KeyValue, Resource, TracesData, any_value};
 use super::{Value, text};
@@ -96,7 +100,8 @@ impl<'r> SpanRules<'r> {
         self.begin_with(name, fields.collect::<Result<_, &'static str>>()?)
     }
 
-    /// Like [`SpanRules::begin`], for attributes whose values are already text.
+    /// Applies the rules to all of a span's attributes, given as text. Remembers each attribute's result, and which
+    /// values must be replaced in the span's free-form text.
     fn begin_with(&mut self, name: &str, fields: Vec<(String, String)>) -> Result<(), &'static str> {
         let message = Message { payload: name.to_owned(), fields, ..self.message.clone() };
         self.redacted = redact_fields(self.rules, message)?.collect();
@@ -111,6 +116,7 @@ impl<'r> SpanRules<'r> {
     /// Why the whole span must be refused.
     pub fn field(&mut self, key: &str, value: &str) -> Result<Change, &'static str> {
         let field = (key.to_owned(), value.to_owned());
+        // An attribute that `begin` has not seen, such as one of a resource or scope, is shown to the rules alone.
         let redacted = match self.redacted.get(&field) {
             Some(redacted) => redacted.clone(),
             None => {
@@ -177,12 +183,14 @@ impl<'r> SpanRules<'r> {
     }
 }
 
+/// A value as the text that the rules see. Fails if a nested value is invalid.
 fn text_of(value: Value<'_>) -> Result<String, &'static str> {
     let mut text = Vec::new();
     text::write_value(value, &mut text).ok_or(UNREADABLE)?;
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
+/// An OTLP attribute's value as the text that the rules see; empty if there is no value.
 fn text_of_pair(pair: &KeyValue) -> Result<String, &'static str> {
     use any_value::Value as Any;
     let Some(value) = &pair.value else { return Ok(String::new()) };
@@ -205,7 +213,7 @@ fn service_name(resource: &Resource) -> Option<&str> {
     })
 }
 
-/// Applies the rules to traces. Refused spans are removed and reported by reason.
+/// Applies the rules to traces. Refused spans are removed, and each is returned as its reason with the count 1.
 pub fn traces(rules: &dyn Redactor, data: &mut TracesData) -> Vec<(&'static str, u64)> {
     let mut rejected = Vec::new();
     for resource_spans in &mut data.resource_spans {

@@ -1,4 +1,12 @@
 //! A span being written: filled in any order, then committed or discarded.
+//!
+//! Most setters write straight into the columns of the batch builder, `SpanRows`. The row's index is the number of
+//! committed rows, `rows.timestamp.len()`, because only `commit` appends a timestamp. Setters never fail: a problem is
+//! remembered, and `commit` then refuses the span and removes its values.
+//!
+//! A span's *parts* are its attributes, events, links and *extras*, which are data of the input format that has no
+//! column of its own. A span's resource and instrumentation scope are *shared* with other spans, and are set on the
+//! builder.
 use super::id::write_hex;
 use super::rows::{Number, OWN_NUMBERS, OWN_TEXTS, SpanRows, Text};
 use super::shared::Shared;
@@ -20,11 +28,13 @@ pub struct SpanRow<'r> {
     has_trace_id: bool,
     has_span_id: bool,
     probability: Option<f64>,
+    /// The bits that `SpanRow::present` has set.
     presence: i32,
     /// The bytes of text in the builder before this row began. The row's size is the growth since then.
     bytes_before: usize,
     /// The number of attributes, events, links and extras added so far.
     parts: usize,
+    /// Why the span must be refused, if adding a part has failed.
     refusal: Option<Refusal>,
 }
 
@@ -45,6 +55,7 @@ impl<'r> SpanRow<'r> {
         }
     }
 
+    /// Sets this row's value in a string column; the last write wins.
     #[inline]
     fn text(&mut self, column: Text, text: &[u8]) -> &mut Self {
         let at = self.rows.timestamp.len();
@@ -52,6 +63,7 @@ impl<'r> SpanRow<'r> {
         self
     }
 
+    /// Sets this row's value in an integer column; the last write wins.
     #[inline]
     fn number(&mut self, column: Number, number: u32) -> &mut Self {
         let at = self.rows.timestamp.len();
@@ -61,6 +73,7 @@ impl<'r> SpanRow<'r> {
         self
     }
 
+    /// Sets this row's value in a column of ids, as hexadecimal text; the last write wins.
     fn id<const N: usize>(&mut self, column: Text, id: &[u8; N]) {
         let at = self.rows.timestamp.len();
         let ids = &mut self.rows.texts[column as usize];
@@ -116,7 +129,7 @@ impl<'r> SpanRow<'r> {
         self.text(Text::Kind, kind.word().as_bytes())
     }
 
-    /// Like [`SpanRow::kind`], but takes the OTLP number; an unknown one is kept in `extras`.
+    /// Sets the span's role from its number in OTLP. An unknown number is kept as the extra `otlp.kind`.
     pub fn kind_number(&mut self, number: i32) -> &mut Self {
         match SpanKind::of_number(number) {
             Some(kind) => self.kind(kind),
@@ -129,7 +142,7 @@ impl<'r> SpanRow<'r> {
         self.text(Text::Status, status.word().as_bytes()).text(Text::StatusMessage, message.as_bytes())
     }
 
-    /// Like [`SpanRow::status`], but takes the OTLP number; an unknown one is kept in `extras`.
+    /// Sets the status from its number in OTLP, and its message. An unknown number is kept as the extra `otlp.status`.
     pub fn status_number(&mut self, number: i32, message: &str) -> &mut Self {
         match Status::of_number(number) {
             Some(status) => self.status(status, message),
@@ -213,6 +226,8 @@ impl<'r> SpanRow<'r> {
     pub fn event(&mut self, unix_nanos: u64, name: &str, dropped_attributes: u32) -> &mut Self {
         self.add_part(|rows| {
             let events = &mut rows.events;
+            // `close` ends the previous event's attributes. Events and links use the same type of columns: for an
+            // event, `numbers` holds the time and `texts[0]` the name.
             events.close();
             events.numbers.push(unix_nanos.cast_signed());
             events.texts[0].push(name.as_bytes());
@@ -234,6 +249,7 @@ impl<'r> SpanRow<'r> {
         }
         self.add_part(|rows| {
             let links = &mut rows.links;
+            // `close` ends the previous link's attributes. For a link, `numbers` holds the flags.
             links.close();
             let [trace_ids, span_ids, states] = &mut links.texts;
             for (ids, id) in [(trace_ids, trace_id), (span_ids, span_id)] {
@@ -301,6 +317,7 @@ impl<'r> SpanRow<'r> {
                 column.push(0);
             }
         }
+        // The span's attributes, extras, events and links end here, so that later ones belong to the next span.
         rows.attributes.close();
         rows.extras.close();
         for parts in [&mut rows.events, &mut rows.links] {
@@ -313,6 +330,7 @@ impl<'r> SpanRow<'r> {
         rows.duration.push(self.end.map_or(0, |end| end.wrapping_sub(self.start).cast_signed()));
         rows.has_end.push(self.end.is_some());
         rows.probability.push(probability);
+        // The column `presence` also records whether the sender left out the resource or the scope.
         let absent = |shared: &Shared, bit| if shared.is_given { 0 } else { bit };
         let absent_bits = absent(&rows.resource, presence::NO_RESOURCE) | absent(&rows.scope, presence::NO_SCOPE);
         rows.presence.push(self.presence | absent_bits);
@@ -326,6 +344,8 @@ impl<'r> SpanRow<'r> {
             return Some(Refusal::TooLarge);
         }
         let timestamp = (self.start / NANOS_PER_MICRO).cast_signed();
+        // Each row counts as a copy of its resource and scope. The sum of those copies is limited for each journal
+        // record, so that a small request cannot expand into a huge batch.
         let record_bytes = self.rows.shared_bytes + self.rows.resource.bytes() + self.rows.scope.bytes();
         if self.refusal.is_some() {
             self.refusal

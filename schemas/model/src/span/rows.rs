@@ -1,5 +1,18 @@
 //! Rows of `spans`, built column by column straight from the input bytes. A resource and scope are set once and apply
 //! to all following spans; a span is started, filled in any order, and committed or discarded.
+//!
+//! The *resource* is the process that sent a span, and the *scope* is the library that made it. Both are *shared* by
+//! many spans, so their columns are filled late, for a whole run of rows at once:
+//!
+//! ```text
+//! resource()        sets resource A
+//! begin(), commit   row 0, whose resource and scope columns are still unfilled
+//! begin(), commit   row 1, also unfilled
+//! resource()        fills rows 0 and 1 from A, and then sets resource B
+//! ```
+//!
+//! A new scope and the end of the batch fill those columns too. Each set of attributes becomes three columns: a map of
+//! texts, a string with a letter for each value's type, and the *nested* values, which their text cannot restore.
 use super::attributes::Attributes;
 use super::parts::{Parts, event_fields, link_fields};
 use super::row::SpanRow;
@@ -68,27 +81,35 @@ pub struct SpanRows {
     pub(super) received_at: Vec<i64>,
     pub(super) start: Vec<i64>,
     pub(super) duration: Vec<i64>,
+    /// False for a span whose sender gave no end. That span's duration becomes null.
     pub(super) has_end: Vec<bool>,
     pub(super) texts: [Packed; TEXTS],
     pub(super) numbers: [Vec<i64>; NUMBERS],
     pub(super) probability: Vec<Option<f64>>,
+    /// Bits that record which parts of an OTLP span were absent or empty.
     pub(super) presence: Vec<i32>,
     pub(super) attributes: Attributes,
     /// Only the types and nested values of resource attributes. The keys and texts are in `resources`.
     pub(super) resource_attributes: Attributes,
+    /// The attributes of each distinct resource, held once, and which resource each row has.
     resources: StreamColumn,
     pub(super) scope_attributes: Attributes,
+    /// Data of the input format that has no column of its own, such as `zipkin.shared`.
     pub(super) extras: Attributes,
     pub(super) events: Parts,
     pub(super) links: Parts,
+    /// The input format of the spans being added, such as `otlp`.
     pub(super) source: &'static str,
+    /// The resource of the spans being added.
     pub(super) resource: Shared,
+    /// The scope of the spans being added.
     pub(super) scope: Shared,
     /// The resource's `service.name`.
     service: String,
     /// Attributes that the listener is configured to add to every resource.
     constants: Vec<(String, String)>,
-    /// Bytes of resources and scopes that were copied to rows of this journal record.
+    /// The bytes of resources and scopes, counted once for each row of the current journal record, which is a group of
+    /// inputs that were journaled together. A span that would take this sum over its limit is refused.
     pub(super) shared_bytes: usize,
     /// True if a row was begun and not committed, so that the columns may hold parts of that row.
     pub(super) has_open_row: bool,
@@ -171,7 +192,8 @@ impl SpanRows {
         self.links.rollback(rows);
     }
 
-    /// Drains the committed rows into one batch, which is [compact](crate::streams) if a resource has attributes.
+    /// Drains the committed rows into one batch. If a resource has attributes, the batch is [compact](crate::streams):
+    /// its column `resource_attributes` holds each resource only once, and has another type than in `schema`.
     pub(crate) fn drain(&mut self, schema: SchemaRef) -> Result<RecordBatch, ArrowError> {
         self.rollback();
         self.fill_shared_columns();
@@ -240,6 +262,7 @@ impl SpanRows {
         RecordBatch::try_new(schema, columns)
     }
 
+    /// Drains the events into the column `events`, which has a list of structs for each span.
     fn finish_events(&mut self, list_type: &DataType) -> Result<ArrayRef, ArrowError> {
         let events = &mut self.events;
         let [attributes, types, nested] = events.attributes.finish()?;
@@ -254,6 +277,7 @@ impl SpanRows {
         events.finish(list_type, event_fields(), columns)
     }
 
+    /// Drains the links into the column `links`, which has a list of structs for each span.
     fn finish_links(&mut self, list_type: &DataType) -> Result<ArrayRef, ArrowError> {
         let links = &mut self.links;
         let [attributes, types, nested] = links.attributes.finish()?;
@@ -296,6 +320,7 @@ impl SpanRows {
             self.resource.attributes.first_value(SERVICE).unwrap_or_default().clone_into(&mut self.service);
         }
         self.shared_bytes += self.resource.bytes() + self.scope.bytes();
+        // The column has no value for this row yet unless the span named its own service.
         if self.texts[Text::Service as usize].len() == self.timestamp.len() {
             self.texts[Text::Service as usize].push(&self.service);
         }

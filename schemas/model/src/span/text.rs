@@ -1,4 +1,15 @@
 //! The text form of values, as stored in attribute maps and compared by search.
+//!
+//! ```text
+//! string   /a          as it is, without quotes
+//! number   2, 0.5      also NaN, Infinity and -Infinity
+//! bool     true
+//! bytes    AQI=        base64
+//! nested   [1,"a"]     compact JSON
+//! ```
+//!
+//! A *nested* value, such as a list or a map, arrives as an encoded `AnyValue`, the protobuf message that OpenTelemetry
+//! uses for values. The second half of this file converts those bytes straight to JSON, and thereby validates them.
 use super::{NESTING_MAX, Value};
 use crate::wire::varint;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, NO_PAD, STANDARD};
@@ -140,6 +151,7 @@ enum Field<'a> {
     Varint(u64),
     Fixed64(u64),
     Bytes(&'a [u8]),
+    /// A four-byte value, which `AnyValue` does not use.
     Other,
 }
 
@@ -209,6 +221,7 @@ pub(super) fn write_any(mut bytes: &[u8], depth: usize, to: &mut Vec<u8>) -> Opt
     Some(())
 }
 
+/// Appends a number as JSON. NaN and the infinities are quoted, because JSON has no such numbers.
 fn write_json_double(number: f64, to: &mut Vec<u8>) {
     if number.is_finite() {
         return write_double(number, to);

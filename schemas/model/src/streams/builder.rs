@@ -10,6 +10,10 @@
 //! streams       1: entries 0..2, 2: entries 2..3
 //! row_streams   1, 1, 0, 2        the third row has no stream
 //! ```
+//!
+//! A row's *own* fields are those that it does not share. A row can use a stream only if no key would then occur twice,
+//! so `StreamColumn::share` compares the keys for every row. The finished column is *compact*: it holds each stream
+//! once, and an index for each row.
 use crate::packed::{Packed, map, take_values};
 use arrow::array::{Array, ArrayRef, DictionaryArray, StructArray, UInt32Array};
 use arrow::datatypes::Field;
@@ -38,7 +42,7 @@ struct Stream {
     entries: Range<usize>,
     /// The indexes in `entries`, sorted by key.
     by_key: Vec<u32>,
-    /// A Bloom filter of the stream's keys.
+    /// A Bloom filter of the stream's keys: each key sets one bit, so a key whose bit is clear is not in the stream.
     filter: u128,
     /// True if two fields have the same key. Rows get copies of such fields, with suffixes on the keys.
     has_repeated_key: bool,
@@ -89,6 +93,8 @@ impl StreamColumn {
         self.text_bytes + self.keys.bytes.len() + self.values.bytes.len()
     }
 
+    /// Sets the constants of all streams that are created from now on. Existing streams contain the old constants, so a
+    /// change stops those streams from being found again.
     pub fn set_constants(&mut self, constants: &[(String, String)]) {
         if self.constants != constants {
             constants.clone_into(&mut self.constants);
@@ -157,8 +163,8 @@ impl StreamColumn {
         true
     }
 
-    /// Attaches one stream to a range of rows. The stream's keys must be unique, and the rows must have no fields of
-    /// their own.
+    /// Attaches the stream with these keys and values to a range of rows, such as the spans of one resource. The keys
+    /// must be unique, and the rows must have no fields of their own.
     pub fn share_all(&mut self, keys: &Packed, values: &Packed, rows: Range<usize>) {
         if keys.ends.is_empty() {
             return;
@@ -227,6 +233,7 @@ impl StreamColumn {
         }
     }
 
+    /// Discards everything except the constants.
     fn clear(&mut self) {
         *self = StreamColumn { constants: std::mem::take(&mut self.constants), ..StreamColumn::default() };
     }

@@ -65,7 +65,8 @@ impl<'a> FieldsColumn<'a> {
     }
 }
 
-/// The index and the parts of a compact batch's one column with streams.
+/// Finds the one column of a batch that has streams, and returns the column's index, the rows' own fields and the
+/// streams. `None` if the batch has no such column.
 fn compact_column(batch: &RecordBatch) -> Option<(usize, &MapArray, SharedColumn<'_>)> {
     batch.columns().iter().enumerate().find_map(|(at, column)| {
         let FieldsColumn { own, shared } = FieldsColumn::of(column)?;
@@ -79,6 +80,8 @@ fn compact_column(batch: &RecordBatch) -> Option<(usize, &MapArray, SharedColumn
 /// # Errors
 /// If the fields take more than 2 GiB.
 pub fn expand(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+    // A batch without streams may still be a batch of samples with compact text columns, which `texts::expand`
+    // converts.
     let Some((at, own, shared)) = compact_column(batch) else {
         return Ok(texts::expand(batch)?.unwrap_or_else(|| batch.clone()));
     };
@@ -104,6 +107,7 @@ pub fn shared_bytes(batch: &RecordBatch) -> usize {
     batch.columns().iter().map(|column| shared_column_bytes(column)).sum()
 }
 
+/// The size of the copies that expanding one column would make; 0 if the column is not compact.
 fn shared_column_bytes(column: &dyn Array) -> usize {
     let Some(shared) = FieldsColumn::of(column).and_then(|fields| fields.shared) else {
         return TextColumn::new(column).map_or(0, |texts| texts.shared_bytes());
@@ -153,6 +157,7 @@ impl<'a> Entries<'a> {
 /// batch that is not compact.
 #[derive(Debug)]
 pub struct Streams<'a> {
+    /// The keys and values of each stream, indexed by the stream's common number.
     fields: Vec<Vec<(&'a str, &'a str)>>,
     /// For each batch: every row's stream index within the batch, and the stream number that each such index maps to.
     batches: Vec<(&'a [u32], Vec<u32>)>,
@@ -177,7 +182,8 @@ impl<'a> Streams<'a> {
             }
             numbered.push((shared.of_rows, numbers));
         }
-        // Renumber the streams in sort order.
+        // Renumber the streams in sort order, which is the order of the map `found`. `ranks` maps each first number to
+        // the final one.
         let mut ranks = vec![0; found.len()];
         for (rank, number) in found.values().enumerate() {
             ranks[*number as usize] = rank as u32;

@@ -1,4 +1,8 @@
 //! Row builders that produce batches, one per table.
+//!
+//! A *journal record* is a group of inputs that the listener wrote to its journal together. A [compact](crate::streams)
+//! batch holds the values that many rows share only once, so some of its columns have other types than in the table's
+//! schema.
 use super::{Table, TableMap};
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
@@ -28,7 +32,7 @@ pub trait RowBuilder: Any + Send + Debug {
     /// Only if Arrow refuses the columns, which would be a bug.
     fn finish(&mut self) -> Result<RecordBatch, ArrowError>;
 
-    /// Like [`RowBuilder::finish`], but the batch may be [compact](crate::streams).
+    /// Drains the rows into one batch, which may be compact.
     #[doc(hidden)]
     fn finish_compact(&mut self) -> Result<RecordBatch, ArrowError> {
         self.finish()
@@ -70,7 +74,7 @@ impl Builders {
         }
     }
 
-    /// See [`RowBuilder::begin_record`].
+    /// Starts a journal record in every builder, which resets the limits that apply per record.
     pub fn begin_record(&mut self) {
         for (_, builder) in self.0.iter_mut() {
             builder.begin_record();
@@ -97,7 +101,7 @@ impl Builders {
         self.0.iter().map(|(_, builder)| builder.cache_bytes()).sum()
     }
 
-    /// See [`RowBuilder::limit_cache`].
+    /// Limits the memory that each builder keeps from one batch to the next.
     pub fn limit_caches(&mut self, bytes_max: usize) {
         for (_, builder) in self.0.iter_mut() {
             builder.limit_cache(bytes_max);
@@ -112,7 +116,7 @@ impl Builders {
         self.drain(|builder| builder.finish())
     }
 
-    /// Like [`Builders::batches`], but the batches may be [compact](crate::streams).
+    /// Drains the rows into batches, which may be compact; `None` for a table without rows.
     #[doc(hidden)]
     pub fn compact_batches(&mut self) -> Result<TableMap<Option<RecordBatch>>, ArrowError> {
         self.drain(|builder| builder.finish_compact())

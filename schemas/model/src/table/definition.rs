@@ -1,4 +1,8 @@
 //! The definition of a table: columns with their descriptions and encodings, and the order of rows.
+//!
+//! The *ledger* is the listener's count of the messages that it has received and stored, and a definition says how the
+//! table's rows enter that count. A Parquet *leaf* is a column of primitive values: a map of strings, for example, has
+//! one leaf for its keys and one for its values.
 use arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef};
 use std::sync::Arc;
 
@@ -83,7 +87,9 @@ pub struct Definition {
     pub rows_are_facts: bool,
     /// Who owns each row. If unknown, the table is visible only to unrestricted users.
     pub owner: Option<Owner>,
+    /// The columns that identify a series, if the sort order keeps each series' rows together.
     series: Option<&'static [&'static str]>,
+    /// False for a table of metadata, whose rows the ledger does not count.
     is_counted: bool,
     schema: SchemaRef,
 }

@@ -1,4 +1,14 @@
 //! The `metrics` table: one row per series and window, and the conversion from closed windows to rows.
+//!
+//! Rows come from two sources:
+//!
+//! - A *window* holds the statsd values that the listener aggregated during one flush interval. `push_window` appends a
+//!   row for each series that is *fresh*, which means that it received a value in that window.
+//! - A `Row` was aggregated by its sender, as is a *point*, one measurement in OpenTelemetry's protocol OTLP.
+//!   `push_point` appends such a row, and `push_row` and `push_with_quantiles` are short forms of that method.
+//!
+//! The map column `percentiles` serves both sources. Besides a timer's percentiles, it holds the details from which an
+//! OTLP point can be restored as it was sent, under keys that start with `otlp.`.
 use super::{Column, ColumnEncoding, Definition, Owner, RowBuilder, Table, TableRows, map_type, timestamp_type};
 use crate::carbon::percentile_names;
 use crate::column::map_of;
@@ -180,6 +190,7 @@ pub struct MetricRows {
     timer_statistics: [Float64Builder; 3],
     percentiles: MapBuilder<StringBuilder, Float64Builder>,
     text_bytes: usize,
+    /// Tags that the listener is configured to add to every row that does not come from a window.
     constants: Vec<(String, String)>,
 }
 
@@ -211,11 +222,12 @@ impl MetricRows {
     /// Appends the series that received a value in this window.
     pub fn push_window(&mut self, window: &Window) {
         for row in window.rows.iter().filter(|row| row.fresh) {
-            self.push(window, row);
+            self.push_metric(window, row);
         }
     }
 
-    fn push(&mut self, window: &Window, row: &Metric) {
+    /// Appends the row of one series of a window.
+    fn push_metric(&mut self, window: &Window, row: &Metric) {
         self.timestamp.push(window.end);
         self.seconds.append_value(window.length as f64 / crate::time::SECOND as f64);
         self.name.append_value(&row.name);
@@ -233,13 +245,14 @@ impl MetricRows {
             builder.append_option(number);
         }
         self.start.push(window.end - window.length);
-        self.push_exact(&row.data);
+        self.push_timer_statistics(&row.data);
         match &row.data {
             MetricData::Timer(Some(timer)) => {
                 self.text_bytes += timer.sketch.len();
                 self.sketch.append_value(&timer.sketch);
                 self.samples.append_value(timer.samples.cast_signed());
             }
+            // A timer without samples has no sketch.
             MetricData::Timer(None) => {
                 self.sketch.append_null();
                 self.samples.append_value(0);
@@ -263,14 +276,15 @@ impl MetricRows {
         self.push_with_quantiles(row, &[]);
     }
 
-    /// Like [`MetricRows::push_row`], with the quantiles that the sender computed: pairs of a rank from 0 to 1 and a
-    /// value.
+    /// Appends a row that did not come from a window, with the quantiles that the sender computed: pairs of a rank from
+    /// 0 to 1 and a value.
     #[doc(hidden)]
     pub fn push_with_quantiles(&mut self, row: &Row<'_>, quantiles: &[(f64, f64)]) {
         self.push_point(row, quantiles, None);
     }
 
-    /// Like [`MetricRows::push_with_quantiles`], and also stores the details of the OTLP point that the row came from.
+    /// Appends a row that did not come from a window, with the sender's quantiles as pairs of a rank from 0 to 1 and a
+    /// value. If the row came from OTLP, `point` holds the details that the row's columns lack.
     #[doc(hidden)]
     pub fn push_point(&mut self, row: &Row<'_>, quantiles: &[(f64, f64)], point: Option<SentPoint<'_>>) {
         let at_rank = |wanted: f64| quantiles.iter().find(|(rank, _)| *rank == wanted).map(|(_, value)| *value);
@@ -302,7 +316,7 @@ impl MetricRows {
         }
         let has_quantiles = self.push_quantiles(quantiles);
         if let Some(point) = point {
-            self.push_sent(row.tags, &tags, point);
+            self.push_point_details(row.tags, &tags, point);
         }
         // This ends the row's map, which is null if it has no entries.
         let _ = self.percentiles.append(has_quantiles || point.is_some());
@@ -325,9 +339,17 @@ impl MetricRows {
         !names.is_empty()
     }
 
-    /// Stores the details of an OTLP point in the `percentiles` map. `sent_tags` are the point's tags, and `stored`
-    /// also includes the constants, which are recorded as attributes of the resource.
-    fn push_sent(&mut self, sent_tags: &[(String, String)], stored: &[(String, String)], point: SentPoint<'_>) {
+    /// Stores the details of an OTLP point in the `percentiles` map. The first key is a *description* of the series,
+    /// which records the metric's type and the part of the request that each tag came from.
+    ///
+    /// `sent_tags` are the point's tags, and `point.tags` are their sources. `stored` also includes the listener's
+    /// constant tags, which are recorded as attributes of the resource.
+    fn push_point_details(
+        &mut self,
+        sent_tags: &[(String, String)],
+        stored: &[(String, String)],
+        point: SentPoint<'_>,
+    ) {
         const ADDED: TagSource = TagSource { origin: Origin::Resource, is_numbered: false };
         // Both lists are sorted by key, so a stored tag is either the next of the point's tags, or a constant.
         let mut sent_tags = sent_tags.iter().zip(point.tags).peekable();
@@ -346,7 +368,7 @@ impl MetricRows {
 
     /// Appends a timer's exact statistics, which Graphite gets but a sketch does not hold. Appends nulls for other
     /// kinds.
-    fn push_exact(&mut self, data: &MetricData) {
+    fn push_timer_statistics(&mut self, data: &MetricData) {
         let timer = if let MetricData::Timer(Some(timer)) = data { Some(timer) } else { None };
         let numbers = timer.map(|timer| [timer.sum_squares, timer.std, timer.median]);
         for (index, builder) in self.timer_statistics.iter_mut().enumerate() {

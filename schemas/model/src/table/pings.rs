@@ -1,5 +1,8 @@
 //! The `pings` table, with the results of the *mesh*, metlog's network prober. A row summarises the probes of one kind
 //! that one node sent to another during one interval.
+//!
+//! A `Ping` is such a row as it arrives in a datagram, and its `Pair` names the two nodes and the kind of probe. `rtt`
+//! stands for round-trip time.
 use super::{Column, ColumnEncoding, Definition, RowBuilder, Table, TableRows, timestamp_type};
 use crate::wire::v1::{Pair, Ping};
 use arrow::array::{

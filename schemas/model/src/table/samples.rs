@@ -1,4 +1,8 @@
 //! The `samples` table: one row per sample of Prometheus's remote write, as it was sent.
+//!
+//! A *series* is a metric's name and labels, which are the same in many rows. The builder therefore keeps each series'
+//! texts in a cache that outlives the batch. A caller looks up a series by a *key* of its own choice, such as the
+//! labels' bytes in the request, and has to parse the labels only if the series is not found.
 mod cache;
 
 use super::{Column, ColumnEncoding, Definition, Owner, RowBuilder, Table, TableRows, timestamp_type};
@@ -79,7 +83,7 @@ impl Rows {
         SeriesIndex(self.cache.add(key, texts))
     }
 
-    /// Appends a row.
+    /// Appends a row. A `value` of `None` is a staleness marker, with which Prometheus ends a series.
     #[inline]
     pub fn push_sample(&mut self, series: SeriesIndex, timestamp: i64, value: Option<f64>) {
         self.timestamp.push(timestamp);
@@ -110,6 +114,8 @@ impl RowBuilder for Rows {
         expand(&self.finish_compact()?)
     }
 
+    /// Drains the rows into a batch whose text columns may be dictionaries, which hold each series' texts only once. A
+    /// cache that has outgrown its limit is emptied here, when no row refers to the cache any more.
     fn finish_compact(&mut self) -> Result<RecordBatch, ArrowError> {
         let times = TimestampMicrosecondArray::from(take_values(&mut self.timestamp)).with_data_type(timestamp_type());
         let values = self.value.finish();

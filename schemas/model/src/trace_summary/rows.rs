@@ -1,4 +1,11 @@
 //! Computes rows of `trace_summaries` from rows of `spans`.
+//!
+//! A *summary* is one row for the spans that one trace has in one hour, or for at most `SPANS_MAX` of those spans. The
+//! spans are sorted by hour and trace, and each run of spans becomes a summary with their time range, their counts,
+//! their root and their *outline*.
+//!
+//! The outline records the call tree in two byte strings. The *shape* has each span's parent, service and flags
+//! (`SERVER`, `CLIENT` and `ERROR`), and the *ids* are the span ids that the shape refers to by position.
 use super::outline::{self, CLIENT, ERROR, SERVER, SPANS_MAX};
 use crate::table::timestamp_type;
 use crate::time::Hour;
@@ -117,6 +124,7 @@ impl<'a> Spans<'a> {
         })
     }
 
+    /// A span's flags in the outline: `SERVER` or `CLIENT` for those two kinds, and `ERROR` if the span failed.
     fn flags(&self, row: usize) -> u8 {
         let kind = match self.kinds.value(row) {
             "server" => SERVER,
@@ -126,6 +134,7 @@ impl<'a> Spans<'a> {
         kind | if self.statuses.value(row) == "error" { ERROR } else { 0 }
     }
 
+    /// A span's end in ns since 1970 UTC. A missing or negative duration counts as 0.
     fn end(&self, row: usize) -> i64 {
         let duration = if self.durations.is_valid(row) { self.durations.value(row) } else { 0 };
         self.starts.value(row).saturating_add(duration.max(0))
