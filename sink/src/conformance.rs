@@ -2,6 +2,14 @@
 //!
 //! A [`Place`] is a sink's destination in a test: it creates sinks that write to it, reports what arrived, and can be
 //! made to fail.
+//!
+//! There are three checks:
+//!
+//! - `check_ok`: `Ok` means that the batch is delivered, and writing the batch again adds nothing.
+//! - `check_error`: after a write that failed part-way, a retry leaves the same contents as an undisturbed write.
+//! - `check_gives_up`: if the destination hangs, the sink returns an error in time, and does not block its thread.
+//!
+//! The rest of the file provides a destination that hangs, [`BlackHole`], and the sample data that the checks write.
 use crate::{Batch, Next, Receipt, Sink, SinkError};
 use arrow::array::RecordBatch;
 use arrow::datatypes::DataType;
@@ -98,6 +106,7 @@ async fn check_ok<P: Place>(place: &P, batch: &Batch) -> Result<(), CheckError> 
 }
 
 /// Checks the clause on `Err`: part of the batch may be delivered, and writing the batch again adds nothing twice.
+/// `undisturbed` is a second destination, which never fails and so shows the expected contents.
 async fn check_error<P: Place>(place: &P, undisturbed: &P, batch: &Batch) -> Result<(), CheckError> {
     write(&mut undisturbed.sink(), batch).await?;
     let expected = undisturbed.contents().await;
@@ -142,6 +151,7 @@ async fn write(sink: &mut impl Sink, batch: &Batch) -> Result<(), CheckError> {
     sink.write(batch).await.map(|_| ()).map_err(|error| CheckError::Write { sink: name, error })
 }
 
+/// Fails unless a destination's contents are as expected. `after` names the step before the comparison, for the error.
 fn same(expected: &[String], found: &[String], after: &'static str) -> Result<(), CheckError> {
     if expected == found {
         return Ok(());
@@ -190,6 +200,7 @@ const START: i64 = 1_767_322_800 * SECOND;
 /// # Errors
 /// Only if Arrow refuses the columns, which would be a bug.
 pub fn sample_batch() -> Result<Batch, ArrowError> {
+    // Each part becomes one record batch of `messages`.
     let mut parts = [MessageRows::default(), MessageRows::default()];
     // Each offset is a message's time in seconds after `START`. The messages alternate between the two parts.
     for (nth, offset) in [5, 3, HOUR / SECOND, 3, 9, HOUR / SECOND + 1].into_iter().enumerate() {
@@ -205,6 +216,7 @@ pub fn sample_batch() -> Result<Batch, ArrowError> {
             fields: vec![("headers.path".into(), "/é".into())],
             env_version: "0.8".into(),
         };
+        // The second argument is the time at which the message was received.
         parts[nth % 2].push_message(&message, START + HOUR + nth as i64);
     }
     let messages = parts.iter_mut().map(MessageRows::finish).collect::<Result<_, _>>()?;
@@ -212,6 +224,7 @@ pub fn sample_batch() -> Result<Batch, ArrowError> {
     let mut rows = TableMap::default();
     rows[Table::Messages] = messages;
     rows[Table::Metrics] = vec![metrics_rows(windows.iter().map(AsRef::as_ref))?];
+    // Every other table gets generated rows.
     for (table, batches) in rows.iter_mut().filter(|(_, batches)| batches.is_empty()) {
         batches.push(sample_rows(table)?);
     }
@@ -275,6 +288,7 @@ fn sample_window(end: i64) -> Arc<Window> {
         }],
         sketch: vec![1, 2, 3],
     };
+    // `fresh` is false for a series that was idle in the window.
     let row = |name: &str, fresh, data| Metric { name: name.into(), tags: Arc::new([]), fresh, data };
     let tagged = Metric {
         tags: Arc::new([("env".into(), "prod eu".into()), ("flag".into(), String::new())]),

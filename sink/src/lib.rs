@@ -9,6 +9,9 @@
 //! error or a crash, the listener sends the same batch again. So a sink needs no queue of its own, but must be able to
 //! repeat a write. Only the Graphite sink has a queue, because it needs only a small part of each segment.
 //!
+//! A statsd *window* holds the aggregates of one flush interval. A *gateway* is a listener that stores the segments of
+//! hosts that have no credentials for the warehouse.
+//!
 //! # Invariants
 //!
 //! - A batch is identified by its listener and segment, and always has the same content.
@@ -81,7 +84,9 @@ impl Batch {
     /// windows are excluded, because the ledger counts the windows' statsd values instead. A metric point with its own
     /// timestamp does count, although it is in the same table.
     pub fn fact_rows(&self) -> u64 {
+        // `counted` gives 0 for a table of metadata.
         let rows: u64 = Table::ALL.into_iter().map(|table| table.definition().counted(self.row_count(table))).sum();
+        // A series that was idle in a window is not `fresh`, and has no row in `metrics`.
         let window_rows = self.windows.iter().flat_map(|window| &window.rows).filter(|row| row.fresh).count() as u64;
         // A sink that takes windows is not given the windows' rows, so never subtract more rows than the table has.
         rows - window_rows.min(self.row_count(Table::Metrics))

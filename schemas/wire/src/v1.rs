@@ -6,9 +6,18 @@
 //! one message, span or mesh result. A header or frame is read to its end before its strings are checked, so input that
 //! is both truncated and not UTF-8 is refused as truncated.
 //!
+//! ```text
+//! datagram   preamble, header, any number of frames, [signature]
+//! frame      the body's length, body
+//! message    flags, time, type, [logger], [hostname, pid], [envelope version], tokens, payload, fields
+//! ```
+//!
+//! The parts in brackets are present only if a flag says so. The *mesh* is metlog's network prober.
+//!
 //! ```
 //! use metlog_wire::v1::{Datagram, Draft, Encoder};
 //!
+//! // The size limit in bytes, the sender's identity, its pid, hostname and logger, and no signing key.
 //! let mut encoder = Encoder::new(1_432, 7, 4_242, "web1", "sync", None);
 //! let draft = Draft { r#type: "login", payload: "user 25", ..Draft::default() };
 //! assert!(encoder.push(0, &draft, ["browserid"].into_iter(), [].into_iter()).is_ok());
@@ -151,7 +160,8 @@ impl MessageView<'_> {
     }
 }
 
-/// Strings that were validated when the message was read.
+/// An iterator over a message's tokens, or over the keys and values of its fields. The strings stay encoded, and were
+/// validated when the message was read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Texts<'a> {
     rest: &'a [u8],
@@ -306,7 +316,8 @@ impl<'a> Iterator for Messages<'a> {
     }
 }
 
-/// The next frame; iteration ends after one that overruns the datagram.
+/// Takes the next frame off `rest`, and returns the frame's body; `None` at the datagram's end. After a frame that
+/// overruns the datagram, `rest` is emptied, because the start of the next frame is unknown.
 #[inline(always)]
 fn next_frame<'a>(rest: &mut &'a [u8]) -> Option<Result<&'a [u8], Refusal>> {
     if rest.is_empty() {
@@ -323,6 +334,8 @@ fn utf8(bytes: &[u8]) -> Result<&str, Refusal> {
     short::utf8(bytes).map_err(|_| Refusal::NotUtf8)
 }
 
+/// Reads the header's values. Only the header of a `signed` datagram has a key id. `reader` is left at any further
+/// bytes of the header, where a heartbeat has its values.
 fn read_header<'a>(reader: &mut Reader<'a>, signed: bool) -> Result<Header<'a>, Refusal> {
     let sender = reader.u64()?;
     let sequence = reader.u64()?;
@@ -352,6 +365,7 @@ fn read_message<'a>(body: &'a [u8], header: &Header<'a>) -> Result<MessageView<'
     if flags & FRAME_KIND_MASK != 0 {
         return Err(Refusal::UnknownVersion);
     }
+    // The message's time, in µs after the header's `opened_at`. The difference may be negative.
     let delta = reader.varint()?;
     let r#type = reader.name()?;
     let logger = if flags & MESSAGE_LOGGER != 0 { Some(reader.name()?) } else { None };
@@ -400,6 +414,7 @@ fn zigzag(value: i64) -> u64 {
     ((value << 1) ^ (value >> 63)).cast_unsigned()
 }
 
+/// Starts the HMAC-SHA256 that serves as a datagram's signature.
 fn mac_of(key: &[u8]) -> Hmac<Sha256> {
     Hmac::<Sha256>::new_from_slice(key).unwrap_or_else(|_| unreachable!("HMAC takes a key of any length"))
 }

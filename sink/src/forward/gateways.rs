@@ -1,5 +1,16 @@
 //! A host's HTTP connections to its gateways, which are the listeners that write the host's segments to the warehouse.
 //! Each request is tried on one gateway after another, until one succeeds.
+//!
+//! A request goes to `<gateway><PATH>/<name>/<id>/<action>`. `name` is the host's configured name, and `id` is the
+//! random ID of its data directory. A gateway responds with a `Done`, or with an error that has a `Kind`. The requests
+//! are:
+//!
+//! - a *check*, which has no ID or action. The response lists the warehouse's IDs, and two gateways have the same
+//!   warehouse if they share an ID.
+//! - `segment`, which stores one file of the host's journal.
+//! - `claim`, which asks for the sole use of the name in the warehouse's keys.
+//! - `withdraw`, which deletes the status that the host has announced under a former name.
+//! - the other actions, which callers pass to `post`.
 use super::Config;
 use super::protocol::{self, Done, Kind, PATH};
 use crate::http::{HeaderError, secret_header};
@@ -76,6 +87,7 @@ impl Token {
     /// # Errors
     /// If the token cannot be sent in a header.
     pub fn new(token: &str) -> Result<Token, super::SetupError> {
+        // Registering a secret masks it in all output.
         register(token);
         let (_, value) = secret_header("authorization", &format!("Bearer {token}")).map_err(SetupCause::Token)?;
         Ok(Token(watch::Sender::new(value)))
@@ -97,7 +109,9 @@ pub(super) struct Gateways {
     client: Client,
     pub(super) token: Token,
     urls: Arc<[String]>,
+    /// The host's configured name.
     name: String,
+    /// The time limit for a patient claim (see `acquire`).
     timeout: Duration,
     /// The index in `urls`, modulo their number, of the gateway to try first.
     first: Arc<AtomicUsize>,
@@ -160,6 +174,7 @@ impl Gateways {
         Ok(Gateways { client, token, urls, name: name.to_owned(), timeout: config.timeout, first, patience })
     }
 
+    /// Starts a request, with the token, to the gateway with this index in `urls`. `path` follows the host's name.
     fn request(&self, method: Method, gateway: usize, path: &str) -> RequestBuilder {
         let url = format!("{}{PATH}/{}{path}", self.urls[gateway], self.name);
         self.client.request(method, url).header(AUTHORIZATION, self.token.value())
@@ -171,6 +186,7 @@ impl Gateways {
         let has_several_warehouses = checked.iter().any(|(_, checked)| matches!(checked, Checked::OtherWarehouse(_)));
         let faults = checked.iter().filter(|(_, checked)| checked.is_fault());
         let faults: Vec<_> = faults.map(|(url, checked)| format!("{url}: {checked}")).collect();
+        // One working gateway is enough, so the faults of the others are only logged.
         if !has_several_warehouses && faults.len() < checked.len() {
             for fault in &faults {
                 tracing::warn!("{}: {fault}", super::NAME);
@@ -193,6 +209,7 @@ impl Gateways {
 
     /// Sends a check to all gateways at once, and returns their responses in the order of `urls`.
     async fn ask_all(&self) -> Vec<Result<Done, Failure>> {
+        // A check stores nothing, so the response must confirm 0 messages.
         let ask = |gateway| exchange(self.request(Method::GET, gateway, "").timeout(REMOTE_TIMEOUT), 0);
         join_all((0..self.urls.len()).map(ask)).await
     }
@@ -200,18 +217,19 @@ impl Gateways {
     /// Judges each gateway's response to a check. The first gateway that names its warehouse is the reference for the
     /// others.
     fn compare(&self, responses: Vec<Result<Done, Failure>>) -> Vec<(String, Checked)> {
-        let mut first: Option<(&String, Vec<String>)> = None;
+        // The reference gateway's URL, and its warehouse's IDs.
+        let mut reference: Option<(&String, Vec<String>)> = None;
         let mut results = Vec::new();
         for (url, response) in self.urls.iter().zip(responses) {
             let checked = match response {
                 Err(failure) => Checked::Unusable(printable(&failure.message)),
                 Ok(done) if done.warehouse.is_empty() => Checked::UnknownWarehouse,
                 Ok(done) => {
-                    let (first_url, ids) = first.get_or_insert_with(|| (url, done.warehouse.clone()));
+                    let (reference_url, ids) = reference.get_or_insert_with(|| (url, done.warehouse.clone()));
                     if done.warehouse.iter().any(|id| ids.contains(id)) {
                         Checked::Usable
                     } else {
-                        Checked::OtherWarehouse((*first_url).clone())
+                        Checked::OtherWarehouse((*reference_url).clone())
                     }
                 }
             };
@@ -226,6 +244,8 @@ impl Gateways {
         let has_stalled = &AtomicBool::new(false);
         let attempt = |gateway| {
             let request = self.request(Method::POST, gateway, &path);
+            // `patience` ends an upload that makes no progress, which gives the outer error. `response` is the result
+            // of `exchange`.
             let sent = self.patience.send(request, body.clone(), move |request| exchange(request, messages));
             async move {
                 match sent.await {
@@ -245,7 +265,8 @@ impl Gateways {
         stored.map(drop)
     }
 
-    /// Posts a JSON body. The time `limit` applies to each gateway separately.
+    /// Posts a JSON body for an `action` that stores no messages, to one gateway after another until one succeeds. The
+    /// time `limit` applies to each gateway separately.
     pub(super) async fn post(
         &self,
         id: &str,
@@ -294,6 +315,7 @@ impl Gateways {
     }
 }
 
+/// Makes a gateway's message safe to log, by blanking control characters and masking secrets.
 fn printable(message: &str) -> String {
     redact(&message.replace(char::is_control, " "))
 }
@@ -321,6 +343,7 @@ async fn exchange(request: RequestBuilder, stored: u64) -> Result<Done, Failure>
     Err(Failure { kind, message: format!("{status}: {reason}") })
 }
 
+/// Lets a host claim its name through its gateways, as a listener with credentials does directly in the store.
 impl Registry for Gateways {
     /// Returns a constant, so that the host need not claim its name again when the list of gateways changes. Gateways
     /// check the claim with every segment anyway.
@@ -328,10 +351,13 @@ impl Registry for Gateways {
         "gateways".to_owned()
     }
 
+    /// Returns `None`, because the warehouse is not a directory on this host.
     fn folder(&self) -> Option<&Path> {
         None
     }
 
+    /// Claims the configured name for the data directory `id`. `stored` says what the directory has stored under that
+    /// name so far. `is_patient` selects the configured time limit instead of the short one.
     async fn acquire(&self, _: &str, id: &str, stored: Stored, is_patient: bool) -> Result<(), ClaimError> {
         let limit = if is_patient { self.timeout } else { REMOTE_TIMEOUT };
         self.post(id, "claim", protocol::Claim { stored }, limit).await.map(drop).map_err(|refused| {

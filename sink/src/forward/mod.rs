@@ -6,6 +6,10 @@
 //!
 //! Gateways refuse a segment number that is already used for other rows. That happens if the host's data directory has
 //! a *twin*: a restored or cloned copy with the same name. The host then takes a new name.
+//!
+//! A data directory's name is *settled* at start-up: the directory claims the configured name, or else appends its
+//! random ID to that name. `Owner` holds the name and the ID. The sink also sends *reports* on the host's status, which
+//! a gateway writes to the warehouse as the host's *announcement* to other listeners.
 mod gateways;
 #[doc(hidden)]
 pub mod protocol;
@@ -77,9 +81,12 @@ pub struct SetupError(gateways::SetupCause);
 #[derive(Debug)]
 pub struct Forward {
     gateways: Gateways,
+    /// The configured name. The name in the warehouse is the owner's, and may differ.
     name: String,
     report_interval: Option<Duration>,
+    /// See [`Forward::with_profile`].
     profile: Option<watch::Receiver<Value>>,
+    /// `None` until the name is settled.
     owner: Option<Owner>,
     /// A copy of the owner for the [`Reporter`], updated whenever the name changes.
     reported: watch::Sender<Option<Owner>>,
@@ -112,8 +119,8 @@ impl Forward {
         Forward { profile: Some(profile), ..self }
     }
 
-    /// Decides the name under which the data directory's objects are stored, as [`Owner::settle`] does, and returns the
-    /// name.
+    /// Decides the name under which the objects of the data directory `data` are stored, and returns the name. The
+    /// configured name is claimed through the gateways. `last_segment` is the newest segment in the journal, if any.
     ///
     /// # Errors
     /// If the data directory cannot be read or written.
@@ -189,7 +196,8 @@ impl Forward {
         self.gateways.check_each().await
     }
 
-    /// Sends a packed segment that holds `messages` messages. `Ok` means that the messages are in the store.
+    /// Sends a segment, in the journal's encoding, that holds `messages` messages. `Ok` means that the messages are in
+    /// the store.
     ///
     /// # Errors
     /// If no gateway has confirmed the segment. Part of the segment may be stored, and sending it again is safe.
@@ -198,6 +206,7 @@ impl Forward {
     pub async fn send(&mut self, segment: Bytes, messages: u64) -> Result<(), Refused> {
         let unsent = |message: String| Refused { kinds: vec![Kind::Other], message };
         let owner = self.owner.as_mut().ok_or_else(|| unsent(NOT_SETTLED.to_owned()))?;
+        // Verify the claim to the name, unless this process already has.
         owner.confirm(&self.gateways).await.map_err(|error| unsent(error.message))?;
         let sent = self.gateways.store(owner.id(), segment, messages).await;
         if sent.as_ref().is_err_and(|refused| refused.kinds.contains(&Kind::Name)) {
@@ -229,6 +238,7 @@ impl Sink for Forward {
         Role::Store
     }
 
+    /// Always fails. A listener must get this sink from `as_forward`, and call [`Forward::send`] instead.
     fn write<'a>(&'a mut self, _: &'a Batch) -> BoxFuture<'a, Result<Receipt, SinkError>> {
         Box::pin(std::future::ready(Err(SinkError::retry("gateways take journal segments, not rows"))))
     }
@@ -260,7 +270,7 @@ pub struct Reporter {
 }
 
 impl Reporter {
-    /// Sends one report.
+    /// Sends one report, or nothing if the name is not settled yet. `stopped` says that the host has shut down.
     ///
     /// # Errors
     /// If no gateway has written it.

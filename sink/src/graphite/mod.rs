@@ -47,6 +47,7 @@ const STALL_MAX: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub struct Graphite {
     config: Config,
+    /// Statistics on the sending of the previous window, which are sent as metrics with the next window.
     last_flush: Flush,
     /// The flush interval, in µs. At least one second, which is carbon's resolution.
     interval: i64,
@@ -56,6 +57,7 @@ pub struct Graphite {
     has_running_totals: bool,
     /// See [`Graphite::with_resend_arguments`].
     resend_arguments: String,
+    /// `None` until a listener calls `open_queue`.
     queue: Option<Arc<Queue>>,
     /// The sender that is used if the sink has no queue. The caller is waiting, so this sender skips the pause that
     /// `confirm_after` puts before each write.
@@ -112,14 +114,18 @@ impl Graphite {
     }
 
     /// Creates a sender with a longer write timeout, because carbon's flow control can stop reading for longer than the
-    /// usual `write_timeout`.
+    /// usual `write_timeout`. If running totals are turned off, the sender is told that the receiver sums points
+    /// itself.
     fn patient_sender(&self) -> Sender {
         let write_timeout = self.config.write_timeout.max(STALL_MAX);
         Sender::new(Config { write_timeout, ..self.config.clone() }, self.confirm_after, !self.has_running_totals)
     }
 
     /// Queues or sends the points that `make_points` returns, and returns their size in bytes. `values` is the number
-    /// of statsd values that the points were made from.
+    /// of statsd values that the points were made from, and `segment` is the journal segment that held those values.
+    ///
+    /// `make_points` is a function because the points depend on the `Totals`, the sums of earlier values with their own
+    /// timestamp, which the queue owns. Without a queue, each call starts with empty totals.
     async fn send(&mut self, segment: u64, values: u64, make_points: impl MakePoints) -> Result<usize, SinkError> {
         if let Some(queue) = &self.queue {
             self.last_flush.failed_at = queue.failed_at.load(Ordering::Relaxed);
@@ -156,10 +162,12 @@ impl Graphite {
         let count = values.len() as u64;
         if count > 0 {
             let interval = self.interval;
+            // A share is what one value contributes to one of carbon's points.
             let shares = shares(&values, interval, &self.config);
             self.send(segment, count, move |totals: &mut Totals| totals.add_values(segment, shares, interval)).await?;
         }
         if let Some(queue) = &self.queue {
+            // Wait until the queued points are safe, because the journal may delete the segment after `Ok`.
             queue.save().await;
         }
         Ok(Receipt { written: batch.value_count() + count, set_aside: 0 })

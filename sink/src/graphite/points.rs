@@ -3,6 +3,18 @@
 //!
 //! statsd's `statsd.timestamp_lag` and `processing_time` are deliberately left out. Those metrics describe statsd's
 //! flush timer and thread, and metlog's windows are aligned to the clock instead.
+//!
+//! A *point* is a path, a value and a time. One metric gives a point for each of its *statistics*. For example, without
+//! a prefix and in the legacy namespace, a counter `hits` with a count of 20 in a ten-second window gives:
+//!
+//! ```text
+//! stats.hits 2 1767322810
+//! stats_counts.hits 20 1767322810
+//! ```
+//!
+//! `Naming` lists the statistics of each kind of metric: the `Number` that a statistic reports, and the namespace and
+//! suffix that surround the metric's name in the path. Different series can end up with the same path, of which carbon
+//! would keep only the last point. Each point therefore has a `Rule`, by which `merge` combines such points.
 use super::config::{Config, Protocol};
 use super::merge::{Point, Rule, merge, stored_path};
 use metlog_formats::statsd::timestamped::Timestamped;
@@ -54,7 +66,7 @@ pub fn window_points(window: &Window, last_flush: Option<&Flush>, config: &Confi
     // Leave out metlog's counters of lost data, because Graphite should get only what statsd would send.
     let rows = || window.rows.iter().filter(|row| !LOSS_COUNTERS.contains(&&*row.name));
     for row in rows() {
-        points.metric(row);
+        points.add_metric(row);
     }
     if let Some(last_flush) = last_flush {
         points.add_statsd_statistics(window, rows().count(), last_flush);
@@ -86,7 +98,8 @@ pub fn shares(values: &[Timestamped], interval: i64, config: &Config) -> Vec<Sha
     let mut shares = Vec::new();
     for Timestamped { time, hostname, metric } in values {
         let mut points = Points::new(hostname, *time, interval, config);
-        points.metric(metric);
+        points.add_metric(metric);
+        // Only counters and gauges can have a timestamp, and only a counter leaves an ID.
         let series = match points.counters.first() {
             Some(id) => Series::Counter(*id),
             None => Series::Gauge(serde_json::json!([metric.name, metric.tags]).to_string()),
@@ -100,8 +113,8 @@ pub fn shares(values: &[Timestamped], interval: i64, config: &Config) -> Vec<Sha
     shares
 }
 
-/// A hash that is equal for counters that have the same paths in carbon. The hash is saved to disk and must not change
-/// between builds, so it is FNV-1a.
+/// A hash that is equal for counters that have the same paths in carbon. `stored_path` gives a path in the form in
+/// which carbon stores it. The hash is saved to disk and must not change between builds, so it is FNV-1a.
 fn counter_id(name: &str, tags: &str) -> u64 {
     const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
     const FNV_PRIME: u64 = 0x0100_0000_01b3;
@@ -125,6 +138,7 @@ struct Points {
 }
 
 impl Points {
+    /// Starts the points of a window that ends at `time` and has this `length`. Both are in µs.
     fn new(hostname: &str, time: i64, length: i64, config: &Config) -> Points {
         let naming = Naming { prefix: config.prefix.clone(), legacy_namespace: config.legacy_namespace };
         let prefix = naming.prefix_of(hostname);
@@ -133,6 +147,7 @@ impl Points {
         Points { unmerged: Vec::new(), counters: Vec::new(), protocol: config.protocol, naming, prefix, at, seconds }
     }
 
+    /// Adds the metrics that statsd reports about itself. `series_count` is the number of the window's series.
     fn add_statsd_statistics(&mut self, window: &Window, series_count: usize, last_flush: &Flush) {
         let counters = [
             ("statsd.bad_lines_seen", window.bad_lines),
@@ -140,7 +155,7 @@ impl Points {
             ("statsd.metrics_received", window.lines),
         ];
         for (name, count) in counters {
-            self.counter(name, "", count as f64);
+            self.add_counter(name, "", count as f64);
         }
         let namespace = if self.naming.legacy_namespace { "" } else { "stats." };
         self.add(namespace, "statsd", ".numStats", "", (series_count + counters.len()) as f64, Rule::Sum);
@@ -165,22 +180,24 @@ impl Points {
         self.unmerged.push((Point { path, value, at: self.at }, rule));
     }
 
-    fn metric(&mut self, row: &Metric) {
+    fn add_metric(&mut self, row: &Metric) {
         let tags = carbon::tags(row.tags.iter().map(|(key, value)| (key.as_str(), value.as_str())));
         match &row.data {
-            MetricData::Counter { count } => self.counter(&row.name, &tags, *count),
-            MetricData::Gauge { value } => self.statistics(MetricKind::Gauge, &row.name, &tags, |_| Some(*value)),
-            MetricData::Set { count } => self.statistics(MetricKind::Set, &row.name, &tags, |_| Some(*count as f64)),
+            MetricData::Counter { count } => self.add_counter(&row.name, &tags, *count),
+            MetricData::Gauge { value } => self.add_statistics(MetricKind::Gauge, &row.name, &tags, |_| Some(*value)),
+            MetricData::Set { count } => {
+                self.add_statistics(MetricKind::Set, &row.name, &tags, |_| Some(*count as f64))
+            }
             // A timer without samples has only a count and a rate, both zero.
-            MetricData::Timer(None) => self.statistics(MetricKind::Timer, &row.name, &tags, |number| {
+            MetricData::Timer(None) => self.add_statistics(MetricKind::Timer, &row.name, &tags, |number| {
                 matches!(number, Number::Count | Number::PerSecond).then_some(0.0)
             }),
-            MetricData::Timer(Some(timer)) => self.timer(&row.name, &tags, timer),
+            MetricData::Timer(Some(timer)) => self.add_timer(&row.name, &tags, timer),
         }
     }
 
     /// Adds a point for each statistic of this kind of metric for which `value` returns a number.
-    fn statistics(&mut self, kind: MetricKind, name: &str, tags: &str, value: impl Fn(Number) -> Option<f64>) {
+    fn add_statistics(&mut self, kind: MetricKind, name: &str, tags: &str, value: impl Fn(Number) -> Option<f64>) {
         for statistic in self.naming.statistics(kind) {
             if let Some(value) = value(statistic.number) {
                 self.add(statistic.namespace, name, statistic.suffix, tags, value, Rule::Sum);
@@ -188,18 +205,18 @@ impl Points {
         }
     }
 
-    fn counter(&mut self, name: &str, tags: &str, count: f64) {
+    fn add_counter(&mut self, name: &str, tags: &str, count: f64) {
         self.counters.push(counter_id(name, tags));
         let rate = count / self.seconds;
         let value = |number: Number| Some(if number == Number::Count { count } else { rate });
-        self.statistics(MetricKind::Counter, name, tags, value);
+        self.add_statistics(MetricKind::Counter, name, tags, value);
     }
 
-    fn timer(&mut self, name: &str, tags: &str, timer: &Timer) {
+    fn add_timer(&mut self, name: &str, tags: &str, timer: &Timer) {
         for (index, percentile) in timer.percentiles.iter().enumerate() {
             // A percentile that is configured twice must not be added to itself.
             if timer.percentiles[..index].iter().all(|earlier| earlier.percent != percentile.percent) {
-                self.percentile(name, tags, percentile);
+                self.add_percentile(name, tags, percentile);
             }
         }
         let samples = timer.samples as f64;
@@ -220,7 +237,7 @@ impl Points {
         }
     }
 
-    fn percentile(&mut self, name: &str, tags: &str, percentile: &Percentile) {
+    fn add_percentile(&mut self, name: &str, tags: &str, percentile: &Percentile) {
         let samples = percentile.count as f64;
         // The values are in the order of `percentile_names`.
         let values = [
@@ -236,6 +253,7 @@ impl Points {
     }
 }
 
+/// Encodes points as the bytes to send to carbon.
 pub fn encode(points: &[Point], protocol: Protocol) -> Vec<u8> {
     match protocol {
         Protocol::Plaintext => plaintext(points),

@@ -1,5 +1,9 @@
 //! Sends statsd windows from the warehouse to carbon again, for `metlog resend`. Points are formatted and batches are
 //! confirmed in the same way as in a listener.
+//!
+//! The input is *windows* (the aggregates of one flush interval) and values that have their own timestamp. Carbon keeps
+//! only the last point of a path and interval, so an interval's input is collected and combined first. The points then
+//! join a *batch*, which is sent over one connection, and which carbon *confirms* by closing the connection.
 use super::merge::{Point, stored_path};
 use super::points::{PART_POINTS_MAX, Share, WindowPoints, encode, shares, window_points};
 use super::queue::rfc3339_seconds;
@@ -24,9 +28,11 @@ pub struct Resend {
     sender: Sender,
     /// The flush interval, in µs.
     interval: i64,
-    /// The start of the interval that `windows` and `shares` belong to, in µs since 1970 UTC.
+    /// The start of the interval that `windows` and `shares` belong to, in µs since 1970 UTC; `i64::MIN` before any
+    /// input.
     start: i64,
     windows: Vec<WindowPoints>,
+    /// What the values with their own timestamp contribute to the interval's points.
     shares: Vec<Share>,
     /// The encoded points of earlier intervals.
     batch: Vec<u8>,
@@ -46,6 +52,7 @@ pub struct Resent {
 
 impl Resend {
     pub(super) fn new(mut sender: Sender, interval: i64) -> Resend {
+        // Wait the whole write timeout for a close before concluding that the receiver confirms nothing.
         sender.closing = Closing::Expected;
         Resend {
             sender,
@@ -99,7 +106,8 @@ impl Resend {
     /// point for the same counter, if there is one.
     async fn end_interval(&mut self) -> Result<(), SinkError> {
         let mut totals = Totals::default();
-        // `Totals` needs segment numbers. The values count as older than the windows.
+        // `Totals` sums the values of each path, and adds those sums to the windows' points. `Totals` orders its input
+        // by journal segment, so the values get a number that makes them older than the windows.
         let values_segment = 0;
         let windows_segment = 1;
         let mut timestamped = totals.add_values(values_segment, take(&mut self.shares), self.interval).points;
@@ -131,6 +139,7 @@ impl Resend {
         let mut attempts_left = if self.sender.receiver_sums { 1 } else { ATTEMPTS };
         while !self.batch.is_empty() {
             attempts_left -= 1;
+            // `Ok` says whether the receiver confirmed the batch.
             match self.sender.send(&self.batch).await {
                 // This receiver does confirm batches, so the earlier unconfirmed batches may have met an outage.
                 Ok(true) if !self.result.is_confirmed => {

@@ -49,6 +49,7 @@ const BATCH_BYTES_MAX: u64 = 64 << 20;
 /// What is known about whether the receiver closes connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Closing {
+    /// The receiver may be one that never closes, so the sender waits only briefly for the close.
     Unknown,
     /// The receiver is expected to close. The sender waits the whole `write_timeout` for the close, so that a proxy
     /// that cannot reach carbon times out first.
@@ -61,6 +62,7 @@ pub enum Closing {
 #[derive(Debug, Clone)]
 pub struct Sender {
     pub config: Config,
+    /// How long a new connection waits before the write.
     confirm_after: Duration,
     /// Whether the receiver adds up the points that it gets, so that no batch may be sent twice.
     pub receiver_sums: bool,
@@ -119,9 +121,11 @@ impl Sender {
             allowed_delay.max(if self.closing == Closing::Unknown { SILENT_AFTER } else { self.config.write_timeout });
         let ended_at = Instant::now();
         let closed = timeout(wait_max, connection.end()).await;
+        // A slow receiver delays the write as well as the close, so both times count.
         let delay = connection.writing_time + ended_at.elapsed();
         match closed {
             Ok(closed) => closed?,
+            // No close came in time, and this receiver has never confirmed a batch, so it may be one that never closes.
             Err(_) if self.closing != Closing::Seen => {
                 self.closing = Closing::Unknown;
                 return Ok(false);
@@ -140,9 +144,12 @@ impl Sender {
         Ok(true)
     }
 
-    /// Adapts the next batch to the `delay` with which the receiver closed after a batch of `bytes` bytes. After a slow
-    /// close, the next batch is half as large, and may get extra time. After a large batch with a quick close, the next
-    /// batch grows by half.
+    /// Adapts the next batch to the `delay` with which the receiver closed after a batch of `bytes` bytes. A close is
+    /// slow if it comes after `usual_delay`, and a `delay` of `wait_max` or more means that the sender may have seen no
+    /// close.
+    ///
+    /// After a slow close, the next batch is half as large, and may get extra time. After a large batch with a quick
+    /// close, the next batch grows by half.
     fn adapt(&mut self, bytes: u64, delay: Duration, usual_delay: Duration, wait_max: Duration) {
         let is_slow = delay > usual_delay;
         let was_over_half_full = 2 * bytes > self.batch_bytes;
@@ -171,6 +178,7 @@ pub struct Connection {
     writing_time: Duration,
     /// How much longer than `confirm_after` this connection waited before the write.
     extra_time: Duration,
+    /// The number of bytes written so far.
     bytes: u64,
 }
 
@@ -248,6 +256,7 @@ impl Connection {
         !found.any(|address| address.ip() == peer.ip() || address.ip().is_unspecified())
     }
 
+    /// A temporary error that names carbon's address.
     pub fn error(&self, reason: impl Display) -> SinkError {
         SinkError::retry(format!("write to {}: {reason}", self.config.address))
     }

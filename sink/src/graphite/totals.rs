@@ -9,6 +9,10 @@
 //! - Any other value keeps its own time. An interval's values may arrive in several journal segments, so each point is
 //!   sent as the total so far: the sum of the counts, or of each gauge's latest value.
 //!
+//! A *window* holds the aggregates of one flush interval, and its points have the time of its end. A `Share` is what
+//! one value with a timestamp contributes to one point. A *segment* is one numbered file of the listener's journal, and
+//! is replayed after a crash. `stored_path` gives a path in the form in which carbon stores it.
+//!
 //! # Example
 //!
 //! Points are shown as `path value time`, and the flush interval is ten seconds.
@@ -69,7 +73,9 @@ struct Total {
 /// The latest value of one of the gauges that share a path.
 #[derive(Debug, Serialize, Deserialize)]
 struct Gauge {
+    /// The gauge's name and tags.
     series: String,
+    /// The value's timestamp, in µs since 1970 UTC.
     time: i64,
     value: FloatBits,
 }
@@ -113,6 +119,7 @@ impl Total {
         }
     }
 
+    /// The value to send: the sum of the counts and of each gauge's latest value.
     fn value(&self) -> f64 {
         self.gauges.iter().fold(self.count.get(), |sum, gauge| sum + gauge.value.get())
     }
@@ -133,7 +140,8 @@ pub trait MakePoints: FnOnce(&mut Totals) -> Added + Send + 'static {}
 impl<F: FnOnce(&mut Totals) -> Added + Send + 'static> MakePoints for F {}
 
 impl Totals {
-    /// Adds all values of a segment that have their own timestamp. `interval` is in µs.
+    /// Adds all values of a segment that have their own timestamp, and returns a point for each total that has changed.
+    /// A held count gives no point yet. `interval` is in µs.
     pub fn add_values(&mut self, segment: u64, shares: Vec<Share>, interval: i64) -> Added {
         let mut added = Added::default();
         let is_replay = self.segment == Some(segment);
@@ -142,8 +150,10 @@ impl Totals {
         }
         self.segment = Some(segment);
         self.is_unsaved = true;
+        // The point of each changed total, by interval and path, so that a total is sent once however often it changes.
         let mut changed = BTreeMap::<(i64, String), Point>::new();
         for share in shares {
+            // The first second of the value's interval.
             let start = (share.time - share.time.rem_euclid(interval)).div_euclid(SECOND);
             let path = stored_path(&share.point.path).into_owned();
             // Hold the count if its counter is in the latest window, or was in a window that may already have written
@@ -157,6 +167,8 @@ impl Totals {
                 self.held.entry(path).or_default().add(share.point.value);
                 continue;
             }
+            // Otherwise add the value to its running total. If the interval may have been forgotten, a new total may
+            // replace a larger one in carbon.
             let total = match self.intervals.entry(start).or_default().entry(path.clone()) {
                 Entry::Occupied(entry) => entry.into_mut(),
                 Entry::Vacant(entry) => {
@@ -178,6 +190,7 @@ impl Totals {
     pub fn add_window(&mut self, segment: u64, window: WindowPoints) -> Added {
         let WindowPoints { mut points, at, counters } = window;
         self.last_window = at;
+        // Remember the window's counters, so that their later counts with a timestamp are held.
         let known_counters = self.windowed.len();
         for id in &counters {
             self.windowed.entry(*id).and_modify(|last| *last = at.max(*last)).or_insert(at);
@@ -192,6 +205,7 @@ impl Totals {
         let is_later_segment = self.segment.is_none_or(|values_segment| segment > values_segment);
         let mut held = if is_later_segment { take(&mut self.held) } else { BTreeMap::new() };
         self.is_unsaved |= !held.is_empty();
+        // The window's points have the time `at`, so in carbon they fall into the interval that starts at `at`.
         let interval_totals = self.intervals.get(&at);
         if held.is_empty() && interval_totals.is_none() {
             return Added { points, ..Added::default() };

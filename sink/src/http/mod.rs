@@ -62,10 +62,14 @@ struct Progress {
     outcomes: HashMap<Uuid, Outcome>,
 }
 
+/// What became of a document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Outcome {
+    /// The server accepted the document.
     Written,
+    /// The server refused the document permanently, and the document is saved in the local folder.
     SetAside,
+    /// The document must be sent as two halves.
     TooLarge,
 }
 
@@ -79,6 +83,7 @@ impl Http {
         Ok(Http { poster, config, progress: Progress::default() })
     }
 
+    /// Delivers a batch's documents in rounds. The up to `in_flight` documents of a round are posted at the same time.
     async fn write_all(&mut self, batch: &Batch) -> Result<Receipt, SinkError> {
         let id = Some((batch.listener.clone(), batch.segment));
         if self.progress.batch != id {
@@ -92,6 +97,7 @@ impl Http {
             let next: Vec<Document> = waiting.drain(..waiting.len().min(self.config.in_flight.max(1))).collect();
             let encoded_documents = self.encode(batch, &columns, next).await?;
             let outcomes = join_all(encoded_documents.iter().map(|encoded| self.deliver(encoded))).await;
+            // Remember all successes of the round before any error is returned, so that a retry skips them.
             for (encoded, outcome) in encoded_documents.iter().zip(&outcomes) {
                 if let Ok(outcome) = outcome {
                     self.progress.outcomes.insert(encoded.uuid, *outcome);
@@ -140,6 +146,8 @@ impl Http {
         tokio::task::spawn_blocking(encode_all).await.map_err(SinkError::retry)?.map_err(SinkError::set_aside)
     }
 
+    /// Posts a document, and sets it aside if the server refuses it permanently. Posts nothing if an earlier attempt
+    /// has the document's outcome, or if the document exceeds `batch_bytes` and can be split.
     async fn deliver(&self, encoded: &EncodedDocument) -> Result<Outcome, SinkError> {
         if let Some(outcome) = self.progress.outcomes.get(&encoded.uuid) {
             return Ok(*outcome);
@@ -175,6 +183,7 @@ impl Sink for Http {
     }
 
     fn probe(&mut self) -> BoxFuture<'_, Result<(), SinkError>> {
+        // The probe has no document, so the URL's UUID, logger, type and listener are placeholders.
         let url = self.config.url.fill(Uuid::nil(), "", "", "");
         let poster = &self.poster;
         Box::pin(async move { poster.probe(&url).await })

@@ -1,4 +1,8 @@
 //! Posts one document and returns the outcome.
+//!
+//! A *document* is the JSON array of messages that one request carries. A response that is about the document itself
+//! gives a `PostOutcome`. Any other failure is an error, and the caller retries. A secret that is *registered* is
+//! masked by `redact`, which `SinkError::retry` applies to its message.
 use super::config::Config;
 use super::documents::Document;
 use crate::{Next, SinkError};
@@ -73,6 +77,8 @@ pub(super) enum PosterError {
 }
 
 impl Poster {
+    /// Creates a client that sends the configured headers and token with every request.
+    ///
     /// # Errors
     /// If a header or the token cannot be sent or TLS setup fails.
     pub(super) fn new(config: &Config) -> Result<Poster, PosterError> {
@@ -97,7 +103,7 @@ impl Poster {
         Ok(Poster { client, gzip: config.gzip })
     }
 
-    /// Posts a body.
+    /// Posts a body that [`Poster::pack`] has prepared.
     pub async fn post(&self, url: &str, body: Bytes) -> Result<PostOutcome, SinkError> {
         let mut request = self.client.post(url).body(body);
         if self.gzip {
@@ -158,6 +164,7 @@ async fn classify_response(url: &str, response: Response) -> Result<PostOutcome,
     }
 }
 
+/// The error for a response that calls for a retry, with the delay that its `Retry-After` header asks for.
 fn retry_error(url: &str, response: &Response) -> SinkError {
     let after = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
     let after = after.and_then(|text| retry_after(text, SystemTime::now()));

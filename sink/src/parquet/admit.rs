@@ -21,6 +21,13 @@
 //!
 //! A new segment is also refused if its keys already hold other rows, since earlier releases made no entries.
 //!
+//! A fingerprint has a *salt*, which is random for each journal file, and the file's length and checksum. *Copies* of a
+//! file have the same salt, even if one copy has grown since. An entry with `is_elsewhere` is the note in the table's
+//! last row, and does not use up its number. Entries far below the highest number are *pruned* (deleted).
+//!
+//! Rows are compared in one of two ways. `Match::Row` needs all values to be equal. `Match::Series` also counts two
+//! statsd aggregates as the same if they have the same series and window, whatever their values.
+//!
 //! # Invariants
 //!
 //! - An object is overwritten only by an object that has all of its rows.
@@ -116,6 +123,7 @@ pub(super) async fn admit(writer: &ObjectWriter, batch: &Batch, origin: &Origin)
         return if has_other_rows { Err(Unstored::Reused) } else { Ok(Admitted::Whole) };
     };
     let this_entry = Entry { segment: batch.segment, fingerprint: origin.fingerprint, is_elsewhere: false };
+    // A set-aside segment comes after later ones, so a higher number in the register is no sign of a twin.
     if origin.history == History::SetAside {
         return if may_replace(register, &this_entry, &entries, batch).await? {
             Ok(Admitted::Whole)
@@ -123,11 +131,13 @@ pub(super) async fn admit(writer: &ObjectWriter, batch: &Batch, origin: &Origin)
             Err(Unstored::Reused)
         };
     }
+    // A recovered segment has keys of its own, but some of its rows may be stored under its usual keys.
     if origin.history == History::Recovered {
         let unstored = stored_rows::unstored_rows(writer, batch, Match::Row).await?;
         let has_other_rows = inspect_existing(register, &unstored, Match::Row).await?.has_other_rows;
         return if has_other_rows { Err(Unstored::Reused) } else { Ok(Admitted::Recovered(unstored.into())) };
     }
+    // An ordinary segment must get its number in the register. What remains is to decide which rows to store.
     let mut entries = reserve(register, &this_entry, entries, batch).await?;
     // The segment is shared if a twin has a copy of the same journal file, and may have stored some of its rows.
     let mut may_be_shared = copies(&this_entry, &entries).any(|entry| entry.is_elsewhere);
@@ -157,7 +167,8 @@ fn matching_for_copies(this_entry: &Entry, entries: &[Entry], is_cut: bool) -> M
     if is_cut && !has_shorter_copy { Match::Series } else { Match::Row }
 }
 
-/// Adds the segment's entry to the register, unless a twin has used the number. Returns the register's nearby entries.
+/// Adds the segment's entry to the register, unless a twin has used the number. `entries` are the register's entries
+/// from shortly before that number onwards. Returns those entries, listed again if the entry was added.
 async fn reserve(
     register: Register<'_>,
     this_entry: &Entry,
@@ -191,6 +202,7 @@ async fn reserve(
 /// Whether stored objects show that the segment's number is used, although the register does not. Earlier releases made
 /// no entries, and a backup may have objects that are newer than its entries.
 async fn is_used_without_entry(register: Register<'_>, entries: &[Entry], batch: &Batch) -> Result<bool, SinkError> {
+    // If no entry marks a number as used, search the tables for this name's objects with a higher number.
     if highest(entries).is_none() {
         match register.writer.in_time(register.finds_objects_above(batch.segment)).await? {
             Ok(true) => return Ok(true),
@@ -203,7 +215,7 @@ async fn is_used_without_entry(register: Register<'_>, entries: &[Entry], batch:
 }
 
 /// Whether a set-aside segment can be stored under its usual keys without overwriting other rows, and without being
-/// hidden by a merged object.
+/// hidden by a merged object. A compactor writes such an object to replace those of several segments.
 async fn may_replace(
     register: Register<'_>,
     this_entry: &Entry,
@@ -213,7 +225,9 @@ async fn may_replace(
     if is_other_file(this_entry, entries) {
         return Ok(false);
     }
+    // An entry for the same journal file means that the segment's readable part may have been stored.
     let is_entered = copies(this_entry, entries).next().is_some();
+    // A missing entry proves that the number was never used only if the entry cannot have been pruned.
     let is_unused = !is_entered && !may_be_pruned(entries, this_entry.segment);
     // Match by series, because windows that were built from the readable part lack the damaged part's values.
     let found = inspect_existing(register, batch, if is_entered { Match::Series } else { Match::Row }).await?;

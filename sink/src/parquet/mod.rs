@@ -10,6 +10,16 @@
 //! overwrite the rows of a *twin*: a restored or cloned data directory with the same name (see `admit`).
 //!
 //! `Ok` means that every object is complete and, in a local folder, synced to the disk.
+//!
+//! A *segment* is one numbered file of the listener's journal. Besides the objects with a segment's rows, the sink
+//! writes:
+//!
+//! - for spans, the *trace index*, which says which objects hold each trace, and *summaries* of the traces, which save
+//!   queries from computing them;
+//! - *markers*: empty objects whose keys tell compactors that the warehouse is new, that an object was stored long
+//!   after its hour, or which objects a segment has;
+//! - the *checkpoint*, which says how far the listener had read its logs, so that a restored data directory can resume
+//!   there.
 mod admit;
 pub(crate) mod checkpoint;
 mod marker;
@@ -56,8 +66,11 @@ use std::sync::Arc;
 pub struct Parquet {
     config: Config,
     writer: ObjectWriter,
+    /// The data directory's right to the listener's name in keys; `None` if the sink checks no such right.
     owner: Option<Owner>,
+    /// The start-up check of the store's permissions.
     probe: Probe,
+    /// Merges the small objects of the trace index into larger ones.
     index: traces::Merger,
     /// Whether this process has tried to write the empty objects that show each table's columns.
     has_written_schemas: bool,
@@ -103,7 +116,8 @@ impl Parquet {
         self
     }
 
-    /// Stores the rows of a journal segment that the warehouse lacks.
+    /// Stores the rows of a journal segment that the warehouse lacks. `origin` identifies the segment's file, and tells
+    /// of earlier attempts to store it.
     ///
     /// # Errors
     /// [`Unstored`].
@@ -115,7 +129,10 @@ impl Parquet {
             // Look for missing objects first. The check compares them with the highest segment number that is
             // registered in the warehouse, which storing this segment raises.
             self.report_missing().await?;
+            // A backup of a local warehouse may copy the checkpoint's own file at another moment than the objects, so
+            // there the objects carry the checkpoint too.
             let in_footer = if self.is_local() { origin.checkpoint.as_deref() } else { None };
+            // `Whole` admits every row. `Rest` and `Recovered` have only the rows that the warehouse lacks.
             let paths = match admit::admit(&self.writer, batch, origin).await? {
                 Admitted::Whole => self.write_all(batch, Existing::Overwrite, in_footer).await?,
                 Admitted::Rest(rest) => self.write_all(&rest, Existing::Keep, in_footer).await?,
@@ -143,6 +160,8 @@ impl Parquet {
     #[boxed]
     pub async fn checkpoints(&self) -> Result<Vec<String>, SinkError> {
         let Some(owner) = &self.owner else { return Ok(Vec::new()) };
+        // Twins share the configured name, `wanted`. If this directory has just given up its name to a twin, a local
+        // warehouse may also have a checkpoint in the footer of that name's last object.
         let mut checkpoints = checkpoint::newest(&self.writer, owner.wanted()).await?;
         if self.is_local()
             && let Some(former) = owner.abandoned_name()
@@ -201,6 +220,7 @@ impl Parquet {
         self.writer.store().folder.is_some()
     }
 
+    /// Fails unless the owner, if there is one, may store under its name.
     async fn confirm_owner(&mut self) -> Result<(), SinkError> {
         match &mut self.owner {
             Some(owner) => owner.confirm(&self.writer).await,
@@ -221,10 +241,12 @@ impl Parquet {
             marker::try_to_mark_if_new(&self.writer).await;
         }
         let shared_batch = Arc::new(batch.clone());
+        // Sort each table's rows, and split them into objects.
         let ordered = in_background({
             let batch = shared_batch.clone();
             move || objects::rows_of(&batch).map_err(SinkError::set_aside)
         });
+        // Any empty objects go into a partition that the batch has rows in.
         let mut first_partition = None;
         let mut paths = Vec::new();
         for rows in ordered.await?.into_iter().map(Arc::new) {
@@ -242,7 +264,7 @@ impl Parquet {
         Ok(paths)
     }
 
-    /// Encodes and stores the objects of one table, and returns their paths.
+    /// Encodes and stores the objects of one table, and returns their paths. `rows.len()` is the number of objects.
     async fn put_objects(
         &mut self,
         rows: &Arc<OrderedRows>,
@@ -267,6 +289,7 @@ impl Parquet {
                 if existing == Existing::Overwrite || self.writer.head(&key).await?.is_none() {
                     self.writer.put(&key, bytes).await?;
                 }
+                // Tell compactors about the object, if it is stored long after its hour.
                 marker::announce(&self.writer, &path).await?;
                 paths.push(path);
             }
@@ -285,6 +308,7 @@ impl Parquet {
         Ok(())
     }
 
+    /// Writes the trace summaries beside those objects of `spans` that are large enough to benefit.
     async fn put_summaries(&mut self, batch: Arc<Batch>) -> Result<(), SinkError> {
         if batch.row_count(Table::Spans) == 0 {
             return Ok(());
@@ -338,6 +362,7 @@ fn has_rows(batch: &Batch) -> bool {
     Table::ALL.into_iter().any(|table| batch.row_count(table) > 0)
 }
 
+/// Counts the batch's messages: each statsd value, and each row that is not an aggregate of such values.
 fn receipt(batch: &Batch) -> Receipt {
     Receipt { written: batch.fact_rows() + batch.value_count(), set_aside: 0 }
 }
@@ -395,10 +420,12 @@ impl Sink for Parquet {
         })
     }
 
+    /// Tells a listener to call [`Parquet::store`], if the sink has an owner.
     fn destination(&mut self) -> Destination<'_> {
         if self.owner.is_some() { Destination::Parquet(self) } else { Destination::Other }
     }
 
+    /// Lets a gateway store the batches of other hosts in this sink's warehouse.
     fn relay(&self) -> Option<Relay> {
         Some(Relay::new(self.config.clone(), self.writer.store().clone(), self.marks_new_warehouse))
     }

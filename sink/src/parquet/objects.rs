@@ -5,6 +5,10 @@
 //! produces few objects whatever times senders claim.
 //!
 //! Invariant: the same batch always produces the same keys, with the same rows under each.
+//!
+//! A *partition* is a table's folder for one hour; the *unknown* partition takes rows of any hour. Sorting copies no
+//! rows: an object's order is a list of *runs*, each a range of rows in one record batch. A `Definition` gives a
+//! table's schema, its time column and its sort columns.
 use crate::Batch;
 use arrow::array::{AsArray, RecordBatch};
 use arrow::error::ArrowError;
@@ -73,7 +77,8 @@ impl OrderedRows {
             let part = parts.entry(separate_hours.partition(hour)).or_default();
             part.extend(hour_runs.iter().map(|(_, run)| run.clone()));
         }
-        // The rows are in time order now. Sort again in the partitions that use the table's own order.
+        // The rows are in time order now, which is the order of the unknown partition. In the partitions of hours, sort
+        // the rows again by the table's sort columns. `Ranks` turns each row's values in those columns into a number.
         if definition.order != [definition.time] {
             let ranks = Ranks::new(&batches, definition.order, definition.time)?;
             for (partition, runs) in &mut parts {
@@ -154,6 +159,8 @@ impl OrderedRows {
         Some(self.write(partition, runs, config, key_values).map(|bytes| (path, bytes)))
     }
 
+    /// Encodes the rows of `runs` as one Parquet file. An hour's messages or spans get a search index if there are
+    /// enough rows.
     fn write(
         &self,
         partition: Partition,

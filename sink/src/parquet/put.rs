@@ -24,12 +24,13 @@ const PART_BYTES: usize = 16 * 1024 * 1024;
 /// An upload that is slower than this on average counts as stalled.
 const SLOWEST_BYTES_PER_SECOND: u64 = 100;
 
-/// The suffix of temporary files for a writer whose keys no other writer uses.
+/// The `number` in the names of temporary files, for a writer whose keys no other writer uses.
 const ONLY_WRITER: u32 = 1;
 
 /// Puts objects into a store.
 #[derive(Debug, Clone)]
 pub struct ObjectWriter {
+    /// The warehouse. `store.folder` is its directory if the warehouse is local, and `None` if it is remote.
     store: Store,
     timeout: Duration,
     /// Held while writing a file, since an abandoned write may still be running when it is retried.
@@ -117,9 +118,11 @@ impl ObjectWriter {
         Err(SinkError { message: format!("{key}: {}", error.message), ..error })
     }
 
-    /// The time limit for putting an object of this size. A remote store's client already ends a large upload as soon
-    /// as it stalls, so this limit only has to be long enough for the slowest link. The limit is the fallback for
-    /// stores without such a client.
+    /// The time limit for putting an object of this size. A local file or a small upload gets `timeout`.
+    ///
+    /// A remote store's client already ends an upload of `UNHURRIED_BYTES_MIN` or more as soon as it stalls, so the
+    /// limit for such an upload only has to be long enough for the slowest link. That limit is the fallback for stores
+    /// without such a client.
     fn time_limit(&self, bytes: usize) -> Duration {
         if self.store.folder.is_some() || bytes < UNHURRIED_BYTES_MIN {
             return self.timeout;
@@ -138,6 +141,7 @@ impl ObjectWriter {
         }
     }
 
+    /// Writes an object of a local warehouse on a blocking thread. Fails if an abandoned write is still running.
     async fn put_file(&self, path: PathBuf, bytes: Bytes) -> Result<(), SinkError> {
         let writing = self.writing.clone();
         let number = self.number;
@@ -145,12 +149,13 @@ impl ObjectWriter {
             let Some(_writing) = writing.try_lock() else {
                 return Err(SinkError::retry("the last file is still being written"));
             };
-            put_file(&path, number, &bytes).map_err(SinkError::retry)
+            write_atomically(&path, number, &bytes).map_err(SinkError::retry)
         };
         tokio::task::spawn_blocking(write).await.map_err(SinkError::retry)?
     }
 }
 
+/// Uploads an object to a remote store, in parts if the object is large.
 async fn put_object(store: &dyn ObjectStore, path: &Path, bytes: Bytes) -> Result<(), Error> {
     if bytes.len() <= PART_BYTES {
         return store.put(path, bytes.into()).await.map(|_| ());
@@ -201,7 +206,7 @@ fn sink_error(error: Error) -> SinkError {
 /// Writes a file under a temporary name, and then renames it. The temporary name starts with a dot, which Spark and
 /// Hive skip, and ends in `#` and a number, which `object_store` does not list and readers do not expect. A key's only
 /// writer always uses the same temporary name, so the next process reuses a killed process's leftovers.
-fn put_file(path: &std::path::Path, number: u32, bytes: &[u8]) -> io::Result<()> {
+fn write_atomically(path: &std::path::Path, number: u32, bytes: &[u8]) -> io::Result<()> {
     let (Some(folder), Some(name)) = (path.parent(), path.file_name()) else {
         return Err(io::ErrorKind::InvalidInput.into());
     };

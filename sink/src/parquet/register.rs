@@ -122,7 +122,8 @@ impl Register<'_> {
         tokio::time::timeout(SEARCH_TIME, self.has_objects_above(last)).await.unwrap_or(Ok(false))
     }
 
-    /// Like [`Register::has_objects_above`], but searches only the current hour and the previous one.
+    /// Whether any table has an object of this name with a segment above `last`, in the current hour or the previous
+    /// one.
     pub async fn has_recent_objects_above(&self, last: u64) -> Result<bool, Error> {
         let now = Hour::of(chrono::Utc::now().timestamp_micros());
         let in_hour = |hour| Table::ALL.map(|table| format!("{}/{}", table.name(), Partition::Hour(hour).folder()));
@@ -134,6 +135,7 @@ impl Register<'_> {
         self.search(last, &Table::ALL.map(|table| table.name().to_owned())).await
     }
 
+    /// Whether any of the `directories` has an object of this name with a segment above `last`. Lists them all at once.
     async fn search(&self, last: u64, directories: &[String]) -> Result<bool, Error> {
         let store = self.writer.store();
         let listings: Vec<_> = directories.iter().map(|key| store.objects.list(Some(&store.path(key)))).collect();

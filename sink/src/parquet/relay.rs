@@ -4,6 +4,10 @@
 //!
 //! The gateway keeps no state about a host, because the host's next request may go to another gateway. An attempt that
 //! the host has abandoned may also still be running on another gateway.
+//!
+//! A host stores under its configured name if it holds the *claim* to that name, which only one data directory can.
+//! Otherwise the host appends its data directory's random ID, as in `web.3f9a0c51b7e2`. Either name may have a suffix
+//! for segments that were recovered after damage.
 use super::owner::{Claim, ClaimError, Stored, is_id, unique_name, visible_to_hive};
 use super::put::ObjectWriter;
 use super::{Origin, Parquet, Unstored, checkpoint};
@@ -32,6 +36,7 @@ const WAREHOUSE_IDS: &str = "_owners/.warehouse";
 pub struct Host {
     /// The name that the host gets if its claim succeeds.
     wanted: String,
+    /// The data directory's random ID.
     id: String,
 }
 
@@ -82,6 +87,7 @@ pub struct Presence {
 #[derive(Serialize)]
 struct Announcement<'a> {
     name: &'a str,
+    /// The ID of the host's data directory.
     instance: &'a str,
     #[serde(flatten)]
     location: Unreachable,
@@ -114,7 +120,9 @@ impl Default for Unreachable {
 pub struct Relay {
     config: Config,
     store: Store,
+    /// Whether to mark a warehouse that has no table yet as new, for its compactors.
     marks_new_warehouse: bool,
+    /// Whether a batch has caused the empty objects that show each table's columns to be written, which is tried once.
     has_written_schemas: AtomicBool,
 }
 
@@ -123,11 +131,12 @@ impl Relay {
         Relay { config, store, marks_new_warehouse, has_written_schemas: AtomicBool::new(false) }
     }
 
+    /// A writer with temporary files of its own, because another attempt may be writing the same keys.
     fn writer(&self) -> ObjectWriter {
         ObjectWriter::among_others(self.store.clone(), self.config.put_timeout)
     }
 
-    /// Claims the host's name on its behalf.
+    /// Claims the host's name on its behalf. `stored` says what the host has stored under that name so far.
     ///
     /// # Errors
     /// [`ClaimError`].
@@ -212,6 +221,7 @@ impl Relay {
     #[boxed]
     pub async fn announce(&self, host: &Host, presence: &Presence) -> Result<(), SinkError> {
         let Presence { listener, overdue_seconds, stopped, report, profile } = presence;
+        // A row that reaches the host from now on is expected to be at most `LATENESS_MICROS` old.
         let recent = chrono::Utc::now().timestamp_micros() - LATENESS_MICROS;
         let announcement = encode_json(&Announcement {
             name: listener,

@@ -13,6 +13,10 @@
 //! 3. `Tally::unmatched` picks the remaining rows out of the batch.
 //!
 //! Objects are read one row group at a time, and only where their times overlap the batch's.
+//!
+//! A *segment* is one numbered file of a listener's journal. An object's key has a table, a *partition* (an hour, or
+//! *unknown* for rows of any hour), a listener's name and a segment. A batch's `HOURS_MAX` largest hours always get an
+//! object each, and its other hours may share one in the unknown partition.
 use super::objects::HOURS_MAX;
 use super::put::ObjectWriter;
 use crate::{Batch, SinkError, in_background};
@@ -77,7 +81,8 @@ pub async fn unstored_rows(writer: &ObjectWriter, batch: &Batch, matching: Match
 /// Whether an object may hold rows of `batch` that must not be stored again. `segments` are the numbers under which the
 /// rows may have been stored, and `hour_count` is how many hours the batch has in the object's table.
 fn may_hold_rows(path: &ObjectPath, batch: &Batch, segments: &RangeInclusive<u64>, hour_count: usize) -> bool {
-    // In a compacted object's key, one of these words stands in place of a listener's name.
+    // In a compacted object's key, one of these words stands in place of a listener's name: `MERGED` for merged
+    // objects, and `MOVED` for rows that were moved out of the unknown partition.
     let is_compacted = [MERGED, MOVED].contains(&path.listener.as_str());
     if is_compacted {
         return true;
@@ -123,7 +128,7 @@ fn hours(table: Table, rows: &[RecordBatch]) -> Result<BTreeSet<Hour>, SinkError
     Ok(hours)
 }
 
-/// The objects that may have rows of these hours.
+/// Lists the table's objects that may have rows of these hours, and returns those that `is_candidate` accepts.
 async fn candidates(
     writer: &ObjectWriter,
     table: Table,
@@ -132,6 +137,7 @@ async fn candidates(
 ) -> Result<Vec<ObjectMeta>, SinkError> {
     let store = writer.store();
     let directory = |partition: Partition| format!("{}/{}", table.name(), partition.folder());
+    // The directories that remain to be listed. With very many hours, one listing of the table replaces theirs.
     let mut directories: Vec<String> = if hours.len() > HOURS_MAX {
         vec![table.name().to_owned()]
     } else {
@@ -143,7 +149,8 @@ async fn candidates(
         let mut listing = store.objects.list(Some(&store.path(&listed)));
         while let Some(object) = writer.in_time(listing.try_next()).await?.map_err(SinkError::retry)? {
             let key = writer.key_of(&object);
-            // An object under `COPIES` has an ordinary key after that prefix.
+            // `COPIES` is the directory in which merged objects wait until they replace their inputs. An object there
+            // has an ordinary key after that prefix.
             let key = key.strip_prefix(COPIES).map_or(key, |key| key.trim_start_matches('/'));
             let Some(path) = ObjectPath::parse(key) else { continue };
             if path.partition.hour().is_some_and(|hour| !hours.contains(&hour)) {
@@ -188,6 +195,7 @@ async fn match_objects(
     Ok(tally)
 }
 
+/// Why an object was not read. A failure of the store fails the comparison, and a damaged object is skipped.
 #[derive(Debug, thiserror::Error)]
 enum ReadError {
     #[error(transparent)]
@@ -239,6 +247,7 @@ async fn match_row_group(mut reader: ParquetRecordBatchReader, tally: &mut Tally
     Ok(())
 }
 
+/// Reads an object's Parquet metadata, which describes its row groups.
 async fn read_footer(
     writer: &ObjectWriter,
     object: &ObjectMeta,
@@ -256,11 +265,13 @@ async fn read_footer(
     }
 }
 
-/// Reads the checksums at an object's end, and reads further back if they start earlier than expected.
+/// Reads the checksums that metlog writes near an object's end, and reads further back if they start earlier than
+/// expected.
 async fn checksums(writer: &ObjectWriter, object: &ObjectMeta) -> Result<Checksums, ReadError> {
     let mut start = tail_start(object.size, 0);
     loop {
         let range = start..object.size;
+        // The checksums are not known yet, so this read passes an empty set, which verifies nothing.
         let tail = read_ranges(writer, object, &Checksums::default(), &[range]).await?.concat();
         match Checksums::of_tail(&tail, object.size)? {
             Tail::Checked(checksums) => return Ok(checksums),
@@ -340,6 +351,8 @@ struct Tally {
 impl Tally {
     fn new(definition: &'static Definition, batches: &[RecordBatch], matching: Match) -> Result<Tally, ArrowError> {
         let mut columns: Vec<String> = definition.schema().fields().iter().map(|field| field.name().clone()).collect();
+        // A *fact* is a row that stands for one message. To match aggregates by series, compare only the columns that
+        // identify the series and the window.
         let has_aggregates = !definition.rows_are_facts;
         if matching == Match::Series && has_aggregates {
             columns.retain(|name| name == TAGS || definition.key.contains(&name.as_str()));

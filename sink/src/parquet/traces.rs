@@ -3,6 +3,17 @@
 //!
 //! Writing the index object is part of storing a batch: if that write fails, the whole batch is retried. Merging is
 //! not: a failed merge is retried with the next batch, and until then readers just have a few more objects to read.
+//!
+//! An index object's `IndexPath` has its listener, its level, and the first and the last journal segment that the
+//! object covers. For example:
+//!
+//! ```text
+//! level 0:  segment 1, segment 2, …, segment 16     one object for each batch
+//! level 1:  segments 1 to 16                        the same entries, merged into one object
+//! ```
+//!
+//! Once the object of level 1 exists, it is *current*, and the objects that it covers are *obsolete*: readers skip
+//! them, and they are deleted. `to_merge` chooses the objects to merge, and `current` separates the two kinds.
 use super::in_background;
 use super::objects::OrderedRows;
 use super::put::ObjectWriter;
@@ -47,7 +58,8 @@ const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many objects that still need deleting are remembered. The next listing finds any others.
 const OBSOLETE_MAX: usize = 10_000;
 
-/// A listing is assumed to be sorted, and is ended early, once this many keys of other listeners have come in order.
+/// A listing is assumed to be sorted, and is ended early, once this many keys of other listeners have come in order. In
+/// a sorted listing, such keys show that the listener's own keys have been passed.
 const SORTED_KEYS_MIN: usize = 32;
 
 /// A trace, and the segment and hour of one object with its spans. An index is sorted by these fields, in this order.
@@ -55,6 +67,7 @@ const SORTED_KEYS_MIN: usize = 32;
 struct Entry {
     id: Id,
     segment: i64,
+    /// Hours since 1970, or `UNKNOWN_HOUR` for an object that holds spans of several hours.
     hour: i64,
 }
 
@@ -133,6 +146,8 @@ fn to_record_batch(entries: &[Entry]) -> Result<RecordBatch, ArrowError> {
     RecordBatch::try_new(schema().clone(), columns)
 }
 
+/// Creates the writer of an index object. Only the trace ID has statistics, for each page, because a lookup needs just
+/// those bounds. Sorted IDs share prefixes, so they are delta-encoded.
 fn writer(level: u32, buffer: Vec<u8>, config: &Config) -> Result<ArrowWriter<Vec<u8>>, ParquetError> {
     let page_rows = YOUNG_PAGE_ROWS.get(level as usize).copied().unwrap_or(PAGE_ROWS);
     let id = ColumnPath::from(TRACE_ID);
@@ -161,6 +176,7 @@ pub(super) struct Merger {
     /// The objects that have been merged and await deletion. Readers skip them, so a failed delete only means more
     /// names to list.
     obsolete: VecDeque<IndexPath>,
+    /// Whether a failed delete has been logged, which is done only once.
     has_warned: bool,
     /// The largest total size of the inputs of a merge, because a merge holds its inputs and its result in memory.
     pub(super) bytes_max: Option<u64>,
@@ -180,6 +196,9 @@ impl Merger {
         self.delete_obsolete(destination).await;
     }
 
+    /// Adds `written` to the current objects, and merges until no merge is due. The result of one merge can make a
+    /// merge at the next level due. `self.current` stays empty unless all merges finish, so that the next call lists
+    /// the objects.
     async fn merge(
         &mut self,
         written: IndexPath,
@@ -262,6 +281,7 @@ async fn read_inputs(store: &Store, inputs: &[IndexPath]) -> Result<Option<Vec<(
 /// Lists a listener's index objects with their sizes. In a store that lists keys in order, one request is enough,
 /// however many listeners there are.
 async fn list_index_objects(store: &Store, listener: &str) -> object_store::Result<Vec<(IndexPath, u64)>> {
+    // The listing starts at the prefix of the listener's keys.
     let mut previous = store.path(&format!("{FOLDER}/{listener}-"));
     let mut listing = store.objects.list_with_offset(Some(&store.path(FOLDER)), &previous);
     let mut objects = Vec::new();
@@ -286,6 +306,7 @@ async fn list_index_objects(store: &Store, listener: &str) -> object_store::Resu
 /// A cursor over an object's sorted entries.
 struct Input {
     reader: ParquetRecordBatchReader,
+    /// The entries that are decoded, and not returned yet.
     page: std::vec::IntoIter<Entry>,
 }
 

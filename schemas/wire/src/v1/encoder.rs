@@ -1,5 +1,20 @@
 //! Encodes wire v1 datagrams. The parent module has the decoder and the format's constants, and reads the fields in the
 //! order in which this file writes them.
+//!
+//! ```text
+//! preamble    magic, version, flags, the header's length
+//! header      sender, sequence, opened_at, dropped, pid, hostname, logger, [key id]     ends at `header_end`
+//! frames      for each message, span or mesh result: the body's length, and the body    end at `body_end`
+//! signature   only with a key
+//! ```
+//!
+//! `sender` identifies the process, `sequence` numbers its datagrams, and `dropped` counts the messages that the
+//! process has dropped. The times in frames are relative to `opened_at`, the time at which the first frame was added. A
+//! signed number is *zigzag*-encoded, so that a number near zero takes few bytes. The *mesh* is metlog's network
+//! prober.
+//!
+//! A `push` method adds a frame in two steps. A `put` method first writes the frame into the free space. Only if the
+//! whole frame fits does `body_end` move past it, so a frame that does not fit needs no undoing.
 use super::{
     FLAG_SIGNED, HEARTBEAT_SENDER, Heartbeat, MAGIC, MESSAGE_ENV_VERSION, MESSAGE_LOGGER, MESSAGE_ORIGIN,
     PREAMBLE_BYTES, Ping, Probe, SigningKey, SpanDraft, VERSION, mac_of, zigzag,
@@ -38,10 +53,14 @@ pub struct Encoder {
     bytes: Vec<u8>,
     /// The offset at which the frames must end, which leaves room for any signature.
     capacity: usize,
+    /// The offset at which the first frame begins.
     header_end: usize,
+    /// The offset at which the last frame ends.
     body_end: usize,
+    /// When the first frame was added, µs since 1970 UTC.
     opened_at: i64,
     key: Option<SigningKey>,
+    /// The number of frames, of any kind.
     messages: u32,
 }
 
@@ -144,7 +163,7 @@ impl Encoder {
         if self.messages == 0 {
             self.opened_at = now;
         }
-        let Some(end) = self.put(draft, tokens.clone(), fields.clone()) else {
+        let Some(end) = self.put_message(draft, tokens.clone(), fields.clone()) else {
             // The message can never fit if the datagram is empty, or if its texts alone exceed an empty datagram.
             let texts = tokens.map(str::len).chain(fields.map(|(key, value)| key.len() + value.len()));
             let room = self.capacity.saturating_sub(self.header_end);
@@ -155,7 +174,7 @@ impl Encoder {
         Ok(())
     }
 
-    /// Like [`Encoder::push`], but adds a span, which counts as a message.
+    /// Adds a span, which counts as a message. For the first frame, `now` (µs since 1970 UTC) becomes `opened_at`.
     ///
     /// # Errors
     /// [`DoesNotFit`]: nothing was added.
@@ -163,7 +182,8 @@ impl Encoder {
         self.push_frame(now, |opened_at, room| span.put(opened_at, room))
     }
 
-    /// Like [`Encoder::push`], but adds a mesh result, which counts as a message.
+    /// Adds the mesh's result for a pair of nodes and one interval, which counts as a message. For the first frame,
+    /// `now` (µs since 1970 UTC) becomes `opened_at`.
     ///
     /// # Errors
     /// [`DoesNotFit`]: nothing was added.
@@ -171,7 +191,8 @@ impl Encoder {
         self.push_frame(now, |opened_at, room| ping.put(opened_at, room))
     }
 
-    /// Like [`Encoder::push`], but adds a single mesh probe, which counts as a message.
+    /// Adds a single mesh probe, which counts as a message. For the first frame, `now` (µs since 1970 UTC) becomes
+    /// `opened_at`.
     ///
     /// # Errors
     /// [`DoesNotFit`]: nothing was added.
@@ -179,23 +200,31 @@ impl Encoder {
         self.push_frame(now, |opened_at, room| probe.put(opened_at, room))
     }
 
-    fn push_frame(&mut self, now: i64, put: impl FnOnce(i64, &mut Room<'_>) -> Option<()>) -> Result<(), DoesNotFit> {
+    /// Adds a frame that is not a message's. `put_body` gets `opened_at` and the free space, and writes the frame's
+    /// body.
+    fn push_frame(
+        &mut self,
+        now: i64,
+        put_body: impl FnOnce(i64, &mut Room<'_>) -> Option<()>,
+    ) -> Result<(), DoesNotFit> {
         if self.messages == 0 {
             self.opened_at = now;
         }
-        let Some(end) = self.put_frame(put) else { return Err(DoesNotFit { never: self.messages == 0 }) };
+        let Some(end) = self.put_frame(put_body) else { return Err(DoesNotFit { never: self.messages == 0 }) };
         self.body_end = end;
         self.messages += 1;
         Ok(())
     }
 
-    /// Like [`Encoder::put`], for a frame whose body is written by `put`. The frame begins with its length as a `u16`.
-    fn put_frame(&mut self, put: impl FnOnce(i64, &mut Room<'_>) -> Option<()>) -> Option<usize> {
+    /// Writes a `u16` length and the body that `put_body` writes after the last frame, and returns the new frame's end;
+    /// `None` if the frame does not fit, or is too long for a `u16`.
+    fn put_frame(&mut self, put_body: impl FnOnce(i64, &mut Room<'_>) -> Option<()>) -> Option<usize> {
         let start = self.body_end;
         let mut room = Room { free: self.bytes.get_mut(start..self.capacity)? };
         let size = room.free.len();
+        // A placeholder for the length, which is known only once the body is written.
         room.bytes(&[0, 0])?;
-        put(self.opened_at, &mut room)?;
+        put_body(self.opened_at, &mut room)?;
         let written = size - room.free.len();
         let length = u16::try_from(written - LENGTH_BYTES).ok()?;
         *self.bytes.get_mut(start..)?.first_chunk_mut()? = length.to_le_bytes();
@@ -205,7 +234,7 @@ impl Encoder {
     /// Writes a message's frame after the last frame, and returns the new frame's end; `None` if the message does not
     /// fit. The frame becomes part of the datagram only when the caller moves `body_end` to that end.
     #[inline(always)]
-    fn put<'t, 'f>(
+    fn put_message<'t, 'f>(
         &mut self,
         draft: &Draft<'_>,
         tokens: impl ExactSizeIterator<Item = &'t str>,
@@ -246,7 +275,7 @@ impl Encoder {
         }
         let written = size - room.free.len();
         let Ok(length) = u16::try_from(written - LENGTH_BYTES) else {
-            return self.lengthen(start + LENGTH_BYTES, written - LENGTH_BYTES);
+            return self.insert_long_length(start + LENGTH_BYTES, written - LENGTH_BYTES);
         };
         *self.bytes.get_mut(start..)?.first_chunk_mut()? = length.to_le_bytes();
         Some(start + written)
@@ -255,7 +284,7 @@ impl Encoder {
     /// Handles a frame that is too long for a `u16` length. The `u16` stays 0, and a `u32` length is inserted between
     /// it and the frame's body, which begins at `start`. Returns the frame's new end.
     #[cold]
-    fn lengthen(&mut self, start: usize, length: usize) -> Option<usize> {
+    fn insert_long_length(&mut self, start: usize, length: usize) -> Option<usize> {
         let frame = self.bytes.get_mut(..self.capacity)?.get_mut(start..start + LONG_LENGTH_BYTES + length)?;
         frame.copy_within(..length, LONG_LENGTH_BYTES);
         *frame.first_chunk_mut()? = u32::try_from(length).ok()?.to_le_bytes();
@@ -275,8 +304,9 @@ impl Encoder {
         &self.bytes[..self.body_end + MAC_BYTES]
     }
 
-    /// Builds the sender's [`Heartbeat`] as a separate datagram, leaving the one in progress untouched. `next` is the
-    /// next datagram's sequence number; `now` is in µs since 1970 UTC. Allocates.
+    /// Builds a [`Heartbeat`]: a datagram without frames that says how many datagrams the sender has sent, so that a
+    /// listener notices the loss of the last ones. The datagram in progress is untouched. `next` is the next datagram's
+    /// sequence number; `now` is in µs since 1970 UTC. Allocates.
     pub fn heartbeat(&self, now: i64, next: u64, dropped: u64) -> Vec<u8> {
         self.marked_heartbeat(now, next, dropped, 0)
     }
@@ -293,7 +323,8 @@ impl Encoder {
         let mut bytes = self.bytes[..self.header_end].to_vec();
         let mut sender = [0; 8];
         sender.copy_from_slice(&bytes[SENDER_AT..SEQUENCE_AT]);
-        // Overwrites the header's `sender`, `sequence`, `opened_at` and `dropped`.
+        // Overwrite the header's `sender`, `sequence`, `opened_at` and `dropped`. A reader recognises a heartbeat by
+        // the placeholder sender and the sequence number 0. The real values are then appended to the header.
         for (i, value) in [HEARTBEAT_SENDER, 0, now.cast_unsigned(), mark].into_iter().enumerate() {
             bytes[SENDER_AT + 8 * i..SENDER_AT + 8 * (i + 1)].copy_from_slice(&value.to_le_bytes());
         }
@@ -328,6 +359,7 @@ impl<'a> Room<'a> {
         Some(())
     }
 
+    /// Writes a *varint*: seven bits to a byte, lowest first, with the high bit set in every byte but the last.
     #[inline]
     pub(super) fn varint(&mut self, mut value: u64) -> Option<()> {
         while value >= 0x80 {
@@ -347,13 +379,13 @@ impl<'a> Room<'a> {
     /// Writes a length byte and the name.
     #[inline]
     pub(super) fn name(&mut self, name: &str) -> Option<()> {
-        self.short(u8::try_from(name.len()).ok()?, name.as_bytes())
+        self.byte_and_bytes(u8::try_from(name.len()).ok()?, name.as_bytes())
     }
 
     /// Writes a varint length and the text. A length below 0x80 is a varint of one byte.
     #[inline]
     pub(super) fn text(&mut self, text: &str) -> Option<()> {
-        if text.len() < 0x80 { self.short(text.len() as u8, text.as_bytes()) } else { self.long(text) }
+        if text.len() < 0x80 { self.byte_and_bytes(text.len() as u8, text.as_bytes()) } else { self.long_text(text) }
     }
 
     /// Writes raw bytes.
@@ -362,8 +394,9 @@ impl<'a> Room<'a> {
         Some(())
     }
 
+    /// Writes a text whose length needs a varint of several bytes.
     #[inline(never)]
-    fn long(&mut self, text: &str) -> Option<()> {
+    fn long_text(&mut self, text: &str) -> Option<()> {
         self.varint(text.len() as u64)?;
         self.take(text.len())?.copy_from_slice(text.as_bytes());
         Some(())
@@ -371,7 +404,7 @@ impl<'a> Room<'a> {
 
     /// Writes a byte and then a slice, with one bounds check for both.
     #[inline(always)]
-    fn short(&mut self, first: u8, bytes: &[u8]) -> Option<()> {
+    fn byte_and_bytes(&mut self, first: u8, bytes: &[u8]) -> Option<()> {
         let (length, rest) = self.take(1 + bytes.len())?.split_first_mut()?;
         *length = first;
         copy(rest, bytes);
@@ -383,6 +416,7 @@ impl<'a> Room<'a> {
 /// most names and tokens are short, and calling `memcpy` would cost more than the copy.
 #[inline(always)]
 fn copy(to: &mut [u8], from: &[u8]) {
+    /// Copies the first `N` and the last `N` bytes, which cover a slice of between `N` and `2 * N` bytes.
     #[inline]
     fn ends<const N: usize>(to: &mut [u8], from: &[u8]) {
         if let (Some(first), Some(last)) = (from.first_chunk::<N>(), from.last_chunk::<N>()) {

@@ -2,6 +2,14 @@
 //! pair of nodes during one interval, and a `Probe` describes a single probe.
 //!
 //! Both types borrow their strings, so the same types serve for encoding and for decoding.
+//!
+//! ```text
+//! Ping    flags, time, the pair's seven names, 17 numbers, sketch
+//! Probe   flags, time, the pair's seven names, outcome, the probe's own flags, 8 numbers
+//! ```
+//!
+//! Numbers are varints. The time is relative to `opened_at`, the time in the datagram's header, and is zigzag-encoded
+//! because the difference may be negative. A `Room` is the free space of the datagram that is being written.
 use super::encoder::Room;
 use super::reader::Reader;
 use super::{Frame, Header, Refusal, unzigzag, utf8, zigzag};
@@ -58,9 +66,9 @@ pub struct Ping<'a> {
     pub received: u64,
     /// Probes (connections, for `tcp`) with a loss on the forward path.
     pub lost_forward: u64,
-    /// Like `lost_forward`, on the return path.
+    /// Probes (connections, for `tcp`) with a loss on the return path.
     pub lost_reverse: u64,
-    /// Like `lost_forward`, in an unknown direction.
+    /// Probes (connections, for `tcp`) with a loss in an unknown direction.
     pub lost_unknown: u64,
     /// Probes that timed out.
     pub timeouts: u64,
@@ -78,7 +86,8 @@ pub struct Ping<'a> {
     pub rtt_max: u64,
     /// Sum of the round trips, µs.
     pub rtt_sum: u64,
-    /// A DDSketch of the round trips in µs, as in `metrics`; empty if there are none.
+    /// A DDSketch (a compact histogram) of the round trips in µs, encoded as in the table `metrics`; empty if there are
+    /// none.
     pub sketch: &'a [u8],
 }
 
@@ -186,7 +195,8 @@ pub(super) fn read<'a>(body: &'a [u8], header: &Header<'a>) -> Result<Frame<'a>,
     }
 }
 
-/// The fields of a [`Pair`], before they are checked to be UTF-8.
+/// The fields of a [`Pair`], before they are checked to be UTF-8. That check comes after the whole frame has been read,
+/// so that a truncated frame is always refused as truncated.
 type PairNames<'a> = [&'a [u8]; 7];
 
 fn checked_pair(names: PairNames<'_>) -> Result<Pair<'_>, Refusal> {
@@ -215,6 +225,7 @@ fn read_ping<'a>(reader: &mut Reader<'a>, timestamp: i64, names: PairNames<'a>) 
     let [sent, received, lost_forward, lost_reverse, lost_unknown] = read_varints(reader)?;
     let [timeouts, refused, syn_retransmits, host_late] = read_varints(reader)?;
     let [rtt_count, rtt_min, rtt_max, rtt_sum] = read_varints(reader)?;
+    // `text` reads a length and that many bytes, which need not be UTF-8.
     let sketch = reader.text()?;
     Ok(Ping {
         timestamp,

@@ -2,6 +2,10 @@
 //!
 //! A span is validated completely when it is read. Its attributes, events and links stay encoded, and iterators decode
 //! them on demand, which then cannot fail.
+//!
+//! `Reader::text` returns bytes that follow a varint length, and `Reader::name` bytes that follow a one-byte length.
+//! Neither checks for UTF-8. `unzigzag` turns a varint back into a signed number. `MESSAGE_ORIGIN` is the flag, shared
+//! with messages, for a frame that has its own hostname and pid.
 use super::reader::Reader;
 use super::{Header, MESSAGE_ORIGIN, Refusal, unzigzag, utf8};
 use crate::span::{SpanKind, Status, Value};
@@ -188,6 +192,7 @@ pub(super) fn read<'a>(body: &'a [u8], header: &Header<'a>) -> Result<SpanView<'
     if status & STATUS_UNKNOWN != 0 {
         return Err(Refusal::UnknownVersion);
     }
+    // The whole frame has been read, so invalid UTF-8 may now be reported (see `Parsed`).
     Ok(SpanView {
         trace_id,
         span_id,

@@ -1,5 +1,8 @@
 //! Encodes spans for a wire datagram. Attributes, events and links are encoded as they are added, into an `Encoded`.
 //! When the span ends, a `SpanDraft` assembles those bytes into the span's frame.
+//!
+//! `span` decodes the frame, and defines its flags and the bytes (`TEXT`, `INT`, …) that give an attribute's type. A
+//! signed number is *zigzag*-encoded, so that a number near zero makes a short varint.
 use super::span::{
     BYTES, DOUBLE, FALSE, FRAME_SPAN, INT, NESTED, SPAN_RESOURCE, SPAN_SERVICE, STATUS_PROBABILITY, TEXT, TRUE,
 };
@@ -7,7 +10,8 @@ use super::{MESSAGE_ORIGIN, encoder::Room, zigzag};
 use crate::span::{SpanKind, Status, Value};
 use crate::varint;
 
-/// Already encoded attributes, events or links.
+/// A list of already encoded attributes, events or links. The list does not record its items' kind, so use a separate
+/// list for each kind.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Encoded {
     bytes: Vec<u8>,
@@ -51,7 +55,7 @@ impl Encoded {
     ) {
         varint::put(zigzag(after_nanos), &mut self.bytes);
         put_bytes(&mut self.bytes, name.as_bytes());
-        self.attributes(attributes);
+        self.finish_item(attributes);
     }
 
     /// Adds a link.
@@ -67,11 +71,11 @@ impl Encoded {
         self.bytes.extend_from_slice(&span_id);
         put_bytes(&mut self.bytes, trace_state.as_bytes());
         varint::put(flags.into(), &mut self.bytes);
-        self.attributes(attributes);
+        self.finish_item(attributes);
     }
 
     /// Finishes an event or link: writes its attributes, and then 0 as its count of dropped attributes.
-    fn attributes<'t>(&mut self, attributes: impl ExactSizeIterator<Item = (&'t str, Value<'t>)>) {
+    fn finish_item<'t>(&mut self, attributes: impl ExactSizeIterator<Item = (&'t str, Value<'t>)>) {
         varint::put(attributes.len() as u64, &mut self.bytes);
         for (key, value) in attributes {
             put_attribute(&mut self.bytes, key, value);
@@ -165,7 +169,8 @@ pub struct SpanDraft<'a> {
 }
 
 impl SpanDraft<'_> {
-    /// Writes the span's frame, without the length in front. Returns `None` if the frame does not fit.
+    /// Writes the span's frame, without the length in front, into `room`, the datagram's free space. `opened_at` is the
+    /// time in the datagram's header. Returns `None` if the frame does not fit.
     pub(super) fn put(&self, opened_at: i64, room: &mut Room<'_>) -> Option<()> {
         let flag = |present: bool, flag: u8| if present { flag } else { 0 };
         room.byte(

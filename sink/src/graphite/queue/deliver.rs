@@ -2,6 +2,16 @@
 //!
 //! A batch consists of *parts*, the queue's files. A receiver *confirms* a batch by closing the connection promptly
 //! (see `sender`). A *test* is an empty batch, which shows whether the receiver is working without risking any points.
+//!
+//! Receivers behave in three ways:
+//!
+//! - Carbon confirms, and keeps only the last point of a path and time. A failed batch is simply sent again.
+//! - A *summing* receiver, such as carbon-aggregator, adds up points, so a failed batch cannot be sent again. After a
+//!   start or a failure, such a receiver must pass tests before it gets a batch.
+//! - Some receivers never close a connection. Their parts count as delivered once written, but remain *unconfirmed*.
+//!
+//! `Sender` makes the connections and judges their closing. `Spool` is the queue's directory, and knows which parts are
+//! in the current batch.
 use super::Queue;
 use super::spool::Spool;
 use crate::graphite::config::Protocol;
@@ -29,6 +39,7 @@ pub type Report<'r> = &'r (dyn Fn(Result<Receipt, SinkError>) + Send + Sync);
 pub async fn deliver(queue: &Queue, report: Report<'_>) {
     let delivery = Delivery { queue, report };
     let mut sender = queue.sender.clone();
+    // The receiver confirmed the last batch of the previous process, so wait longer for its first close.
     if queue.summary().receiver_closes {
         sender.closing = Closing::Expected;
     }
@@ -39,6 +50,8 @@ pub async fn deliver(queue: &Queue, report: Report<'_>) {
     let mut tests = if sender.receiver_sums { 1 } else { 0 };
     loop {
         while let Err(error) = delivery.send_until_confirmed(&mut sender, tests).await {
+            // The batch's parts go back into the queue, or remain unconfirmed if the receiver sums. A test has no
+            // parts.
             let had_parts = queue.with_spool(Spool::fail_batch).await.unwrap_or(false);
             if had_parts {
                 lost_batches += 1;
@@ -58,13 +71,15 @@ pub async fn deliver(queue: &Queue, report: Report<'_>) {
     }
 }
 
+/// The queue that is being delivered, and the callback for the outcomes.
 struct Delivery<'d> {
     queue: &'d Queue,
     report: Report<'d>,
 }
 
 impl Delivery<'_> {
-    /// Waits until the queue has a part that may be sent.
+    /// Waits until the queue has a part that may be sent. During a shutdown, parts that come from journal segments
+    /// after `last_segment` may not.
     async fn wait_for_work(&self) {
         let is_due = |(segment, _)| segment <= self.queue.last_segment.load(Ordering::Relaxed);
         let _ = self.queue.summary.subscribe().wait_for(|summary| summary.oldest.is_some_and(is_due)).await;
@@ -77,8 +92,8 @@ impl Delivery<'_> {
             sender.send(&[]).await?;
         }
         loop {
-            // If earlier parts are unconfirmed, send a test instead of new parts. A passed test queues the unconfirmed
-            // parts again, and they must reach carbon before the new ones.
+            // If earlier parts are unconfirmed (`written_runs` has their times), send a test instead of new parts. A
+            // passed test queues the unconfirmed parts again, and they must reach carbon before the new ones.
             let is_test = tests > 0 || (!sender.receiver_sums && !self.queue.summary().written_runs.is_empty());
             let mut connection = sender.connect().await?;
             if !is_test {
@@ -89,6 +104,8 @@ impl Delivery<'_> {
             if is_confirmed {
                 return Ok(());
             }
+            // The receiver has left the connection open. Carry on without confirmations, until there is a reason to try
+            // for one again.
             self.send_unconfirmed(sender.connect().await?, connection).await?;
         }
     }
@@ -130,6 +147,8 @@ impl Delivery<'_> {
         }
     }
 
+    /// Counts the current batch as delivered, and reports the number of its statsd values. An empty batch is reported
+    /// only if it ends a failure.
     async fn finish_batch(&self, is_confirmed: bool) -> Result<(), SinkError> {
         let was_failing = self.queue.summary().is_failing;
         let written = self.queue.with_spool(move |spool| spool.finish_batch(is_confirmed)).await?;
@@ -150,6 +169,7 @@ impl Delivery<'_> {
         step.await
     }
 
+    /// Logs and reports a failure, and marks the queue as failing until a batch succeeds.
     async fn fail(&self, error: SinkError) {
         tracing::warn!("graphite is not available and will be retried: {error}");
         self.queue.failed_at.store(chrono::Utc::now().timestamp(), Ordering::Relaxed);

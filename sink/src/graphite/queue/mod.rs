@@ -6,6 +6,10 @@
 //! or damaged. A window is *in doubt* if carbon has not confirmed it. A *summing receiver*, such as carbon-aggregator,
 //! adds up points of the same path and time, where carbon keeps the last.
 //!
+//! A *window* holds the statsd aggregates of one flush interval, and comes from a *segment*, one file of the listener's
+//! journal. Carbon *confirms* a batch of parts by closing the connection. The `Spool` blocks on the disk, so every
+//! change goes through `with_spool`, and readers use the `Summary` that is published after each change.
+//!
 //! # Invariants
 //!
 //! - A part leaves the queue only if carbon has read it, or if it is reported as given up or in doubt.
@@ -42,9 +46,11 @@ const RUNS_NAMED_MAX: usize = 10;
 #[derive(Debug)]
 pub struct Queue {
     directory: PathBuf,
+    /// The settings for connections. The delivery task sends with a clone of this sender.
     sender: Sender,
     /// The flush interval, in µs.
     interval: i64,
+    /// The arguments that follow the time range in a suggested `metlog resend` command, quoted for the shell.
     resend_arguments: String,
     spool: Arc<Mutex<Spool>>,
     summary: watch::Sender<Summary>,
@@ -59,6 +65,8 @@ pub struct Queue {
 impl std::panic::RefUnwindSafe for Queue {}
 
 impl Queue {
+    /// Opens the queue in `directory`, with any parts that an earlier process left. The parts may take `bytes_max` of
+    /// disk space.
     pub(super) fn open(
         directory: PathBuf,
         bytes_max: u64,
@@ -128,6 +136,7 @@ impl Queue {
 
     /// The segment of the oldest window that is not delivered, and when that window was queued.
     pub fn oldest(&self) -> Option<(u64, SystemTime)> {
+        // A *held* count has its own timestamp, and waits outside any part for its counter's next window.
         let Summary { oldest, held, .. } = self.summary();
         // Take the older of the oldest part and the oldest held count. Either may be absent.
         oldest.into_iter().chain(held).min()
@@ -147,6 +156,7 @@ impl Queue {
             }
             problems.push(text);
         }
+        // The times that were given up are noted in a file. `unnoted` has those that could not be written there.
         if let Some(times) = given_up(&self.directory, summary.unnoted) {
             problems.push(format!(
                 "windows {times} were given up, because the queue was full or damaged. Send them with {}, and delete \
@@ -160,6 +170,8 @@ impl Queue {
 
     /// Describes the windows that count as delivered, although it cannot be known whether carbon has them.
     pub fn warnings(&self) -> Vec<String> {
+        // `written_runs` are the time ranges of the unconfirmed parts that are still in the queue. `doubt` is the range
+        // of windows in doubt that have no part, with the time at which the warning about that range expires.
         let Summary { mut written_runs, doubt, .. } = self.summary();
         // Name each range separately for a summing receiver. A joined range would include confirmed windows, which a
         // resend would count twice.
@@ -211,6 +223,7 @@ impl Queue {
         loop {
             let held = self.summary().held;
             if held.is_some() {
+                // Give the next window time to arrive.
                 sleep(Duration::from_micros(interval as u64) + TICK).await;
             }
             // This sleep is separate so that, after the process was suspended, the overdue window can arrive first.
@@ -220,6 +233,7 @@ impl Queue {
                 // A window has taken the counts meanwhile.
                 continue;
             }
+            // The counts' statsd values were counted when they were added, so 0 values are added here.
             if let Err(error) = self.add(segment, 0, move |totals: &mut Totals| totals.release(interval)).await {
                 tracing::error!("graphite: {error}");
             }

@@ -11,6 +11,15 @@
 //! ```
 //!
 //! A *summing* receiver, such as carbon-aggregator, adds up the points that it gets, and so must get no part twice.
+//!
+//! The *batch* is the set of parts that are `Sending`: `next_lines` adds a part to the batch, and `finish_batch` or
+//! `fail_batch` ends the batch. Carbon *confirms* a batch by closing the connection. `Stage::is_waiting` is true of
+//! `Waiting` and `Sending` parts, and the other parts count as *delivered*. A `Read` part is kept while a restart could
+//! replay its window from the listener's journal, and a `Written` part is kept in case it must be sent again.
+//!
+//! A part's `Label` is stored in its file's name. The label has the *segment* (the journal's file) that the part came
+//! from, the range of the points' times (`Times`), the size of the lines, and the number of statsd values in the part.
+//! A *held* count is a statsd count with its own timestamp, which waits in the totals for its counter's next window.
 use super::label::{Label, Stage, Times};
 use crate::graphite::points::{PART_POINTS_MAX, plaintext};
 use crate::graphite::totals::{MakePoints, Totals};
@@ -36,11 +45,12 @@ const WRITTEN_MAX: usize = 8_640;
 /// The block size to which a file's size is rounded up, to estimate its disk usage.
 const BLOCK_BYTES: u64 = 4096;
 
+/// One file of the queue.
 #[derive(Debug)]
 struct Part {
     label: Label,
     stage: Stage,
-    /// The earliest segment with values in the part.
+    /// The earliest segment with values in the part. Held counts can make that segment earlier than the label's.
     oldest_segment: u64,
     /// When the values of that segment were queued.
     queued_at: SystemTime,
@@ -146,6 +156,7 @@ impl Spool {
         Ok(spool)
     }
 
+    /// Returns `state`, completed with the time ranges and the oldest segment of the current parts.
     pub fn summary(&self) -> Summary {
         let waiting = || self.parts.values().filter(|part| part.stage.is_waiting());
         let mut written_runs: Vec<Times> = Vec::new();
@@ -175,7 +186,9 @@ impl Spool {
     pub fn add(&mut self, segment: u64, values: u64, make_points: impl MakePoints) -> io::Result<usize> {
         let now = SystemTime::now();
         let added = make_points(&mut self.totals);
+        // Limit the number of totals that are remembered.
         self.totals.shrink(self.receiver_sums);
+        // The `doubtful` points may overwrite a total in carbon that is no longer remembered here.
         if let Some(times) = Times::from_seconds(added.doubtful) {
             tracing::warn!("graphite: values {times} came too late to be added to any earlier ones of their time");
             self.add_doubt(times, now);
@@ -185,6 +198,7 @@ impl Spool {
         let (oldest_segment, queued_at) = self.state.held.unwrap_or((segment, now));
         self.state.held = if self.totals.held_segment().is_some() { Some((oldest_segment, queued_at)) } else { None };
         let mut bytes = 0;
+        // Split the points into parts, which stay in memory until `save` writes them.
         for points in added.points.chunks(PART_POINTS_MAX) {
             let Some(times) = Times::from_seconds(points.iter().map(|point| point.at)) else { continue };
             let values = std::mem::take(&mut self.values);
@@ -244,6 +258,8 @@ impl Spool {
         Ok(())
     }
 
+    /// The free space on the queue's disk; `None` if it is unknown. The parent directory is asked, because the queue's
+    /// own may not exist yet.
     fn free_bytes(&self) -> Option<u64> {
         let disk = nix::sys::statvfs::statvfs(self.directory.parent()?).ok()?;
         // Some network file systems report no sizes.
@@ -258,6 +274,7 @@ impl Spool {
     pub fn excess(&self, free_bytes: u64) -> Vec<u64> {
         let mut total: u64 = self.parts.values().map(|part| part.disk_bytes).sum();
         let saved: u64 = self.parts.values().filter(|part| part.unsaved.is_none()).map(|part| part.disk_bytes).sum();
+        // The space that is available to the queue is the free space plus what the queue's files already take.
         let disk_max = self.bytes_max.min(free_bytes.saturating_add(saved) / 2);
         let waiting_max = if self.state.is_failing { disk_max } else { self.bytes_max };
         let mut excess = Vec::new();
@@ -303,7 +320,8 @@ impl Spool {
         Ok(None)
     }
 
-    /// Counts the batch as delivered, and returns the number of its values; `None` if the batch is empty.
+    /// Counts the batch as delivered, and returns the number of its statsd values; `None` if the batch is empty.
+    /// `is_confirmed` is false if the receiver left the connection open.
     pub fn finish_batch(&mut self, is_confirmed: bool) -> Option<u64> {
         let batch = self.ids(|part| part.stage == Stage::Sending);
         let values: Option<u64> =
@@ -363,7 +381,8 @@ impl Spool {
         };
     }
 
-    /// Removes parts and their files. A waiting part is first noted as given up, and an unconfirmed one stays in doubt.
+    /// Removes parts and their files. An undelivered part is first noted as given up, and `reason` is logged. An
+    /// unconfirmed part stays in doubt.
     fn remove(&mut self, ids: &[u64], reason: &str) {
         let removed: Vec<_> = ids.iter().filter_map(|id| self.parts.remove_entry(id)).collect();
         let unsent = removed.iter().filter(|(_, part)| part.stage.is_waiting());

@@ -2,6 +2,13 @@
 //! deadline.
 //!
 //! Each transaction also commits the topic's *progress*, which records the rows that the topic has (see `progress`).
+//!
+//! Kafka stores the progress as the metadata of a consumer group's offset, although the group consumes nothing. The
+//! group and the transactions have the same ID, which contains the listener's name. A new session with that ID *fences*
+//! the earlier ones: Kafka aborts their open transaction, and refuses their further writes.
+//!
+//! After `open`, each transaction is one call of `begin`, one of `send` for each record, and one of `commit`. If
+//! transactions are turned off, `begin` only starts the deadline, and `commit` only waits for the acknowledgements.
 use super::progress::Progress;
 use super::properties;
 use super::records::Record;
@@ -20,7 +27,9 @@ use std::sync::OnceLock;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+/// The pause between polls, while waiting for acknowledgements or for room in librdkafka's queue.
 const POLL_PAUSE: Duration = Duration::from_millis(2);
+/// The pause before asking again for a topic that does not exist yet.
 const METADATA_PAUSE: Duration = Duration::from_millis(200);
 /// The time that a probe reserves for closing its session and reporting an error.
 const CLOSE_TIME: Duration = Duration::from_secs(2);
@@ -49,6 +58,7 @@ impl ClientContext for Events {
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
+        // "All brokers are down" gives no reason, and would replace an error that does.
         if error.rdkafka_error_code() != Some(Code::AllBrokersDown) {
             self.replace_cause(Some(reason.to_owned()));
         }
@@ -73,6 +83,7 @@ pub struct Connection {
     /// The group that records progress; `None` without transactions.
     group: Option<ConsumerGroupMetadata>,
     timeout: Duration,
+    /// When the connecting, or the current transaction, must be done: `timeout` after its start.
     deadline: Instant,
 }
 
@@ -152,6 +163,7 @@ impl Connection {
         let headers = OwnedHeaders::new_with_capacity(1).insert(Header { key: "metlog-id", value: Some(id) });
         let mut next = BaseRecord::<str, [u8]>::to(topic).payload(&record.value).headers(headers);
         next.key = record.key.as_deref();
+        // A full queue returns the record, which is offered again until the deadline.
         while let Err((error, returned)) = self.producer.send(next) {
             if error.rdkafka_error_code() != Some(Code::QueueFull) || self.time_left().is_zero() {
                 return self.explain(&format!("cannot write to topic {topic}"), Err(error));
@@ -167,6 +179,7 @@ impl Connection {
     pub fn commit(&self, topic: &str, progress: &Progress) -> Result<(), SinkError> {
         let committed = self.flush_and_commit(topic, progress);
         self.explain(&format!("cannot write to topic {topic}"), committed)?;
+        // Forget any error that this transaction overcame, so that it is not blamed for a later failure.
         self.producer.context().replace_cause(None);
         Ok(())
     }
@@ -219,6 +232,7 @@ impl Connection {
             Ok(value) => return Ok(value),
             Err(error) => error,
         };
+        // The callbacks know more than the failed call, so run any that are waiting, and prefer their errors.
         self.poll();
         let events = self.producer.context();
         let error = events.undelivered.get().unwrap_or(&error);

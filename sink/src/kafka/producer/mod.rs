@@ -3,6 +3,11 @@
 //! Each transaction commits some rows of one topic together with the topic's progress. After any failure the connection
 //! is discarded. The next connection fences the old one and reads the progress back, so a retry and a restart run the
 //! same code.
+//!
+//! A batch has the rows of one numbered *segment* of the listener's journal, and each topic gets the rows of one table.
+//! A topic's `Progress` has a `Position` for each recent segment: how many of the segment's rows are done, and how many
+//! of those were *set aside*, which means saved in a local folder because they are too large for Kafka. To *fence* a
+//! connection is to make Kafka abort its open transaction and refuse its further writes.
 mod connection;
 mod progress;
 mod properties;
@@ -92,6 +97,7 @@ struct Worker {
 }
 
 impl Worker {
+    /// Runs jobs until the sink is dropped.
     fn run(mut self, queue: &mpsc::Receiver<Job>) {
         loop {
             match queue.recv_timeout(IDLE_POLL) {
@@ -124,7 +130,8 @@ impl Worker {
     }
 }
 
-/// Sends the rows of a batch that the topic does not have yet.
+/// Sends the rows of a batch that the topic does not have yet, in as many transactions as needed. Returns the segment's
+/// final position, which includes the rows of earlier attempts.
 fn deliver(
     config: &Config,
     connection: &mut Connection,
@@ -140,6 +147,7 @@ fn deliver(
         let mut bytes = 0;
         for record in records.by_ref().take(TRANSACTION_RECORDS) {
             let record = record.map_err(|error| SinkError::set_aside(format!("topic {}: {error}", topic.name)))?;
+            // The ID names the record's first row, and so is the same in every attempt.
             let id = format!("{}-{}-{}", batch.listener, batch.segment, position.rows);
             if let Err(error) = check_size(config, &record) {
                 set_record_aside(config, topic, &id, &record, &error.message)?;
@@ -153,6 +161,7 @@ fn deliver(
                 break;
             }
         }
+        // `progress` changes only after the commit, so that a failed transaction's rows are sent again.
         let advanced = progress.with(position);
         connection.commit(&topic.name, &advanced)?;
         *progress = advanced;

@@ -1,4 +1,11 @@
 //! Encodes rows as the keys and values of records, a few at a time.
+//!
+//! A topic's format decides what a record holds:
+//!
+//! - `Json`: one row, as a JSON object. The key joins the values of the columns in `topic.key`.
+//! - `TraceReport`: one row of the table `pings`, in the JSON format of the tool Distributed-trace. The key is as
+//!   above.
+//! - `Arrow`: as many rows as fit, as an Arrow IPC stream. The key is the listener's name.
 use crate::Batch;
 use crate::kafka::{Format, Topic};
 use arrow::array::{Array, Int64Array, RecordBatch, StringArray, StructArray, TimestampMicrosecondArray};
@@ -27,7 +34,8 @@ pub struct Record {
 }
 
 impl Record {
-    /// Rebuilds the record of one set-aside row. Only the value was kept, so the key is derived from the value.
+    /// Rebuilds the record of a row that was *set aside*: saved in a local file because it was too large. Only the
+    /// value was kept, so the key is derived from the value.
     pub fn restore(topic: &Topic, listener: &str, value: Vec<u8>) -> Result<Record, ArrowError> {
         let key = match topic.format {
             Format::Arrow => Some(listener.to_owned()),
@@ -72,6 +80,7 @@ impl<'a> Records<'a> {
         Records { topic, listener: &batch.listener, record_bytes, rows, encoded: Vec::new().into_iter() }
     }
 
+    /// Takes up to [`ROWS_MAX`] of the remaining rows, and encodes them as records.
     fn encode(&mut self) -> Result<Vec<Record>, ArrowError> {
         let rows = concat_batches(&self.topic.table.schema(), &take_front(&mut self.rows, ROWS_MAX))?;
         let values = match self.topic.format {
@@ -145,6 +154,7 @@ fn keys(rows: &RecordBatch, names: &[String]) -> Result<Vec<Option<String>>, Arr
     Ok(keys)
 }
 
+/// Encodes each row as a JSON object that has all columns, including those that are null.
 fn json(rows: &RecordBatch) -> Result<Vec<Vec<u8>>, ArrowError> {
     let rows = StructArray::from(rows.clone());
     let field = Arc::new(Field::new("", rows.data_type().clone(), false));
@@ -174,8 +184,8 @@ fn trace_reports(rows: &RecordBatch) -> Result<Vec<Vec<u8>>, ArrowError> {
     let mut reports = Vec::with_capacity(rows.num_rows());
     for row in 0..rows.num_rows() {
         let [source, target, kind] = [source, target, kind].map(|column| Value::from(column.value(row)));
-        // Distributed-trace defines this field as a uint32 of nanoseconds, omitted if there is no measurement.
-        // `rtt_sum` is in µs, and `checked_div` gives `None` for a count of 0.
+        // `responseTiming` is the mean round trip. Distributed-trace defines that field as a uint32 of nanoseconds,
+        // omitted if there is no measurement. `rtt_sum` is in µs, and `checked_div` gives `None` for a count of 0.
         let nanos = (i128::from(rtt_sum.value(row)) * 1_000).checked_div(rtt_count.value(row).into());
         let timing = nanos.map(|nanos| format!(r#""responseTiming":{},"#, u32::try_from(nanos).unwrap_or(u32::MAX)));
         let report = format!(

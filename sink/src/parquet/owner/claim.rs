@@ -61,6 +61,7 @@ impl From<SinkError> for ClaimError {
 pub struct Claim<'a> {
     pub writer: &'a ObjectWriter,
     pub name: &'a str,
+    /// The data directory's random ID.
     pub id: &'a str,
 }
 
@@ -80,6 +81,7 @@ impl Claim<'_> {
         }
     }
 
+    /// Whether `owner.json` names this directory. Fails with `NotFound` if the name has no owner.
     async fn is_owner(&self) -> Result<bool, Error> {
         let store = self.writer.store();
         let object = store.objects.get(&store.path(&format!("{DIRECTORY}/{}/owner.json", self.name))).await?;
@@ -87,6 +89,8 @@ impl Claim<'_> {
         Ok(found["id"] == self.id)
     }
 
+    /// Accepts the name's existing owner, if there is one. Otherwise becomes a candidate, and takes the name if there
+    /// is no other.
     async fn compete(&self, stored: Stored) -> Result<(), ClaimError> {
         let store = self.writer.store();
         let directory = format!("{DIRECTORY}/{}", self.name);

@@ -1,7 +1,8 @@
 //! Chooses the name under which a data directory stores its objects, so that no two directories use the same name.
 //!
-//! Objects are named after a listener and a segment, and queries hide a listener's objects while its rows are hot. Two
-//! journals under one name would therefore overwrite and hide each other's rows.
+//! Objects are named after a listener and a *segment*, one numbered file of its journal. Queries hide a listener's
+//! objects while they read the same rows from the listener itself. Two journals under one name would therefore
+//! overwrite and hide each other's rows.
 //!
 //! The first directory to claim a name such as `web` in the warehouse owns it permanently. Every other directory
 //! appends its own random ID, as in `web.3f9a0c51b7e2`, which needs no claim. A second listener and a replaced disk are
@@ -10,6 +11,14 @@
 //! The name is settled before intake starts. It changes later only if the warehouse shows that a *twin*, a copy of the
 //! directory with the same ID, has used this directory's segment numbers. That happens after a restore, after a revert
 //! to a snapshot, or on a cloned disk.
+//!
+//! The `Record`, a file in the data directory, keeps the directory's `id`, its current `name`, the `warehouse` that
+//! granted that name, and the `former` names that were given up to twins. A `Registry` handles claims, and is either
+//! the store or a host's gateways. A name passes through these steps:
+//!
+//! 1. `settle` chooses the name at start-up, and claims it unless this warehouse has granted it before.
+//! 2. `confirm` verifies the claim before anything is stored, if `settle` has not done so.
+//! 3. `rename` takes a new ID and name if a twin shows up later.
 mod claim;
 mod record;
 mod registry;
@@ -40,6 +49,7 @@ const STEM_BYTES_MAX: usize = LISTENER_BYTES_MAX - 1 - record::ID_DIGITS - RECOV
 /// A data directory's right to the name in its object keys.
 #[derive(Debug, Clone)]
 pub struct Owner {
+    /// The data directory.
     data: PathBuf,
     record: Record,
     /// The name that the directory gets if its claim succeeds.
@@ -68,7 +78,8 @@ impl Owner {
         Owner::settle_in(name, data, last_segment, &ObjectWriter::new(store.clone(), registry::timeout(store))).await
     }
 
-    /// Like [`Owner::settle`], but claims the name through `registry`, which is the store or a host's gateways.
+    /// Settles the name: finds or creates the directory's record, and then claims the wanted name through `registry`,
+    /// unless the record's name needs no claim or is already granted.
     pub(crate) async fn settle_in(
         name: &str,
         data: &Path,
@@ -84,9 +95,12 @@ impl Owner {
             _ => false,
         };
         let former_names_at_start = found.as_ref().map_or(0, |found| found.record.former.len());
-        // Wrongly treating the directory as a restored backup costs only a listing, so weak evidence is enough.
+        // `may_be_copy` is weak evidence that the record's file was copied. That is enough here, because wrongly
+        // treating the directory as a restored backup costs only a listing.
         let is_backup = contains_warehouse && found.as_ref().is_some_and(|found| found.may_be_copy);
         let record = match found {
+            // The record's file is certainly a copy. The successor has a new ID, and no name until its claim is
+            // decided.
             Some(found) if found.is_copy && !contains_warehouse => {
                 tracing::warn!("{} is a copy of another data directory, and gets an ID of its own", data.display());
                 found.record.successor(last_segment)
@@ -207,8 +221,8 @@ impl Owner {
         Ok(())
     }
 
-    /// Records the object keys and the checkpoint (read positions in logs) of a stored segment. Only a restore needs
-    /// these records, so failures are not errors.
+    /// Records a stored segment's checkpoint (read positions in logs) in the warehouse, and its object keys in the data
+    /// directory. Only a restore needs these records, so failures are not errors.
     pub(super) async fn note_stored(&self, writer: &ObjectWriter, paths: Vec<ObjectPath>, checkpoint: Option<&str>) {
         // Only an object of `messages` can prove that a warehouse has the lines up to the checkpoint.
         let object = paths.iter().rfind(|path| path.table == Table::Messages).map(ObjectPath::key);
@@ -223,7 +237,8 @@ impl Owner {
         let contains_warehouse = self.contains_warehouse;
         let note = move || {
             if contains_warehouse {
-                // If this call fails, a restore is merely noticed later.
+                // Touch the record, so that a restore which skips unchanged files replaces it and is recognised. If
+                // this call fails, a restore is merely noticed later.
                 Record::touch(&data)?;
             }
             stored_keys::append(&data, &paths)
@@ -255,7 +270,9 @@ impl Owner {
         }
         let name = &self.record.name;
         let was_granted = self.record.warehouse.is_some();
-        // A name that was once granted stays in use even while the claim cannot be confirmed.
+        // A name that was once granted stays in use even while the claim cannot be confirmed. `Stored::Unknown` skips
+        // the search for another listener's objects under the name, and only a name without a grant is worth the long
+        // time limit (`is_patient`).
         let stored = if was_granted { Stored::Unknown } else { self.stored };
         let is_patient = !was_granted;
         let message = match registry.acquire(name, &self.record.id, stored, is_patient).await {
@@ -290,6 +307,7 @@ fn stored_under_wanted_name(has_wanted_name: bool, last_segment: Option<u64>) ->
 }
 
 /// Returns the directory's existing `record`, or a renamed one if a twin has stored later segments under its name.
+/// `is_backup` says that the directory may have been restored together with the warehouse inside it.
 async fn resume_record(
     record: Record,
     wanted: &str,
