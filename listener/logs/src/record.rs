@@ -93,7 +93,8 @@ impl Record {
         }
     }
 
-    /// An upper bound of the record's size on the wire, regardless of when it is sent.
+    /// An upper bound of the record's size on the wire, regardless of when it is sent. `own_hostname_bytes` is the
+    /// length of the sender's host name, which a record with a pid but no host name must carry.
     pub(crate) fn bytes(&self, own_hostname_bytes: usize) -> usize {
         let hostname_bytes = self.hostname.as_ref().map_or(own_hostname_bytes, String::len);
         let origin = if self.origin("").is_some() { ORIGIN_BYTES + hostname_bytes } else { 0 };
@@ -103,10 +104,14 @@ impl Record {
     }
 }
 
-/// Keys and values, in one buffer.
+/// Keys and values, in one buffer. A key may occur more than once.
+///
+/// A record's *own* fields may be followed by *shared* fields, such as its file's path, which many records refer to
+/// without copying them.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(from = "Vec<(String, String)>", into = "Vec<(String, String)>")]
 pub struct Fields {
+    /// The text that contains the own keys and values, at the ranges in `spans`.
     text: String,
     spans: Vec<Span>,
     /// Trailing fields that are shared with other records. Shared fields have no `shared` part of their own.
@@ -302,6 +307,7 @@ impl Fields {
     /// Removes the fields whose indexes are among `indexes`.
     #[inline]
     pub(crate) fn remove(&mut self, indexes: &[usize]) {
+        // Mark the spans first, because removing one would shift the later indexes. The text stays in the buffer.
         const REMOVED: usize = usize::MAX;
         self.copy_shared();
         for &at in indexes {
@@ -332,7 +338,7 @@ impl Fields {
     }
 }
 
-/// Like `push_str`, without a call of `memcpy` for the few bytes of a key or a value.
+/// Appends `text` to a string. For the few bytes of a key or a value, this avoids the call of `memcpy` in `push_str`.
 #[inline(always)]
 #[allow(unsafe_code, reason = "a `String` has no safe access to its buffer")]
 pub(crate) fn append(to: &mut String, text: &str) {

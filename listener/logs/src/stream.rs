@@ -1,4 +1,9 @@
-//! Reads one source from its start to its end, without keeping positions.
+//! Reads one source from its start to its end, without keeping positions. The source is a *log*, such as a file or a
+//! pipe, or the body of a *request*.
+//!
+//! Each line goes to a planner, whose joiner groups the lines into messages. For a log, the planner also holds back
+//! samples of lines to make a *plan*: where the time and the level are in an unknown format. If the lines have only
+//! times of day, a *calendar* finds their dates by reading the file a second time.
 use crate::files::{Extent, Identity, Naming};
 use crate::lines::{Encoding, Lines};
 use crate::parse::{Joiner, Parsed, Parser, Plan, Planner, Previous, Progress, Settled};
@@ -16,7 +21,9 @@ use std::sync::Arc;
 pub struct Stream {
     lines: Lines,
     encoding: Encoding,
+    /// The positions of lines are `()`, because reading never resumes.
     planner: Planner<()>,
+    /// What the next line inherits from the earlier lines, such as their time.
     previous: Previous,
     /// How far the source has been read: in bytes for a log, and in lines for a request.
     offset: u64,
@@ -74,6 +81,8 @@ impl Stream {
         self.lines.is_drained()
     }
 
+    /// Starts with an empty plan at offset 0. For a regular file, also prepares a calendar, which reads the file only
+    /// if a line needs a date.
     fn start_planning(&mut self, parser: &Parser, now: i64) {
         self.planner.activate(parser, 0, &Plan::default(), &Progress::default());
         if let Some(file) = self.file.take() {
@@ -89,6 +98,7 @@ impl Stream {
     /// # Errors
     /// If the source cannot be read or decompressed. All messages before the error have been passed on.
     pub fn step(&mut self, parser: &mut Parser, now: i64, each: &mut dyn FnMut(Parsed<'_>)) -> io::Result<bool> {
+        // If the source is a JSON array, each of its objects counts as a line.
         if parser.reads_json() {
             self.lines.split_array();
             self.planner.joiner.source.list = self.lines.framing.list();

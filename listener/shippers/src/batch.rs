@@ -1,4 +1,7 @@
 //! Collects the messages of one request, and enforces the limits on a request's size.
+//!
+//! An *item* is a line or a document of the request. An invalid item is *rejected* and counted, while the other items
+//! are accepted. An [`Error`] refuses the whole request. A *stream* is a run of lines that have the same labels.
 use metlog_logs::pack::Bulk;
 use metlog_logs::parse::Parsed;
 use metlog_logs::record::Fields;
@@ -70,6 +73,7 @@ pub struct Batch<'r> {
     stream: StreamLabels,
     /// The size of the current stream's labels.
     stream_bytes: usize,
+    /// The size of the response that the caller has built so far.
     response_bytes: usize,
     /// The bytes that `reserve` was last asked for.
     reserved: usize,
@@ -153,7 +157,7 @@ impl<'r> Batch<'r> {
     /// Counts an item that is left out.
     ///
     /// # Errors
-    /// As for [`Batch::message`].
+    /// [`Error::TooLarge`] or [`Error::Busy`].
     pub fn reject(&mut self, reason: &'static str, item: &str) -> Result<(), Error> {
         match self.rejected.iter_mut().find(|rejection| rejection.reason == reason) {
             Some(rejection) => rejection.count += 1,

@@ -3,6 +3,10 @@
 //! This is the expensive half of aggregation. It needs no lock, so intake fills the next window in the meantime.
 //! Finished windows and *cuts* (snapshots of the open window) must be passed to the `Closer` in the order in which they
 //! were taken.
+//!
+//! A *window* is one flush interval, and a *series* is a metric's kind, name and tags. The aggregator collects a
+//! window's values in *parts*, and begins a new part at each cut. A cut is taken whenever a *segment* of the journal
+//! begins, so that a replay can start there.
 use super::identity::Identity;
 use super::index::is_unset;
 use super::part::{Data, Part};
@@ -68,11 +72,13 @@ impl Closer {
         self.close_with_ends(closing, percentiles).map(|closed| closed.window)
     }
 
-    /// Like [`Closer::close`], but also returns the ended gauges, which the table `metrics` needs.
+    /// Builds a window's rows, and lists the gauges that ended in the window, which the table `metrics` needs. Returns
+    /// `None` if there is nothing to report.
     pub(crate) fn close_with_ends(&mut self, closing: Closing, percentiles: &[f64]) -> Option<Closed> {
         let Closing { open, parts, expired_until, set_back } = closing;
         // The *fresh* series are those that had values in the window. All other known series are *idle*.
         let fresh = Part::into_merged(parts);
+        // Forget the series that have been idle for so long that they have expired.
         self.known.retain(|_, known| known.last_value > expired_until);
         let mut rows = Vec::with_capacity(self.known.len().max(fresh.len()));
         let mut ended = Vec::new();
@@ -118,6 +124,7 @@ impl Closer {
 
     /// The full aggregation state at the moment of `cut`: the known series, and the open window's data.
     pub fn state(&self, cut: &Cut) -> State {
+        // List every known series, and then add or replace those that have data in the open window.
         let open = Part::merged(&cut.parts);
         let mut series_states: Vec<(SeriesState, Option<Data>)> = Vec::with_capacity(self.known.len() + open.len());
         let mut indices: HashMap<&Arc<Identity>, usize> = HashMap::with_capacity(self.known.len());
@@ -133,6 +140,7 @@ impl Closer {
                 None => series_states.push(fresh),
             }
         }
+        // The state keeps the data apart from the series, and links the two by the series' index.
         let gauges = cut.gauges.clone();
         let mut state = State { open: cut.open.clone(), overflow: cut.overflow.clone(), gauges, ..State::default() };
         for (index, (series, data)) in series_states.into_iter().enumerate() {

@@ -13,7 +13,16 @@
 //! 10:00        10:03   9       1
 //! ```
 //!
-//! A segment is always replayed by the rules under which it was written. Each version of those rules is a *revision*.
+//! A segment is always replayed by the rules under which it was written. Each version of those rules is a *revision*:
+//! - The first revision uses [`Totals::first_revision_increase`], which keeps one total per series.
+//! - The second revision uses [`Totals::increase`], which keeps one total per writer.
+//! - Later revisions use [`Totals::advance`], in which a new writer may also continue the previous writer's total.
+//!
+//! A [`Total`] is one reported point. Its `numbers` are a sum's value, or a histogram's count, sum and so on. A
+//! histogram also has `buckets`, whose `scale` is higher the finer they are. A [`Delta`] is an increase: the total has
+//! grown `by` that much `since` a time. The times of totals are in ns, and the times of receipt in µs.
+//!
+//! Rows store increases. A *reader* is a query that adds those increases up to get the total again.
 mod succession;
 
 pub use succession::Histories;
@@ -38,6 +47,7 @@ type Key = [u8; 16];
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Totals {
     writers: Arc<HashMap<Key, Last>>,
+    /// How fast each writer has grown, and each series' newest writer. Saved in a separate section of the state file.
     #[serde(skip)]
     pub(crate) histories: Arc<Histories>,
     /// The earliest time (µs) at which a writer can become idle. Until then, a full table is not searched again for
@@ -76,8 +86,9 @@ impl Totals {
     /// - A first total without a start time, or one that starts at its own time, is only a baseline with no increase.
     /// - A new writer may continue the total of the previous writer: see [`succession`].
     ///
-    /// `constants` is a hash of the constant fields that the total's row gets. If the hash differs from the previous
-    /// row's, the row begins another stored series, which has no previous total, so the flag is false.
+    /// `constants` is a hash of the constant fields (configured tags) that the total's row gets. If the hash differs
+    /// from the previous row's, the row begins another stored series, which has no previous total, so the flag is
+    /// false.
     ///
     /// # Errors
     /// The reason why the total was rejected.
@@ -90,13 +101,13 @@ impl Totals {
         constants: u64,
     ) -> Result<(Delta, bool), &'static str> {
         let writer = self.admit(series, &total, received_at, writers_max)?;
-        let known = self.histories.of_writers.get(&writer).copied();
+        let known_history = self.histories.of_writers.get(&writer).copied();
         // A new writer becomes its series' newest, and `insert` returns the writer that was the newest before.
-        let previous_writer = match known {
+        let previous_writer = match known_history {
             Some(_) => None,
             None => Arc::make_mut(&mut self.histories).newest.insert(key(&[series.bytes]), writer),
         };
-        let mut history = known.unwrap_or_default();
+        let mut history = known_history.unwrap_or_default();
         let mut is_rebuildable = false;
         // `None` means that the whole total counts.
         let increase = match self.writers.get(&writer) {
@@ -115,6 +126,7 @@ impl Totals {
                 None => None,
             },
         };
+        // The writer's fastest growth later decides whether a new writer's total can have been counted from zero.
         if let Some(increase) = &increase
             && increase.since < total.time
         {
@@ -138,8 +150,8 @@ impl Totals {
         history.is_continued_by(last, total).then_some((increase, history))
     }
 
-    /// Like [`Totals::advance`], for a journal of the second revision: every new writer counts in full, unless its
-    /// first total starts at its own time.
+    /// Records a total of a journal of the second revision, and returns its increase. Every new writer counts in full,
+    /// unless its first total starts at its own time.
     ///
     /// # Errors
     /// The reason why the total was rejected.
@@ -185,7 +197,8 @@ impl Totals {
         }
     }
 
-    /// Like [`Totals::increase`], for a journal of the first revision: one total per series, whatever its start time.
+    /// Records a total of a journal of the first revision, and returns its increase. That revision keeps one total per
+    /// series, whatever its start time.
     ///
     /// # Errors
     /// The reason why the total was rejected.
@@ -280,7 +293,8 @@ impl Last {
         if self.numbers.len() != total.numbers.len() || has_fallen {
             return None;
         }
-        // A histogram without buckets has no meaningful scale: SDKs report 0, and a fine one with the first sample.
+        // Subtract the buckets at the coarser of the two scales. A histogram without buckets has no meaningful scale:
+        // SDKs report 0, and a fine one with the first sample.
         let scale = if self.buckets.is_empty() { total.scale } else { self.scale.min(total.scale) };
         let mut buckets = rescaled(&total.buckets, total.scale, scale);
         for (key, before) in rescaled(&self.buckets, self.scale, scale) {

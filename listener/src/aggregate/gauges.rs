@@ -13,6 +13,10 @@
 //! With its first value, the new series takes over the value of the former series, which ends.
 //!
 //! All of this follows from the journal alone, so a replay gives the same rows.
+//!
+//! A *window* is one flush interval, and is identified by its end. A series' `last_value` is the end of the last window
+//! in which the series had a value. An *input* is a configured source of statsd lines, and `at` is the position of a
+//! series in the aggregator's index. A gauge whose value is [`UNSET`] is new, or has ended.
 use super::Aggregator;
 use super::identity::Identity;
 use super::index::{UNSET, is_unset};
@@ -150,6 +154,7 @@ impl Aggregator {
             }
         }
         self.gauges.saved_until = self.gauges.saved_until.max(expired_until);
+        // Limit the saved values, and only then let the index drop the expired series.
         let count_within_memory = self.config.memory_bytes.unwrap_or(usize::MAX) / SAVED_FRACTION / SAVED_VALUE_BYTES;
         self.gauges.limit_to(count_within_memory.min(self.config.series_max));
         self.index.sweep(expired_until);
@@ -161,6 +166,7 @@ impl Aggregator {
     pub(super) fn resume_gauge(&mut self, at: u32, revision: Revision, sample: &Sample<'_>) {
         let identity = Arc::clone(&self.index.at(at).identity);
         let mut value = self.gauges.take(&identity);
+        // Rebuild the gauge's identity under each former list of constant tags, from the newest list to the oldest.
         let lists_by_input = Arc::clone(&self.gauges.lists);
         let former: &[Tags] = match lists_by_input.get(&self.input).map(Vec::as_slice) {
             Some([former @ .., _current]) => former,

@@ -9,6 +9,10 @@
 //! matter when the memory of expired series is freed. `sweep` frees a few at each new window, never all at once.
 //!
 //! Hashes are stored so that growing the table does not rehash every name while intake waits.
+//!
+//! A *window* is one flush interval, and is identified by its end in µs. A series' [`Identity`] is its kind with its
+//! sanitised name and tags, and `at` is always a position in the list of series. A [`Load`] is the number and size of
+//! some series, and the [`Census`] adds up the load of the live ones.
 use super::Refused;
 use super::census::{Census, Load};
 use super::identity::{Identity, is_too_long};
@@ -112,7 +116,7 @@ impl Index {
         self.alive.total().series
     }
 
-    /// The series at an index returned by [`Index::find`] or [`Index::admit`].
+    /// The series at a position returned by [`Index::find`] or [`Index::admit`].
     #[inline(always)]
     pub fn at(&mut self, at: u32) -> &mut Series {
         &mut self.series[at as usize]
@@ -149,10 +153,11 @@ impl Index {
         Ok(at)
     }
 
-    /// Like [`Index::admit`], but caches no spelling. The listener's own series have none.
+    /// The position of the series with this identity, which is created if it is new. Caches no spelling, because the
+    /// listener's own series have none. Fails if a new series is too long, or there is no room for it.
     pub fn find_or_create(&mut self, identity: Identity) -> Result<u32, Refused> {
         let hash = self.identity_hash(&identity);
-        if let Some(at) = self.index_of(&identity, hash) {
+        if let Some(at) = self.position_of(&identity, hash) {
             return Ok(at);
         }
         self.check_new(&identity)?;
@@ -169,7 +174,7 @@ impl Index {
         series.gauge = gauge;
     }
 
-    fn index_of(&self, identity: &Identity, hash: u32) -> Option<u32> {
+    fn position_of(&self, identity: &Identity, hash: u32) -> Option<u32> {
         self.by_identity
             .find(widened(hash), |(at, _)| *self.series[*at as usize].identity == *identity)
             .map(|(at, _)| *at)
@@ -191,7 +196,7 @@ impl Index {
     /// Adds a series, in a freed entry if there is one, and returns its position.
     fn insert(&mut self, identity: Arc<Identity>, hash: u32) -> u32 {
         // Free a few expired series for each new one, so that they cannot pile up however fast series come and go.
-        self.forget_some(SWEPT_PER_NEW);
+        self.free_some_expired(SWEPT_PER_NEW);
         let at = match self.free.pop() {
             Some(at) => {
                 let series = &mut self.series[at as usize];
@@ -226,9 +231,10 @@ impl Index {
         self.spellings.insert_unique(widened(hash), spelling, |known| widened(known.hash));
     }
 
-    /// Records a series' first value in the window that ends at `end`. A series whose last window ended at or before
-    /// `expired_until` has expired. Returns false, and changes nothing, if the series is new or expired and there is no
-    /// room.
+    /// Records a series' first value in the window that ends at `end`, which makes or keeps the series alive. A series
+    /// whose last window ended at or before `expired_until` has expired.
+    ///
+    /// Returns false, and changes nothing, if the series is new or expired and there is no room.
     pub fn revive(&mut self, at: u32, end: i64, expired_until: i64) -> bool {
         let series = &mut self.series[at as usize];
         let was_alive = series.last_value > expired_until.max(self.swept_until) && series.last_value > 0;
@@ -236,6 +242,7 @@ impl Index {
         if was_alive {
             self.alive.remove(series.last_value, load);
         } else if self.alive.has_room(load, self.limit) {
+            // A new or expired gauge has no value here. The aggregator looks for a saved one.
             series.gauge = UNSET;
         } else {
             return false;
@@ -254,9 +261,9 @@ impl Index {
         self.alive.add(end, load);
     }
 
-    /// The index of a series, if it is alive.
+    /// The position of a series, if it is alive.
     pub fn find_alive(&self, identity: &Identity) -> Option<u32> {
-        let at = self.index_of(identity, self.identity_hash(identity))?;
+        let at = self.position_of(identity, self.identity_hash(identity))?;
         let last_window = self.series[at as usize].last_value;
         let is_alive = last_window > 0 && last_window > self.swept_until;
         if is_alive { Some(at) } else { None }
@@ -285,17 +292,17 @@ impl Index {
     pub fn sweep(&mut self, expired_until: i64) {
         self.swept_until = self.swept_until.max(expired_until);
         self.alive.expire(self.swept_until);
-        self.forget_some(SWEPT_PER_WINDOW);
+        self.free_some_expired(SWEPT_PER_WINDOW);
     }
 
     /// Checks the next `count` entries, in a cycle through all series, and frees those that have expired.
-    fn forget_some(&mut self, count: usize) {
+    fn free_some_expired(&mut self, count: usize) {
         for _ in 0..count.min(self.series.len()) {
             self.sweep_cursor = if self.sweep_cursor + 1 < self.series.len() { self.sweep_cursor + 1 } else { 0 };
             let series = &self.series[self.sweep_cursor];
             // A series without a value has only just been admitted.
             if !series.is_free && series.last_value > 0 && series.last_value <= self.swept_until {
-                self.forget(self.sweep_cursor as u32);
+                self.free_entry(self.sweep_cursor as u32);
             }
         }
     }
@@ -309,11 +316,12 @@ impl Index {
                 continue;
             }
             if series.last_value <= self.swept_until {
-                self.forget(at as u32);
+                self.free_entry(at as u32);
             } else {
                 series.last_value = series.last_value.min(latest);
             }
         }
+        // The expired series are all freed, so count the remaining series anew under their clamped windows.
         self.swept_until = 0;
         self.alive = Census::default();
         for series in self.series.iter().filter(|series| !series.is_free && series.last_value > 0) {
@@ -321,14 +329,14 @@ impl Index {
         }
     }
 
-    /// Behaves like version 0.1: no limit on the length or number of names.
+    /// Removes the limits on the length of a name and on the total text of all names, which version 0.1 did not have.
     pub fn without_bounds(&mut self) {
         self.is_unbounded = true;
         self.limit.text_bytes = usize::MAX;
     }
 
     /// Frees the entry of an expired series for reuse.
-    fn forget(&mut self, at: u32) {
+    fn free_entry(&mut self, at: u32) {
         let identity = std::mem::replace(&mut self.series[at as usize].identity, Arc::clone(&VACANT));
         let hash = self.identity_hash(&identity);
         if let Ok(entry) = self.by_identity.find_entry(widened(hash), |(known, _)| *known == at) {

@@ -12,6 +12,10 @@
 //! Exactly one window is open at any moment. A *cut* is a snapshot of that window, taken when a journal segment begins.
 //! The cut is saved as a [`State`], so a window survives a restart partway through. Each cut freezes the values so far
 //! as an immutable *part* of the window, and later values go into a new part.
+//!
+//! A *series* is a metric's kind, name and tags. The aggregator's index gives each series a position, called `at`. A
+//! series *expires* when it has had no value for `idle_after`. Within a part, each series that has values has a *slot*
+//! for its aggregate, and the part's number is its *epoch*.
 mod census;
 mod closer;
 mod constants;
@@ -145,9 +149,11 @@ pub struct Aggregator {
     epoch: u32,
     earlier_parts: Vec<Arc<Part>>,
     window_bytes_max: usize,
-    /// See [`Aggregator::overflow`].
+    /// How many values were refused for too many series or tags, by name.
     overflow: BTreeMap<String, u64>,
+    /// The configured tags that are added to the values of the current input.
     constants: constants::Constants,
+    /// The values of the gauges whose series have expired.
     gauges: Gauges,
     /// The input that the current journal record came from; 0 if unknown.
     input: u16,
@@ -221,14 +227,17 @@ impl Aggregator {
         self.add_in(Revision::default(), sample, TimerTypes::UNKNOWN)
     }
 
-    /// Like [`Aggregator::add`], but sanitises the name by the rules of a revision of the journal's format. All calls
-    /// on one aggregator must use the same revision.
+    /// Adds one value to the open window, and sanitises its name by the rules of a revision of the journal's format.
+    /// All calls on one aggregator must use the same revision. `types` is the statsd type, such as `ms` or `h`, with
+    /// which a timer's sample was sent.
     #[inline(always)]
     pub(crate) fn add_in(&mut self, revision: Revision, sample: &Sample<'_>, types: TimerTypes) -> Result<(), Refused> {
         // Check this first, so that a refused series takes no index entry.
         if self.part.bytes + self.open.bytes > self.window_bytes_max && !self.has_reserve(sample.kind) {
             return Err(Refused::WindowFull);
         }
+        // Find the series: with the input's configured tags if it has any, or else by the cached raw name, or else by
+        // sanitising the name.
         let at = if let Some(constants) = self.constants.current {
             self.find_with_constants(constants, revision, sample)?
         } else if let Some(at) = self.index.find(sample.kind, sample.name, sample.tags) {
@@ -239,6 +248,7 @@ impl Aggregator {
         if self.index.at(at).epoch != self.epoch {
             self.add_slot(at)?;
         }
+        // A gauge that is new or had expired gets back its earlier value, to which a relative change applies.
         if sample.kind == MetricKind::Gauge && is_unset(self.index.at(at).gauge) {
             self.resume_gauge(at, revision, sample);
         }
@@ -364,7 +374,7 @@ impl Aggregator {
         Closing { open, parts: std::mem::take(&mut self.earlier_parts), expired_until, set_back }
     }
 
-    /// Like [`Aggregator::close`], but opens the window with this end and serial number. For replay, where the journal
+    /// Ends the open window, and opens the window with this end and serial number. For replay, where the journal
     /// specifies them.
     pub fn close_into(&mut self, end: i64, serial: u64) -> Closing {
         // A window's end is exclusive, so `end - 1` is the last moment in the window.
@@ -423,7 +433,7 @@ pub struct Windows {
 }
 
 impl Windows {
-    /// Takes the same arguments as [`Aggregator::new`].
+    /// Creates both halves from a saved `state`. `now` is in µs since 1970 UTC.
     pub fn new(config: WindowConfig, hostname: Arc<str>, state: State, now: i64) -> Windows {
         let (aggregator, closer) = Aggregator::new(config, hostname, state, now);
         Windows { aggregator, closer }

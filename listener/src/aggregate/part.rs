@@ -45,7 +45,8 @@ impl Data {
         }
     }
 
-    /// Adds a plain number: an increment, a gauge value or a sample. Returns the growth in bytes.
+    /// Adds a plain number: an increment, a gauge value or a sample. `rate` is the fraction of events that the client
+    /// sends, so an increment counts `1 / rate` times. Returns the growth in bytes.
     #[inline(always)]
     pub fn number(&mut self, value: f64, rate: f64) -> usize {
         match self {
@@ -141,7 +142,7 @@ impl Part {
         merged
     }
 
-    /// Like [`Part::merged`], but avoids copying if the parts are not shared.
+    /// Merges consecutive parts, and consumes them. A single part that nothing else refers to is moved, and not copied.
     pub fn into_merged(mut parts: Vec<Arc<Part>>) -> Vec<(Arc<Identity>, Data)> {
         if parts.len() == 1
             && let Some(only) = parts.pop()

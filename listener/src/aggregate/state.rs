@@ -1,4 +1,5 @@
-//! The serialisable aggregation state at the start of a segment.
+//! The aggregation state that is saved at the start of each segment of the journal: the live statsd series, and the
+//! values so far of the *open window*, which is the current flush interval.
 use super::identity::Identity;
 use super::part::Data;
 use super::{Gauges, Open, Weights};
@@ -15,6 +16,7 @@ pub struct State {
     pub(super) series: Vec<SeriesState>,
     /// The open window's data, by series index.
     pub(super) data: Vec<(u32, Data)>,
+    /// How many values were refused for too many series or tags, by name.
     pub(super) overflow: BTreeMap<String, u64>,
     /// The gauges' extra state. Saved as a separate section of the state file, which earlier releases did not write.
     #[serde(skip)]
@@ -30,6 +32,7 @@ pub(super) struct SeriesState {
     pub tags: Arc<[(String, String)]>,
     /// End of the last window with a value, in µs.
     pub last_value: i64,
+    /// A gauge's value; 0 for other kinds of series.
     pub gauge: f64,
 }
 
@@ -148,6 +151,7 @@ pub mod v01 {
             for Series { name, tags, last_value, data } in old.series {
                 let gauge = if let Data::Gauge(value) = data { value } else { 0.0 };
                 let kind = data.kind();
+                // Only a series with a value in the open window has data to keep.
                 if last_value == state.open.end {
                     state.data.push((state.series.len() as u32, data));
                 }

@@ -6,6 +6,9 @@
 //!
 //! As in Etsy's statsd, sample rates change only `count`. The sketch (a DDSketch, from which queries estimate
 //! percentiles) weighs each sample by its own rate.
+//!
+//! A sample's *weight* is the number of events that it stands for: 1 / rate. A timer stores one *usual* weight, and
+//! lists only the samples with another weight as *exceptions*.
 mod weights;
 
 pub(crate) use weights::Weights;
@@ -185,6 +188,7 @@ impl Samples {
             }
             sketch.add_with_count(*value, count);
         }
+        // The encoded sketch also records the statsd types with which the samples were sent.
         self.types.mark(&sketch.to_java_bytes())
     }
 }

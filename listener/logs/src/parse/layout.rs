@@ -4,8 +4,9 @@
 //! [2025-03-04 05:06:07] shop.ERROR: failed     Monolog: Time, "] ", NameBefore('.'), Capitals, ":"
 //! ```
 //!
-//! A log's plan cannot replace these rows: a line from the network has no plan, and a plan does not say which lines
-//! continue a message in a container's mixed output. A format that only occurs in files needs no row.
+//! A log's *plan*, which is learned from samples of its lines, also says where the time and the level are. The plan
+//! cannot replace this table: a line from the network has no plan, and a plan does not say which lines continue a
+//! message in a container's mixed output. A format that only occurs in files needs no layout.
 use Continuation::{Certain, Never, Possible};
 use Part::*;
 use metlog_model::wire::Severity;
@@ -75,6 +76,7 @@ pub enum Part {
     CsvLevel,
 }
 
+/// The starts of the two header lines of an entry in MySQL's slow query log.
 pub const SLOW_QUERY_TIME: &str = "# Time: ";
 pub const SLOW_QUERY_USER: &str = "# User@Host: ";
 

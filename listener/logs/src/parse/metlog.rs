@@ -43,9 +43,12 @@ impl Reader {
         }
     }
 
-    /// Decodes the text if it is Metlog JSON: an object with a string `type` and one of `payload`, `fields` and
-    /// `env_version`. With `expects_others`, an object without `env_version` must also lack the keys of other loggers.
-    /// For [`Kind::Message`], the message replaces `record`.
+    /// Decodes the text if it is Metlog JSON, and returns `None` otherwise. For [`Kind::Message`], the message replaces
+    /// `record`. `now` is the time of a message that states none.
+    ///
+    /// Metlog JSON is an object with a string `type` and one of `payload`, `fields` and `env_version`. `expects_others`
+    /// says that the log may also hold the JSON of other loggers. An object without `env_version` must then lack those
+    /// loggers' keys, such as `msg`.
     pub fn read(&mut self, text: &str, expects_others: bool, now: i64, record: &mut Record) -> Option<Kind> {
         let has = |key: &Finder<'_>| key.find(text.as_bytes()).is_some();
         if !text.starts_with('{') || !has(&self.type_key) {
@@ -67,6 +70,7 @@ impl Reader {
         if is_likely_metlog && !has_envelope(text, true) { None } else { Some(Kind::Invalid) }
     }
 
+    /// Decodes a line, and stores a message in `record`. Returns `None` if a listener would reject the line.
     fn decode(&mut self, text: &str, now: i64, record: &mut Record) -> Option<Kind> {
         let row = self.decoder.decode(text.as_bytes(), &mut self.rows).ok()?;
         if let Some(statistic) = statistic(&row) {

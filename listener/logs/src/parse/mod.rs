@@ -3,7 +3,8 @@
 //! A [`Joiner`] decides which lines belong together. A [`Parser`] then reads the first line of each group: as Metlog
 //! JSON, by the user's pattern, as a row of a table, or in one of the [`Format`]s. No line is rejected; what cannot be
 //! read is counted. Facts that no single line shows, such as the order of day and month, come from the log's `plan`,
-//! which a [`Planner`] makes.
+//! which a [`Planner`] makes by *surveying* samples of the lines. A *head* is the time and severity that begin a text
+//! line. A message is *passed on* when it is given to the caller. Times are in µs since 1970 UTC.
 mod access;
 pub(crate) mod columns;
 mod compose;
@@ -70,9 +71,10 @@ pub struct Previous {
     timestamp: Option<i64>,
     pub(crate) severity: Option<u8>,
     in_stack_trace: bool,
-    /// For each stream, the end offset of the last record that was passed on.
+    /// For a container's stdout and stderr, the end offset of the last message passed on. Other logs use only index 0.
     #[serde(default)]
     passed: [u64; 2],
+    /// The layout that the earlier lines have shown, which decides how an ambiguous line is read.
     #[serde(default)]
     shown: Shown,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -82,8 +84,7 @@ pub struct Previous {
     /// Whether any line has had the prefix of `docker compose logs`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_prefixes: bool,
-    /// The last message's clue for the planner, if it had one, and how many messages in a row have had that clue. See
-    /// `read/clues.rs`.
+    /// The last message's clue (see [`Stall`]), if it had one, and how many messages in a row have had that clue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     clue: Option<(u32, u8)>,
 }
@@ -159,6 +160,7 @@ impl Output<'_> {
 
 /// A message that has *stalled*: it was not passed on, because a survey of the following lines may help to read it.
 struct Stall {
+    /// A checksum of what looks like a time or a level in the message, but could not be read as one.
     clue: u32,
     /// The offsets at which the message's first line and last line end.
     first_end: u64,
@@ -226,6 +228,7 @@ struct Text {
     lines: String,
     /// The head of the first line, if a joiner has looked for a head and found one.
     head: Option<Head>,
+    /// What a container's runtime, and what `docker compose logs`, wrote around the lines.
     envelope: Option<Envelope>,
     prefix: Option<Prefix>,
     is_truncated: bool,
@@ -419,7 +422,7 @@ impl Parser {
         }
     }
 
-    /// [`Parser::warnings`], plus remarks about lines without a time, unless lines are kept verbatim.
+    /// The warnings about unexpected lines, and remarks about lines without a time unless lines are kept verbatim.
     pub fn remarks(&self) -> Vec<Remark> {
         self.tally().remarks(self.is_verbatim())
     }
@@ -457,6 +460,7 @@ impl Parser {
         self.times.zone
     }
 
+    /// Whether each line is kept as it is, without a search for its time or severity.
     pub(crate) fn is_verbatim(&self) -> bool {
         self.format == Format::Lines && self.pattern.is_none()
     }

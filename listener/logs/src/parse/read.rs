@@ -1,5 +1,16 @@
 //! Fills a parser's record from text that is not Metlog JSON. Tries the user's `pattern`, then the current table, then
 //! the allowed `formats`, and finally keeps the text as it is (`plain`).
+//!
+//! Terms:
+//! - The *head* is the time and severity at the start of a text line. A head is found by the *layout* of a known
+//!   logger, or is *placed*: found at a position that the log's plan gives.
+//! - The *plan* is what surveys of samples have learned about the log, such as the order of day and month.
+//! - A *clock* is a time of day without a date.
+//! - The *joiner* has grouped the lines into messages before they arrive here.
+//!
+//! The parser's `counts` and `more` count the lines with each problem. `counts.without_time` counts times that cannot
+//! be read, and `counts.without_severity` counts unknown severities. If a later step finds a time after all, that step
+//! restores the count to its value before the line.
 mod clues;
 mod formats;
 mod inner;
@@ -45,7 +56,9 @@ struct Reading {
 }
 
 impl Parser {
-    /// Fills the record. `now` is the runtime's time if the text has one.
+    /// Fills the record, and updates `previous`, the state that the next message inherits. `now` is the time from the
+    /// container's runtime if the text has one. Returns what was found, from which the caller decides whether the log
+    /// needs another survey.
     fn read(&mut self, text: &Text, source: &Source, previous: &mut Previous, now: i64) -> Found {
         let container = if self.format == Format::Lines { None } else { text.container(source) };
         let context = Context {
@@ -78,12 +91,14 @@ impl Parser {
         self.count_guesses(time, context);
         self.note_for_survey(text, &reading, context);
 
+        // Remember the time and the severity for later lines. For plain text, `read_plain` has updated `previous`.
         let timestamp = time.map(|time| time.micros);
         if reading.is_in_format {
             *previous = Previous { timestamp, severity, in_stack_trace: false, ..*previous };
         }
         self.is_local = time.is_some_and(|time| time.is_local);
         self.seen.last_time = if reading.is_own { time } else { None };
+        // `days` is set only while the dates of a log of clocks are worked out. A line with a date anchors those days.
         if let (Some(days), Some(dated)) = (&mut self.days, self.seen.last_time.filter(|time| !time.lacks_date)) {
             days.push_dated(dated.micros);
         }
@@ -91,10 +106,11 @@ impl Parser {
         self.record.severity = severity.unwrap_or(Severity::default().number());
         self.remove_colours();
 
+        // Count whether the message states a level. A line with an unknown severity has been counted already.
         let has_level = severity.is_some() && !self.is_severity_inferred;
-        let is_counted = self.counts.without_severity > unknown_severities;
+        let has_unknown_severity = self.counts.without_severity > unknown_severities;
         self.more.with_level += u64::from(has_level);
-        self.more.without_level += u64::from(severity.is_none() && !is_counted && !text.lines.is_empty());
+        self.more.without_level += u64::from(severity.is_none() && !has_unknown_severity && !text.lines.is_empty());
         Found { head, time, lacks_time: time.is_none() && !context.is_dated, lacks_level: !has_level }
     }
 
@@ -140,6 +156,7 @@ impl Parser {
         time = time.or(paired);
         let clock = if time.is_none() && !context.is_dated { self.find_clock(head, &text.lines) } else { None };
         if let Some(stamp) = clock.and_then(|clock| self.date_clock(clock, source, previous, context)) {
+            // The time was only unreadable for lack of a date, so the line has no invalid time.
             self.counts.without_time = invalid_times;
             time = Some(stamp);
         }
@@ -225,9 +242,10 @@ impl Parser {
         }
     }
 
-    /// Counts the line if its order of date or its scale of levels had to be guessed.
+    /// Counts the line if the order of its day and month, or the scale of its numeric level, had to be guessed.
     fn count_guesses(&mut self, time: Option<Stamp>, context: Context<'_>) {
         let plan = context.plan;
+        // `unordered` is set for a date such as `03/04/25`. Such a date is `certain` if every file reads it alike.
         if let Some((date, _)) = time.and_then(|time| time.unordered) {
             let is_known = plan.order.is_some_and(|order| !order.is_guess && date.read(order.value).is_some());
             self.more.doubtful_orders += u64::from(!is_known && date.certain().is_none());
@@ -238,7 +256,8 @@ impl Parser {
         }
     }
 
-    /// Parses the inner line that the record's payload contains.
+    /// Parses another program's line inside the record's payload, such as JSON after a syslog header. `outer` says
+    /// where that line begins.
     fn unpack(&mut self, outer: Outer, context: Context<'_>) -> Stated {
         let found = self.inner.unpack(&mut self.record, outer, &self.keys, &self.times, context);
         self.number = found.number.or(self.number);
@@ -256,7 +275,9 @@ impl Parser {
         let is_number = |time: &str| head.is_placed() && time.bytes().all(|byte| byte.is_ascii_digit());
         let (time, is_number) = head.read_time(lines, |time| (read_time(time), is_number(time)))?;
         self.counts.without_time += u64::from(time.is_none());
+        // A plain integer at a planned position could also be an ID.
         self.more.doubtful_times += u64::from(is_number);
+        // The `+07` in `05:06:07 +07` may be an offset or may begin the message. Count the line if that matters.
         if let Some(local) = time.filter(|time| time.is_local) {
             let with_offset = head.time_with_doubtful_offset(lines).and_then(|time| read_time(&time));
             self.more.doubtful_offsets += u64::from(with_offset.is_some_and(|other| other.micros != local.micros));

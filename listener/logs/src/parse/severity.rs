@@ -54,7 +54,8 @@ fn from_name(text: &str) -> Option<Severity> {
     })
 }
 
-/// Like [`read`], for text that is known to be a severity. Also accepts names that are ordinary words elsewhere.
+/// Reads a text that is known to be a severity, such as the value of the key `level`. Besides the usual names and
+/// numbers, accepts names that are ordinary words elsewhere, such as `LOG`.
 pub fn from_field(text: &str) -> Option<Severity> {
     read(text).or_else(|| match text.trim_end_matches(|c: char| c.is_ascii_digit()) {
         "LOG" | "http" | "SUCCESS" => Some(Severity::INFORMATIONAL),
@@ -80,8 +81,8 @@ pub fn from_word(text: &str) -> Option<Severity> {
     }
 }
 
-/// Like [`from_word`], for text that is rarely a level: first checks whether any name has the same initial and length.
-/// Names that only [`from_field`] knows are missed.
+/// Reads a level's name or letter from a text that is rarely one. For speed, first checks whether any name has the same
+/// initial and length, and so misses the names that only [`from_field`] knows.
 pub fn from_unlikely_word(text: &str) -> Option<Severity> {
     /// For each initial, a bit for each length that a name with this initial has.
     static LENGTHS: LazyLock<[u32; 26]> = LazyLock::new(|| {
@@ -210,6 +211,7 @@ impl Scale {
         RISING.get(reached).copied()
     }
 
+    /// Describes the scale to the user, as in `pino, where 30 is info and 50 an error`.
     pub(super) fn describe(self) -> String {
         let name = Scale::ALL.iter().find(|(_, scale)| *scale == self).map_or("", |(name, _)| name);
         let (info, error) = match self.steps() {

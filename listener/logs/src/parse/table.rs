@@ -2,6 +2,10 @@
 //!
 //! The `csv` crate is not used, because it reads a whole stream. Here each line must be classified by itself as a
 //! header, a row or neither.
+//!
+//! A table has columns that its header names, and a message has the fixed [`Column`]s, such as the time, the severity
+//! and the text. `Keys` are the names that the user has given for the message's columns. `has_clock` tells whether a
+//! line contains a time of day, which a row usually does and a header does not.
 use super::columns::{self, Column};
 use super::head::has_clock;
 use super::keys::Keys;
@@ -28,6 +32,7 @@ pub struct Table {
     /// Whether the header is a directive. If so, other lines with `#` are directives too, and `-` is an empty cell.
     pub is_w3c: bool,
     separator: char,
+    /// The name of each column. A column without a name has an empty string.
     names: Vec<String>,
     known: Vec<KnownColumn>,
 }
@@ -35,6 +40,7 @@ pub struct Table {
 /// A column of the table that can supply a column of the message, such as the time.
 #[derive(Debug, Clone, PartialEq)]
 struct KnownColumn {
+    /// The index of the table's column.
     at: usize,
     column: Column,
     /// If several columns of the table fit, the lowest rank wins.
@@ -94,6 +100,12 @@ impl Table {
 
     /// Whether a line below this table's header, parsed as `next`, starts a new table. A row of words such as
     /// `slow,time` can look like a header, so this needs more evidence than [`Table::is_certain`].
+    ///
+    /// Any one of these is enough:
+    /// - This header was uncertain and `next` is a better one, so this header was only a title.
+    /// - `next` has all the names of this header.
+    /// - `next` names the time, the severity and the text.
+    /// - `next` names a time where a row would have a time, and has three names or two of the main columns.
     pub fn gives_way_to(&self, next: &Table, keys: &Keys) -> bool {
         let is_kept =
             |name: &String| name.is_empty() || next.names.iter().any(|other| other.eq_ignore_ascii_case(name));
@@ -130,7 +142,7 @@ impl Table {
         }
     }
 
-    /// Like [`columns::column_of`], for a name in the header.
+    /// The message's column that the table's column with this name supplies, and its rank. The lowest rank wins.
     pub fn column_of(&self, name: &str) -> Option<(Column, u8)> {
         self.known.iter().find(|known| self.names[known.at] == name).map(|known| (known.column, known.rank))
     }
@@ -147,6 +159,7 @@ impl Table {
         if self.is_w3c || !line.contains('"') {
             return is_open;
         }
+        // Put the opening quote back, so that the line can be split by itself.
         let line = if is_open { Cow::Owned(format!("\"{line}")) } else { Cow::Borrowed(line) };
         let mut cells = Cells::new(&line, self.separator);
         // Read all cells, only to see whether a quote is left open.
@@ -190,6 +203,7 @@ impl Table {
         };
         let is_short_row = || !self.is_w3c && count >= 2 && self.known.iter().any(has_time);
         let has_all = self.names[count..].iter().all(String::is_empty) || is_short_row();
+        // A row has no cell beyond the header's columns, and is not a JSON object that happens to contain commas.
         (has_all && cells.all(|more| more.is_empty()) && !text.starts_with("{\"")).then_some(())
     }
 }
@@ -222,7 +236,8 @@ fn is_name(cell: &str) -> bool {
         && cell.split_whitespace().count() <= NAME_WORDS_MAX
 }
 
-/// Like [`columns::column_of`], but ignores case and spaces, because people write the names of columns freely.
+/// The message's column that a name in a header suggests, and its rank. Ignores case, spaces and punctuation, because
+/// people write the names of columns freely.
 fn column_of_name(name: &str) -> Option<(Column, u8)> {
     let letters = String::from_iter(name.chars().filter(char::is_ascii_alphanumeric)).to_ascii_lowercase();
     Some(match letters.strip_suffix("utc").unwrap_or(&letters) {
@@ -239,6 +254,7 @@ fn column_of_name(name: &str) -> Option<(Column, u8)> {
 /// Iterates over a row's cells, without quotes and padding. A cell that is only partly quoted keeps its quotes.
 #[derive(Clone)]
 struct Cells<'t> {
+    /// The text of the remaining cells; `None` after the last cell.
     rest: Option<&'t str>,
     separator: char,
     /// Whether a quote was left unclosed.

@@ -9,6 +9,13 @@
 //! ValueError: no card                   Raised
 //! 05:06:08 INFO retrying                starts a new record
 //! ```
+//!
+//! Terms:
+//! - A *record* is the lines that are joined into one message.
+//! - A line's *head* is the time and severity at its start. A head is found by the *layout* of a known logger, or is
+//!   *placed*: found at a position where the file's other lines have theirs. A *bare* head is only a severity.
+//! - A *clock* is a time of day anywhere near the start of a line, which suggests that the line is a new message.
+//! - A line is joined *on a guess* if nothing in the line itself shows that it continues the record.
 use super::head::{Head, has_clock};
 use super::layout::Continuation;
 use metlog_model::wire::Severity;
@@ -88,6 +95,7 @@ enum State {
 }
 
 impl Opening<'_> {
+    /// Whether the line has a severity that is as severe as `least` or more so. A lower number is more severe.
     fn is_at_least(&self, least: Severity) -> bool {
         self.head.and_then(|head| head.severity).is_some_and(|severity| severity.number() <= least.number())
     }
@@ -96,6 +104,7 @@ impl Opening<'_> {
         self.head.is_some_and(Head::has_time)
     }
 
+    /// What the line's layout says about a following line that has no layout.
     fn continuation(&self) -> Continuation {
         self.head.map_or(Continuation::Possible, |head| head.layout.continuation)
     }
@@ -137,6 +146,7 @@ impl Trace {
 
         // A line with a head of its own usually starts a new record.
         if let Some(head) = next.head {
+            // The exceptions are a logger's own continuation lines, such as PostgreSQL's `DETAIL:`, and quoted errors.
             let continues = first.head.is_some_and(|own| head.continues(line, own, first.line, self.is_continued));
             return if continues {
                 join_in(self.state)
@@ -150,17 +160,18 @@ impl Trace {
         self.after_headless(first, line, guess)
     }
 
-    /// Like [`Trace::after`], for a `line` that has neither a head nor an indentation.
+    /// The state after a `line` that has neither a head nor an indentation, or `None` if the line starts a new record.
     #[inline]
     fn after_headless(self, first: Opening<'_>, line: &str, guess: Guess) -> Option<Trace> {
         let join_in = |state| Some(self.joined_in(state));
         // First, the known parts of stack traces.
         let name = first_word(line);
-        let is_raised = is_dotted_name(name) && (name.len() == line.len() || line[name.len()..].starts_with(": "));
+        let may_name_exception =
+            is_dotted_name(name) && (name.len() == line.len() || line[name.len()..].starts_with(": "));
         let is_in_trace = self.state != State::None;
         match self.state {
             _ if is_structured(line, self.state) || crash(line).is_some() => return None,
-            State::Python if is_raised => return join_in(State::Raised),
+            State::Python if may_name_exception => return join_in(State::Raised),
             State::Go if is_call(line) || GO.iter().any(|start| line.starts_with(start)) => return join_in(State::Go),
             _ if matches!(line, "}" | "]") || (is_in_trace && untagged(line).is_empty()) => return join_in(self.state),
             _ => (),
@@ -179,14 +190,14 @@ impl Trace {
         let is_function = !line.contains(char::is_whitespace)
             && line.contains('.')
             && !line.starts_with(|c: char| c.is_ascii_digit());
-        let is_joined = first.continuation() == Continuation::Certain && guess != Guess::Never;
-        if first.head.is_some() && (is_in_trace || is_function || is_joined) {
+        let layout_continues = first.continuation() == Continuation::Certain && guess != Guess::Never;
+        if first.head.is_some() && (is_in_trace || is_function || layout_continues) {
             let is_dated = line.trim_start_matches('[').starts_with(|c: char| c.is_ascii_digit()) && has_clock(line);
             return if is_dated { None } else { join_in(self.state) };
         }
 
         // Any other line can only be joined on a guess.
-        let is_text = match guess {
+        let may_be_more_text = match guess {
             _ if matches!(self.state, State::Thrown | State::Named) => true,
             _ if !first.has_time() || first.continuation() == Continuation::Never => false,
             Guess::Never => false,
@@ -194,7 +205,7 @@ impl Trace {
             Guess::Cautiously => false,
             Guess::Always => !self.follows_blank,
         };
-        if is_text && !has_clock(line) { self.join_on_guess(first) } else { None }
+        if may_be_more_text && !has_clock(line) { self.join_on_guess(first) } else { None }
     }
 
     /// The trace after one more line has been joined, which leads to `state`.
@@ -210,8 +221,8 @@ impl Trace {
 
     /// Joins one more line on a guess, unless the limit of guesses has been reached.
     fn join_on_guess(self, first: Opening<'_>) -> Option<Trace> {
-        let most = if first.head.is_some() { GUESSES_MAX } else { GUESSES_WITHOUT_LAYOUT_MAX };
-        (self.guesses < most).then(|| Trace { guesses: self.guesses + 1, follows_blank: false, ..self })
+        let guesses_max = if first.head.is_some() { GUESSES_MAX } else { GUESSES_WITHOUT_LAYOUT_MAX };
+        (self.guesses < guesses_max).then(|| Trace { guesses: self.guesses + 1, follows_blank: false, ..self })
     }
 
     /// The state after an indented line, or `None` if the line starts a new record despite its indentation.
@@ -223,8 +234,10 @@ impl Trace {
             // An indentation of one character is only padding.
             Some(_) if next.line.len() == text.len() + 1 => true,
             Some(head) if head.is_placed() => true,
+            // The head lines up with that of the first line, so the indentation is padding here too.
             Some(head) if first.head.is_some_and(|own| head.is_aligned_with(next.line, own, first.line)) => true,
             Some(head) if head.has_time() => is_indented(first.line),
+            // Right-aligned severities, such as `ERROR` and ` WARN`, end at the same offset.
             Some(_) => first.head.is_some() && next.word_end() == first.word_end() && !first.has_time(),
             None => self.state == State::None && is_indented(first.line) && first.head.is_none(),
         };
@@ -242,15 +255,17 @@ impl Trace {
 
     /// Whether a line that starts with only a severity, such as `ERROR: no such table`, is more text of this message.
     fn joins_bare_severity(self, first: Opening<'_>, next: Opening<'_>) -> bool {
-        let is_quoted = match self.state {
+        // The text of an exception may quote another program's warning or error.
+        let is_in_exception_text = match self.state {
             // `java.util.logging` starts its second line with the severity.
             State::None => return next.head.is_some_and(Head::is_bare) && self.guesses == 0 && is_java_logging(first),
             State::Thrown => true,
             State::Raised => first.head.is_some(),
             _ => false,
         };
+        // A bare severity is foreign to a log whose own messages begin with more than that.
         let is_foreign = next.head.is_some_and(Head::is_bare) && !first.head.is_some_and(Head::is_bare);
-        is_quoted && is_foreign && next.is_at_least(Severity::WARNING)
+        is_in_exception_text && is_foreign && next.is_at_least(Severity::WARNING)
     }
 }
 

@@ -4,6 +4,10 @@
 //! ```text
 //! labels {app="cart", env="prod"}, line "started"   =>   logger cart, fields {env: prod}
 //! ```
+//!
+//! A *column* is a fixed part of a message, such as the logger, the host or the severity. Labels come from two sources:
+//! a single line, and the *stream* of lines that the shipper sends with the same labels. The stream's labels become
+//! *shared* fields, of which all its records use one copy.
 use crate::parse::columns::{COLUMNS, Column, column_of, id};
 use crate::parse::{severity, short};
 use crate::record::{Fields, Record};
@@ -146,7 +150,7 @@ impl StreamLabels {
 }
 
 /// Adds a line's own `labels`, and then its stream's labels. A label whose value is already in a column does not become
-/// a field.
+/// a field. `keeps_severity` says that the line has stated its severity, which no label may then replace.
 pub fn adopt<'l>(
     record: &mut Record,
     keeps_severity: bool,
@@ -157,6 +161,7 @@ pub fn adopt<'l>(
     // For each column, the index of the line's label that the column has made redundant.
     let mut redundant = [None; COLUMNS];
     stream.omitted.clear();
+    // Fill each column from its best label. At equal rank, the line's label beats the stream's.
     for (from_line, from_stream) in best_candidates(labels.clone()).into_iter().zip(stream.candidates) {
         if let Some(Candidate { column, index, .. }) = from_stream.filter(|candidate| candidate.outranks(from_line)) {
             let is_redundant = stream.fill_column(record, column, stream.labels.at(index), keeps_severity);
@@ -171,6 +176,7 @@ pub fn adopt<'l>(
             }
         }
     }
+    // The remaining labels become fields.
     for (index, (key, value)) in labels.enumerate() {
         if !redundant.contains(&Some(index)) {
             add_field(record, own_count, field_name(key), value);
@@ -204,6 +210,7 @@ fn fill(record: &mut Record, column: Column, value: &str, keeps_severity: bool) 
     }
 }
 
+/// Sets the logger or the host if it is empty. Returns whether the name now equals `value`.
 fn fill_name(name: &mut String, value: &str) -> bool {
     if name.is_empty() {
         name.push_str(short(value));
@@ -211,6 +218,7 @@ fn fill_name(name: &mut String, value: &str) -> bool {
     name == value
 }
 
+/// Adds a trace or span ID as the field `key`, unless that field exists. Returns whether the field now has this ID.
 fn fill_id(fields: &mut Fields, key: &str, value: &str) -> bool {
     let Some(id) = id(value) else { return false };
     if let Some(existing) = fields.get(key) {

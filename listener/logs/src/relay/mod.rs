@@ -1,5 +1,16 @@
 //! Parses lines that another program, such as a log shipper, passes on one at a time. Each line gives the same message
 //! that it would give in a file. The shipper's metadata fills the columns that the line leaves empty.
+//!
+//! There are three kinds of input:
+//! - A *line* with labels, as Loki's clients send it: [`Relay::line`].
+//! - A *document*, which is a JSON object for an Elasticsearch index: [`Relay::document`].
+//! - The payload of an *outer* record that is already parsed, such as an entry of journald.
+//!
+//! A line or document may be a *wrapper*: an object such as `{"message":"WARN slow","log.offset":7}`, in which a
+//! shipper has put the real line. The real line is then parsed too, and gets the wrapper's fields.
+//!
+//! Parsing fills the relay's record, and returns facts about the line as a `Read`. There, `is_whole` says that the
+//! payload is the whole line, and `is_statistic` that the line is a counter or timer in Metlog JSON.
 mod labels;
 mod single;
 #[cfg(test)]
@@ -91,7 +102,8 @@ impl Relay {
         self.line_of_stream(line, time, labels, &mut StreamLabels::default())
     }
 
-    /// Like [`Relay::line`], with the labels of a stream after the line's own.
+    /// Parses a line that has both its own `labels` and those of its `stream`. `time` is the shipper's timestamp, in µs
+    /// since 1970 UTC. If two labels fit one column equally well, the line's label wins.
     #[doc(hidden)]
     pub fn line_of_stream<'l>(
         &mut self,
@@ -126,6 +138,7 @@ impl Relay {
             return None;
         }
         if self.is_wrapper(text, read) {
+            // A wrapper that states no time has been given `now`.
             let has_own_time = self.record.timestamp != now;
             read = self.read_wrapped(has_own_time);
         }
@@ -150,8 +163,10 @@ impl Relay {
         self.inside_with(outer, false)
     }
 
-    /// Like [`Relay::inside`]. If `is_a_guess`, a severity in the line overrides the outer severity.
-    pub(crate) fn inside_with(&mut self, outer: &Record, is_a_guess: bool) -> Parsed<'_> {
+    /// Parses the payload of `outer` as a line of a program's output, and adds the columns and fields of `outer`. The
+    /// outer severity overrides the line's, unless it is the default, or `is_severity_a_guess` is set and the line
+    /// states a severity.
+    pub(crate) fn inside_with(&mut self, outer: &Record, is_severity_a_guess: bool) -> Parsed<'_> {
         let read = self.read_line(&outer.payload, outer.timestamp, true);
         let record = &mut self.record;
         if read.is_statistic {
@@ -167,10 +182,12 @@ impl Relay {
         if !read.is_metlog {
             record.r#type.clone_from(&outer.r#type);
             record.pid = outer.pid.or(record.pid);
-            if outer.severity != Severity::default().number() && !(is_a_guess && read.has_severity) {
+            if outer.severity != Severity::default().number() && !(is_severity_a_guess && read.has_severity) {
                 record.severity = outer.severity;
             }
         }
+        // The outer fields take precedence. Those that `outer` shares with other records stay shared, unless the line
+        // has one of their keys.
         for (key, value) in outer.fields.own() {
             record.fields.push_preferred(key, value);
         }
@@ -195,6 +212,7 @@ impl Relay {
         let Relay { options, keys, lines, record, .. } = self;
         let parser = lines.get_or_insert_with(|| Single::new(options.clone(), keys.clone()));
         let read = parser.read(line, time, is_dated, record);
+        // A time without a zone was read as UTC. If the shipper's time shows that this was wrong, use the shipper's.
         if is_dated && read.is_local && ZONE_OFFSETS.contains(&(record.timestamp - time).abs()) {
             record.timestamp = time;
         }
@@ -218,10 +236,10 @@ impl Relay {
         let line = std::mem::take(&mut self.wrapper.payload);
         let read = self.read_line(&line, self.wrapper.timestamp, is_dated);
         let Relay { record, wrapper, .. } = self;
-        let own = record.fields.len();
+        let own_count = record.fields.len();
         // Drop Logstash's copy of the line, which would escape the privacy rules for the line's fields.
         for (key, value) in wrapper.fields.iter().filter(|field| *field != ("event.original", line.as_str())) {
-            add_field(record, own, key, value);
+            add_field(record, own_count, key, value);
         }
         let pid = wrapper.pid.map(|pid| pid.to_string());
         let columns = [
@@ -230,6 +248,7 @@ impl Relay {
             ("process.pid", pid.as_deref().unwrap_or_default()),
         ];
         let columns = columns.into_iter().filter(|(_, value)| !value.is_empty());
+        // Treat the wrapper's columns as labels, which fill only what the line has left empty. The severity is kept.
         labels::adopt(record, true, columns, &mut StreamLabels::default());
         wrapper.payload = line;
         read

@@ -2,6 +2,10 @@
 //!
 //! Before any batch of a window is sent, the window is stored together with the file positions after it. After a kill,
 //! the same batches are sent with the same numbers, and the server accepts each number only once.
+//!
+//! A *batch* is the records of one datagram, and its *sequence number* counts the sender's datagrams. The caller takes
+//! a window from [`Shipper::next_window`], sends it until the server has every batch, and then calls
+//! [`Shipper::confirm`].
 #[cfg(test)]
 mod model;
 mod state;
@@ -72,6 +76,7 @@ pub struct Shipper {
     pub follower: Follower,
     /// The sender's details, with the sender ID from the state file.
     pub origin: Origin,
+    /// Collects records, and returns a batch whenever a datagram is full.
     packer: Packer,
     /// The path of the state file.
     path: PathBuf,
@@ -107,6 +112,8 @@ impl Shipper {
         if !self.parts_v1.is_empty() {
             self.rebuild_v1(now)?;
         }
+        // A window that has batches is unconfirmed, and is returned again. Otherwise, first read what the last scan of
+        // the files has found, and scan again only if that gives nothing.
         if self.window.batches.is_empty() {
             self.window.is_resumed = false;
             self.fill_window(now.wall);
@@ -118,6 +125,7 @@ impl Shipper {
                 break;
             }
         }
+        // Store the window with the positions after it, before the caller can send any of it.
         let saved = self.file.save(self.origin.sender, &self.window, self.follower.tracked());
         saved.map_err(|error| Error::State { path: self.path.clone(), error })?;
         Ok(if self.window.batches.is_empty() { None } else { Some(&self.window) })

@@ -20,6 +20,7 @@ enum Style {
     NumberedInside,
     /// Rotations are named like `app-2025-03-04.log`.
     Dated,
+    /// The file is copied to `app.log.1`, and then emptied in place.
     CopyTruncate,
     /// The file is copied and truncated, but the writer keeps its offset and so leaves a hole.
     CopyTruncateWithHole,
@@ -36,7 +37,9 @@ struct Model {
     unfinished: String,
     /// The names of the rotations, oldest first.
     rotations: Vec<String>,
+    /// How many rotations have happened, including those whose files have been deleted.
     rotated: u64,
+    /// Every message that was written, which is what the server must receive.
     written: Vec<String>,
 }
 
@@ -67,10 +70,12 @@ impl Model {
         model
     }
 
-    /// Performs one random action.
+    /// Performs one random action. The ranges are percentages, and an arm whose condition fails leaves its share to the
+    /// next arm.
     fn step(&mut self) {
         match self.random.random_range(0..100) {
             0..30 => self.write(),
+            // Leave a line half written.
             30..35 if self.harness.follow => {
                 self.write();
                 let line = self.new_line();
@@ -79,6 +84,7 @@ impl Model {
             }
             30..47 => self.rotate(),
             47..55 => self.compress(),
+            // Delete the oldest rotation, once its lines have been shipped.
             55..58 if self.rotations.len() > 1 => {
                 self.harness.ship();
                 fs::remove_file(self.harness.path(&self.rotations.remove(0))).unwrap();
@@ -88,6 +94,7 @@ impl Model {
         }
     }
 
+    /// Makes a unique message, and records it as written. If lines are joined, the message may have stack frames.
     fn new_line(&mut self) -> String {
         let padding = "x".repeat([0, 20, 700][self.random.random_range(0..3)]);
         let frames = if self.harness.format == Format::Auto { self.random.random_range(0..3) } else { 0 };
@@ -110,6 +117,7 @@ impl Model {
         }
     }
 
+    /// Half of the time, lets the shipper take one step over a network that loses datagrams.
     fn maybe_ship(&mut self) {
         if self.random.random() {
             self.harness.step(|| self.random.random_bool(0.8));
@@ -139,6 +147,7 @@ impl Model {
         }
     }
 
+    /// Rotates the log in the model's style, and lets the shipper run between the steps.
     fn rotate(&mut self) {
         self.write();
         self.rotated += 1;
@@ -204,6 +213,7 @@ fn every_line_arrives_exactly_once() {
             model.step();
         }
         model.write();
+        // Match each written message with a received one. What remains was received twice, or never written.
         let mut extra = model.harness.ship();
         let mut missing = Vec::new();
         for line in model.written {

@@ -1,5 +1,5 @@
-//! The shipper's state file, which holds the file positions and the unconfirmed window. Each save replaces the whole
-//! file.
+//! The shipper's state file, which holds the position in each log (`tracked`) and the *window*: the numbered batches of
+//! records that the server has not confirmed yet. Each save replaces the whole file.
 use super::Window;
 use crate::files::{FileV1, Tracked};
 use metlog_runtime::atomic_file::{self, Readers};
@@ -105,6 +105,7 @@ impl StateFile {
     }
 }
 
+/// Reads a state file of either version. `path` is the state file's own path.
 fn decode(bytes: &[u8], path: &Path) -> io::Result<State> {
     #[derive(Deserialize)]
     struct Version {

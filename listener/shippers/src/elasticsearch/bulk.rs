@@ -72,6 +72,7 @@ impl<'b> Action<'b> {
     /// Parses an action line. `index` is the default index. Returns `None` if the line is no valid action.
     fn read(line: &'b str, index: &str) -> Option<Action<'b>> {
         let mut jiter = Jiter::new(line.as_bytes());
+        // The first key is the action's name. Its value is an object, of which only `_index` and `_id` are used.
         let name = jiter.next_object().ok()??;
         let name = ACTIONS.into_iter().find(|known| *known == name)?;
         let mut action = Action { line, name, index: index.to_owned(), ..Action::default() };
@@ -169,26 +170,27 @@ pub fn read_bulk(body: &[u8], index: &str, listing: Listing, batch: &mut Batch<'
     let text = text_of_body(body);
     let mut lines = text.lines().zip(1..);
     let mut action = Action::default();
-    let mut current = Index::new(index);
+    let mut current_index = Index::new(index);
     let mut results =
         Results { listing, items: String::new(), has_success: false, has_error: false, is_truncated: false };
     while let Some((line, number)) = lines.find(|(line, _)| !line.trim_ascii().is_empty()) {
-        // Most senders repeat the same action line, or at least the same index, so reuse the previous results.
+        // Most senders repeat the same action line, or at least the same index, so parse each only when it changes.
         if line != action.line {
             let expected = "must be an action, such as {\"create\":{}}, and its document the next line";
             let invalid = || Error::Unreadable(format!("line {number} {expected}"));
             action = Action::read(line, index).ok_or_else(invalid)?;
-            if action.index != current.name {
-                current = Index::new(&action.index);
+            if action.index != current_index.name {
+                current_index = Index::new(&action.index);
             }
         }
+        // `delete` is the only action that no document follows.
         let document = if action.name == "delete" { "" } else { lines.next().map_or("", |(line, _)| line) };
         batch.set_response_bytes(results.items.len());
         let error = match action.name {
-            "index" | "create" => add(document, &current, batch)?,
+            "index" | "create" => add(document, &current_index, batch)?,
             _ => reject(UNSUPPORTED, line, batch)?,
         };
-        results.push(&action, &current, error);
+        results.push(&action, &current_index, error);
     }
     let Results { items, has_success, has_error, .. } = results;
     if !has_success && !has_error {
@@ -212,7 +214,8 @@ pub fn read_document(body: &[u8], index: &str, id: &str, batch: &mut Batch<'_>) 
     })
 }
 
-/// Adds a document to the batch, or counts it as rejected and returns the reason.
+/// Adds a document to the batch, and returns `None`. If the document is invalid, counts it as rejected and returns the
+/// reason. An `Err` refuses the whole request.
 fn add(document: &str, index: &Index, batch: &mut Batch<'_>) -> Result<Option<ItemError>, Error> {
     let error = match &index.logger {
         None => BAD_INDEX,

@@ -1,4 +1,7 @@
 //! Reads `{"streams": [{"stream": {LABELS}, "values": [[NANOSECONDS, LINE, {METADATA}]]}]}`.
+//!
+//! A *stream* is a set of labels with its *entries*, each of which is one log line. [`Push`] holds the labels of the
+//! current stream and the metadata of the current entry, and adds each entry to the batch.
 use super::{Labels, Push, Time};
 use crate::batch::text_of_body;
 use crate::{Batch, Error};

@@ -6,6 +6,9 @@
 //! entry   { google.protobuf.Timestamp time = 1; string line = 2; repeated label metadata = 3 }
 //! label   { string name = 1; string value = 2 }
 //! ```
+//!
+//! [`Push`] holds the labels of the current stream and the metadata of the current entry, and adds each entry to the
+//! batch.
 use super::{Push, Time, selector};
 use crate::batch::text_of;
 use crate::{Batch, Error};
@@ -33,6 +36,8 @@ pub fn read(body: &[u8], batch: &mut Batch<'_>) -> Result<(), Error> {
     fields(body, |number, value| if number == REQUEST_STREAM { stream(value.bytes()?, &mut push) } else { Ok(()) })
 }
 
+/// Adds the entries of one stream. The labels are one string, such as `{app="cart"}`. Malformed labels are marked as
+/// invalid, and do not fail the request.
 fn stream(message: &[u8], push: &mut Push<'_, '_>) -> Result<(), Error> {
     push.labels.clear();
     // Read the labels in a first pass, because they may follow the entries.
@@ -62,6 +67,7 @@ fn entry(message: &[u8], push: &mut Push<'_, '_>) -> Result<(), Error> {
     push.entry(time, &text_of(line))
 }
 
+/// Reads a `google.protobuf.Timestamp`, and corrects a time that the sender gave in the wrong unit.
 fn timestamp(message: &[u8]) -> Result<Time, Error> {
     let mut seconds = 0;
     let mut nanoseconds = 0;

@@ -1,4 +1,5 @@
-//! Notices the messages from which a plan could learn something.
+//! Notices the messages from which a log's *plan* could learn something. The plan says how to read lines in no known
+//! format, and is extended by a *survey* of a sample of lines, which begins at a message with a new clue.
 //!
 //! A message has a *clue* if it lacks a time or a level, and yet contains something that looks like one. The clue is a
 //! checksum of that text's key or position. So all lines of one format have the same clue, and one survey of a sample
@@ -63,6 +64,7 @@ impl Parser {
         if is_surveyed {
             return clue.0;
         }
+        // A date such as `03/04/25`, whose order the plan lacks, has only guessed, or gives as an impossible day.
         if let Some((date, _)) = found.time.and_then(|time| time.unordered)
             && plan.order.is_none_or(|order| order.is_guess || date.read(order.value).is_none())
         {
@@ -70,6 +72,7 @@ impl Parser {
                 clue.add(&number.to_le_bytes());
             }
         }
+        // A numeric level that fits no known scale, or whose scale the plan has only guessed.
         if let Some(number) = self.number.filter(|number| number.scale_is_undecided)
             && (number.scale.is_none() || plan.scale.is_some_and(|scale| scale.is_guess))
         {
@@ -120,6 +123,7 @@ pub fn with_run(clue: Option<u32>, run: &mut Option<(u32, u8)>, is_surveyed: boo
     };
     *run = Some((clue, length));
     let counted = if is_surveyed { length.min(2) } else { length };
+    // The logarithm is 0 for a run of 1, then 1 for runs of 2 and 3, then 2 for runs of 4 to 7, and so on.
     Some(clue ^ (counted.ilog2() << RUN_SHIFT))
 }
 

@@ -11,7 +11,8 @@ use crate::parse::{Context, Format, Parser, Stated, columns, json, logfmt, split
 use metlog_model::wire::Severity;
 
 impl Parser {
-    /// Tries each format that `format` allows. Returns the format that matched, with the line's time and severity.
+    /// Tries each format that `format` allows. Returns the format that matched, with the line's time and severity. A
+    /// syslog line updates `shown`, the layout that the file's lines have shown so far.
     pub(super) fn read_as(
         &mut self,
         format: Format,
@@ -79,6 +80,8 @@ impl Parser {
         record.payload.push_str(rest);
         self.format_name = "syslog";
 
+        // The text after the header may be a program's own line. That line's time is used only if neither the header
+        // nor a runtime or shipper (`is_dated`) gives one.
         let needs_time = time.is_none() && !context.is_dated;
         let (inner_time, inner_severity) = self.unpack(if needs_time { Outer::Undated } else { Outer::Dated }, context);
         let time = if needs_time { inner_time } else { time };
@@ -132,8 +135,10 @@ impl Parser {
         self.format_name = table.format();
         self.record.fields.remove_colours();
         self.needs_colours_removed = false;
+        // `extract` moves the time, the severity and the text from the fields into the record's columns.
         let found = self.extract(Some(table), "", context);
         let record = &mut self.record;
+        // A row without a text gets its request as the payload, if the table is a W3C access log.
         let request = if table.is_w3c { access::complete_w3c(&mut record.fields, &mut self.scratch) } else { None };
         match request {
             _ if found.has_message => (),

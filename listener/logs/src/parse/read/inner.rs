@@ -29,6 +29,7 @@ pub struct Inner {
 pub struct Found {
     pub time: Option<Stamp>,
     pub severity: Option<u8>,
+    /// The level and its scale, if the level is a number.
     pub number: Option<Numbered>,
 }
 
@@ -76,24 +77,27 @@ impl Inner {
         if !is_json && !self.read_logfmt(line, keys) {
             return self.read_text(line, start, outer, times, context, &mut record.fields);
         }
+        // The inner line is structured, and its fields are in `self.record`. Pick its time, severity and text from
+        // those fields, and add the remaining fields to the outer record. Problems of an inner line are not counted.
         let inner_line =
             columns::Line::new(&self.record.fields, keys.severity_scale, context.plan.scale.map(|scale| scale.value));
         let column_of = |at: usize, fields: &Fields| {
             let (key, _) = fields.at(at);
             keys.choose(key, fields, inner_line.column_of(key, fields)).filter(|(column, _)| outer.takes(*column))
         };
-        let Inner { record: own, scratch } = self;
-        let found = columns::extract(own, inner_line, column_of, read_time, scratch, &mut Counts::default());
-        access::complete(&mut own.fields);
-        for (key, value) in own.fields.iter() {
+        let Inner { record: inner, scratch } = self;
+        let found = columns::extract(inner, inner_line, column_of, read_time, scratch, &mut Counts::default());
+        access::complete(&mut inner.fields);
+        for (key, value) in inner.fields.iter() {
             record.fields.push(key, value);
         }
         // The inner line's text replaces the payload if the inner line was the whole payload, or is JSON directly after
         // a time. A time followed by logfmt pairs counts as an ordinary text line, and stays whole.
         if found.has_message && (start == 0 || (is_json && outer == Outer::Text(start))) {
-            own.payload.push_str(rest);
-            std::mem::swap(&mut record.payload, &mut own.payload);
-            record.fields.push_preferred(ORIGINAL_FIELD, &own.payload);
+            inner.payload.push_str(rest);
+            std::mem::swap(&mut record.payload, &mut inner.payload);
+            // After the swap, `inner.payload` is the outer line's former payload.
+            record.fields.push_preferred(ORIGINAL_FIELD, &inner.payload);
         }
         Found { time: found.time, severity: found.severity, number: found.number }
     }
@@ -110,6 +114,7 @@ impl Inner {
         fields: &mut Fields,
     ) -> Found {
         let read_time = |text: &str| times.stamp(text, context.moment());
+        // The head is the time and severity at the start of the line, in the layout of a known logger.
         let Some(head) = Head::from_layouts(line, times) else {
             // After a time in the user's own format, privacy rules could not find the request, so it stays unparsed.
             let may_be_request = start == 0 || times.format.is_none();
@@ -119,12 +124,14 @@ impl Inner {
         };
         // After a time, the layouts have already decided whether a word such as `ALERT` is a level.
         let may_be_level = start == 0 || !head.is_bare();
+        // No earlier lines show this program's layout. `Shown::Prose` therefore rejects a doubtful warning or error.
         let severity = if may_be_level { Shown::Prose.severity(&head) } else { None };
         let severity = severity.or_else(|| severity::from_cisco_tag(line));
         let time = if outer == Outer::Undated { head.read_time(line, read_time).flatten() } else { None };
         Found { time, severity: severity.map(Severity::number), number: None }
     }
 
+    /// Reads a JSON object into the fields of `self.record`. Returns false if the line is no JSON object.
     fn read_json(&mut self, line: &str) -> bool {
         line.starts_with('{') && json::flatten(line, &mut self.scratch, &mut self.record.fields).is_some()
     }

@@ -1,5 +1,11 @@
-//! Extracts the columns of a structured line. The keys that the user has named come first, then the usual keys, and
-//! then the keys in the log's plan.
+//! Extracts the *columns* of a structured line, such as the time, the severity and the text, from the line's fields.
+//!
+//! The keys that the user has named come first, then the usual keys such as `ts` and `level`, and then the keys in the
+//! log's *plan*. The plan holds what a *survey* of sample lines has learned. During a survey, the parser's `observed`
+//! is set, and its last entry records how the current line was read.
+//!
+//! A line `is_dated` if a container's runtime or a shipper has given it a time. The plan's keys do not replace that
+//! time.
 use super::inner::Outer;
 use super::observed::Keyed;
 use crate::parse::columns::{self, Column, ColumnValues};
@@ -29,9 +35,11 @@ impl Parser {
         Some(time)
     }
 
-    /// Moves the record's fields into its columns. `rest` holds the continuation lines, which are added to the payload.
+    /// Moves the record's fields into its columns, and returns the time and severity. `table` is set if the line is a
+    /// row. `rest` holds the continuation lines, which are added to the payload.
     pub(super) fn extract(&mut self, table: Option<&Table>, rest: &str, context: Context<'_>) -> ColumnValues {
         let plan = context.plan;
+        // W3C's log format defines its times as UTC.
         let moment = Moment { is_utc: table.is_some_and(|table| table.is_w3c), ..context.moment() };
         // A survey needs all fields, including those that are about to become columns.
         let all_fields = if self.observed.is_some() { Some(self.record.fields.clone()) } else { None };
@@ -91,6 +99,7 @@ impl Parser {
             is_row: table.is_some(),
             ..columns::Line::new(&record.fields, keys.severity_scale, context.plan.scale.map(|scale| scale.value))
         };
+        // `last_keys` caches the usual column of each key, because consecutive lines mostly have the same keys.
         last_keys.update(line, &record.fields);
         let has_usual_keys = table.is_none() && !keys.names_any();
         let column_of = |at: usize, fields: &Fields| {
@@ -101,9 +110,11 @@ impl Parser {
             let usual = table.and_then(|table| table.column_of(key)).or(last_keys.columns[at]);
             keys.choose(key, fields, usual)
         };
+        // Count the line if it lacks a key that the user has named.
         more.keyless += u64::from(keys.names_any() && keys.named().any(|(key, _)| record.fields.get(key).is_none()));
         let read_time = |text: &str| last_time.read(text, times, moment);
         let found = columns::extract(record, line, column_of, read_time, scratch, counts);
+        // For each column, `taken` has the index of the field that supplied it.
         last_keys.payload_index =
             Some(found.taken[Column::Message as usize]).filter(|index| *index != columns::NO_FIELD);
         if last_keys.has_duration {

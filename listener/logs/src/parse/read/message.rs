@@ -11,11 +11,13 @@ use crate::record::{RECORD_BYTES_MAX, Record, SOURCE_FIELDS_BYTES};
 use metlog_model::wire::limits::NAME_BYTES_MAX;
 
 impl Parser {
-    /// Parses joined lines as Metlog JSON, or else as any other text. `watch` holds the progress of the file's planning
-    /// and the offset at which the lines end, if the file is being planned.
+    /// Parses joined lines as Metlog JSON, or else as any other text. `watch` is set if the file gets a *plan*, which
+    /// surveys of sample lines extend. `watch` then holds the progress of those surveys, and the offset at which the
+    /// lines end.
     ///
     /// # Errors
-    /// Returns the message's clue if the message should wait for a survey. See [`clues`].
+    /// Returns the message's *clue* if the message should wait for a survey. A clue is a checksum of something that
+    /// looks like a time or a level, but that the plan does not cover.
     pub(in crate::parse) fn parse<'p>(
         &'p mut self,
         text: &'p Text,
@@ -53,6 +55,7 @@ impl Parser {
                 }
             }
         }
+        // A message that is an item of a JSON list gets a field that says so.
         if let Some(list) = source.list {
             self.name_item(list, text, source);
         }
@@ -82,9 +85,11 @@ impl Parser {
         self.complete(None, text, source, now)
     }
 
-    /// Counts the record, and adds the fields and logger from its source. `kind` is set for Metlog JSON.
+    /// Counts the record, and adds the logger and the fields from its source: the container, the path and the service.
+    /// `kind` is what the reader of Metlog JSON made of the line, and `None` for any other line.
     fn complete<'p>(&'p mut self, kind: Option<Kind>, text: &'p Text, source: &Source, now: i64) -> Parsed<'p> {
         let trimmed = text.lines.trim_ascii_end();
+        // The envelope is what a container's runtime wrote around the line.
         let envelope = text.envelope.as_ref();
         let record = &mut self.record;
         if kind == Some(Kind::Statistic) {
@@ -98,7 +103,7 @@ impl Parser {
             keep_only_line(record, text, &mut self.counts);
         }
         let is_verbatim = self.format == Format::Lines;
-        // Metlog JSON names its own logger and host, and is then passed on as it was written.
+        // Metlog JSON names its own logger and host (its *origin*), and is then passed on as it was written.
         let mut keeps_origin = kind == Some(Kind::Message);
         // Any program may log objects with `type` and `payload`, and the rules for its logger must still apply.
         if keeps_origin && !is_verbatim {
@@ -115,6 +120,7 @@ impl Parser {
                 keeps_origin = false;
             }
         }
+        // `docker compose logs` puts the container's name before each line.
         if let Some(prefix) = &text.prefix {
             record.fields.push_preferred("container", &prefix.container);
             record.fields.push_preferred(docker::SERVICE, prefix.service());
@@ -128,6 +134,7 @@ impl Parser {
             path: if is_unchanged { None } else { source.path.as_deref() },
             service: if keeps_origin { None } else { service.map(short) },
         };
+        // All lines of a source have the same `given` fields, so their records share one copy.
         self.shared.add(given, &mut record.fields);
         if is_unchanged { Parsed::Json(record, trimmed) } else { Parsed::Text(record) }
     }

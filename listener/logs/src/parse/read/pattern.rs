@@ -12,8 +12,9 @@ use crate::parse::{Context, Counts, Format, Parser, Stated, has_names, json, sev
 use metlog_model::wire::Severity;
 
 impl Parser {
-    /// Reads lines that the user's pattern matches. The groups are added to the fields of a JSON object or a row, and
-    /// take precedence over them.
+    /// Reads lines that the user's pattern matches, and returns their time and severity. Returns `None` if there is no
+    /// pattern or no match. If the lines are also a JSON object or a row of `table`, the groups are added to the fields
+    /// of that *structured* line, and take precedence over them.
     pub(super) fn read_pattern(
         &mut self,
         format: Format,
@@ -28,7 +29,8 @@ impl Parser {
         stated
     }
 
-    /// Does the work of [`Parser::read_pattern`], which takes the pattern out of the parser meanwhile.
+    /// Matches the pattern, reads any structured line, chooses the payload, and then stores the other groups. The
+    /// caller has taken `pattern` out of the parser, so that the parser can be borrowed mutably.
     fn read_groups(
         &mut self,
         pattern: &regex::Regex,
@@ -55,6 +57,7 @@ impl Parser {
         let takes_json = format.allows(Format::Json) && has_names(pattern);
         let structured = from_row.or_else(|| if takes_json { self.read_json(lines, context) } else { None });
         if structured.is_some() {
+            // The line's own keys must not replace the container's logger and host.
             self.assign_to(container);
         } else {
             self.record.fields.clear();
@@ -66,6 +69,7 @@ impl Parser {
         let payload = groups.name("payload").map(|found| found.as_str());
         let new_payload = if payload.is_none() && structured.is_none() { Some(line) } else { payload };
         if let Some(payload) = new_payload {
+            // A row without a text has its fields as JSON for a payload. Build that JSON again to recognise the case.
             if from_row.is_some() {
                 json::write_object(&record.fields, &mut self.scratch);
             }
@@ -106,13 +110,16 @@ impl Parser {
             match name {
                 "payload" => (),
                 "time" => {
+                    // The user has said where the time is, so not even a container runtime's time is `better`.
                     let moment = Moment { better: None, ..context.moment() };
+                    // A date such as `25/03/04` is ambiguous, but a known logger's layout may imply its order.
                     let by_layout = || {
                         let order = Head::from_layouts(lines, &self.times)?.usual_order();
                         self.times.stamp(value, Moment { order, ..moment })
                     };
                     time = self.times.stamp(value, moment).or_else(by_layout).or(time);
                     self.counts.without_time = counts_before.without_time + u64::from(time.is_none());
+                    // A time of day without a date may be given its date later.
                     self.clock = if time.is_none() { self.times.clock(value) } else { None };
                 }
                 "severity" => {

@@ -5,6 +5,9 @@
 //!     at shop.Cart.pay(Cart.java)   part of a stack trace: if it was not joined, it inherits both
 //! panic: no cart                    a failure without a head: inherits the time, and is at least an error
 //! ```
+//!
+//! The *head* is the time and severity at the start of a line. An *inner line* is another program's line that follows a
+//! time or a header. `previous` holds what a line inherits from the messages before it.
 use super::inner::Outer;
 use crate::parse::head::Head;
 use crate::parse::time::Stamp;
@@ -30,6 +33,7 @@ impl Parser {
             return (None, None);
         }
 
+        // A line starts a message if it has a head, or JSON after a header.
         let head = self.head_of_all_lines(&text.lines, head, context);
         let after_time = head.and_then(|head| head.after_leading_time(&text.lines));
         let json = self.unpack_json_after_header(first, after_time, context);
@@ -37,15 +41,21 @@ impl Parser {
 
         let starts_message = head.is_some() || json.is_some();
         self.is_severity_inferred = !starts_message;
+        // The layout that earlier lines have `shown` decides whether a word such as `error` is really the level.
         let head_severity = head.and_then(|head| previous.shown.severity(&head)).map(Severity::number);
         previous.in_stack_trace = !starts_message && (previous.in_stack_trace || trace::is_part(first));
+        // If the user chose a format such as JSON, count the lines that are neither in that format nor in a stack
+        // trace.
         let expects_text = context.is_in_container || matches!(self.format, Format::Auto | Format::Lines);
         self.counts.unparsed += u64::from(!expects_text && !previous.in_stack_trace && !first.is_empty());
 
+        // In a container, the runtime's time is used instead of any time that is found here.
         let time = head.and_then(|head| self.time_in_head(head, &text.lines, context));
         let time = if context.is_in_container { time } else { time.or(json_time) };
         let inherits_time = !starts_message && !context.is_in_container;
         let inherited_time = if inherits_time { previous.timestamp.map(Stamp::new) } else { None };
+        // The line starts a message, reports a failure, or is ordinary text that inherits no severity. In all other
+        // cases, `previous` stays as it is.
         if starts_message {
             previous.timestamp = time.map(|time| time.micros);
             let inner_severity = match after_time {
@@ -59,6 +69,7 @@ impl Parser {
             previous.in_stack_trace = true;
         } else if !has_pattern && !previous.in_stack_trace {
             previous.severity = None;
+            // Only a blank line takes the previous time here. The caller chooses the time of any other line.
             return if first.is_empty() { (inherited_time, None) } else { (None, None) };
         }
         let severity = if starts_message || previous.in_stack_trace { previous.severity } else { None };

@@ -5,6 +5,17 @@
 //! plan: time in "logged.time"; level in "level"; text perhaps in "text" (--message-key)
 //! assumed: times without a zone are in UTC (--time-zone)
 //! ```
+//!
+//! A *plan* says how to read one log, and is made from a sample of the log's messages. Each [`Observed`] records how
+//! one of those messages was parsed:
+//! - `format` is the name of the message's format. The format of the user's pattern is named after its option,
+//!   `--line-regex`.
+//! - `keyed` is set for a structured line, such as JSON or a row. It holds the fields, and the keys that supplied the
+//!   time, the level and the text.
+//! - `pairs` holds the `key=TIME` pairs of a text line that has no other time.
+//! - `head` is the time and level that were found near the start of a text line.
+//!
+//! In this file, a *place* is a phrase for the user, such as `in "level"` or `after column 2`.
 use super::grouped;
 use crate::parse::head::examined;
 use crate::parse::plan::Plan;
@@ -45,11 +56,14 @@ pub fn assumptions(plan: &Plan, messages: &[Observed], times: &TimeReader, now: 
     if stamps.iter().any(|stamp| stamp.lacks_date) {
         lines.push("assumed: times without a date are on the days up to the file's last change".to_owned());
     }
+    // The plan's order of day, month and year matters only for `unordered` dates, such as `03/04/25`.
     if let Some(order) = plan.order
         && stamps.iter().any(|stamp| stamp.unordered.is_some())
     {
         lines.push(format!("{}: dates are {} (--time-format)", verb(order.is_guess), order.value.name()));
     }
+    // Describe each scale on which numeric levels were read. A line's scale is *undecided* if neither the user nor the
+    // line's keys determine it, so that the plan had to choose.
     let numbers = messages.iter().filter_map(|message| message.number);
     let scales = numbers.filter_map(|number| Some((number.scale?, number.scale_is_undecided)));
     for (scale, are_undecided) in grouped(scales) {
@@ -59,12 +73,14 @@ pub fn assumptions(plan: &Plan, messages: &[Observed], times: &TimeReader, now: 
     lines
 }
 
+/// The word that introduces a decision of the plan. A decision is a guess if the sample did not prove it.
 fn verb(is_guess: bool) -> &'static str {
     if is_guess { "guessed" } else { "found" }
 }
 
 /// Joins the most frequent of the places with "or". Returns `None` if there are no places.
 fn most_frequent(places: impl Iterator<Item = String>) -> Option<String> {
+    // Group equal places. The values are empty, because only the size of each group matters.
     let mut groups = grouped(places.map(|place| (place, ())));
     groups.sort_by_key(|(_, occurrences)| Reverse(occurrences.len()));
     let listed = Vec::from_iter(groups.into_iter().take(PLACES_MAX).map(|(place, _)| place));
@@ -76,6 +92,7 @@ fn in_key(key: &str) -> String {
     format!("in {:?}", crate::parse::short(key))
 }
 
+/// Says where a message has its time. Returns `None` if the message has no time, not even from a container's runtime.
 fn time_place(message: &Observed) -> Option<String> {
     if message.time.is_none() {
         return message.is_in_container.then(|| "from the container's runtime".to_owned());
@@ -95,8 +112,8 @@ fn time_place(message: &Observed) -> Option<String> {
     })
 }
 
+/// Says where a message has its level. Returns `None` if the message has no level.
 fn level_place(plan: &Plan, message: &Observed) -> Option<String> {
-    // A message without a level has no place to describe.
     message.severity?;
     if let Some(keyed) = &message.keyed {
         return Some(keyed.severity_key.as_deref().map_or_else(|| "from the text or other fields".to_owned(), in_key));
@@ -104,6 +121,8 @@ fn level_place(plan: &Plan, message: &Observed) -> Option<String> {
     if message.format != "text" || plan.has_json_after_header {
         return Some("in the header or after it".to_owned());
     }
+    // In a text line, the level is either in a column that the plan names, or where a known logger puts it. Columns are
+    // counted in the `examined` text: the start of the line, without padding and colours.
     let time = message.head.and_then(|head| head.time);
     let Some((place, _)) = plan.places.find_level(&examined(&message.line), time) else {
         return Some("near the start".to_owned());
@@ -112,6 +131,7 @@ fn level_place(plan: &Plan, message: &Observed) -> Option<String> {
     Some(format!("in column {}{side}", place.column + 1))
 }
 
+/// Says where a message has its text. The format `combined` is the access log of Apache and nginx.
 fn text_place(plan: &Plan, message: &Observed) -> String {
     if let Some(keyed) = &message.keyed {
         return text_key(plan, keyed);
@@ -125,6 +145,8 @@ fn text_place(plan: &Plan, message: &Observed) -> String {
     place.to_owned()
 }
 
+/// Says where a structured line has its text. A line can have a text without a key for it, if the text was built from a
+/// template. The plan's `message_key` is only a suggestion, which the parser does not use.
 fn text_key(plan: &Plan, line: &Keyed) -> String {
     if let Some(key) = &line.message_key {
         in_key(key)

@@ -1,5 +1,12 @@
 //! Chooses the keys of the time, severity and text for structured lines that lack the usual keys. The choice depends on
 //! both the names of the keys and their values.
+//!
+//! The input is a sample of parsed messages, in which a [`Keyed`] holds the fields of one structured line. The chosen
+//! keys go into the log's plan.
+//!
+//! A key's [`Fit`] rates its name as the name of the line's time. From best to worst, the ratings are `Own`
+//! (`log_timestamp`), `Likely` (`created_at`), `Possible` (`flow.endTime`) and `Unknown`. A name is *beyond doubt* if
+//! its fit is `Own`. The [`Timekeeper`] reads a value as a time, whatever the order of its day and month.
 use super::names::{self, Fit};
 use super::{Timekeeper, add_choices, are_in_order, grouped};
 use crate::parse::head::Head;
@@ -22,8 +29,9 @@ struct TimeCandidate<'k> {
     lines: usize,
 }
 
-/// Adds the chosen keys to the plan. Skips any column whose key the user has named. A key must be common among at least
-/// `lines_min` lines, unless its name is beyond doubt.
+/// Adds the chosen keys to the plan. Skips any column whose key the user has `named`. A key must be common among the
+/// structured lines, unless its name is convincing. If there are fewer than `lines_min` such lines, the key's share is
+/// measured against `lines_min`, so that a few stray lines prove nothing.
 pub(super) fn decide(plan: &mut Plan, messages: &[Observed], lines_min: usize, named: &Keys, keeper: Timekeeper<'_>) {
     let mut all = Vec::new();
     let mut without_time = Vec::new();
@@ -49,6 +57,7 @@ pub(super) fn decide(plan: &mut Plan, messages: &[Observed], lines_min: usize, n
     if named.message.is_none() && plan.message_key.is_none() {
         plan.message_key = choose_text_key(&all);
     }
+    // If most lines lack a level and wrap another program's line, the parser should look inside their text.
     let inner_lines = without_level.iter().filter(|line| has_inner_line(line, keeper)).count();
     plan.has_inner_lines |= inner_lines * 2 > total;
 }
@@ -69,6 +78,7 @@ pub(super) fn choose_pair_keys(messages: &[Observed], keeper: Timekeeper<'_>) ->
     let dated = undated.iter().filter(|line| keys.iter().any(|key| line.fields.get(&key.value).is_some())).count();
     let is_evident = dated >= 2 && keys.iter().all(|key| !key.is_guess);
     let is_usual = dated * 2 > undated.len();
+    // In either case, at least a tenth of all messages must get a time from the keys.
     if (is_evident || is_usual) && dated * 10 >= messages.len() { keys } else { Vec::new() }
 }
 
@@ -92,6 +102,7 @@ fn choose_time_keys(mut undated: Vec<&Keyed>, total: usize, keeper: Timekeeper<'
             .iter()
             .min_by_key(|candidate| (candidate.fit, Reverse(candidate.lines), candidate.key.matches('.').count()));
         let Some(best) = best else { break };
+        // The choice is a guess if another well-named key gives some line a different time.
         let mut rivals = candidates.iter().filter(|other| other.fit <= Fit::Likely);
         let has_rival = rivals.any(|rival| undated.iter().any(|line| times_differ(line, best.key, rival.key, keeper)));
         chosen.push(Choice { value: best.key.to_owned(), is_guess: best.fit != Fit::Own || has_rival });
@@ -110,6 +121,7 @@ fn time_candidates<'l>(undated: &[&'l Keyed], total: usize, keeper: Timekeeper<'
         // A key is common in half of the lines, or in a fifth if its name suggests a time.
         let is_common = if fit == Fit::Unknown { times.len() * 2 >= total } else { times.len() * 5 >= total };
         let is_likely = fit == Fit::Own || (is_common && are_in_order(&times));
+        // At least 90% of the key's values must be times.
         if is_likely && times.len() * 10 >= count_with_key(undated, key) * 9 {
             candidates.push(TimeCandidate { key, fit, lines: times.len() });
         }
@@ -151,11 +163,12 @@ fn choose_severity_key(lines: &[&Keyed], total: usize) -> Option<String> {
             candidates.push((key, is_named, levels.len()));
         }
     }
+    // Prefer a key whose name suggests a level, and then the key with the most levels.
     let best = candidates.into_iter().min_by_key(|(_, is_named, lines)| Reverse((*is_named, *lines)));
     best.map(|(key, ..)| key.to_owned())
 }
 
-/// Chooses a key whose name suggests a text, and which most lines have instead of a usual message key.
+/// Chooses a key whose name suggests a text, and which at least 80% of the lines have instead of a usual message key.
 fn choose_text_key(all: &[&Keyed]) -> Option<String> {
     let lines = Vec::from_iter(all.iter().copied().filter(|line| !line.has_message));
     let texts = members(&lines).filter(|(_, value)| value.contains(char::is_alphabetic));

@@ -1,4 +1,6 @@
-//! Makes the [`Plan`] of a log. A *survey* parses a sample of lines with the plan so far, and looks at what was not
+//! Makes the [`Plan`] of a log, which says how to read the lines that no known layout or usual key explains.
+//!
+//! A *survey* parses a sample of lines with the plan so far, and looks at what was not
 //! recognised. It then adds the places, keys, order of dates and scale of levels on which the lines agree. The
 //! `planner` decides which lines are sampled.
 //!
@@ -6,6 +8,13 @@
 //! web1 cart 2025-03-04 05:06:07 I paid     No layout matches these lines. They agree on a time after two columns,
 //! web2 mail 2025-03-04 05:06:08 W slow     and then on a letter for the level, so the plan gets both places.
 //! ```
+//!
+//! Terms:
+//! - A *place* is the position of the time or the level in a text line.
+//! - The *order* says whether a date such as `03/04/25` begins with the month, the day or the year.
+//! - The *scale* says what numeric levels mean: 30 is a warning in Python, but information in pino.
+//! - A *banner* is the messages without a time that precede a file's first time.
+//! - A *clock* is a time of day without a date.
 mod dates;
 mod describe;
 mod keys;
@@ -86,6 +95,8 @@ impl Draft<'_> {
     fn observe(&mut self) {
         let Sample { lines, start, source, previous, now, .. } = self.sample;
         let mut source = Source { plan: self.plan.clone(), ..(*source).clone() };
+        // The first sample is parsed from scratch. A later sample keeps what the earlier lines have shown about the
+        // file's layout, and treats everything before its start as already `passed` on.
         let previous = if *start == 0 {
             source.table = None;
             &mut Previous::default()
@@ -94,6 +105,8 @@ impl Draft<'_> {
             &mut Previous { passed: [*start; 2], shown, has_prefixes, ..Previous::default() }
         };
         let mut joiner = Joiner::from_source(source);
+        // While `observed` is set, the parser records how it reads each message. The messages themselves are not
+        // needed.
         self.parser.observed = Some(Vec::new());
         let mut ignore = |_: Parsed<'_>| ();
         let mut output = self.parser.output(previous, *now, &mut ignore);
@@ -120,6 +133,7 @@ impl Parser {
         draft.plan.order.get_or_insert(Choice { value: Order::Month, is_guess: true });
         draft.observe();
         self.find_columns(&mut draft);
+        // Drop the provisional order, and decide the real order and the scale from the dates and levels now found.
         draft.plan.order = before.order;
         dates::decide(&mut draft.plan, &draft.messages, self.times.last_written(sample.now));
         draft.plan.scale = scale::decide(before.scale, &draft.messages);
@@ -136,7 +150,8 @@ impl Parser {
         plan
     }
 
-    /// Finds the time and the level of the messages that lack them.
+    /// Extends the plan so that it finds the time and the level of the messages that lack them. Each decision sees the
+    /// sample as the earlier decisions parse it, so the place of the level is chosen after that of the time.
     fn find_columns(&self, draft: &mut Draft<'_>) {
         let keeper = Timekeeper { times: &self.times, now: draft.sample.now };
         let is_first = draft.sample.start == 0;
@@ -147,6 +162,7 @@ impl Parser {
         // A user's pattern already says where the time and the level are.
         let has_pattern = self.pattern.is_some();
         if !has_pattern {
+            // Measured against this many lines, no key of a short sample is in half of the lines.
             let lines_min = if is_short { 2 * NEW_FORMAT_MESSAGES_MIN } else { 0 };
             draft.decide(|plan, messages| keys::decide(plan, messages, lines_min, &self.keys, keeper));
         }
@@ -174,13 +190,15 @@ impl Parser {
             plan.description = lines;
             return;
         }
-        // The plan has not changed in any way that affects how lines are read.
+        // Add nothing if the plan reads lines as before. `last_date` and `message_key` do not affect how lines are
+        // read.
         if *plan == (Plan { last_date: plan.last_date, message_key: plan.message_key.clone(), ..before.clone() }) {
             return;
         }
         if !plan.description.iter().any(|line| line.ends_with(&columns)) {
             lines.insert(0, format!("later: {columns}"));
         }
+        // Append each line, and remove any earlier copy of the line.
         for line in lines {
             plan.description.retain(|earlier| *earlier != line);
             plan.description.push(line);
@@ -207,6 +225,7 @@ fn have_clocks(messages: &[Observed], needs_proof: bool) -> bool {
     // Some loggers indent a line instead of repeating its time.
     let unindented = messages.iter().filter(|message| !message.line.starts_with(' ')).count();
     let is_proved = clocks >= NEW_FORMAT_MESSAGES_MIN && clocks >= dates * 9;
+    // Clocks must outnumber dates, and be in at least a tenth of the unindented messages.
     clocks > dates && clocks * 10 >= unindented && (is_proved || !needs_proof)
 }
 

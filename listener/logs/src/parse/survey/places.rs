@@ -5,6 +5,11 @@
 //! web1 2025-03-04 05:06:07 W slow, retry at 2025-03-04 05:07:00
 //!      ^ the line's time   ^ its level      ^ follows a preposition, so it is some other time
 //! ```
+//!
+//! Such a position is called a *place*, and is stored in the log's plan. Each [`Observed`] is one message of the
+//! sample, as the plan so far parses it. The message's `head` is the time and level that were found at its start.
+//! Places refer to the `examined` text: the start of a line, without padding and colours. The [`Timekeeper`] reads a
+//! text as a time, whatever the order of its day and month.
 use super::{Timekeeper, add_choices, are_in_order, grouped, names};
 use crate::parse::head::examined;
 use crate::parse::head::places::{self, Level, LevelPlace, Places, TimePlace};
@@ -47,11 +52,15 @@ pub(super) fn for_times(messages: &[Observed], keeper: Timekeeper<'_>, is_first_
     let clear = all.filter(|sighting| sighting.time.is_some() && !sighting.follows_words);
     let most_have_times = clear.count() * 2 > messages.len();
 
+    // Go through the places from the most frequent. A chosen place gives its messages a time, so those messages no
+    // longer count for the later places.
     let mut is_dated = vec![false; messages.len()];
     let mut chosen = Vec::new();
     for (place, mut sightings) in candidates {
         sightings.retain(|sighting| !is_dated[sighting.message]);
         let times = Vec::from_iter(sightings.iter().filter_map(|sighting| sighting.time));
+        // An integer, or a time within a sentence, is doubtful, and must be in most messages. For any other time, a
+        // tenth of the messages is enough.
         let is_doubtful =
             place.is_number || sightings.iter().filter(|sighting| sighting.follows_words).count() * 2 > times.len();
         // A log of multi-line entries has few times per line, but its first line has one.
@@ -120,6 +129,7 @@ fn judge_key(key: &str, prefix: &str) -> Verdict {
 /// Judges a time without a key by the last two words of the `prefix` before it.
 fn judge_words(prefix: &str, place: TimePlace) -> Verdict {
     let is_word = |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphabetic());
+    // `fit_for_time` is `None` for a word that names some other time, such as `expires`.
     let names_another = |word: &str| !word.contains(['[', ']', '-', '.']) && names::fit_for_time(word).is_none();
     let mut words = prefix.trim_end_matches([' ', ':', '=', '"', '\'', '(']).rsplit(' ');
     let last = words.next().unwrap_or_default();
@@ -131,6 +141,7 @@ fn judge_words(prefix: &str, place: TimePlace) -> Verdict {
         || names_another(last)
         || (is_word(second_last) && names_another(second_last))
         || is_id;
+    // A lower-case word suggests a sentence, unless the word is a level or ends a short label with a colon.
     let is_lower_case = is_word(last) && last.starts_with(char::is_lowercase) && severity::from_word(last).is_none();
     let is_label = prefix.trim_end().ends_with(':') && words.next().is_none();
     Verdict { may_be_own: !is_other, follows_words: is_lower_case && place.columns > 1 && !is_label }
@@ -153,6 +164,7 @@ pub(super) fn decide_level(places: &mut Places, messages: &[Observed], needs_pro
 }
 
 /// Chooses the position of the level. Returns `None` if the layouts already find the levels, or no position fits.
+/// `is_undated` says that no line of the sample has a time, so that columns are counted from the start of the line.
 fn for_level(messages: &[Observed], is_undated: bool, needs_proof: bool) -> Option<LevelPlace> {
     let mut counts = LineCounts { all: 0, without_level: 0 };
     let mut lines = Vec::new();
@@ -195,17 +207,22 @@ struct LevelSighting<'t> {
 }
 
 /// Whether the possible levels that were `found` at one position show that the log has its levels there.
+///
+/// The position must give a level to at least half of the lines that lack one. The position must also hold a level in
+/// 60% of all lines, or else belong to a second program that writes at least a fifth of the lines.
 fn is_level_place(found: &[LevelSighting<'_>], lines: LineCounts, is_undated: bool, needs_proof: bool) -> bool {
-    let new = found.iter().filter(|sighting| sighting.is_new).count();
+    let new_levels = found.iter().filter(|sighting| sighting.is_new).count();
     let is_telling =
         |sighting: &LevelSighting<'_>| sighting.is_new && (is_info(&sighting.level) || sighting.level.place.is_letter);
-    let is_proved = new * 10 >= lines.without_level * 9 && (new >= MANY_LINES || found.iter().any(is_telling));
+    let is_proved =
+        new_levels * 10 >= lines.without_level * 9 && (new_levels >= MANY_LINES || found.iter().any(is_telling));
     // In a log without times, a single line is not enough.
     let new_min = if is_undated { 2 } else { 1 };
-    let fills_gaps = new >= new_min && new * 2 >= lines.without_level;
+    let fills_gaps = new_levels >= new_min && new_levels * 2 >= lines.without_level;
     let is_in_most_lines = found.len() * 10 >= lines.all * 6;
     // In a file that mixes many layouts, any column holds the level of a few lines, so a few are not enough.
-    let is_of_second_program = lines.without_level < lines.all && new * 2 > found.len() && found.len() * 5 >= lines.all;
+    let is_of_second_program =
+        lines.without_level < lines.all && new_levels * 2 > found.len() && found.len() * 5 >= lines.all;
     (is_proved || !needs_proof)
         && fills_gaps
         && (is_in_most_lines || is_of_second_program)
@@ -217,7 +234,11 @@ fn is_info(level: &Level<'_>) -> bool {
     level.name.starts_with(['i', 'I']) || level.name == "LOG"
 }
 
-/// Whether the words found at one position are really levels, and not parts of sentences such as `error rate is 0`.
+/// Whether the words found at one position are really levels, and not parts of sentences such as `error rate is 0`. Any
+/// one of these is enough:
+/// - There are several words, and one is `info`, or all are a `W` or `E` in the first column.
+/// - There are several severities, and all words are in capitals, or all are set apart from a sentence.
+/// - All words have a key or punctuation around them, as in `[warn]`, and one is an error, a warning or `info`.
 fn are_levels(levels: &[Level<'_>]) -> bool {
     let is_in_capitals = |level: &Level<'_>| {
         !level.name.contains(char::is_lowercase) && (level.name.len() > 1 || "DNWEF".contains(level.name))
@@ -228,13 +249,13 @@ fn are_levels(levels: &[Level<'_>]) -> bool {
             && (level.is_label || (level.place.column > 0 && level.name.starts_with(char::is_uppercase)))
     };
     let is_usual = |level: &Level<'_>| [Severity::ERROR, Severity::WARNING].contains(&level.severity) || is_info(level);
-    let kinds = grouped(levels.iter().map(|level| (level.severity, ()))).len();
+    let distinct_severities = grouped(levels.iter().map(|level| (level.severity, ()))).len();
     let has_info = || levels.iter().any(is_info);
     let are_leading_letters = || levels.iter().all(|level| matches!(level.name, "W" | "E") && level.place.column == 0);
     // `D`, `N` and `F` alone may be any flags.
     let are_capitals = || levels.iter().all(is_in_capitals) && levels.iter().any(|level| !"DNF".contains(level.name));
     let are_enclosed = || levels.iter().all(|level| level.is_enclosed) && levels.iter().any(is_usual);
     (levels.len() >= 2 && (has_info() || are_leading_letters()))
-        || (kinds >= 2 && (are_capitals() || levels.iter().all(is_set_apart)))
+        || (distinct_severities >= 2 && (are_capitals() || levels.iter().all(is_set_apart)))
         || are_enclosed()
 }

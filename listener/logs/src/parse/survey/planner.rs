@@ -1,5 +1,9 @@
 //! Decides when a file is surveyed, and passes its lines to a [`Joiner`] once the plan for them is made.
 //!
+//! The *plan* says how to read the file's lines, and a *survey* extends the plan from a sample of lines. The joiner
+//! groups lines into messages: it *holds* a message's lines until the message is complete, and then *passes on* the
+//! parsed message to the output.
+//!
 //! A sample begins at the start of the file, and at each message with a new *clue*: something that looks like a time or
 //! a level, but that the plan does not cover. Such a message *stalls* instead of being passed on. The planner takes it
 //! back from the joiner, collects the lines that follow, and extends the plan before going on:
@@ -11,7 +15,11 @@
 //! ```
 //!
 //! No line waits for lines that are yet to be written. A sample that the end of the file cuts short is surveyed as it
-//! is, but stays *open*, and is surveyed again when the file has grown. See [`Progress`].
+//! is, but stays *open*, and is surveyed again when the file has grown. [`Progress`] tracks this:
+//! - `open` has the start offsets of the open samples, oldest first.
+//! - `included` is how many of the open samples the current plan includes.
+//! - `base` is the plan without any open sample, from which a repeated survey starts.
+//! - `surveyed_until` is the end offset of the last line that a survey has seen.
 //!
 //! **Invariant.** The plan depends on the log's lines so far, and not on how they were appended, stored or read.
 use super::Sample;
@@ -103,6 +111,7 @@ impl<P: Copy> Planner<P> {
         if self.needs_survey() {
             self.survey(parser, previous, now);
         }
+        // Lines after `offset` were only read for the survey, and will be pushed. Earlier lines need no feeding again.
         let offset = self.offset;
         self.lines.retain(|kept| kept.end <= offset);
         self.fed = self.lines.len();
@@ -118,7 +127,8 @@ impl<P: Copy> Planner<P> {
         self.joiner.starts_mut().chain(self.lines.iter_mut().map(|kept| &mut kept.position))
     }
 
-    /// Like [`Planner::push`], for a complete line of valid UTF-8.
+    /// Takes a complete line of valid UTF-8, from `position` to the offset `end`, and passes on the messages that are
+    /// ready.
     pub fn push_str(&mut self, line: &str, position: P, end: u64, output: &mut Output<'_>) {
         if !self.is_active {
             return self.joiner.push_str(line, position, end, output);
@@ -145,11 +155,13 @@ impl<P: Copy> Planner<P> {
         }
     }
 
-    /// Like [`Planner::release`], and also passes on the held lines that end within the `settled` offsets.
+    /// Feeds all waiting lines to the joiner, and makes the joiner pass on the held lines that end within the `settled`
+    /// offsets, where no more lines are expected.
     pub fn flush(&mut self, settled: Settled, output: &mut Output<'_>) {
         if !self.is_active {
             return self.joiner.flush(settled, output);
         }
+        // A flushed message may stall too. The planner then takes that message back, surveys, and flushes again.
         loop {
             self.release(output);
             let Some(first_end) = self.joiner.first_held_end() else { return };
@@ -172,6 +184,7 @@ impl<P: Copy> Planner<P> {
                 self.survey(output.parser, output.previous, output.now);
             }
             let Some(Kept { line, position, end, now, .. }) = self.lines.get(self.fed) else { return };
+            // Note where to rewind to. A `watched` output reports a message that stalls, instead of passing it on.
             let first_end = self.joiner.first_held_end().unwrap_or(*end);
             let mut watched = output.watched(&self.progress, *now);
             if line.invalid.is_none() && !line.is_truncated {
@@ -190,10 +203,12 @@ impl<P: Copy> Planner<P> {
     /// Opens a sample at the message that has stalled, and rewinds to the line that ends at `first_end`, the first line
     /// that the joiner held. As after a restart, the joiner then skips the lines that it has already passed on.
     fn take_back(&mut self, first_end: u64, stall: &Stall, output: &mut Output<'_>) {
+        // Undo what parsing the stalled message did to the parser's state and counts.
         *output.previous = stall.previous;
         output.parser.reset_to(stall.tally);
         self.joiner.drop_held();
         self.fed = self.lines.partition_point(|kept| kept.end < first_end);
+        // Remember the clue, so that the message does not stall again when it is fed after the survey.
         self.progress.add_tried(stall.clue, stall.end);
         let first_line = self.lines.iter().find(|kept| kept.end >= stall.first_end);
         // The first message of a file needs no new sample, because a sample always begins there.

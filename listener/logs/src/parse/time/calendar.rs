@@ -46,6 +46,8 @@ impl Days {
         let Some((previous_offset, previous)) = self.last.replace((offset, clock)) else { return };
         let step = clock.micros - previous.micros;
         let day = self.last_number();
+        // A clock that goes back has passed midnight, unless it goes back by an hour, or by the few minutes
+        // (`DISORDER_MICROSECONDS`) by which lines may be out of order.
         let is_end_of_summer_time = (step + HOUR).abs() <= DISORDER_MICROSECONDS;
         if step < -DISORDER_MICROSECONDS && !is_end_of_summer_time {
             self.changes.push((previous_offset, day + 1));
@@ -112,18 +114,18 @@ impl fmt::Debug for Calendar {
 }
 
 impl TimeReader {
-    /// Parses a text that consists only of a time of day.
+    /// Parses a text that consists only of a time of day, in the user's format if the reader has one.
     pub(in crate::parse) fn clock(&self, text: &str) -> Option<Clock> {
         let text = text.trim();
         if let Some(format) = &self.format {
-            let (parsed, name, rest) = fields(format, text)?;
+            let (parsed, zone_name, rest) = fields(format, text)?;
             let has_date = parsed.day().or(parsed.ordinal()).is_some() || parsed.timestamp().is_some();
             if has_date || !rest.is_empty() {
                 return None;
             }
             let time = parsed.to_naive_time().ok()?;
             let micros = i64::from(time.num_seconds_from_midnight()) * SECOND + i64::from(time.nanosecond() / 1_000);
-            return Clock::new(micros, parsed.offset().map(WrittenZone::Offset).or(name.map(WrittenZone::Name)));
+            return Clock::new(micros, parsed.offset().map(WrittenZone::Offset).or(zone_name.map(WrittenZone::Name)));
         }
         let written = grammar::scan(text).filter(|written| written.date.is_none() && written.length == text.len())?;
         Clock::new(written.clock?, written.zone)

@@ -6,7 +6,8 @@
 //!
 //! A *clock* is a time of day. The grammar only finds the parts and the length of a timestamp. `TimeReader` checks
 //! whether the date exists. Each method of `Scanner` in this file scans one element, and returns `None` if the text
-//! does not continue with that element.
+//! does not continue with that element. `attempt` undoes a failed scan, `number(1..=2)` scans one or two digits, and
+//! a call whose result is ignored, such as `self.byte(b',');`, skips something optional.
 use super::order::{Unordered, with_century};
 use super::scanner::Scanner;
 use metlog_formats::syslog::zones;
@@ -39,6 +40,7 @@ pub struct Written<'t> {
     pub length: usize,
 }
 
+/// A date is `Unordered` if its text does not show which number is the day, as in `03/04/25`.
 #[derive(Debug, Clone, Copy)]
 pub enum Date {
     Ordered { year: Option<u32>, month: u32, day: u32 },
@@ -83,9 +85,8 @@ pub fn epoch_length(text: &str) -> Option<usize> {
     let more_digits = scanner.take(u8::is_ascii_digit).len();
     scanner.byte(b'.')?;
     match (more_digits, scanner.take(u8::is_ascii_digit).len()) {
-        // As in `1741064767.123`.
+        // As in `1741064767.123`, or as in `1.741064767e+09`.
         (9, 3..=9) => (),
-        // As in `1.741064767e+09`.
         (0, 6..) => scanner.literal("e+09")?,
         _ => return None,
     }
@@ -326,7 +327,7 @@ impl<'t> Scanner<'t> {
         (is_at_end && matches!(parts, (0..24, 0..60, Some(0..60)))).then_some(parts)
     }
 
-    /// Scans the `:06:07` after an hour of `hour_digits`. The other arguments are those of [`Scanner::clock`].
+    /// Scans the `:06:07` after an hour of `hour_digits`. The second is `None` if a spreadsheet has left it out.
     #[inline]
     fn minute_and_second(&mut self, style: Style, hour_digits: usize, is_spaced: bool) -> Option<(u32, Option<u32>)> {
         let separator = self.one_of(if style == Style::Full && hour_digits == 2 { b":.-" } else { b":" })?;
@@ -334,7 +335,7 @@ impl<'t> Scanner<'t> {
         let digits_min = if has_century && separator == b':' { 1 } else { 2 };
         let minute_at = self.at;
         let minute = self.number(digits_min..=2)?;
-        // Spreadsheets leave out the seconds.
+        // Only a full date, followed by a space or a `T`, makes a clock without seconds credible.
         let may_end = style == Style::Full && is_spaced && separator == b':' && self.at - minute_at == 2;
         let second = if self.peek() == Some(separator) && self.has_digits_after_next(1) {
             self.at += 1;

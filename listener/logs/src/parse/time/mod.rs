@@ -7,6 +7,9 @@
 //! 03/04/25 05:06:07       gets the `order` of day and month from the log's plan
 //! 05:06:07                gets its date from the file's `calendar`
 //! ```
+//!
+//! Times are in µs since 1970 UTC. A *local* time is a date and time of day without a zone, a *clock* is a time of day
+//! in µs since midnight, and `east` is a zone's offset in seconds east of UTC.
 mod calendar;
 mod grammar;
 mod order;
@@ -113,6 +116,7 @@ pub struct Moment {
     pub previous: Option<i64>,
     /// A more reliable time, such as a container runtime's, to return instead of a timestamp without a zone.
     pub better: Option<i64>,
+    /// Whether the log's dates begin with the month, the day or the year, if that is known.
     pub order: Option<Order>,
     /// Whether the log's format defines its times as UTC, whatever the reader's zone.
     pub is_utc: bool,
@@ -136,6 +140,7 @@ pub struct Span {
 /// Reads timestamps of one format, or of the usual ones.
 #[derive(Debug, Clone)]
 pub struct TimeReader {
+    /// The user's format. Without one, the grammar of the usual formats applies.
     pub(super) format: Option<Vec<Item<'static>>>,
     /// The zone of timestamps that are written without one.
     pub(super) zone: Zone,
@@ -167,13 +172,15 @@ impl TimeReader {
         self.read_or(text, now, previous, None)
     }
 
-    /// Like [`TimeReader::read`], but a time without a zone yields `better`, if there is one.
+    /// Parses a time, but returns the `better` time, if there is one, for a text without a zone. `now` supplies a
+    /// missing year, and the `previous` line's time decides in the hour that repeats when clocks are set back.
     pub fn read_or(&self, text: &str, now: i64, previous: Option<i64>, better: Option<i64>) -> Option<Time> {
         let Stamp { micros, is_local, .. } = self.stamp(text, Moment { previous, better, ..Moment::new(now) })?;
         Some(Time { micros, is_local })
     }
 
-    /// Parses a text that consists only of a timestamp.
+    /// Parses a text that consists only of a timestamp. Returns `None` if the text is invalid, lacks a date, or has a
+    /// time that a listener would refuse.
     pub(super) fn stamp(&self, text: &str, moment: Moment) -> Option<Stamp> {
         let text = text.trim();
         let stamp = match &self.format {
@@ -183,7 +190,8 @@ impl TimeReader {
         stamp.filter(|stamp| storable(stamp.micros).is_some())
     }
 
-    /// Finds the timestamp that begins at offset `start` of the text.
+    /// Finds the timestamp that begins at offset `start` of the text. Tries the user's format, then the grammar, and
+    /// then seconds since 1970.
     pub(super) fn find_at(&self, text: &str, start: usize) -> Option<Span> {
         let rest = &text[start..];
         let span = |length: usize, has_date: bool| Span { start, end: start + length, has_date };
@@ -205,15 +213,17 @@ impl TimeReader {
             "" => written.zone,
             rest => Some(zone_with_rest(written.zone, rest)?),
         };
-        let (reading, unordered) = match written.date? {
+        let (year_month_day, unordered) = match written.date? {
             Date::Ordered { year, month, day } => ((year, month, day), None),
             Date::Unordered(date) => {
+                // With a known order, use that order or, if the day does not exist, any valid one. Without a known
+                // order, accept only a date that every file reads alike.
                 let planned = moment.order.and_then(|order| date.read(order).or_else(|| date.readings().next()));
                 (planned.or_else(|| date.certain())?, Some((date, clock)))
             }
         };
-        let stamp = self.resolve(local_time(reading, clock, self.latest(moment.now))?, zone, moment)?;
-        Some(Stamp { lacks_year: reading.0.is_none(), unordered, ..stamp })
+        let stamp = self.resolve(local_time(year_month_day, clock, self.latest(moment.now))?, zone, moment)?;
+        Some(Stamp { lacks_year: year_month_day.0.is_none(), unordered, ..stamp })
     }
 
     /// Converts a local date and time to UTC, in the written `zone` or else in the reader's zone.
@@ -236,10 +246,12 @@ impl TimeReader {
     /// Resolves the time of a syslog line by the rules of [`TimeReader::read`]. The rules for a syslog socket differ:
     /// they assume that the line was just sent.
     pub fn read_syslog(&self, time: syslog::Time, now: i64, previous: Option<i64>) -> Option<Time> {
+        // A time with its own zone has no local form, and needs none of the rules below.
         let Some(local) = time.local(self.latest(now)) else {
             return Some(Time { micros: time.resolve(&Utc, self.last_written(now))?, is_local: false });
         };
-        // The first line of a request has no previous line, so `now` stands in if the line was written just now.
+        // In the hour that repeats, the previous line's time picks the meaning. The first line of a request has no
+        // previous line, so `now` stands in if the line was written just now.
         let is_fresh = |found: &i64| previous.is_some() || (now - *found).abs() <= DISORDER_MICROSECONDS;
         let near = |previous| in_zone(local, self.zone, previous);
         let found = near(previous.or(Some(now))).filter(is_fresh).or_else(|| near(None));
@@ -261,6 +273,7 @@ impl TimeReader {
     /// Parses a timestamp in the user's format. A missing year becomes the latest one that is possible.
     fn in_format(&self, format: &[Item<'static>], text: &str, moment: Moment) -> Option<Stamp> {
         let (parsed, name, _) = fields(format, text).filter(|(.., rest)| rest.is_empty())?;
+        // The format has `%s`, the seconds since 1970, which need neither a zone nor a year.
         if parsed.timestamp().is_some() {
             return Some(Stamp::new(parsed.to_naive_datetime_with_offset(0).ok()?.and_utc().timestamp_micros()));
         }
@@ -330,7 +343,8 @@ fn zone_with_rest<'t>(zone: Option<WrittenZone<'t>>, rest: &'t str) -> Option<Wr
     words.all(|word| has_offset && (is_enclosed || is_remark(word))).then_some(zone)
 }
 
-/// Like [`since_1970`], unless the digits are more likely a calendar date: as a number, `202503040506` is in 1976.
+/// Reads a number of seconds, or of a smaller unit, since 1970. Returns `None` if the digits are more likely a calendar
+/// date: as a number, `202503040506` is in 1976.
 fn as_number(text: &str, now: i64) -> Option<i64> {
     // .NET and PowerShell write a time in JSON as `/Date(…)/`. An offset after the number does not change the instant.
     let text = text.strip_prefix("/Date(").and_then(|rest| rest.split([')', '+', '-']).next()).unwrap_or(text);
@@ -354,8 +368,8 @@ pub(super) fn storable(time: i64) -> Option<i64> {
     (0..=LATEST).contains(&time).then_some(time)
 }
 
-/// Returns the fields of a timestamp, its zone, and the text after it. Fractions and zones are read here: chrono takes
-/// `%f` for a number of nanoseconds, and skips `%Z`.
+/// Parses the start of a text in the user's format. Returns the parts of the timestamp, the name of its zone, and the
+/// text after it. Fractions and zones are read here: chrono takes `%f` for a number of nanoseconds, and skips `%Z`.
 fn fields<'t>(format: &[Item<'static>], mut text: &'t str) -> Option<(Parsed, Option<&'t str>, &'t str)> {
     let mut parsed = Parsed::new();
     let mut zone = None;
