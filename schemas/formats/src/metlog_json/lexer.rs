@@ -2,6 +2,13 @@
 //!
 //! A message is mostly short strings without escapes, for which a call into `jiter` costs more than the scan itself. So
 //! this lexer reads such strings, punctuation and plain integers, and delegates everything else to `jiter`.
+//!
+//! A caller first asks `peek` for the kind of the next value, a `Peek`, and then calls the `known_…` method for that
+//! kind:
+//!
+//! ```text
+//! {"a": 1}   peek: Object, known_object: Some("a"), peek: a number, known_number_bytes: 1, next_key: None
+//! ```
 use jiter::{Jiter, JiterError, Peek};
 use metlog_wire::short::{find, is_below, is_byte};
 
@@ -32,6 +39,7 @@ impl<'t> Lexer<'t> {
         Lexer { text, position: 0, unescaped: String::new() }
     }
 
+    /// The offset in the text of the next unread byte.
     pub fn current_index(&self) -> usize {
         self.position
     }
@@ -76,7 +84,7 @@ impl<'t> Lexer<'t> {
         if is_at_end { Ok(()) } else { Err(Invalid) }
     }
 
-    /// Enters an object and returns its first key.
+    /// Enters an object and returns its first key; `None` if the object is empty.
     #[inline(always)]
     pub fn known_object(&mut self) -> Result<Option<&str>, Invalid> {
         self.position += 1;
@@ -93,6 +101,7 @@ impl<'t> Lexer<'t> {
         Ok(None)
     }
 
+    /// Consumes a key and the colon after the key, and returns the key without escapes.
     #[inline(always)]
     fn key(&mut self) -> Result<&str, Invalid> {
         if self.byte()? != b'"' {
@@ -103,7 +112,7 @@ impl<'t> Lexer<'t> {
         Ok(plain.unwrap_or(&self.unescaped))
     }
 
-    /// Enters an array and returns the kind of its first item.
+    /// Enters an array and returns the kind of its first item; `None` if the array is empty.
     pub fn known_array(&mut self) -> Result<Option<Peek>, Invalid> {
         self.position += 1;
         if self.consume_if(b']')? { Ok(None) } else { self.peek().map(Some) }
@@ -140,6 +149,7 @@ impl<'t> Lexer<'t> {
         Ok(Some(&self.text[start..end]))
     }
 
+    /// Consumes a string that has escapes, and stores its contents in `self.unescaped`.
     #[cold]
     fn unescape(&mut self) -> Result<(), Invalid> {
         let mut jiter = Jiter::new(&self.text.as_bytes()[self.position..]);

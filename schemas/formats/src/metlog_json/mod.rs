@@ -187,11 +187,13 @@ pub fn array_items(array: &[u8]) -> Result<Vec<&[u8]>, String> {
     first_array_items(array, usize::MAX)
 }
 
-/// Like [`array_items`], but stops reading after `count` items.
+/// The raw items at the start of a JSON array of messages. Reading stops after `count` items.
 ///
 /// # Errors
 /// A description of the error, if the part that was read is not the start of a JSON array.
 pub fn first_array_items(array: &[u8], count: usize) -> Result<Vec<&[u8]>, String> {
+    // `jiter` refuses lone surrogates, so it reads a copy without any. The copy has the same length, so offsets in the
+    // copy are valid in `array`.
     let repaired = replace_surrogates(array);
     let mut jiter = Jiter::new(repaired.as_deref().unwrap_or(array)).with_allow_inf_nan();
     let mut items = Vec::new();
@@ -226,12 +228,14 @@ impl Decoder {
     /// [`Refusal`], in which case no row is started.
     pub fn decode<'r>(&mut self, text: &[u8], rows: &'r mut MessageRows) -> Result<Row<'r>, Refusal> {
         let text = metlog_wire::short::utf8(text).map_err(|_| Refusal::NotUtf8)?;
+        // `repaired` is a copy with each lone surrogate replaced, or `None` if the text has no lone surrogate.
         let repaired = surrogates::replaced(text);
         let text = repaired.as_deref().unwrap_or(text);
         let mut row = rows.begin();
         self.path.clear();
         self.rest.clear();
         let lexer = Lexer::new(text);
+        // The budget is the number of bytes of keys and values that flattening this message may produce.
         let budget = EXPANSION_BYTES + EXPANSION_FACTOR * text.len();
         let path = &mut self.path;
         let open = &mut self.open;

@@ -4,6 +4,10 @@
 //! Such JSON text occurs in values that are too deep or too long to become fields (see the parent module), in payloads
 //! and tokens that are objects or arrays, and in any string from a sender that is itself JSON. The output is compact,
 //! with no unnecessary escapes.
+//!
+//! A value's *path* is the key of the field that holds the text, followed by the keys and indexes that lead to the
+//! value, as in `body.users[0].email`. The rewriter copies the text value by value, and asks the rules about each path.
+//! A `Peek` is the kind of the parser's next value.
 use jiter::{Jiter, JiterError, Peek};
 use serde_json::Value;
 
@@ -55,6 +59,7 @@ pub fn rewritten(key: &str, text: &str, rules: &dyn Taken) -> Result<Option<Rewr
     if !may_nest(text) {
         return Ok(None);
     }
+    // The parser refuses half a surrogate pair, so any such escape is first replaced by U+FFFD.
     let repaired = super::surrogates::replaced(text);
     let text = repaired.as_deref().unwrap_or(text);
     let jiter = Jiter::new(text.as_bytes()).with_allow_inf_nan();
@@ -107,6 +112,7 @@ impl Rewriter<'_> {
         Ok(self.jiter.finish()?)
     }
 
+    /// Copies the next value, whose kind is `peek`, to `out`. Covered values inside the value are redacted.
     fn value(&mut self, peek: Peek, position: Position) -> Result<(), Stop> {
         if position.depth > NESTED_DEPTH_MAX || self.path.len() > NESTED_PATH_BYTES_MAX {
             return Err(Stop::Unreadable);
@@ -134,6 +140,7 @@ impl Rewriter<'_> {
         Ok(())
     }
 
+    /// Copies an object. While a member is copied, `path` ends with `.key`.
     fn object(&mut self, position: Position) -> Result<(), Stop> {
         let length = self.path.len();
         self.out.push('{');
@@ -152,6 +159,7 @@ impl Rewriter<'_> {
         Ok(())
     }
 
+    /// Copies an array. While an item is copied, `path` ends with `[index]`.
     fn array(&mut self, position: Position) -> Result<(), Stop> {
         let length = self.path.len();
         self.out.push('[');
@@ -159,6 +167,7 @@ impl Rewriter<'_> {
         let mut index = 0usize;
         while next.is_some() {
             self.path.push_str(&format!("[{index}]"));
+            // An item has no key, so its prefix and its name are empty.
             self.child("", self.path.len(), position)?;
             self.path.truncate(length);
             next = self.jiter.array_step()?;

@@ -3,6 +3,18 @@
 //! Nested values are *flattened* into fields: `{"user": {"id": 7}}` becomes `user.id = 7`. A *member* is an entry of
 //! the message's `fields`, or a top-level key that has no column. If flattening a member would exceed the limits in the
 //! parent module, the member is kept whole, as JSON text.
+//!
+//! The limits make a member's outcome one of three:
+//!
+//! ```text
+//! member               condition                        what the row gets
+//! "user": {"id": 7}    within the limits                the field user.id = 7
+//! "user": {"id": 7}    over the budget when flattened   the field user = {"id": 7}
+//! "user": {"id": 7}    the row has FIELDS_MAX fields    a part of the JSON text in the last field, REST
+//! ```
+//!
+//! Most methods take a `Peek`, the kind of the value at which the lexer stands, and consume that value. `Text` names
+//! one of the row's text columns.
 use super::lexer::Lexer;
 use super::{DEPTH_MAX, FIELDS_MAX, PATH_BYTES_MAX, REST, Refusal, timestamp};
 use jiter::Peek;
@@ -23,7 +35,7 @@ pub(super) struct Reading<'t, 'b, 'r> {
     pub rest: &'b mut String,
     /// How many more bytes of keys and values the flattening of this message may produce.
     pub budget: usize,
-    /// The limit on [`Row::field_bytes`] for the current member.
+    /// The size of the row's fields, by [`Row::field_bytes`], above which the current member is over the budget.
     pub bytes_max: usize,
     /// True if the current member is too large to flatten. The member is then read to its end and kept as text.
     pub is_over_budget: bool,
@@ -117,7 +129,7 @@ impl Reading<'_, '_, '_> {
             Key::Fields => self.fields(peek),
             Key::Other => {
                 let is_fields_itself = false;
-                self.member(peek, is_fields_itself)
+                self.add_member(peek, is_fields_itself)
             }
         }
     }
@@ -187,6 +199,7 @@ impl Reading<'_, '_, '_> {
         Ok(())
     }
 
+    /// Reads the value of `tokens`: an array of tokens, a single token, or null.
     fn tokens(&mut self, peek: Peek) -> Result<(), Refusal> {
         match peek {
             Peek::Null => Ok(self.lexer.known_null()?),
@@ -202,6 +215,7 @@ impl Reading<'_, '_, '_> {
         }
     }
 
+    /// Adds one token: a string's contents, or the JSON text of any other value.
     fn token(&mut self, peek: Peek) -> Result<(), Refusal> {
         if peek == Peek::String {
             self.row.token(self.lexer.known_str()?);
@@ -222,6 +236,7 @@ impl Reading<'_, '_, '_> {
         read
     }
 
+    /// Adds each entry of `fields` as a member. A `fields` that is not an object is one member, named `fields`.
     fn fields_value(&mut self, peek: Peek) -> Result<(), Refusal> {
         match peek {
             Peek::Null => Ok(self.lexer.known_null()?),
@@ -231,7 +246,7 @@ impl Reading<'_, '_, '_> {
                     self.path.push_str(key);
                     let peek = self.lexer.peek()?;
                     let is_fields_itself = false;
-                    self.member(peek, is_fields_itself)?;
+                    self.add_member(peek, is_fields_itself)?;
                     self.path.clear();
                     next = self.lexer.next_key()?;
                 }
@@ -240,7 +255,7 @@ impl Reading<'_, '_, '_> {
             _ => {
                 self.path.push_str("fields");
                 let is_fields_itself = true;
-                self.member(peek, is_fields_itself)
+                self.add_member(peek, is_fields_itself)
             }
         }
     }
@@ -248,7 +263,7 @@ impl Reading<'_, '_, '_> {
     /// Adds a member under the key in `path`: flattened if the limits allow, and otherwise as JSON text.
     /// `is_fields_itself` is true if the value is the message's whole `fields`, which then is not an object. An empty
     /// array yields no field in that case.
-    fn member(&mut self, peek: Peek, is_fields_itself: bool) -> Result<(), Refusal> {
+    fn add_member(&mut self, peek: Peek, is_fields_itself: bool) -> Result<(), Refusal> {
         let fields_before = self.row.field_count();
         let start = self.lexer.current_index();
         if fields_before >= FIELDS_MAX {
@@ -261,13 +276,15 @@ impl Reading<'_, '_, '_> {
         if !matches!(peek, Peek::Object | Peek::Array) {
             return self.flatten(peek, 1);
         }
+        // The size of a flattened member is not known in advance. So the member is flattened on trial, and the state
+        // that undoing the trial needs is saved first.
         let key_bytes = self.path.len();
         let bytes_before = self.row.field_bytes();
         self.bytes_max = bytes_before + self.budget;
         self.is_over_budget = false;
         if is_fields_itself && peek == Peek::Array {
             let first = self.lexer.known_array()?;
-            self.elements(first, 1)?;
+            self.flatten_array(first, 1)?;
         } else {
             self.flatten(peek, 1)?;
         }
@@ -289,12 +306,14 @@ impl Reading<'_, '_, '_> {
         self.is_over_budget
     }
 
-    /// Like [`Reading::flatten`], for a value inside a member. Once the member is too large, the value is only skipped.
-    fn inner(&mut self, peek: Peek, depth: usize) -> Result<(), Refusal> {
+    /// Flattens a value inside a member. Once the member is too large, the value is only skipped, because `add_member`
+    /// will keep the member as text.
+    fn flatten_or_skip(&mut self, peek: Peek, depth: usize) -> Result<(), Refusal> {
         if self.check_budget() { self.skip(peek) } else { self.flatten(peek, depth) }
     }
 
-    /// Adds the current value, flattened, under the key in `path`. `depth` is the value's nesting depth.
+    /// Adds the current value, flattened, under the key in `path`. `depth` is the value's nesting depth, which is 1 for
+    /// a member. An object or array that is too deep, or whose key is too long, is added as JSON text.
     fn flatten(&mut self, peek: Peek, depth: usize) -> Result<(), Refusal> {
         let may_flatten = depth < DEPTH_MAX && self.path.len() <= PATH_BYTES_MAX;
         match peek {
@@ -307,12 +326,12 @@ impl Reading<'_, '_, '_> {
                 };
                 self.path.push('.');
                 self.path.push_str(key);
-                self.members(length + 1, depth + 1)?;
+                self.flatten_object(length + 1, depth + 1)?;
                 self.path.truncate(length);
             }
             Peek::Array if may_flatten => match self.lexer.known_array()? {
                 None => self.row.field(self.path, "[]"),
-                first => self.elements(first, depth + 1)?,
+                first => self.flatten_array(first, depth + 1)?,
             },
             _ if peek.is_num() => {
                 let number = self.lexer.known_number_bytes(peek)?;
@@ -328,11 +347,11 @@ impl Reading<'_, '_, '_> {
         Ok(())
     }
 
-    /// Flattens the members of an object. The first member's key must already be in `path`, starting at `key_start`.
-    fn members(&mut self, key_start: usize, depth: usize) -> Result<(), Refusal> {
+    /// Flattens the entries of an object. The first entry's key must already be in `path`, starting at `key_start`.
+    fn flatten_object(&mut self, key_start: usize, depth: usize) -> Result<(), Refusal> {
         loop {
             let peek = self.lexer.peek()?;
-            self.inner(peek, depth)?;
+            self.flatten_or_skip(peek, depth)?;
             self.path.truncate(key_start);
             let Some(key) = self.lexer.next_key()? else { return Ok(()) };
             self.path.push_str(key);
@@ -340,7 +359,7 @@ impl Reading<'_, '_, '_> {
     }
 
     /// Flattens the elements of an array, under the keys `path[0]`, `path[1]` and so on.
-    fn elements(&mut self, first: Option<Peek>, depth: usize) -> Result<(), Refusal> {
+    fn flatten_array(&mut self, first: Option<Peek>, depth: usize) -> Result<(), Refusal> {
         let length = self.path.len();
         let mut next = first;
         let mut index = 0usize;
@@ -348,7 +367,7 @@ impl Reading<'_, '_, '_> {
             self.path.push('[');
             push_number(self.path, index);
             self.path.push(']');
-            self.inner(peek, depth)?;
+            self.flatten_or_skip(peek, depth)?;
             self.path.truncate(length);
             next = self.lexer.array_step()?;
             index += 1;
@@ -381,7 +400,7 @@ impl Reading<'_, '_, '_> {
                     first
                 }
                 Some(peek) => {
-                    self.scalar(peek)?;
+                    self.skip_scalar(peek)?;
                     None
                 }
                 None => match self.open.last() {
@@ -408,7 +427,7 @@ impl Reading<'_, '_, '_> {
     }
 
     /// Skips a string, number, boolean or null.
-    fn scalar(&mut self, peek: Peek) -> Result<(), Refusal> {
+    fn skip_scalar(&mut self, peek: Peek) -> Result<(), Refusal> {
         match peek {
             Peek::String => self.lexer.known_str().map(drop)?,
             Peek::True | Peek::False => self.lexer.known_bool(peek).map(drop)?,

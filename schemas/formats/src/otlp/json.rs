@@ -10,6 +10,10 @@
 //! Any other invalid value *spoils* only the span, log record, data point, metric, scope or resource around it. A
 //! spoilt part is deliberately written as invalid protobuf, so that the decoder rejects and counts the part's items.
 //! For example, a span with `"traceId": "xyz"` is rejected, and the other spans of the request are stored.
+//!
+//! An *item* is a span, a log record or a data point. A `Message` is the schema of a protobuf message, and a `Field` is
+//! one field of a schema. Methods read JSON from the parser and append protobuf to `to`; `peek` is the kind of the next
+//! JSON value, and `depth` is the number of enclosing messages.
 use super::DEPTH_MAX;
 use super::fields::{any_field, metric_field, number_field};
 use super::messages::{Field, METRIC, Message, ProtoType, RESOURCE, SCOPE};
@@ -44,6 +48,7 @@ pub fn to_protobuf(message: &'static Message, json: &[u8]) -> Result<Vec<u8>, In
     let mut bytes = Vec::with_capacity(json.len() / 2);
     let read = reader.message(message, 0, &mut bytes);
     let read = read.and_then(|()| reader.json.finish().map_err(|error| reader.error(&error)));
+    // A request with a spoilt part succeeds, unless the request has no valid item at all.
     let error = match read {
         Err(error) => Some(error),
         Ok(()) if reader.valid_items == 0 => reader.first_error,
@@ -83,10 +88,13 @@ struct Reader<'j> {
 }
 
 impl Reader<'_> {
+    /// The parser's position, as an offset in `text`.
     fn index(&self) -> usize {
         self.offset + self.json.current_index()
     }
 
+    /// Converts a parser's error. The result is not fatal, because only `skip` can tell a value of the wrong type from
+    /// text that is not JSON.
     fn error(&self, error: &JiterError) -> Error {
         Error { message: error.error_type.to_string(), index: self.offset + error.index, is_fatal: false }
     }
@@ -95,7 +103,8 @@ impl Reader<'_> {
         Error { message: format!("`{}` must be {expected}", field.name), index: self.index(), is_fatal: false }
     }
 
-    /// Moves past the value that starts at `start`.
+    /// Moves past the value that starts at `start`. The parser cannot go back, so a new parser is started there. The
+    /// error is fatal if the value is not JSON.
     fn skip(&mut self, start: usize) -> Result<(), Error> {
         let rest = &self.text[start..];
         self.offset = start;
@@ -276,6 +285,7 @@ impl Reader<'_> {
         literal.map_err(|error| self.error(&error))
     }
 
+    /// Reads an integer, quoted or not, which must be in `range`. The type `i128` holds both `i64` and `u64` values.
     fn integer(&mut self, field: &Field, peek: Peek, range: RangeInclusive<i128>) -> Result<i128, Error> {
         parse_integer(&self.literal(field, peek)?).filter(|value| range.contains(value)).ok_or_else(|| {
             self.type_error(field, &format!("an integer from {} to {}, optionally quoted,", range.start(), range.end()))
@@ -287,6 +297,7 @@ impl Reader<'_> {
     /// digits as a string.
     fn int_value(&mut self, field: &Field, peek: Peek, to: &mut Vec<u8>) -> Result<(), Error> {
         let literal = self.literal(field, peek)?;
+        // Only an attribute's `intValue` has the type `int64`. A data point's `asInt` is an `sfixed64`.
         let is_attribute = matches!(field.kind, ProtoType::Int64);
         match parse_integer(&literal).and_then(|value| i64::try_from(value).ok()) {
             Some(value) if is_attribute => put_number(field.number, value.cast_unsigned(), to),
@@ -304,7 +315,8 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Reads an enum value, given as a name or as a number.
+    /// Reads an enum value, given as a number or as a name. A name is `prefix` and one of `names`, such as `SPAN_KIND_`
+    /// and `SERVER`, and stands for its index in `names`.
     fn enum_value(&mut self, field: &Field, peek: Peek, prefix: &str, names: &[&str]) -> Result<i32, Error> {
         if peek == Peek::String {
             let name = self.text(field, peek)?;
@@ -332,6 +344,7 @@ fn invalidate_metric(start: usize, to: &mut Vec<u8>) {
     if super::points(&to[start..]) == Ok(0) {
         to.extend_from_slice(GAUGE_WITH_EMPTY_POINT);
     }
+    // The name is spoilt instead of the metric's structure, so that the decoder can still count the points.
     put_bytes(metric_field::NAME, INVALID_BYTES, to);
 }
 
@@ -354,6 +367,7 @@ fn nested_length(json: &[u8]) -> Option<usize> {
     None
 }
 
+/// Parses a number, or one of the words `NaN`, `Infinity` and `-Infinity`.
 fn double(literal: &str) -> Option<f64> {
     // Rust's parser would also accept words such as `nan` and `inf`.
     let is_word = matches!(literal, "NaN" | "Infinity" | "-Infinity");

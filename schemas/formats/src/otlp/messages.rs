@@ -67,7 +67,8 @@ const fn one(name: &'static str, original: &'static str, number: u32, kind: Prot
     Field { name, original, number, kind, repeated: false }
 }
 
-/// Like [`one`], for a repeated field of messages.
+/// A repeated field of messages. The arguments are the name in JSON, the name in the `.proto` file, the number, and the
+/// schema of each value.
 const fn many(name: &'static str, original: &'static str, number: u32, message: &'static Message) -> Field {
     Field { name, original, number, kind: ProtoType::Message(message), repeated: true }
 }
@@ -98,6 +99,7 @@ const fn flags(number: u32, kind: ProtoType) -> Field {
     one("flags", "flags", number, kind)
 }
 
+/// A field that holds a single message.
 const fn message(name: &'static str, original: &'static str, number: u32, message: &'static Message) -> Field {
     one(name, original, number, ProtoType::Message(message))
 }

@@ -1,6 +1,13 @@
 //! Code shared by the OTLP formats: protobuf reading and writing without an object tree, the OTLP messages, and JSON.
 //!
 //! Requests are always journaled as protobuf: JSON is transcoded first, so there is only one decoder.
+//!
+//! A request groups its items by resource and scope. An *item* is a span, a log record or a data point:
+//!
+//! ```text
+//! request > resource (ResourceSpans) > scope (ScopeSpans) > span
+//! request > resource (ResourceMetrics) > scope (ScopeMetrics) > metric > data point
+//! ```
 pub(crate) mod fields;
 pub mod json;
 pub mod messages;
@@ -75,6 +82,7 @@ pub fn count_in(signal: Signal, resource: &[u8]) -> Result<u64, Malformed> {
     Ok(items)
 }
 
+/// Validates a single scope of a resource, and counts its items.
 fn count_in_scope(signal: Signal, scope: &[u8]) -> Result<u64, Malformed> {
     let mut items = 0;
     each(scope, scope_group_field::ITEMS, |item| {
@@ -84,7 +92,7 @@ fn count_in_scope(signal: Signal, scope: &[u8]) -> Result<u64, Malformed> {
     Ok(items)
 }
 
-/// Visits each message in a field.
+/// Calls `visit` with the bytes of each value of the field number `field` in an encoded message.
 ///
 /// # Errors
 /// If the input is not protobuf, or the field is not a message.

@@ -20,6 +20,14 @@
 //!
 //! An *item* is a span, a log record or a data point. An item that cannot be redacted is left out and counted as
 //! refused, and the rest of the request is kept.
+//!
+//! A span or log record is read twice. The first pass gives all of its attributes to the field rules together, and
+//! keeps the results in the `Context`. The second pass writes the copy: it looks each attribute up in those results,
+//! and applies the payload rules. The attributes of resources, scopes and data points are redacted one at a time, while
+//! being copied.
+//!
+//! In names, `pair` is an encoded `KeyValue`, `any` is an encoded `AnyValue`, and `to` is the copy. `UNREADABLE` is the
+//! refusal reason for data that the rules cannot inspect or cannot safely change.
 use super::fields::{
     any_field, event_field, link_field, log_field, pair_field, resource_field, resource_group_field, span_field,
 };
@@ -59,11 +67,13 @@ type RedactedTexts = HashMap<*const u8, (String, Option<String>)>;
 pub fn redact(signal: Signal, request: &[u8], rules: &dyn Redactor) -> Redacted {
     let mut writer = Writer { signal, rules, rejected: Vec::new() };
     let mut bytes = Vec::with_capacity(request.len());
-    let written = writer.message(signal.request(), request, &Context::default(), &mut bytes);
+    let written = writer.write_fields(signal.request(), request, &Context::default(), &mut bytes);
     if let Err(reason) = written {
         return Redacted { rejected: vec![(reason, count(signal, request).unwrap_or(1))], ..Redacted::default() };
     }
     let has_items = count(signal, &bytes).is_ok_and(|items| items > 0);
+    // `datagram` is the request to journal. `moved` is for data that is converted to another format, which OTLP never
+    // is.
     Redacted { datagram: has_items.then_some(bytes), moved: Vec::new(), rejected: writer.rejected }
 }
 
@@ -86,6 +96,7 @@ struct Context {
 struct Writer<'r> {
     signal: Signal,
     rules: &'r dyn Redactor,
+    /// Each refusal so far, with the number of items that were left out.
     rejected: Vec<(Reason, u64)>,
 }
 
@@ -96,7 +107,7 @@ fn is(message: &'static Schema, other: &'static Schema) -> bool {
 
 impl Writer<'_> {
     /// Appends a redacted copy of the fields of one protobuf message, whose layout is `schema`.
-    fn message(
+    fn write_fields(
         &mut self,
         schema: &'static Schema,
         bytes: &[u8],
@@ -107,8 +118,8 @@ impl Writer<'_> {
         while let Some((number, field)) = cursor.next()? {
             let Some(known) = schema.fields.iter().find(|field| field.number == number) else { continue };
             match (known.kind, field) {
-                (ProtoType::Message(kind), Value::Bytes(inner)) => {
-                    self.write_nested(schema, known, kind, inner, context, to)?
+                (ProtoType::Message(inner_schema), Value::Bytes(inner)) => {
+                    self.write_nested(schema, known, inner_schema, inner, context, to)?
                 }
                 (ProtoType::Text, Value::Bytes(text)) if is_free_text(schema, known) => {
                     let text = std::str::from_utf8(text).map_err(|_| UNREADABLE)?;
@@ -144,7 +155,7 @@ impl Writer<'_> {
         let rejected_before = self.rejected.len();
         let written = put_message(number, to, |to| {
             let inner_context = self.inner_context(schema, bytes, context)?;
-            self.message(schema, bytes, &inner_context, to)
+            self.write_fields(schema, bytes, &inner_context, to)
         });
         let Err(reason) = written else { return Ok(()) };
         // Redaction failed. Count the items that are lost with this message, or pass the error up if the message is
@@ -191,7 +202,7 @@ impl Writer<'_> {
             put_bytes(number, pair, to);
             return Ok(());
         }
-        let (text, redacted) = self.texts(pair, (key, value), context)?;
+        let (text, redacted) = self.original_and_redacted(pair, (key, value), context)?;
         let Some(redacted) = redacted else { return Ok(()) };
         if redacted == text {
             put_bytes(number, pair, to);
@@ -214,7 +225,7 @@ impl Writer<'_> {
     /// Returns the original and the redacted text of the attribute or log body in `bytes`. The redacted text is `None`
     /// if the rules remove the value. Inside a span or log record, the field rules have already run, so only the
     /// payload rules are left to apply.
-    fn texts<'c>(
+    fn original_and_redacted<'c>(
         &self,
         bytes: &[u8],
         (key, value): Attribute<'_>,
@@ -244,7 +255,7 @@ impl Writer<'_> {
             }
             return Ok(tags.pop().map(|(_, text)| text));
         }
-        let mut message = context.message();
+        let mut message = context.empty_message();
         message.fields.push((key.to_owned(), text.to_owned()));
         self.rules.message(&mut message)?;
         let Some((_, redacted)) = message.fields.pop() else { return Ok(None) };
@@ -283,7 +294,7 @@ impl Writer<'_> {
     /// Passes several attributes to the rules as the fields of one `Message`. Each attribute is paired with its bytes
     /// in the request, whose address identifies the attribute in the result.
     fn redact_attributes(&self, fields: &[(&[u8], Attribute<'_>)], context: &Context) -> Result<RedactedTexts, Reason> {
-        let mut message = context.message();
+        let mut message = context.empty_message();
         for (_, (key, value)) in fields {
             message.fields.push(((*key).to_owned(), text_of(*value)?));
         }
@@ -298,14 +309,14 @@ impl Writer<'_> {
 
     /// Applies the payload rules to a text.
     fn redact_payload(&self, text: &str, context: &Context) -> Result<String, Reason> {
-        let mut message = Message { payload: text.to_owned(), ..context.message() };
+        let mut message = Message { payload: text.to_owned(), ..context.empty_message() };
         self.rules.message(&mut message)?;
         Ok(message.payload)
     }
 
     /// Writes a log record's redacted body. A body that the rules remove becomes an empty string.
     fn write_body(&self, number: u32, any: &[u8], context: &Context, to: &mut Vec<u8>) -> Result<(), Reason> {
-        let (text, redacted) = self.texts(any, (BODY, value::value(any)?), context)?;
+        let (text, redacted) = self.original_and_redacted(any, (BODY, value::value(any)?), context)?;
         match redacted {
             Some(redacted) if redacted == text => put_bytes(number, any, to),
             redacted => put_message(number, to, |to| {
@@ -318,11 +329,13 @@ impl Writer<'_> {
 }
 
 impl Context {
-    fn message(&self) -> Message {
+    /// A temporary `Message` with the context's type and logger, to which the caller adds the text to redact.
+    fn empty_message(&self) -> Message {
         Message { r#type: self.r#type.clone(), logger: self.logger.clone(), ..Message::default() }
     }
 }
 
+/// An attribute's value of any type as text, which is the only form that the rules take.
 fn text_of(value: metlog_model::span::Value<'_>) -> Result<String, Reason> {
     let mut text = Vec::new();
     value.write(&mut text).ok_or(UNREADABLE)?;

@@ -2,6 +2,11 @@
 //!
 //! A request nests resources, scopes and log records. The attributes of a resource and scope apply to all of their
 //! records, so those attributes are parsed once and attached to each row as a *stream* of shared fields.
+//!
+//! `entry` holds the request's place in its journal record and its time of receipt. `out` collects the rows, and counts
+//! each log record as accepted (a *fact*) or refused. `each(message, number, visit)` calls `visit` with every value of
+//! one protobuf field. A `pair` is an encoded `KeyValue`, and `Value::Nested` holds an encoded list or map, which
+//! `flatten` turns into fields such as `user.id`.
 use super::super::otlp::fields::{
     log_field, request_field, resource_field, resource_group_field, scope_field, scope_group_field,
 };
@@ -54,7 +59,7 @@ impl Shared {
     fn from_resource(resource_logs: &[u8]) -> Result<Shared, Malformed> {
         let mut shared = Shared::default();
         each(resource_logs, resource_group_field::RESOURCE, |resource| {
-            shared.add("resource.", resource, resource_field::ATTRIBUTES)
+            shared.add_attributes("resource.", resource, resource_field::ATTRIBUTES)
         })?;
         Ok(shared)
     }
@@ -67,7 +72,7 @@ impl Shared {
 
     /// Adds the attributes of a resource or scope, which are in the protobuf field number `field` of `message`. Each
     /// key gets the `prefix`, except that a resource's service name, host name and process ID fill columns.
-    fn add(&mut self, prefix: &str, message: &[u8], field: u32) -> Result<(), Malformed> {
+    fn add_attributes(&mut self, prefix: &str, message: &[u8], field: u32) -> Result<(), Malformed> {
         each(message, field, |pair| {
             let (key, value) = value::attribute(pair)?;
             match (prefix, key, value) {
@@ -120,6 +125,7 @@ fn decode_scope(
     out: &mut Decoded,
     shared_bytes: &mut usize,
 ) -> Result<(), Malformed> {
+    // A malformed scope is refused with all of its records, and the other scopes are still decoded.
     if read_scope(scope_logs, &mut scoped).is_err() {
         let mut records = 0;
         let _ = each(scope_logs, scope_group_field::ITEMS, |_| {
@@ -164,7 +170,7 @@ fn read_scope(scope_logs: &[u8], shared: &mut Shared) -> Result<(), Malformed> {
                 shared.fields.push((name.to_owned(), value.to_owned()));
             }
         }
-        shared.add("scope.", scope, scope_field::ATTRIBUTES)
+        shared.add_attributes("scope.", scope, scope_field::ATTRIBUTES)
     })
 }
 
@@ -180,7 +186,7 @@ fn decode_record(
     row.text(Text::Logger, &shared.logger);
     row.text(Text::Hostname, &shared.hostname);
     row.pid = shared.pid;
-    fill(bytes, &mut row).map_err(|Malformed| MALFORMED)?;
+    fill_row(bytes, &mut row).map_err(|Malformed| MALFORMED)?;
     if let Some(timestamp) = row.timestamp
         && !decoded::in_range(timestamp)
     {
@@ -192,13 +198,14 @@ fn decode_record(
 }
 
 /// Fills a row from the fields of a `LogRecord`.
-fn fill(bytes: &[u8], row: &mut Row<'_>) -> Result<(), Malformed> {
+fn fill_row(bytes: &[u8], row: &mut Row<'_>) -> Result<(), Malformed> {
     let mut time = 0;
     let mut observed = 0;
     let mut severity_number = 0;
     let mut severity_text = "";
     let mut event = "";
     let mut name_attribute = None;
+    // The attributes that are lists or maps. Each is stored as JSON text in the loop, and also flattened at the end.
     let mut nested = Vec::new();
     let mut cursor = Cursor::new(bytes);
     while let Some((field_number, field)) = cursor.next()? {
@@ -228,6 +235,8 @@ fn fill(bytes: &[u8], row: &mut Row<'_>) -> Result<(), Malformed> {
             _ => (),
         }
     }
+    // A time of 0 means that none was given. The fallback is the time at which a collector observed the record; a row
+    // with neither gets the time of receipt.
     let nanos = if time == 0 { observed } else { time };
     row.timestamp = (nanos != 0).then_some((nanos / NANOS_PER_MICRO).cast_signed());
     write_severity(severity_number, severity_text, row);
@@ -327,7 +336,8 @@ pub fn for_each_message(
     result.ok()
 }
 
-/// Like [`for_each_message`], for one scope. `scoped` starts with what the records share from their resource.
+/// Calls `visit` for each log record of one scope, and fails as soon as `visit` returns `None`. `scoped` starts with
+/// what the records share from their resource.
 fn visit_scope(
     scope_logs: &[u8],
     mut scoped: Shared,
@@ -348,7 +358,7 @@ fn to_message(bytes: &[u8], shared: &Shared, rows: &mut MessageRows) -> Result<(
     row.text(Text::Logger, &shared.logger);
     row.text(Text::Hostname, &shared.hostname);
     row.pid = shared.pid;
-    fill(bytes, &mut row)?;
+    fill_row(bytes, &mut row)?;
     for (key, value) in &shared.fields {
         row.field(key, value);
     }

@@ -7,6 +7,17 @@
 //! totals in the points    10   14   15
 //! increases in the rows   10    4    1
 //! ```
+//!
+//! The decoder uses these terms and types:
+//!
+//! - `Shared` holds the tags of a resource and scope, which all of their points have.
+//! - A `Revision` is a version of the decoding rules. A journal is replayed under the revision that wrote the journal,
+//!   so the older `First` and `Second` remain beside the current `Third`.
+//! - PromQL must return the totals as they were sent. `Sent` is the extra data from which a reader restores a row's
+//!   total, and its `Link` says how: by adding the increase to the previous row's total (the default), by taking the
+//!   increase as the total (`Restart`), or by reading a stored total. The module `keep` builds this data.
+//! - `entry` holds the request's place in its journal record and its time of receipt. `out` collects the rows, and
+//!   counts each point as accepted (a *fact*) or refused.
 use super::super::decoded::in_range;
 use super::super::otlp::fields::{data_field, metric_field, request_field, resource_group_field, scope_group_field};
 use super::super::otlp::proto::{Cursor, Malformed, Value as Field};
@@ -45,6 +56,7 @@ struct Metric<'a> {
     unit: &'a str,
     kind: PointKind,
     temporality: Temporality,
+    /// True for a sum that never decreases.
     is_monotonic: bool,
 }
 
@@ -77,13 +89,13 @@ impl Metric<'_> {
 /// Receives each data point's metric, resource and scope, and encoded bytes. May return a reason to refuse the point.
 type TakePoint<'t> = dyn FnMut(&Metric<'_>, &Shared, &[u8]) -> Result<(), &'static str> + 't;
 
-/// Calls `point` for each data point, with the point's metric, resource and scope. Calls `refuse` for unreadable input,
-/// and for each point that `point` rejects.
+/// Calls `take_point` for each data point, with the point's metric, resource and scope. Calls `refuse` for unreadable
+/// input and for each point that `take_point` rejects, with the reason, the number of points and their bytes.
 fn walk(
     request: &[u8],
     revision: Revision,
     refuse: &mut dyn FnMut(&'static str, u64, &[u8]),
-    point: &mut TakePoint<'_>,
+    take_point: &mut TakePoint<'_>,
 ) -> Result<(), Malformed> {
     each(request, request_field::RESOURCES, |resource_metrics| {
         let Ok(shared) = Shared::from_resource(resource_metrics) else {
@@ -91,32 +103,34 @@ fn walk(
             return Ok(());
         };
         each(resource_metrics, resource_group_field::SCOPES, |scope_metrics| {
-            walk_scope(scope_metrics, shared.clone(), revision, refuse, point)
+            walk_scope(scope_metrics, shared.clone(), revision, refuse, take_point)
         })
     })
 }
 
-/// Like [`walk`], for one scope. `scoped` starts with what the points share from their resource.
+/// Passes each data point of one scope to `take_point`, or else to `refuse`. `scoped` starts with what the points share
+/// from their resource.
 fn walk_scope(
     scope_metrics: &[u8],
     mut scoped: Shared,
     revision: Revision,
     refuse: &mut dyn FnMut(&'static str, u64, &[u8]),
-    point: &mut TakePoint<'_>,
+    take_point: &mut TakePoint<'_>,
 ) -> Result<(), Malformed> {
+    // The first revision identifies a scope by its name alone, without its version, attributes and schema URL.
     let mut scope_result = scoped.add_scope_name(scope_metrics);
     if scope_result.is_ok() && revision != Revision::First {
         scope_result = scoped.add_scope_details(scope_metrics);
     }
     each(scope_metrics, scope_group_field::ITEMS, |bytes| {
         // If the scope is malformed, the points of all its metrics are refused.
-        let Ok(parsed) = scope_result.and_then(|()| metric(bytes)) else {
+        let Ok(parsed) = scope_result.and_then(|()| parse_metric(bytes)) else {
             refuse(MALFORMED, otlp::points(bytes)?, bytes);
             return Ok(());
         };
         let Some((metric, data)) = parsed else { return Ok(()) };
         each(data, data_field::POINTS, |bytes| {
-            if let Err(reason) = point(&metric, &scoped, bytes) {
+            if let Err(reason) = take_point(&metric, &scoped, bytes) {
                 refuse(reason, 1, bytes);
             }
             Ok(())
@@ -125,7 +139,7 @@ fn walk_scope(
 }
 
 /// Parses a metric, and returns it with the message that holds its points; `None` if there is no such message.
-fn metric(bytes: &[u8]) -> Result<Option<(Metric<'_>, &[u8])>, Malformed> {
+fn parse_metric(bytes: &[u8]) -> Result<Option<(Metric<'_>, &[u8])>, Malformed> {
     let mut name = "";
     let mut unit = "";
     let mut data = None;
@@ -167,7 +181,8 @@ fn metric(bytes: &[u8]) -> Result<Option<(Metric<'_>, &[u8])>, Malformed> {
     Ok(Some((metric, data)))
 }
 
-/// Appends a row for each data point of a request, and counts the points that are refused.
+/// Appends a row for each data point of a request, and counts the points that are refused. Requests must be passed in
+/// journal order, because an increase depends on the series' previous total.
 pub(super) fn enter(request: &[u8], entry: Entry, revision: Revision, state: &mut impl InOrder, out: &mut Decoded) {
     // Refusals wait here while `rows` borrows `out`.
     let mut refusals = Vec::new();
@@ -211,6 +226,7 @@ struct RowWriter<'a, S> {
     state: &'a mut S,
     entry: Entry,
     revision: Revision,
+    /// Computes the buckets and bounds that a row stores for PromQL.
     keeper: Keeper,
     /// The request's running total for [`SHARED_BYTES_MAX`].
     shared_bytes: usize,
@@ -229,7 +245,7 @@ impl<S: InOrder> RowWriter<'_, S> {
         let (mut point, series) = metric.point(shared, bytes)?;
         point.check(metric.kind).map_err(|Malformed| "otlp_bad_histogram")?;
         let mut converted = convert_total(metric, &series, &mut point, self.entry, self.revision, self.state)?;
-        let row = row(metric, shared, &series, &point, converted.is_whole, self.entry)?;
+        let row = build_row(metric, shared, &series, &point, converted.is_whole, self.entry)?;
         // Only the current revision stores the sender's own numbers, for PromQL.
         let mut sent = None;
         if self.revision >= Revision::Third {
@@ -272,6 +288,8 @@ fn convert_total(
     revision: Revision,
     state: &mut impl InOrder,
 ) -> Result<Converted, &'static str> {
+    // Step 1: decide whether the point is a total. OTLP gives a summary no temporality, and its count and sum are
+    // totals.
     let is_cumulative = match (metric.kind, metric.temporality) {
         (PointKind::Summary, _) => revision != Revision::First,
         _ if metric.is_gauge_like() => false,
@@ -287,13 +305,16 @@ fn convert_total(
     }
     let total = point.total(metric.kind);
     let time = time_of(point, entry);
-    // `adds_up` is true if the previous row's total plus the increase is exactly the new total.
+    // Step 2: record the total in the state, which returns the increase. Each revision has its own method for that. The
+    // increase is the amount `by` since the time `since`, and `is_whole` if the amount is the entire total. `adds_up`
+    // is true if the previous row's total plus the increase is exactly the new total.
     let (increase, adds_up) = match revision {
         Revision::First => (state.grown(series.id().first_revision, total, entry.received_at)?, false),
         Revision::Second => (state.increase(series.id(), Total { time, ..total }, entry.received_at)?, false),
         _ => state.advance(series.id(), Total { time, ..total }, entry.received_at)?,
     };
-    // A row stores its totals only if a reader could not compute them; see the module `keep`.
+    // Step 3: choose how a reader restores the total. A row stores its totals if the increases do not add up, or
+    // if the row begins a new period, which limits how far back a reader must look.
     let sent = if increase.is_whole {
         Sent { link: Link::Restart, ..Sent::default() }
     } else if adds_up && keep::may_omit_totals(increase.since, time) {
@@ -306,8 +327,9 @@ fn convert_total(
     Ok(Converted { is_cumulative, is_whole: increase.is_whole, sent: Sent { start, ..sent } })
 }
 
-/// Builds a point's row. `min` and `max` are left out unless `is_whole`; see [`Converted::is_whole`].
-fn row<'a>(
+/// Builds a point's row, as a gauge, a counter or, for a histogram or summary, a timer. `min` and `max` are left out
+/// unless `is_whole`, because they describe the whole time since the series started.
+fn build_row<'a>(
     metric: &Metric<'a>,
     shared: &'a Shared,
     series: &'a Series,

@@ -1,5 +1,16 @@
 //! Parses and validates OTLP data points, and converts histograms to sketches. A *sketch* is a DDSketch, the mergeable
 //! summary from which queries estimate a timer's percentiles.
+//!
+//! A gauge or a sum has *number points*, each with one value. The other kinds have a count and a sum of samples:
+//!
+//! - An *explicit histogram* lists its bucket bounds. The bounds 5 and 10 give three buckets: up to 5, up to 10, and
+//!   above.
+//! - An *exponential histogram* derives its bounds from a scale. At scale 0, bucket 3 spans 8 to 16. Negative values
+//!   and zero have buckets of their own.
+//! - A *summary* has quantiles instead of buckets. A quantile's *rank* is a fraction, such as 0.99.
+//!
+//! A *cumulative* point reports totals since its series started. The decoder calls `read` and `check`, exchanges a
+//! cumulative point's `total` for the increase with `replace_total`, and then calls `sketch`.
 use super::super::decoded::{Buckets, Total};
 use super::super::otlp::fields::{
     buckets_field, exponential_field, histogram_field, number_field, point_field, quantile_field, summary_field,
@@ -35,6 +46,7 @@ pub(super) struct Point<'a> {
     pub value: Option<f64>,
     /// The number point's value, if [`Point::check`] removed it from `value` for being NaN or infinite.
     pub not_finite: Option<f64>,
+    /// The number of samples in a histogram or summary. `sum`, `min` and `max` describe the same samples.
     pub count: u64,
     pub sum: Option<f64>,
     pub min: Option<f64>,
@@ -43,7 +55,7 @@ pub(super) struct Point<'a> {
     pub scale: i32,
     /// The count of an exponential histogram's zero bucket.
     pub zeros: u64,
-    /// Bucket counts, keyed by sign and index.
+    /// Bucket counts, each as `((is_negative, index), count)`. `check` sorts the buckets and removes the empty ones.
     pub buckets: Buckets,
     /// True if the sender gave bucket counts, even if all are 0.
     pub has_buckets: bool,
@@ -106,7 +118,7 @@ impl<'a> Point<'a> {
                 // The counts may be split over several fields, each of which continues the previous one.
                 let first_index = self.buckets.last().map_or(0, |((_, index), _)| index + 1);
                 let is_negative = false;
-                self.add(is_negative, first_index, &counts)?;
+                self.add_buckets(is_negative, first_index, &counts)?;
             }
             histogram_field::BOUNDS => {
                 let mut bounds = Vec::new();
@@ -165,7 +177,7 @@ impl<'a> Point<'a> {
                 _ => (),
             }
         }
-        self.add(is_negative, offset, &counts)
+        self.add_buckets(is_negative, offset, &counts)
     }
 
     /// Reads one quantile of a summary. A quantile whose rank is not between 0 and 1 is ignored.
@@ -191,7 +203,7 @@ impl<'a> Point<'a> {
     }
 
     /// Adds the counts of consecutive buckets.
-    fn add(&mut self, is_negative: bool, first_index: i32, counts: &[u64]) -> Result<(), Malformed> {
+    fn add_buckets(&mut self, is_negative: bool, first_index: i32, counts: &[u64]) -> Result<(), Malformed> {
         if counts.len() > BUCKETS_MAX || self.buckets.len() + counts.len() > 2 * BUCKETS_MAX {
             return Err(Malformed);
         }
@@ -253,8 +265,8 @@ impl<'a> Point<'a> {
             PointKind::Gauge | PointKind::Sum => vec![self.value.unwrap_or(f64::NAN)],
             _ => vec![self.count as f64, self.zeros as f64, self.sum.unwrap_or(f64::NAN)],
         };
-        // A sum's value never decreases, and neither do a histogram's `count` and `zeros`. A histogram's sum can
-        // decrease if the histogram records negative values.
+        // `growing` is how many of the first `numbers` never decrease, unless the series is reset: a sum's value, or a
+        // histogram's `count` and `zeros`. A histogram's sum can decrease if the histogram records negative values.
         let growing = if kind == PointKind::Sum { 1 } else { 2 };
         Total { start: self.start, time: self.time, growing, numbers, scale: self.scale, buckets: self.buckets.clone() }
     }

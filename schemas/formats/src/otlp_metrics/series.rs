@@ -3,6 +3,20 @@
 //! The identity is a byte string under which the listener stores a cumulative series' last total. The identity
 //! distinguishes more than the tags do: points with `status=200` and with `status="200"` have the same tags, but belong
 //! to different series. Such differences, which no tag shows, are called *details* here.
+//!
+//! An identity is a sequence of protobuf fields, in two parts:
+//!
+//! ```text
+//! first part    name, kind, host name, tags, histogram bounds
+//! second part   the scope's version and attributes, details
+//! ```
+//!
+//! The first revision of the decoding rules (`Revision::First`) used only the first part. Saved state may still hold a
+//! total under that shorter identity, so a series offers both.
+//!
+//! Each tag carries a `TagSource`: the tag's `Origin`, such as the point or the resource, and whether its key was
+//! *numbered*, as in `key#2`, to make the key unique. `each(message, number, visit)` calls `visit` with every value of
+//! one protobuf field.
 use super::super::SeriesId;
 use super::super::otlp::fields::{resource_field, resource_group_field, scope_field, scope_group_field};
 use super::super::otlp::proto::{Malformed, put_bytes};
@@ -43,6 +57,7 @@ enum DetailSource {
 /// A tag's key and value, and where the tag came from.
 type Sourced = ((String, String), TagSource);
 
+/// Pairs a tag with its origin. The key is not numbered yet.
 fn sourced(tag: (String, String), origin: Origin) -> Sourced {
     (tag, TagSource { origin, is_numbered: false })
 }
@@ -178,6 +193,7 @@ impl Series {
         shared: &Shared,
         point: &Point<'_>,
     ) -> Result<Series, Malformed> {
+        // The point's own tags come first, because the first of several equal keys keeps its name.
         let mut tags = Vec::with_capacity(point.attributes.len() + shared.tags.len() + shared.scope_tags.len() + 1);
         let mut point_details = Vec::new();
         for pair in &point.attributes {
@@ -202,6 +218,7 @@ impl Series {
             put_bytes(identity_field::BOUND, &bound.to_le_bytes(), &mut identity);
         }
         let first_revision_bytes = identity.len();
+        // The scope's version and attributes join the tags only now, so that they do not change the first part.
         if !shared.scope_tags.is_empty() {
             put_tags(identity_field::SCOPE_TAG_KEY, &shared.scope_tags, &mut identity);
             tags.extend_from_slice(&shared.scope_tags);
@@ -217,6 +234,7 @@ impl Series {
         Ok(Series { tags, sources, identity, first_revision_bytes })
     }
 
+    /// The whole identity and its first part, under which the listener looks up the series' last total.
     pub fn id(&self) -> SeriesId<'_> {
         SeriesId { bytes: &self.identity, first_revision: &self.identity[..self.first_revision_bytes] }
     }
@@ -276,6 +294,7 @@ fn number_duplicates(tags: &mut [Sourced]) {
     }
 }
 
+/// An attribute's value of any type, as the text of a tag.
 fn text(value: Value<'_>) -> Result<String, Malformed> {
     let mut bytes = Vec::new();
     value.write(&mut bytes).ok_or(Malformed)?;

@@ -2,6 +2,13 @@
 //!
 //! A request nests resources, scopes and spans. The setters of a row return the row for chaining, and `_ =` discards
 //! that result. A `Set` is the builder of the resource or the scope that the following rows share.
+//!
+//! `entry` holds the request's place in its journal record and its time of receipt. `out` collects the rows, and counts
+//! each span as accepted (a *fact*) or refused. `each(message, number, visit)` calls `visit` with every value of one
+//! protobuf field.
+//!
+//! The rows keep enough to rebuild the request: `absent` records that a resource or scope was left out, and `present`
+//! records that an empty part, such as a status, was sent.
 use super::super::otlp::fields::{
     event_field, link_field, request_field, resource_field, resource_group_field, scope_field, scope_group_field,
     span_field, status_field,
@@ -119,6 +126,7 @@ fn decode_scope(scope_spans: &[u8], entry: Entry, out: &mut Decoded) -> Result<(
     let mut spans = Cursor::new(scope_spans);
     let mut accepted = 0;
     let rows = out.rows.of::<SpanRows>();
+    // Refusals wait here while `rows` borrows `out`.
     let mut refused = Vec::new();
     while let Some((number, field)) = spans.next()? {
         if let (scope_group_field::ITEMS, Field::Bytes(bytes)) = (number, field) {
@@ -190,6 +198,7 @@ fn id<const N: usize>(field: Field<'_>, absent: Refused, wrong: Refused) -> Resu
     bytes.try_into().map_err(|_| if bytes.is_empty() { absent } else { wrong })
 }
 
+/// Reads a parent's id, which is empty for a root span.
 fn read_parent(field: Field<'_>, row: &mut SpanRow<'_>) -> Result<(), Refused> {
     let bytes = field.bytes()?;
     if bytes.is_empty() {
@@ -220,6 +229,8 @@ fn read_status(bytes: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
     Ok(())
 }
 
+/// Adds an event to the row. The attributes take a second pass, because the row needs the event before its attributes,
+/// and protobuf fields may come in any order.
 fn read_event(bytes: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
     let mut time = 0;
     let mut name = "";
@@ -241,6 +252,7 @@ fn read_event(bytes: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
     })
 }
 
+/// Adds a link to the row, and then the link's attributes in a second pass.
 fn read_link(bytes: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
     let mut trace_id = &b""[..];
     let mut span_id = &b""[..];

@@ -7,6 +7,12 @@
 //! symbols   "", "__name__", "up", "job", "web"
 //! labels    1, 2, 3, 4                           means up{job="web"}
 //! ```
+//!
+//! A series can be read in two depths. `Series` parses and checks the labels. `Outline` leaves the labels as bytes,
+//! which is enough to recognise a series that an earlier request has already had.
+//!
+//! A *staleness marker* is a sample that says that its series has ended. *Exemplars* (references to traces) and *native
+//! histograms* (a whole histogram in one sample) are only counted.
 use crate::otlp::proto::{Cursor, Malformed, Value, put_bytes, put_fixed64, put_message, put_number};
 use metlog_model::time::{TIMESTAMP_END, TIMESTAMP_MIN};
 use std::convert::Infallible;
@@ -67,6 +73,7 @@ const KEPT_LABEL_BYTES_MAX: usize = 1 << 20;
 /// A parsed `TimeSeries`. One instance is reused for all series of a request.
 #[derive(Debug, Default)]
 pub(crate) struct Series<'a> {
+    /// Each label's name and value. Labels with an empty value are left out.
     pub labels: Vec<(&'a str, &'a str)>,
     /// The size of the labels as JSON, without escapes.
     pub label_bytes: usize,
@@ -98,7 +105,7 @@ enum LabelPart<'a> {
 /// A `TimeSeries` of version 1.0 whose labels are not parsed. It has only labels and samples, all with valid times.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Outline<'a> {
-    /// See [`encoded_labels`].
+    /// The series' bytes up to the end of its last label. Equal bytes mean equal labels.
     pub labels: &'a [u8],
     /// The number of samples, which is at least 1.
     pub samples: usize,
@@ -111,6 +118,7 @@ pub(crate) struct Outline<'a> {
 /// A `Sample`.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Sample {
+    /// The sample's time, in ms since 1970 UTC.
     pub milliseconds: i64,
     /// The bits of the value, which distinguish a staleness marker from other NaNs.
     bits: u64,
@@ -428,7 +436,7 @@ fn each_reference(value: Value<'_>, mut visit: impl FnMut(u64)) -> Result<(), Ma
     Ok(())
 }
 
-/// Like [`put_message`], for content that cannot fail.
+/// Appends a field with a message that `content` writes, where writing cannot fail.
 #[inline]
 fn put_infallible(field: u32, to: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>)) {
     let Ok(()) = put_message::<Infallible>(field, to, |to| {

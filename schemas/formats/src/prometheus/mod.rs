@@ -2,6 +2,16 @@
 //!
 //! The valid series of a request are rewritten as a request of version 1.0, and the rest are counted by rejection
 //! reason. So the journal has only one format, and a replay does not need to know the limits.
+//!
+//! A series is a set of labels with samples. A *staleness marker* is a sample that says that its series has ended. The
+//! caller's `Receiver` decides which series to accept, for example under a limit on their number.
+//!
+//! A sender repeats the same series in every request, so there are two paths:
+//!
+//! - A new series is parsed and checked, and offered to `Receiver::admit_as_of`. If the series can be journaled
+//!   unchanged, `Receiver::remember` is then given the encoded bytes of its labels.
+//! - When a request of version 1.0 has the same bytes again, `Receiver::admit_again` recognises the bytes, and the
+//!   series is copied without parsing its labels.
 // Without the feature `samples`, nothing decodes the requests that this module writes.
 #![cfg_attr(not(feature = "samples"), allow(dead_code))]
 pub(super) mod messages;
@@ -70,8 +80,8 @@ pub trait Receiver {
     /// The rejection reason.
     fn admit(&mut self, labels: &[(&str, &str)], ends: bool) -> Result<(), &'static str>;
 
-    /// Like [`Receiver::admit`], for a series whose samples have their own times, as in remote write. `newest` is the
-    /// time of the newest sample, in µs.
+    /// Decides whether to accept a series whose samples have their own times, as in remote write. `labels` are sorted,
+    /// `ends` is true if the last sample is a staleness marker, and `newest` is the time of the newest sample, in µs.
     ///
     /// # Errors
     /// The rejection reason.
@@ -86,8 +96,9 @@ pub trait Receiver {
         let _ = (encoded, labels, label_bytes);
     }
 
-    /// Like [`Receiver::admit_as_of`], for labels that are not parsed. If the receiver remembers the bytes and accepts
-    /// the series, returns the `label_bytes` that it was given. After `None`, the series is parsed and offered again.
+    /// Decides whether to accept a series by the `encoded` bytes of its labels. If those bytes were passed to
+    /// [`Receiver::remember`] and the series is accepted, returns the `label_bytes` of that call. After `None`, the
+    /// series is parsed and offered to [`Receiver::admit_as_of`], with the same `ends` and `newest`.
     fn admit_again(&mut self, encoded: &[u8], ends: bool, newest: i64) -> Option<usize> {
         let _ = (encoded, ends, newest);
         None
@@ -115,6 +126,8 @@ pub struct Prepared {
 }
 
 impl Prepared {
+    /// Counts rejected samples, histograms or exemplars of the metric `name`, which becomes the reason's example if
+    /// there is none yet.
     fn reject(&mut self, reason: &'static str, count: u64, name: &str) {
         if count > 0 && self.examples.iter().all(|(known, _)| *known != reason) {
             self.examples.push((reason, name.chars().take(super::REJECT_BYTES_MAX).collect()));
@@ -199,7 +212,8 @@ impl<'a, R: Receiver> Reader<'a, '_, R> {
         true
     }
 
-    /// Validates a parsed series, and keeps its valid samples and its metadata if the receiver accepts the series.
+    /// The slow path: validates a parsed series, and keeps its valid samples and its metadata if the receiver accepts
+    /// the series. `outline`, if given, has the encoded labels for the receiver to remember.
     fn add_series(&mut self, series: &mut Series<'a>, outline: Option<Outline<'_>>) -> Result<(), Invalid> {
         let bytes_per_row = series.label_bytes.min(LABEL_BYTES_MAX) + ROW_BYTES;
         self.spend(bytes_per_row * series.samples.max(1) as usize)?;
@@ -226,6 +240,8 @@ impl<'a, R: Receiver> Reader<'a, '_, R> {
             self.prepared.reject(reason, valid, name);
             return Ok(());
         }
+        // A *plain* series is of version 1.0, with sorted labels and nothing to leave out, so its bytes are copied. Any
+        // other series is encoded anew.
         if valid > 0 && valid == series.samples && series.is_plain {
             series.copy(&mut self.prepared.samples);
             if let Some(outline) = outline {
@@ -237,6 +253,7 @@ impl<'a, R: Receiver> Reader<'a, '_, R> {
         self.add_metadata(series.metadata.map(|metadata| metadata.for_series(name)))
     }
 
+    /// Keeps a metric's metadata, unless this request has already had the same, or the receiver has stored it recently.
     fn add_metadata(&mut self, metadata: Option<Metadata<'a>>) -> Result<(), Invalid> {
         let Some(metadata) = metadata else { return Ok(()) };
         let texts = [metadata.name, metadata.kind(), metadata.help, metadata.unit];

@@ -1,5 +1,11 @@
 //! Decodes journaled remote write, which is requests of version 1.0 that [`super::prometheus::prepare`] has written.
 //! Samples become rows of `samples`, and metadata becomes rows of `sample_metadata`.
+//!
+//! *Constant fields* are keys and values that the listener adds to everything in a journal record. Each becomes a label
+//! of every series that lacks such a label. A sample without a value is a *staleness marker*, which ends its series.
+//!
+//! `at` holds the request's place in its journal record and its time of receipt. `out` collects the rows, and counts
+//! each sample as accepted (a *fact*) or refused.
 use super::otlp::each;
 use super::otlp::proto::Malformed;
 use super::prometheus::messages::{METADATA, Metadata, NAME, SERIES, Series, each_sample, encoded_labels};
@@ -39,6 +45,7 @@ impl Format for RemoteWrite {
     const IS_WHOLE: bool = true;
     const SOCKETS: &'static [Socket] = &[];
 
+    /// Recognises every request, because no other format has this record code.
     fn recognises(_: &[u8]) -> bool {
         true
     }
@@ -65,6 +72,7 @@ impl Format for RemoteWrite {
         }
     }
 
+    /// Does nothing, because no part of decoding this format depends on the order of the journal.
     fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(request: &[u8], at: Entry, scratch: &mut super::Scratch, out: &mut Decoded) {
@@ -90,6 +98,7 @@ impl Format for RemoteWrite {
     }
 }
 
+/// Parses each series of a request, and passes the series to `visit`.
 fn each_series<'a>(
     request: &'a [u8],
     mut visit: impl FnMut(&mut Series<'a>) -> Result<(), Malformed>,
@@ -101,6 +110,7 @@ fn each_series<'a>(
     })
 }
 
+/// Visits the metadata entries of a request, except those without a name or with text that is not UTF-8.
 fn each_metadata<'a>(request: &'a [u8], mut visit: impl FnMut(Metadata<'a>)) -> Result<(), Malformed> {
     each(request, METADATA, |message| {
         if let Some(metadata) = Metadata::read(message)? {
@@ -133,6 +143,7 @@ fn decode(
     each(request, SERIES, |message| {
         key.truncate(constants_end);
         key.extend_from_slice(encoded_labels(message)?);
+        // The row builder stores a series' labels once, and each sample refers to the series by `index`.
         let index = match rows.find_series(key) {
             Some(index) => index,
             None => {

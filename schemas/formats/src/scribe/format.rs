@@ -1,4 +1,16 @@
 //! The [`Format`] implementation for Scribe, which dispatches on each entry's category.
+//!
+//! An *entry* is a category and a message, and a datagram is a Thrift list of entries:
+//!
+//! ```text
+//! category     message                      result
+//! Milo-Trace   frames of Milo spans         rows of `spans`
+//! zipkin       one Zipkin span, in base64   a row of `spans`
+//! any other    text                         a row of `messages`
+//! ```
+//!
+//! The type `Entry`, in the argument `at`, is something else: the datagram's place in its journal record, and its time
+//! of receipt. `out` collects the rows, and counts each message as accepted (a *fact*) or refused.
 use super::milo;
 use crate::thrift::write::{Writer, code};
 use crate::thrift::{Binary, Error, FieldType, Protocol, Result as ThriftResult};
@@ -114,6 +126,7 @@ impl Format for Scribe {
         crate::spans::redact::<Scribe>(datagram, rules)
     }
 
+    /// Does nothing, because no part of decoding this format depends on the order of the journal.
     fn enter(_: &[u8], _: Entry, _: &mut crate::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(datagram: &[u8], at: Entry, _: &mut crate::Scratch, out: &mut Decoded) {

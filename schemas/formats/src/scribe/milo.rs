@@ -7,6 +7,16 @@
 //! trace is read. Both rows are named after the called service.
 //!
 //! A root span has no events, so its times are taken from the calls that are logged in the same message.
+//!
+//! ```text
+//! span              events                                 the row's start and end
+//! root              none                                   10 to 40, from its call
+//! call, by client   CLIENT_SEND at 10, CLIENT_RECV at 40   10 to 40
+//! call, by server   SERVER_RECV at 15, SERVER_SEND at 35   15 to 35
+//! ```
+//!
+//! `entry` holds the message's time of receipt. `out` collects the rows, and counts each span as accepted (a *fact*) or
+//! refused. A row's *extras* hold data that OTLP has no field for.
 use crate::thrift::{Binary, FieldType, Protocol, Result};
 use crate::{Decoded, Entry};
 use metlog_model::span::{SpanKind, SpanRow, SpanRows, Value};
@@ -135,6 +145,7 @@ struct Event<'a> {
     value: Cow<'a, str>,
 }
 
+/// A decoded Milo span. A root has a `parent_id` of 0, or of its own `id`.
 #[derive(Default)]
 struct Span<'a> {
     trace_id: i64,
@@ -255,6 +266,7 @@ impl Span<'_> {
             return Some(bounds);
         }
         let children = |is_client_side| Children { trace_id: self.trace_id, parent_id: self.id, is_client_side };
+        // `children(true)` are the calls as their clients reported them, and `children(false)` as their servers did.
         match (calls.get(&children(true)).copied(), self.bounds_of(&OTHER_EVENTS)) {
             (Some(client_sides), Some(own_events)) => Some(client_sides.with(own_events)),
             (Some(bounds), None) | (None, Some(bounds)) => Some(bounds),
@@ -281,6 +293,7 @@ impl Span<'_> {
             resource.attribute("host.name", Value::Str(host));
         }
         let mut row = rows.begin();
+        // Milo's trace ids have 64 bits, and are padded with leading zeros to 128.
         row.trace_id(u128::from(self.trace_id.cast_unsigned()).to_be_bytes());
         row.span_id(self.id.to_be_bytes()).name(&self.name).kind(kind);
         if self.parent_id != self.id {
@@ -322,6 +335,7 @@ impl Span<'_> {
             // Custom events are named by their text, all others by their type.
             let is_custom = event.r#type == CUSTOM_EVENT && !event.value.is_empty();
             let name = if is_custom { &*event.value } else { EVENTS[event.r#type] };
+            // The 0 is the number of dropped attributes, which Milo does not have.
             row.event(nanos(event.timestamp), name, 0);
             if is_custom {
                 row.event_attribute("milo.event", Value::Str(EVENTS[event.r#type]));

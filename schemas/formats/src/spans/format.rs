@@ -1,4 +1,10 @@
 //! The [`Format`] implementation that decodes redacted spans from the journal.
+//!
+//! A datagram is an `Item`, a protobuf list of spans. Each `Span` holds the span as OTLP, the name of the format that
+//! the span arrived in, and *extras*: keys and values that OTLP has no field for, such as `jaeger.flags`.
+//!
+//! `entry` holds the datagram's time of receipt. `out` collects the rows, and counts each span as accepted (a *fact*)
+//! or refused.
 use super::{Item, Span};
 use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
 use metlog_model::span::proto::{self, AnyValue, KeyValue, any_value};
@@ -49,6 +55,7 @@ impl Format for Spans {
         Redacted { datagram: Some(datagram.to_vec()), ..Redacted::default() }
     }
 
+    /// Does nothing, because no part of decoding this format depends on the order of the journal.
     fn enter(_: &[u8], _: Entry, _: &mut crate::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(datagram: &[u8], entry: Entry, _: &mut crate::Scratch, out: &mut Decoded) {
@@ -97,6 +104,7 @@ fn write(journaled: &Span, entry: Entry, rows: &mut SpanRows) -> Result<(), &'st
     row.commit(entry.received_at).map_err(|refusal| refusal.reason())
 }
 
+/// Copies the OTLP fields of a span into its row. An id that is missing or has the wrong length becomes zeros.
 fn write_span(span: &proto::Span, row: &mut SpanRow<'_>) {
     row.trace_id(span.trace_id.as_slice().try_into().unwrap_or_default());
     row.span_id(span.span_id.as_slice().try_into().unwrap_or_default());

@@ -3,6 +3,12 @@
 //! - A value is added to the *open window*, the interval that the listener is aggregating now.
 //! - A counter or gauge with its own timestamp becomes a row of `metrics` directly.
 //! - An event or a service check becomes a row of `messages`.
+//!
+//! The parser reports a datagram's contents to an implementation of `Lines`. This file has three: `MessageCounter` for
+//! `count`, `LineSink` for decoding, and `Described` for `describe`.
+//!
+//! `state` is the part of the listener that is updated in journal order, and holds the window. `entry` holds the
+//! datagram's time of receipt. `out` collects the rows, and counts each message as accepted (a *fact*) or refused.
 use super::{Annotation, GaugeDeltas, Lines, MetricKind, Reason, Sample, Value, canonical, parse, parse_in, redact};
 use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, Transport, decoded, describe};
 use metlog_model::rows::MessageRows;
@@ -30,6 +36,7 @@ impl Format for Statsd {
     const NAME: &'static str = "statsd";
     const CODE: u8 = CODE;
     const CODE_NAME: &'static str = "statsd";
+    /// `key` is a socket's key in the configuration. No socket `yields`: if its address is taken, the listener fails.
     const SOCKETS: &'static [Socket] = &[
         Socket {
             key: "statsd",
@@ -92,12 +99,14 @@ impl Format for Statsd {
             datagram,
             &mut LineSink { state, out, entry, deltas: scratch.options.gauge_deltas },
         );
+        // The listener keeps statistics of datagrams and lines.
         state.packet(count);
         if count == 0 {
             out.reject(entry, "empty", 1, datagram);
         }
     }
 
+    /// Does nothing, because `enter` has done all of the decoding.
     fn decode(_: &[u8], _: Entry, _: &mut crate::Scratch, _: &mut Decoded) {}
 
     fn describe(datagram: &[u8]) -> Result<Vec<Json>, String> {
@@ -137,6 +146,7 @@ struct LineSink<'a, S> {
     state: &'a mut S,
     out: &'a mut Decoded,
     entry: Entry,
+    /// Decides whether a signed gauge value, such as `+3`, changes the gauge (a *delta*) or sets the gauge.
     deltas: GaugeDeltas,
 }
 
@@ -147,6 +157,7 @@ impl<S: InOrder> LineSink<'_, S> {
             return Err("timestamp_out_of_range");
         }
         let (name, tags) = canonical(sample.name, sample.tags).map_err(Reason::reason)?;
+        // The window's limits on names and tags apply to such a row too. The check also returns the row's host name.
         let hostname = self.state.check_series(&name, &tags)?;
         let kind = sample.kind.name();
         let mut row = Row { time, start: time, name: &name, kind, hostname, tags: &tags, ..Row::default() };
@@ -154,6 +165,7 @@ impl<S: InOrder> LineSink<'_, S> {
         match sample.kind {
             MetricKind::Gauge => row.value = Some(number),
             _ => {
+                // A counter that is sampled at a rate of 0.1 stands for ten times its value.
                 row.count = Some(number / sample.rate);
                 row.sum = row.count;
             }

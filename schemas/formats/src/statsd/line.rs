@@ -10,6 +10,14 @@
 //! first group    the values 1 and 2, the type ms, the section @0.5 (a sample rate)
 //! second group   the value 7, the type c, the section #env:dev (tags, which apply to the whole line)
 //! ```
+//!
+//! The results go to `lines`, the caller's implementation of `Lines`: a `Sample` for each value, or the `Reason` for
+//! rejecting the line. A `Revision` is a version of the parsing rules; `Revision::First` remains so that an old journal
+//! is replayed as it was counted.
+//!
+//! The grammar joins several dialects: that of etsy's original server, DogStatsD's (`|#` tags and `|T` timestamps), and
+//! SignalFx's tags in brackets. `is_dogstatsd` marks a group with DogStatsD's syntax, because the dialects disagree on
+//! whether a gauge value such as `-3` changes the gauge (a *delta*) or sets the gauge.
 use super::{Annotation, Lines, MetricKind, Reason, Sample, Value, annotation, gauge, number, series};
 use crate::Revision;
 use memchr::{memchr, memchr2};
@@ -118,8 +126,10 @@ fn is_other_counter(word: &[u8]) -> bool {
 
 /// A line of values, split after its name.
 struct Line<'a> {
+    /// The whole line.
     text: &'a [u8],
     name: &'a [u8],
+    /// The text after the colon that ends the name.
     rest: &'a [u8],
     tags: Option<&'a [u8]>,
     /// True if the current rules apply. False under [`Revision::First`], which accepts any unknown type, ignores
@@ -132,6 +142,7 @@ struct Group<'a> {
     values: &'a [u8],
     r#type: Result<Type, Reason>,
     rate: Result<f64, Reason>,
+    /// The time of a `|T` section, in µs since 1970 UTC.
     timestamp: Option<i64>,
     is_dogstatsd: bool,
 }
@@ -155,7 +166,7 @@ impl<'a> Line<'a> {
     /// Reads a group's type and sections. If a `:` after the type or rate starts another group, returns the text of
     /// that group's values.
     fn read_sections(&self, group: &mut Group<'a>, sections: &mut impl Iterator<Item = &'a [u8]>) -> Option<&'a [u8]> {
-        let (r#type, next) = split(sections.next()?);
+        let (r#type, next) = split_at_colon(sections.next()?);
         group.r#type = self.type_of(r#type, next.is_none());
         // A colon after the type starts the next group, unless the "type" is really tags, which contain colons too.
         if next.is_some() && !r#type.starts_with(b"#") {
@@ -164,7 +175,7 @@ impl<'a> Line<'a> {
         for section in sections {
             match section {
                 [b'@', text @ ..] => {
-                    let (rate, next) = split(text);
+                    let (rate, next) = split_at_colon(text);
                     group.rate = number::number(rate).filter(|rate| *rate > 0.0).ok_or(Reason::BadRate);
                     if next.is_some() {
                         return next;
@@ -219,6 +230,7 @@ impl<'a> Line<'a> {
         for (index, group) in self.groups().enumerate() {
             self.report(&group, &mut found);
             found.0?;
+            // In `a,to=db:80:1|c`, the 80 may be a value or the end of the tag `to`, so the line is rejected.
             let is_ambiguous = index == 0 && group.may_continue_tag() && series::ends_in_tags(self.name);
             // Several values may not share one timestamp, because each would become a row with its own copy of the
             // tags. DogStatsD's clients never send such lines.
@@ -272,7 +284,7 @@ impl Group<'_> {
     /// A set's member often contains colons, so a set is ambiguous only if its member starts like a port or like the
     /// rest of a URL.
     fn may_continue_tag(&self) -> bool {
-        let (first, others) = split(self.values);
+        let (first, others) = split_at_colon(self.values);
         if others.is_none() {
             return false;
         }
@@ -314,8 +326,8 @@ fn timestamp(text: &[u8]) -> i64 {
     (seconds as i64).saturating_mul(SECOND).saturating_add(fraction)
 }
 
-/// Splits at the first `:`.
-fn split(text: &[u8]) -> (&[u8], Option<&[u8]>) {
+/// Returns the text before the first `:`, and the text after that colon if there is one.
+fn split_at_colon(text: &[u8]) -> (&[u8], Option<&[u8]>) {
     match memchr(b':', text) {
         Some(at) => (&text[..at], Some(&text[at + 1..])),
         None => (text, None),

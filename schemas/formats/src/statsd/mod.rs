@@ -115,6 +115,8 @@ pub fn parse(datagram: &[u8], lines: &mut impl Lines) -> u64 {
     parse_in(Revision::default(), datagram, lines)
 }
 
+/// Parses a datagram's lines under the rules of `revision`, and returns their count. A journal is replayed under the
+/// revision that wrote the journal.
 fn parse_in(revision: Revision, datagram: &[u8], lines: &mut impl Lines) -> u64 {
     let mut rest = datagram;
     let mut count = 0;
@@ -149,6 +151,8 @@ fn plain_line(bytes: &[u8]) -> Option<(Sample<'_>, TimerTypes, usize)> {
     let name = &bytes[..name_end];
     let mut at = name_end + 1;
     let signed = matches!(bytes.get(at)?, b'+' | b'-');
+    // `plain` reads a simple decimal number, and returns the number and its length. `at` is the offset of the first
+    // unread byte.
     let (number, used) = number::plain(&bytes[at..])?;
     at += used;
     // `used` is the length of the `|` and the type.

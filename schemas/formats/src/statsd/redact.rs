@@ -13,6 +13,10 @@
 //! A tag that contains `,` or `|` always goes in the name, because those characters are separators after `|#`. In the
 //! name, a tag is written as `[key=value]` if a colon could be misread. Of a line's other sections, only the rate and
 //! the timestamp are kept.
+//!
+//! The result, a `Redacted`, has three parts: `datagram` holds the new lines, `moved` holds the events and service
+//! checks as Metlog JSON, and `rejected` counts what was refused. A rule *covers* a tag if the rule would change or
+//! remove the tag.
 use super::series::{Parts, parts};
 use super::{Annotation, Lines, MetricKind, Reason, Sample, Value, canonical, parse};
 use crate::{Revision, metlog_json};
@@ -42,11 +46,13 @@ type Tag = (String, String);
 struct LineWriter<'r> {
     rules: &'r dyn Redactor,
     redacted: Redacted,
+    /// The text of the redacted lines so far.
     lines: Vec<u8>,
 }
 
 impl LineWriter<'_> {
-    /// Writes a value's line; `timestamp` is in µs since 1970 UTC.
+    /// Writes a value's line, or counts the value as refused. `types` says whether a timer was sent as `ms`, `h` or
+    /// `d`, and `timestamp` is in µs since 1970 UTC.
     fn write(&mut self, sample: Sample<'_>, types: TimerTypes, timestamp: Option<i64>) {
         let (name, mut tags) = match canonical(sample.name, sample.tags) {
             Ok(clean) => clean,
@@ -75,6 +81,7 @@ impl LineWriter<'_> {
             // An invalid time stays negative, and is rejected when the line is read back.
             line.extend_from_slice(format!("|T{}.{:06}", micros / SECOND, micros.rem_euclid(SECOND)).as_bytes());
         }
+        // The `|#` is written even without tags, because it marks the dialect.
         if sample.is_dogstatsd {
             line.extend_from_slice(b"|#");
         }

@@ -32,10 +32,11 @@ pub fn canonical(name: &[u8], tags: &[u8]) -> Result<(String, Vec<(String, Strin
     canonical_in(Revision::default(), name, tags)
 }
 
-/// Like [`canonical`], but follows the decoding rules of `revision`.
+/// Returns the canonical name and tags, as [`canonical`] describes them, under the decoding rules of `revision`.
+/// `Revision::First` removes characters beyond ASCII from the name, and does not know SignalFx's tags.
 ///
 /// # Errors
-/// Same as [`canonical`].
+/// [`Reason::NotUtf8`], or [`Reason::NoName`] if the sanitised name is empty.
 pub fn canonical_in(revision: Revision, name: &[u8], tags: &[u8]) -> Result<(String, Vec<(String, String)>), Reason> {
     // This function runs on the receiving path for every new series, so plain names, which have no tags and nothing to
     // sanitise, take a shortcut.
@@ -133,6 +134,7 @@ fn numbered(mut tags: Vec<(String, String)>) -> Vec<(String, String)> {
     if has_distinct_keys {
         return tags;
     }
+    // `keys` holds every key in use, so that a numbered key never collides with a key that was sent, such as `a#2`.
     let mut keys: HashSet<String> = tags.iter().map(|(key, _)| key.clone()).collect();
     let mut numbered: Vec<(String, String)> = Vec::with_capacity(tags.len());
     let mut repeated_key = String::new();

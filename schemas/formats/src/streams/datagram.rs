@@ -8,6 +8,10 @@
 //! stream indexes   1, 1, 0, 2                   a varint for each message: from 1, or 0 for no stream
 //! messages         four messages                a wire datagram, with only the messages' own fields
 //! ```
+//!
+//! A *wire datagram* is Metlog's binary format: a header with the sender's host name, process ID and logger, followed
+//! by messages, which inherit those values unless they have their own. A `MessageView` is a message read from such a
+//! datagram, and a `Draft` is a message to be written by an `Encoder`, without its tokens and fields.
 use metlog_wire::v1::{Datagram, DoesNotFit, Draft, Encoder, MessageView, Refusal};
 use prost::encoding::{decode_varint, encode_varint};
 use std::collections::HashMap;
@@ -56,7 +60,7 @@ fn part<'b>(rest: &mut &'b [u8]) -> Result<&'b [u8], Refusal> {
     rest.split_off(..length).ok_or(Refusal::Truncated)
 }
 
-/// Like [`part`], for a part that must be UTF-8.
+/// Takes a length-prefixed part off the front of `rest`, and checks that the part is UTF-8.
 fn text_part<'b>(rest: &mut &'b [u8]) -> Result<&'b str, Refusal> {
     str::from_utf8(part(rest)?).map_err(|_| Refusal::NotUtf8)
 }
@@ -68,6 +72,7 @@ pub struct Reader<'a> {
     pub streams: Vec<Pairs<'a>>,
     /// The messages, with their own fields.
     pub wire: Datagram<'a>,
+    /// The encoded size of `wire`.
     wire_bytes: usize,
     stream_indexes: &'a [u8],
 }
@@ -125,6 +130,7 @@ impl<'a> Reader<'a> {
     /// An encoder with this datagram's header, and room for the flattened datagram plus `more` bytes.
     pub(super) fn encoder(&self, more: usize) -> Encoder {
         let header = self.wire.header;
+        // The last argument is the signing key: the new datagram is not signed.
         Encoder::new(self.flat_bytes() + more, header.sender, header.pid, header.hostname, header.logger, None)
     }
 
@@ -251,7 +257,9 @@ impl Writer {
         datagram
     }
 
+    /// Joins the three parts into a datagram, or returns only the messages if there is no stream.
     fn encode(&mut self) -> Vec<u8> {
+        // The sequence number and the count of dropped messages are 0.
         let wire = self.encoder.finish(0, 0);
         if self.table.is_empty() {
             return wire.to_vec();

@@ -3,6 +3,9 @@
 //!
 //! Only the listener writes these datagrams. Records with this code may also hold plain wire datagrams, when no message
 //! shares a field, and Metlog JSON, for counters and timers.
+//!
+//! A *wire datagram* is Metlog's binary format. A method that reads a datagram finds its `Kind`, and leaves the other
+//! two kinds to their own formats. `out` collects the rows, and counts each message as accepted (a *fact*) or refused.
 mod datagram;
 mod redact;
 #[cfg(test)]
@@ -76,6 +79,7 @@ impl Format for Streams {
         }
     }
 
+    /// Refuses every datagram, because the listener writes these datagrams without a signature.
     fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
         Err("unsigned")
     }
@@ -104,6 +108,8 @@ impl Format for Streams {
             Kind::Json => return MetlogJson::decode(datagram, entry, scratch, out),
         };
         let rows = out.rows.of::<MessageRows>();
+        // Each stream is stored once in the row builder. `streams` maps the datagram's stream indexes to the builder's
+        // ids.
         let streams = Vec::from_iter(reader.streams.iter().map(|fields| rows.stream(fields.iter().copied())));
         for message in reader.messages() {
             match message {

@@ -11,6 +11,17 @@
 //! So a newline alone does not show that a message has ended. The framer waits for the start of the next message (a
 //! priority such as `<14>`), or for a pause. Without a pause, the result does not depend on how the stream is split
 //! into reads.
+//!
+//! A message without a length prefix is framed by what follows its first line:
+//!
+//! ```text
+//! bytes                       frames
+//! <14>a\n<14>b\n<14>          "<14>a", "<14>b"   a priority follows each newline
+//! <14>a\nb\0                  "<14>a\nb"         a NUL comes before the next priority
+//! <14>a\n                     none yet           "<14>a" once the sender pauses or closes
+//! ```
+//!
+//! A message that is too long is reported once, and its remainder is then discarded as it arrives; see `Skip`.
 use memchr::{memchr, memchr2, memchr2_iter, memrchr};
 use std::time::Duration;
 
@@ -68,17 +79,18 @@ enum Skip {
     /// This many more bytes.
     Bytes(usize),
     /// Up to the next newline or NUL.
-    Line,
+    ToLineEnd,
     /// Up to the next [`boundary`].
-    Lines,
+    ToBoundary,
 }
 
 impl Framer {
-    /// Like [`Framer::take`], for a caller that does not measure pauses: a newline ends a message at once, unless the
-    /// previous message ended with NUL. `is_end` is true if the sender has closed the connection.
+    /// Takes the next frame off the front of `stream`, for a caller that does not measure pauses; `None` if more bytes
+    /// are needed. A newline ends a message at once, unless the previous message ended with NUL. `is_end` is true if
+    /// the sender has closed the connection.
     pub fn next<'a>(&mut self, stream: &mut &'a [u8], is_end: bool) -> Option<Frame<'a>> {
-        let open = if self.ending == Some(Ending::Nul) { Flow::Running } else { Flow::Paused };
-        self.take(stream, if is_end { Flow::Closed } else { open })
+        let flow_if_open = if self.ending == Some(Ending::Nul) { Flow::Running } else { Flow::Paused };
+        self.take(stream, if is_end { Flow::Closed } else { flow_if_open })
     }
 
     /// How long the sender must be silent after a newline before the caller should pass [`Flow::Paused`]. The wait is
@@ -103,7 +115,7 @@ impl Framer {
             length_prefix(bytes).filter(|(start, _)| self.uses_length_prefix || has_priority(&bytes[*start..]));
         let (frame, consumed) = match (self.skip, length_prefix) {
             (Skip::Bytes(remaining), _) => (Frame::Skipped, self.skip_bytes(remaining, bytes)),
-            (Skip::Line | Skip::Lines, _) => (Frame::Skipped, self.skip_text(bytes, flow)?),
+            (Skip::ToLineEnd | Skip::ToBoundary, _) => (Frame::Skipped, self.skip_text(bytes, flow)?),
             (_, Some((start, length))) if length > MESSAGE_BYTES_MAX => {
                 self.uses_length_prefix = true;
                 (Frame::TooLong(&bytes[start..]), self.skip_bytes(start + length, bytes))
@@ -112,18 +124,19 @@ impl Framer {
                 self.uses_length_prefix = true;
                 (Frame::Message(bytes.get(start..start + length)?), start + length)
             }
-            (_, None) => self.text(bytes, flow)?,
+            (_, None) => self.frame_without_length(bytes, flow)?,
         };
         *stream = &bytes[consumed..];
         Some(frame)
     }
 
     /// Frames a message that has no length prefix. Returns the frame and the number of bytes consumed.
-    fn text<'a>(&mut self, bytes: &'a [u8], flow: Flow) -> Option<(Frame<'a>, usize)> {
+    fn frame_without_length<'a>(&mut self, bytes: &'a [u8], flow: Flow) -> Option<(Frame<'a>, usize)> {
         let has_priority = has_priority(bytes);
-        let end = if has_priority { self.end_of_lines(bytes, flow)? } else { end_of_line(bytes, flow)? };
+        let end = if has_priority { self.end_of_message(bytes, flow)? } else { end_of_line(bytes, flow)? };
         if end > MESSAGE_BYTES_MAX {
-            self.skip = if has_priority && self.ending == Some(Ending::Nul) { Skip::Lines } else { Skip::Line };
+            self.skip =
+                if has_priority && self.ending == Some(Ending::Nul) { Skip::ToBoundary } else { Skip::ToLineEnd };
             self.uses_length_prefix = false;
             return Some((Frame::TooLong(bytes), self.skip_text(bytes, flow)?));
         }
@@ -142,9 +155,11 @@ impl Framer {
     ///
     /// The message ends at a NUL, if one comes before the next message with a priority, or else at its first newline.
     /// For a message that is too long, the result is some offset beyond the limit.
-    fn end_of_lines(&self, bytes: &[u8], flow: Flow) -> Option<usize> {
+    fn end_of_message(&self, bytes: &[u8], flow: Flow) -> Option<usize> {
         let uses_nul = self.ending == Some(Ending::Nul);
         match boundary(bytes) {
+            // No certain end is within the limit. If the sender uses NUL, the message is too long; otherwise its first
+            // line is the message.
             Boundary::At(at) | Boundary::NotBefore(at) if at > MESSAGE_BYTES_MAX => {
                 if uses_nul {
                     Some(at)
@@ -155,6 +170,8 @@ impl Framer {
             // A NUL ends the message. If another message begins before any NUL, the first newline is the end.
             Boundary::At(at) if bytes[at] == 0 => Some(at),
             Boundary::At(at) => Some(memchr(b'\n', &bytes[..at]).unwrap_or(at)),
+            // No certain end has arrived. The framer waits while the sender is sending, and decides once the sender
+            // stops.
             Boundary::NotBefore(_) if flow == Flow::Running => None,
             Boundary::NotBefore(_) if !uses_nul => end_of_line(bytes, flow),
             // The sender ends its messages with NUL but has stopped without one, so all of its lines are one message.
@@ -172,7 +189,7 @@ impl Framer {
 
     /// How many of the bytes belong to the message that is being skipped; `None` if more bytes are needed to tell.
     fn skip_text(&mut self, bytes: &[u8], flow: Flow) -> Option<usize> {
-        let end = if self.skip == Skip::Lines {
+        let end = if self.skip == Skip::ToBoundary {
             boundary(bytes)
         } else {
             memchr2(b'\n', 0, bytes).map_or(Boundary::NotBefore(bytes.len()), Boundary::At)

@@ -4,6 +4,10 @@
 //! RFC 3164   <30>Mar  4 05:06:07 web-1 sshd[42]: text
 //! RFC 5424   <30>1 2026-03-04T05:06:07Z web-1 sshd 42 login [id name="value"] text
 //! ```
+//!
+//! `<30>` is the *priority*, which encodes a *facility* (the kind of sender, here `daemon`) and a severity. `sshd[42]:`
+//! is the *tag* of RFC 3164: an application and its process ID. `[id name="value"]` is the *structured data* of RFC
+//! 5424.
 use super::time::{self, Time};
 use super::{frames, structured};
 use metlog_wire::Severity;
@@ -112,7 +116,8 @@ fn word(text: &str) -> (&str, &str) {
     }
 }
 
-/// Parses `1 TIME HOST APPLICATION PROCESS ID DATA TEXT`, with `-` for a missing part. Some senders omit the data.
+/// Parses `1 TIME HOST APPLICATION PROCESS ID DATA TEXT` from `line.text` into the other fields of `line`; `None` if
+/// the text has another form. `-` stands for a missing part, and some senders omit the data.
 fn rfc5424(mut line: Line<'_>) -> Option<Line<'_>> {
     let mut rest = line.text.strip_prefix("1 ")?;
     let Line { timestamp, hostname, application, process_id, message_id, .. } = &mut line;
@@ -156,6 +161,7 @@ fn rfc3164(mut line: Line<'_>) -> Line<'_> {
             line.text = rest;
         }
     }
+    // Without a priority or a time, the line is not syslog, so a leading `word:` is not a tag.
     if !line.has_header() {
         return line;
     }
@@ -232,7 +238,8 @@ fn tag(text: &str, follows_time: bool) -> Option<Tagged<'_>> {
     Some(Tagged { application, process_id: process, text: rest.strip_prefix(' ').unwrap_or(rest) })
 }
 
-/// Like [`tag`], for any word that ends with `[digits]:`, such as the name of an image or of an escaped systemd unit.
+/// Splits off a first word that ends with `[digits]:` as the tag, whatever characters the application's name has. Such
+/// a name may be that of an image or of an escaped systemd unit, which `tag` does not accept.
 fn any_tag(text: &str) -> Option<Tagged<'_>> {
     let (tag, rest) = word(text);
     let (application, process) = tag.strip_suffix("]:")?.rsplit_once('[')?;

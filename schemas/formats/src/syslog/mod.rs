@@ -84,9 +84,11 @@ impl Format for Syslog {
             return Redacted::refused(reason);
         }
         let json = metlog_json::as_json(&message, Some(message.timestamp));
+        // `moved` holds datagrams that are journaled under the code of another format.
         Redacted { moved: vec![(metlog_json::CODE, json)], ..Redacted::default() }
     }
 
+    /// Does nothing, because no part of decoding this format depends on the order of the journal.
     fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(datagram: &[u8], entry: Entry, _: &mut super::Scratch, out: &mut Decoded) {
@@ -105,6 +107,7 @@ impl Format for Syslog {
     }
 }
 
+/// Parses a datagram into an owned message, for redaction or for an operator.
 fn message(datagram: &[u8]) -> Result<Message, &'static str> {
     row(datagram, &mut MessageRows::default()).map(|row| row.to_message(0))
 }

@@ -3,6 +3,10 @@
 //! own series, such as `up`.
 //!
 //! Only the request is journaled, so a replay never scrapes, and needs nothing of the previous page.
+//!
+//! A *staleness marker* is a sample that says that its series has ended. Here a series is identified by `labels`, the
+//! protobuf encoding of its sorted labels. The `Receiver` decides which series to accept, and limits their number.
+//! `Prepared` holds the request and the counts of rejected samples.
 mod page;
 #[cfg(all(test, feature = "samples"))]
 mod tests;
@@ -97,6 +101,8 @@ pub fn prepare(
     // Staleness markers come first, because ending series makes room for new ones under the series limit.
     let mut prepared = mark_ended(previous, &page.samples().map(|(labels, _)| labels).collect(), time, receiver);
     prepared.samples.reserve(page.bytes());
+    // Each sample is now added to the request, or rejected. `kept` becomes the next scrape's `previous`, and `seen`
+    // detects a second sample of one series at one time.
     let mut kept = Page::default();
     let mut seen = HashSet::with_capacity(page.samples().len());
     for (at, (labels, sample)) in page.samples().enumerate() {
@@ -113,7 +119,8 @@ pub fn prepare(
             // The previous scrape already stored this sample, with the same timestamp.
             true
         } else {
-            add(&mut prepared, labels, stored, !is_report, receiver)
+            // The series limit applies to the page's samples, but not to the scraper's own.
+            add_sample(&mut prepared, labels, stored, !is_report, receiver)
         };
         if is_kept {
             kept.push(labels, sample);
@@ -166,7 +173,7 @@ fn mark_ended(previous: &Page, present: &HashSet<&[u8]>, time: i64, receiver: &m
         if sample.time.is_none() && !present.contains(labels) {
             let marker = Sample::new(time, None);
             let is_limited = false;
-            add(&mut prepared, labels, marker, is_limited, receiver);
+            add_sample(&mut prepared, labels, marker, is_limited, receiver);
         }
     }
     prepared
@@ -175,6 +182,7 @@ fn mark_ended(previous: &Page, present: &HashSet<&[u8]>, time: i64, receiver: &m
 /// Parses the encoded labels of a sample as a series.
 fn series_of(labels: &[u8]) -> Series<'_> {
     let mut series = Series::default();
+    // `None` stands for no symbol table: the labels are encoded as in remote write 1.0.
     let is_valid = series.read(labels, None).is_ok();
     series.is_readable &= is_valid;
     series
@@ -184,7 +192,13 @@ fn series_of(labels: &[u8]) -> Series<'_> {
 ///
 /// The series limit applies only if `is_limited` is true. Staleness markers and `up` are exempt, because they are
 /// needed most when the limit is reached.
-fn add(prepared: &mut Prepared, labels: &[u8], sample: Sample, is_limited: bool, receiver: &mut impl Receiver) -> bool {
+fn add_sample(
+    prepared: &mut Prepared,
+    labels: &[u8],
+    sample: Sample,
+    is_limited: bool,
+    receiver: &mut impl Receiver,
+) -> bool {
     let mut series = series_of(labels);
     let admitted = match check_labels(&mut series) {
         Err(reason) => Err(reason),

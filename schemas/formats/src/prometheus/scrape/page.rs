@@ -1,4 +1,15 @@
 //! Parses an exporter's page into samples, and adds the target's labels to each sample.
+//!
+//! ```text
+//! # HELP latency Time per request.     metadata of the family `latency`
+//! # TYPE latency histogram
+//! latency_bucket{le="1"} 3             samples of that family
+//! latency_count 5
+//! ```
+//!
+//! A *family* is a group of metrics with common metadata. The *target* is the exporter as it is configured, with labels
+//! such as `job` and `instance`. Labels and metadata are kept in the protobuf encoding of remote write, so that a
+//! request can copy the bytes.
 use super::text::{self, Expected, Label, Line};
 use super::{Error, Syntax, Target};
 use crate::prometheus::ROW_BYTES_MAX;
@@ -24,8 +35,10 @@ pub struct Page {
     pub(super) scraped: usize,
 }
 
+/// One sample of a page.
 #[derive(Debug)]
 pub(super) struct Sample {
+    /// Where the sample's labels are in the page's `labels`.
     labels: Range<usize>,
     pub value: f64,
     /// The sample's time in ms, if the page states one.
@@ -39,6 +52,7 @@ struct Family<'p> {
     kind: Option<&'static str>,
     help: Cow<'p, str>,
     unit: &'p str,
+    /// True once the family's metadata is in the page's `metadata`.
     is_written: bool,
 }
 
@@ -93,7 +107,7 @@ impl Page {
                     if !keeps(name) {
                         continue;
                     }
-                    page.describe(&mut family, name);
+                    page.write_metadata(&mut family, name);
                     normalise_bounds(&mut labels, kind);
                     add_target(&mut labels, target).map_err(invalid)?;
                     page.push_labels(&labels, value, time);
@@ -117,7 +131,7 @@ impl Page {
     }
 
     /// Writes the family's metadata, when the first sample of that family is kept.
-    fn describe(&mut self, family: &mut Family<'_>, metric: &str) {
+    fn write_metadata(&mut self, family: &mut Family<'_>, metric: &str) {
         if !family.is_written && !family.name.is_empty() && metric.starts_with(&*family.name) {
             family.is_written = true;
             Metadata::new(&family.name, family.kind, &family.help, family.unit).write(&mut self.metadata);
@@ -132,6 +146,7 @@ impl Page {
         self.push_labels(&labels, value, None);
     }
 
+    /// Appends a sample with these sorted labels. A label with an empty value is the same as no label, and is left out.
     fn push_labels(&mut self, labels: &[Label<'_>], value: f64, time: Option<i64>) {
         let start = self.labels.len();
         for (name, value) in labels.iter().filter(|(_, value)| !value.is_empty()) {

@@ -1,4 +1,13 @@
 //! Parses the lines of an exporter's page, in Prometheus's text format or OpenMetrics, as Prometheus 3 does.
+//!
+//! ```text
+//! # TYPE requests counter
+//! requests{code="200"} 17 1700000000000      a name, labels, a value and an optional timestamp
+//! requests{code="200"} 17 # {trace="a"} 1    OpenMetrics only: an exemplar follows the `#`
+//! ```
+//!
+//! The text format (`Syntax::Text`) is lenient about blanks and comments, and OpenMetrics is strict. A metric's name is
+//! returned as the label `__name__`.
 use super::Syntax;
 use crate::prometheus::messages::{NAME, TYPES};
 use std::borrow::Cow;
@@ -30,16 +39,16 @@ pub(super) enum Line<'p> {
 pub(super) fn line<'p>(text: &'p str, syntax: Syntax, labels: &mut Vec<Label<'p>>) -> Result<Line<'p>, Expected> {
     labels.clear();
     let mut cursor = Cursor { rest: text, syntax };
-    cursor.padding();
+    cursor.skip_padding();
     if cursor.take("#") {
         return cursor.comment();
     }
     if cursor.rest.is_empty() && syntax == Syntax::Text {
         return Ok(Line::Comment);
     }
-    let is_metric = true;
-    let mut name = cursor.word(is_metric).map(Cow::Borrowed);
-    cursor.padding();
+    let allows_colons = true;
+    let mut name = cursor.word(allows_colons).map(Cow::Borrowed);
+    cursor.skip_padding();
     if cursor.take("{") {
         cursor.labels(labels, &mut name)?;
     }
@@ -70,7 +79,7 @@ impl<'p> Cursor<'p> {
     }
 
     /// Skips blanks, which the text format allows anywhere and OpenMetrics nowhere. Returns true if any were skipped.
-    fn padding(&mut self) -> bool {
+    fn skip_padding(&mut self) -> bool {
         if self.syntax != Syntax::Text {
             return false;
         }
@@ -79,16 +88,17 @@ impl<'p> Cursor<'p> {
     }
 
     /// Skips the space between two words. Returns true if there was any.
-    fn separator(&mut self) -> bool {
-        self.padding() || self.take(" ")
+    fn skip_separator(&mut self) -> bool {
+        self.skip_padding() || self.take(" ")
     }
 
-    /// Consumes an unquoted name. Only a metric's name may contain colons.
-    fn word(&mut self, is_metric: bool) -> Option<&'p str> {
+    /// Consumes an unquoted name; `None` if no name comes next. `allows_colons` is true for a metric's name, and false
+    /// for a label's name or a keyword.
+    fn word(&mut self, allows_colons: bool) -> Option<&'p str> {
         if self.rest.starts_with(|letter: char| letter.is_ascii_digit()) {
             return None;
         }
-        let is_part = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || (is_metric && byte == b':');
+        let is_part = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || (allows_colons && byte == b':');
         let word = self.take_while(is_part);
         if word.is_empty() { None } else { Some(word) }
     }
@@ -108,7 +118,7 @@ impl<'p> Cursor<'p> {
     /// name.
     fn labels(&mut self, labels: &mut Vec<Label<'p>>, metric: &mut Option<Cow<'p, str>>) -> Result<(), Expected> {
         loop {
-            self.padding();
+            self.skip_padding();
             if self.take("}") {
                 return Ok(());
             }
@@ -116,11 +126,11 @@ impl<'p> Cursor<'p> {
             let is_quoted = quoted.is_some();
             let name = quoted.or_else(|| self.word(false).map(Cow::Borrowed)).filter(|name| !name.is_empty());
             let name = name.ok_or(Expected("a label's name"))?;
-            self.padding();
+            self.skip_padding();
             if self.take("=") {
-                self.padding();
+                self.skip_padding();
                 labels.push((name, self.quoted()?.ok_or(Expected("a label's value in quotes"))?));
-                self.padding();
+                self.skip_padding();
             } else if is_quoted && metric.is_none() && self.rest.starts_with([',', '}']) {
                 *metric = Some(name);
             } else {
@@ -136,12 +146,12 @@ impl<'p> Cursor<'p> {
 
     /// Consumes the next word after the labels, which is the value or the timestamp; `None` at the end of the line or
     /// at an exemplar.
-    fn part(&mut self) -> Option<&'p str> {
+    fn value_or_timestamp(&mut self) -> Option<&'p str> {
         if self.starts_exemplar() {
             return None;
         }
         // Only the text format lets the value follow the labels directly.
-        let has_separator = self.separator();
+        let has_separator = self.skip_separator();
         if !has_separator && self.syntax != Syntax::Text {
             return None;
         }
@@ -155,12 +165,12 @@ impl<'p> Cursor<'p> {
 
     /// Reads a sample's value and optional timestamp.
     fn sample(&mut self) -> Result<Line<'p>, Expected> {
-        let value = self.part().and_then(number).ok_or(Expected("a number as the value"))?;
-        let time = match self.part() {
+        let value = self.value_or_timestamp().and_then(number).ok_or(Expected("a number as the value"))?;
+        let time = match self.value_or_timestamp() {
             Some(text) => Some(timestamp(text, self.syntax).ok_or(Expected("a timestamp after the value"))?),
             None => None,
         };
-        self.padding();
+        self.skip_padding();
         // Exemplars are not stored.
         if self.rest.is_empty() || self.starts_exemplar() {
             return Ok(Line::Sample(value, time));
@@ -170,9 +180,9 @@ impl<'p> Cursor<'p> {
 
     /// Reads what follows a `#`.
     fn comment(&mut self) -> Result<Line<'p>, Expected> {
-        let keyword = if self.separator() { self.word(false) } else { None };
+        let keyword = if self.skip_separator() { self.word(false) } else { None };
         let is_strict = self.syntax == Syntax::OpenMetrics;
-        let has_separator = self.separator();
+        let has_separator = self.skip_separator();
         let keyword = match (keyword, has_separator) {
             (Some("EOF"), false) if is_strict && self.rest.is_empty() => return Ok(Line::End),
             (Some(keyword @ ("HELP" | "TYPE")), true) => keyword,
@@ -181,7 +191,7 @@ impl<'p> Cursor<'p> {
             _ => return Ok(Line::Comment),
         };
         let name = self.quoted()?.or_else(|| self.word(true).map(Cow::Borrowed)).ok_or(Expected("a metric's name"))?;
-        self.separator();
+        self.skip_separator();
         match keyword {
             "HELP" => Ok(Line::Help(name, unescape(self.rest, is_strict))),
             "UNIT" => Ok(Line::Unit(name, self.rest)),
