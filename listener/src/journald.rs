@@ -3,6 +3,9 @@
 //!
 //! As with log files, each record holds messages together with the read positions after those messages, and reading
 //! pauses while metlog's journal is short of room.
+//!
+//! A *scan* finds the files that have new entries. A *position* is the journal cursor up to which one file has been
+//! read.
 use crate::config::JournaldConfig;
 use crate::pipeline::{Inlet, Pipeline};
 use crate::positions::Positions;
@@ -43,7 +46,9 @@ const ROOM: Subject = (Level::Warning, "journald room");
 /// The state of the thread that follows systemd's journal.
 struct Journald {
     pipeline: Arc<Pipeline>,
+    /// The index of the pipeline's buffers that this thread uses.
     worker: usize,
+    /// Set when the listener stops.
     end: Arc<AtomicBool>,
     problems: Arc<Problems>,
     /// Finds the new entries in systemd's files, and parses them.
@@ -72,6 +77,7 @@ pub fn start(
     std::thread::Builder::new().name("journald".into()).spawn(move || journald.run())
 }
 
+/// Adds a parsed entry to the pending messages. A statistic is a complete datagram already, and is added unchanged.
 fn add(bulk: &mut Bulk, parsed: Parsed<'_>) {
     match parsed {
         Parsed::Text(record) | Parsed::Json(record, _) => bulk.push(record),
@@ -80,7 +86,10 @@ fn add(bulk: &mut Bulk, parsed: Parsed<'_>) {
 }
 
 impl Journald {
+    /// Scans and journals until the listener stops.
     fn run(&mut self) {
+        // If the data directory was restored from a backup, the warehouse may have later positions than the journal.
+        // Skip ahead to those positions, so that no entry is stored twice.
         for positions in self.pipeline.outbox.checkpoints.wait_for_stored(&self.end) {
             self.reader.catch_up(positions.journald());
         }
@@ -96,6 +105,7 @@ impl Journald {
             self.report(LOSSES, self.reader.warnings());
             self.sleep((PAUSE_PER_FILE * files).clamp(PAUSE_MIN, PAUSE_MAX));
             if self.has_ended() {
+                // Take the messages that are waiting for more lines: systemd's journal may be gone by the next run.
                 self.reader.finish(&mut |parsed| add(&mut self.bulk, parsed));
                 break;
             }
@@ -162,6 +172,7 @@ impl Journald {
             self.reader.close_file(outcome);
             files += 1;
         }
+        // End the scan, and take the messages that no further line has continued for a while.
         self.reader.conclude(&mut |parsed| add(&mut self.bulk, parsed));
         Some(files)
     }
@@ -194,6 +205,7 @@ impl Journald {
     /// Journals the messages that were read, and the positions, unless the listener stops while there is no room.
     fn store(&mut self) {
         let datagrams = self.bulk.take();
+        // The changes of the positions since the last record.
         let changes = self.reader.take_changes();
         self.stored_at = Some(Instant::now());
         if datagrams.is_empty() && changes.is_empty() {

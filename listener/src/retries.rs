@@ -62,6 +62,7 @@ pub struct Note {
 /// What is remembered of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 struct Seen {
+    /// In µs since 1970.
     received_at: i64,
     /// The position at which the request's record ends in the journal; 0 if an earlier process wrote the record.
     #[serde(skip)]
@@ -74,6 +75,7 @@ struct Seen {
     is_secret: bool,
 }
 
+/// Serialises the requests whose digests may be written to disk.
 fn without_secrets<S: Serializer>(requests: &Arc<HashMap<Digest, Seen>>, serializer: S) -> Result<S::Ok, S::Error> {
     // Collect first, because postcard needs the length of a map in advance.
     serializer.collect_map(Vec::from_iter(requests.iter().filter(|(_, seen)| !seen.is_secret)))
@@ -110,12 +112,13 @@ impl RecentRequests {
         (is_same && is_recent(seen.received_at, now)).then_some(seen.position)
     }
 
-    /// Remembers a request whose record ends at `position`.
+    /// Remembers a request whose record ends at `position`. `original` is the short digest of the request before rules,
+    /// which tells apart two requests that rules have turned into the same record.
     pub fn insert(&mut self, digest: Digest, original: Option<u64>, received_at: i64, position: u64) {
         self.add(digest, Seen { received_at, position, original, is_secret: false });
     }
 
-    /// Like [`RecentRequests::insert`], for a digest that is never saved.
+    /// Remembers a request whose digest must never be written to disk, because the digest could reveal a secret.
     pub fn insert_secret(&mut self, digest: Digest, received_at: i64, position: u64) {
         self.add(digest, Seen { received_at, position, original: None, is_secret: true });
     }

@@ -1,5 +1,9 @@
 //! Lists the pods of a node and then watches them. The pods are listed again if logs are waiting for a pod that the
 //! watch has missed.
+//!
+//! A *watch* is a long response with one line of JSON for each change. Each list and event has a *resource version*,
+//! from which the next watch resumes. Logs of an unknown pod *wait* unread, because an annotation of the pod may
+//! exclude them.
 use super::client::{Client, Failure};
 use super::pods::{Metadata, Pods};
 use crate::config::KubernetesConfig;
@@ -145,6 +149,7 @@ async fn read_events(
                     "ADDED" | "MODIFIED" | "DELETED" => pods.update(object.metadata, node, r#type == "DELETED"),
                     // The version has expired.
                     "ERROR" => return Ok(ControlFlow::Break(())),
+                    // A bookmark only advances the version.
                     _ => (),
                 }
             }
@@ -154,6 +159,7 @@ async fn read_events(
     Ok(ControlFlow::Continue(()))
 }
 
+/// Saves the pods' annotations to disk, on a thread that may block.
 async fn save(pods: &Arc<Pods>) -> Result<(), Failure> {
     let pods = Arc::clone(pods);
     Ok(tokio::task::spawn_blocking(move || pods.save()).await?)

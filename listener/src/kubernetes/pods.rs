@@ -1,4 +1,9 @@
 //! The known pods, and what their labels, owners and annotations mean for their logs.
+//!
+//! A pod can have logs before the Kubernetes API has described the pod. The pod is then *awaited*: its logs stay unread
+//! for a limited time, because an annotation may exclude them. The module `api` reports pods in three ways: a full list
+//! (`replace`), an event of its watch (`update`), and an extra list for awaited pods that the watch has missed
+//! (`complete`).
 use super::unknown::Unknown;
 use crate::problems::{Level, Problems, Subject};
 use metlog_logs::files::{Container, ContainerName};
@@ -106,6 +111,7 @@ fn parse_format(value: &str) -> Option<Format> {
 }
 
 impl Pod {
+    /// The annotation for one container, or else the one for the whole pod.
     fn annotation(&self, key: &str, container: &str) -> Option<&str> {
         self.annotations.get(&format!("{key}.{container}")).or(self.annotations.get(key)).map(String::as_str)
     }
@@ -137,6 +143,7 @@ pub struct Pods {
     file: PathBuf,
     /// The content that `file` is known to have.
     saved: Mutex<Vec<u8>>,
+    /// The pods that have logs but no description from the API, and how long each is still awaited.
     unknown: Mutex<Unknown>,
     problems: Arc<Problems>,
 }
@@ -158,7 +165,8 @@ impl Pods {
         Pods { known: known.into(), file, saved: saved.into(), unknown: Mutex::default(), problems }
     }
 
-    /// Describes a container for its log; `None` if its pod is unknown, and no longer waited for.
+    /// Describes a container for its log. If the pod is awaited, the result has `is_pending` set, and the log must not
+    /// be read yet. Returns `None` if the pod is unknown, and no longer awaited.
     pub fn describe(&self, name: ContainerName<'_>, now: Instant) -> Option<Container> {
         let full_name = format!("{}/{}", name.namespace, name.pod);
         let known = self.known.lock();
@@ -259,6 +267,7 @@ impl Pods {
         let uid = metadata.uid_on_node().to_owned();
         metadata.annotations.retain(|key, _| key.starts_with("metlog/"));
         let mut known = self.known.lock();
+        // The pod is no longer awaited.
         self.unknown.lock().found(&name, &uid);
         let pods = known.entry(name.clone()).or_default();
         pods.retain(|pod| pod.uid != uid);

@@ -55,6 +55,7 @@ pub(super) struct Slot {
     pub builder: Builder,
     /// The decoded rows that have not been flushed yet.
     pub decoded: Decoded,
+    /// Working memory of the decoders.
     pub scratch: Scratch,
     /// The source of each datagram in the record.
     pub sources: Vec<Source>,
@@ -132,6 +133,7 @@ pub struct Active {
     pub(super) slots: Vec<Ranked<Slot>>,
     /// The state that records must update in journal order: the senders and the open window.
     pub(super) ordered: Ranked<Ordered>,
+    /// Decides when the open window is due to close.
     pub(super) window: WindowClock,
     /// Passes rows to live subscribers.
     live: Broadcast,
@@ -227,6 +229,7 @@ impl Active {
         if let Some(mut segments) = self.outbox.segments.try_lock() {
             self.flush_slot(&mut segments, &mut slot);
         } else if bytes >= self.overfull_bytes {
+            // The segments must be locked before any slot, so release this slot first.
             drop(slot);
             self.flush_slots(&mut self.outbox.segments.lock());
         }
@@ -249,6 +252,7 @@ impl Active {
     /// How full the active segment is.
     pub(super) fn fill(&self) -> Fill {
         let mut held = 0;
+        // The extra memory that the rows would take if each had its own copy of the shared fields.
         let mut shared = 0;
         let mut evicted = 0;
         let mut has_content = false;
@@ -282,7 +286,8 @@ impl Active {
         }
     }
 
-    /// Like [`Active::close_window_if_due`], with the gate held exclusively.
+    /// Closes the open window if it is due at `now`, opens the next, and queues building the rows of the closed window.
+    /// The caller must hold the gate exclusively.
     pub(super) fn close_window_gated(&self, now: Now) {
         let Some(next_start) = self.window.next_start(now) else { return };
         let mut segments = self.outbox.segments.lock();
@@ -293,8 +298,10 @@ impl Active {
         let next_time = label(next_start.wall, aggregator.window_end(), aggregator.window_length());
         let closing = aggregator.close(next_time);
         self.window.schedule_end(aggregator, next_start);
+        // Journal the boundary, so that a replay closes the window at the same record.
         journal.window_began(aggregator.window_end(), aggregator.window_serial(), now.wall);
         if let Some(active) = segments.active() {
+            // The segment is not handed to sinks until the background thread has built the window's rows.
             active.closing += 1;
             active.closing_values += closing.values();
             self.background.queue_window(active.number, closing);
@@ -312,10 +319,11 @@ impl Active {
         self.window.is_catching_up(reader, self.clock.now())
     }
 
-    /// Waits until all windows before the time `arrived_at` have closed. They close once the other timed readers have
-    /// reached that time too.
+    /// Waits until all windows before the time `arrived_at`, in µs since 1970, have closed. Those windows close once
+    /// the other timed readers have reached that time too.
     pub fn wait_for_window(&self, reader: usize, arrived_at: i64) {
         let now = self.clock.now();
+        // Windows are due by the monotonic (`steady`) clock, so convert the arrival time to that clock.
         let age = (now.wall - arrived_at).max(0);
         let arrived_at_steady = now.steady - age;
         loop {

@@ -121,6 +121,8 @@ impl Checks {
         }
         match rewriter.rewrite(code, datagram) {
             None => Admitted::AsItIs,
+            // Nothing is left in this format (`kept`) or another (`moved`), and no part counts as accepted
+            // (`is_taken`).
             Some(rewritten) if rewritten.kept.is_empty() && rewritten.moved.is_empty() && !rewritten.is_taken => {
                 Admitted::Refused(rewritten.rejected)
             }

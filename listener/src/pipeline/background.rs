@@ -4,6 +4,10 @@
 //!
 //! A segment's *start state* is what a replay needs in order to decode the segment without the earlier ones. The
 //! *spare* is the next segment's file, which is created in advance.
+//!
+//! A state file takes three jobs: the state is built, then written, and then *confirmed* once the segment's first
+//! record is synced too. Only a confirmed state allows the previous segment to be deleted. Files are written through
+//! the *reserve*, disk space that is set free if a write finds the disk full.
 use super::failure::Failure;
 use super::lock::{Rank, Ranked};
 use super::outbox::Outbox;
@@ -38,6 +42,7 @@ const STATES_KEPT_EVERY: u64 = 16;
 pub struct Background {
     cpu_jobs: Queue<CpuJob>,
     disk_jobs: Queue<DiskJob>,
+    /// Builds the rows of closed windows, and the aggregation part of a start state.
     closer: Ranked<Closer>,
     /// The next segment's file, once created.
     pub(super) spare: Ranked<Option<Spare>>,
@@ -73,6 +78,7 @@ enum DiskJob {
 #[derive(Debug)]
 struct Queue<T> {
     list: Ranked<VecDeque<T>>,
+    /// True if `wake` was called since the last wait ended, so that a wake-up before a wait is not missed.
     is_woken: Mutex<bool>,
     wakeup: Condvar,
 }
@@ -133,7 +139,8 @@ impl Background {
         self.cpu_jobs.push(CpuJob::Close(segment, closing));
     }
 
-    /// Queues building and writing a segment's start state.
+    /// Queues building and writing a segment's start state. `cut` is a snapshot of the open window at the start of the
+    /// segment.
     pub(super) fn queue_state(&self, segment: u64, cut: Cut, senders: Senders) {
         self.cpu_jobs.push(CpuJob::State(segment, Box::new((cut, senders))));
     }
@@ -149,14 +156,15 @@ impl Background {
         self.disk_jobs.wake();
     }
 
-    /// Builds rows and states, or waits briefly if none are pending.
+    /// One round of the CPU thread: builds rows or a state, or waits briefly if no job is pending.
     pub fn make(&self) {
         if !self.make_once() {
             self.cpu_jobs.wait(IDLE_WAIT);
         }
     }
 
-    /// Writes files, or waits briefly if none are pending.
+    /// One round of the disk thread: checks the data directory and the size of what is set aside, then writes a file,
+    /// or waits briefly if no job is pending.
     pub fn write(&self) {
         self.writer.check_directory();
         self.outbox.quota.measure_if_due();
@@ -234,6 +242,7 @@ impl Background {
         let built = closed.map(|closed| (closed.rows(), Arc::new(closed.window)));
         let mut segments = self.outbox.segments.lock();
         let Some(segment) = segments.get(segment) else { return };
+        // The window is no longer pending. A sealed segment goes to the sinks once no window is.
         segment.closing -= 1;
         segment.closing_values -= values;
         match built {
@@ -262,6 +271,7 @@ impl Background {
         }
         drop(segments);
         self.thin_out_states(number);
+        // Delete the segments that were kept only as the source of this state.
         self.outbox.retire();
     }
 

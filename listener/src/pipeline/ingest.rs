@@ -1,6 +1,22 @@
-//! Takes a batch of datagrams through the pipeline: `fill` checks the datagrams and builds a record, and `append`
-//! writes the record to the journal and decodes it. A *slot* holds one worker's buffers and decoded rows. The *gate* is
-//! the lock that keeps a segment from being sealed in the middle of a batch.
+//! Takes a batch of datagrams through the pipeline: `fill` checks the datagrams and builds a record, and `append_all`
+//! writes the record to the journal and decodes it. The entry points differ in what the sender does if the journal
+//! refuses the batch:
+//!
+//! ```text
+//! take           a socket's input    cannot be sent again, so its messages count as dropped
+//! offer          a request           is sent again, so nothing is counted
+//! offer_unique   a request           is sent again, and is recognised if it was journaled already
+//! offer_items    a request           is sent again; the outcome also lists the rejected items
+//! offer_files    lines of logs       are offered again, together with their read positions
+//! ```
+//!
+//! - A *code* is the byte with which the journal notes the format of a record's datagrams.
+//! - An *inlet* says which worker handles a batch, and which *constant fields* (configured keys and values) its rows
+//!   get.
+//! - A *slot* holds one worker's buffers and decoded rows.
+//! - The *gate* is the lock that keeps a segment from being sealed in the middle of a batch.
+//! - `unrecorded` counts the messages that get into no journal record: those that are rejected before the journal,
+//!   filtered out by rules, or dropped. A replay cannot count such messages, so `journal_counts` saves their counts.
 mod append;
 mod outcome;
 
@@ -74,8 +90,10 @@ enum Retry {
 /// The settings that apply to all datagrams of one batch.
 #[derive(Clone, Copy)]
 struct BatchContext<'t> {
+    /// The signing keys and the rules.
     checks: &'t Checks,
     constants: &'t [(String, String)],
+    /// The input's key in `[listener]`, if constant fields can be configured for that key.
     input: Option<&'static str>,
     trust: Trust,
     retry: Retry,
@@ -130,7 +148,8 @@ impl Ingest {
         self.ingest(inlet.into(), code, datagrams, Trust::Signature, Retry::Never, None)
     }
 
-    /// Like [`Ingest::take`], for a source that can wait if the outcome is [`IngestOutcome::TryAgain`].
+    /// Checks, journals and applies the input of a source that can wait. If the journal refuses the batch, nothing is
+    /// counted, and the outcome is [`IngestOutcome::TryAgain`].
     pub fn offer<'d, 'i>(
         &self,
         inlet: impl Into<Inlet<'i>>,
@@ -141,8 +160,8 @@ impl Ingest {
         self.ingest(inlet.into(), code, datagrams, trust, Retry::Unrecognised, None)
     }
 
-    /// Like [`Ingest::offer`], for a request that differs from all others by its ids or times. If a recent request was
-    /// identical, the items count as duplicates, and the outcome has the earlier request's position.
+    /// Offers a request that differs from all others by its ids or times. If a recent request was identical, the items
+    /// count as duplicates, and the outcome has the earlier request's position.
     pub fn offer_unique<'i>(
         &self,
         inlet: impl Into<Inlet<'i>>,
@@ -154,7 +173,7 @@ impl Ingest {
         self.ingest(inlet.into(), code, std::iter::once((request, source)), Trust::Signature, retry, None)
     }
 
-    /// Like [`Ingest::offer`], and reports each item of which nothing was accepted.
+    /// Offers a request with one datagram for each item. The outcome lists each item of which nothing was accepted.
     pub fn offer_items<'d, 'i>(
         &self,
         inlet: impl Into<Inlet<'i>>,
@@ -172,8 +191,8 @@ impl Ingest {
         total <= budget - budget / FILES_HEADROOM_FRACTION && total + bytes as u64 <= budget
     }
 
-    /// Like [`Ingest::offer`], for messages from logs and the read positions after them, which become one record.
-    /// Returns false if the caller must try again.
+    /// Offers messages from logs and the encoded read positions after those messages, which become one record. Returns
+    /// false if the caller must try again.
     pub fn offer_files<'i>(&self, inlet: impl Into<Inlet<'i>>, positions: &[u8], datagrams: &[Vec<u8>]) -> bool {
         let all = std::iter::once(positions).chain(datagrams.iter().map(Vec::as_slice));
         if !self.has_room_for_files(all.clone().map(<[u8]>::len).sum()) {
@@ -236,17 +255,20 @@ impl Ingest {
         }
         let appended = self.append_all(&mut slot, context, &mut unrecorded);
         slot.shrink();
+        // Clear what the slot holds for this batch's response, so that the next batch starts afresh.
         let window = slot.window.take();
         let rejected = slot.items.take().map(Items::rejected).unwrap_or_default();
         if matches!(appended, Appended::Refused) && retry != Retry::Never {
             // Count nothing: the retry will bring the rejected items again, and they must be counted only once.
             return IngestOutcome::TryAgain;
         }
+        // Add the decoder's counts and `unrecorded` to the listener's totals. `counts` then covers the whole batch.
         let mut counts = Totals::default();
         counts.count(&std::mem::take(&mut slot.decoded.counts));
         self.counters.add(&mut counts, &unrecorded);
         self.note_activity(&appended);
         self.active.flush_if_full(slot);
+        // In the response, messages that rules have filtered out count as accepted.
         counts.accept_filtered();
         appended.into_outcome(Contents { window, counts, rejected }, retry, unrecorded.dropped)
     }
@@ -294,6 +316,7 @@ impl Ingest {
             code
         };
         let is_low_on_space = self.writer.uses_more_than(LOW_SPACE_FRACTION);
+        // The rewriter applies the rules. Its buffers leave the slot meanwhile, because the loop borrows the slot too.
         let mut buffers = std::mem::take(&mut slot.buffers);
         let mut rewriter = Rewriter::new(&checks.rules, constants, self.active.clock.now().wall, &mut buffers);
         for (mut datagram, source) in datagrams {
@@ -350,6 +373,8 @@ impl Ingest {
                 }
             }
             Admitted::Rewritten(Rewritten { kept, moved, rejected, is_taken }) => {
+                // `kept` stays in this record, and `moved` needs records of other formats. `is_taken` means that the
+                // datagram counts as accepted even if nothing of it is left for this record.
                 slot.moved.extend(moved);
                 self.count_rejected(&rejected, source, checks.shown(datagram), unrecorded);
                 for rewritten in &kept {
@@ -377,8 +402,11 @@ impl Ingest {
         }
     }
 
-    /// Checks whether the journal accepts records again, and clears the failure if so.
+    /// Checks whether the journal accepts records again, and clears the failure if so. The check appends a record of
+    /// empty counts.
     pub(super) fn probe(&self) -> bool {
+        // The reserve is a file that is deleted to make room on a full disk. No message may be journaled until the file
+        // exists again.
         if self.writer.reserve.is_given_up() {
             self.writer.reserve.restore_at_times();
         }

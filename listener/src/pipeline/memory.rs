@@ -2,6 +2,15 @@
 //!
 //! Under pressure, the rows of sealed segments are evicted first, since they can be read back from the journal. Then
 //! the active segment is sealed early. Intake drops messages only if sealing does not keep up.
+//!
+//! The budget tracks memory by *use*: here the rows of the active segment, the statsd and Prometheus series, the
+//! senders, and the rows of sealed segments that are *waiting* for a sink. As the active segment's rows grow, they pass
+//! three limits:
+//!
+//! 1. At the seal limit, the segment is sealed.
+//! 2. At `BEHIND_FACTOR` times the seal limit, sealing is *behind*. With a small budget, intake then waits for the
+//!    seal.
+//! 3. At `OVER_FACTOR` times the usual limit, or when no memory is left for rows, intake drops messages (`is_over`).
 use super::active::{Active, RowBytes};
 use super::failure::Failure;
 use crate::config::Config;
@@ -95,8 +104,9 @@ impl Memory {
         self.is_behind.store(false, Ordering::Relaxed);
     }
 
-    /// Reports the pipeline's memory use to the budget, given the size of the active segment's rows. Returns true if
-    /// the segment must be sealed.
+    /// Reports the pipeline's memory use to the budget, and decides whether intake waits or stops. `rows` is the memory
+    /// that the active segment's rows take now, and `expanded` what they would take if no fields were shared between
+    /// rows. Returns true if the segment must be sealed.
     pub(super) fn measure(&self, RowBytes { held: rows, expanded }: RowBytes) -> bool {
         let budget = self.budget();
         let (series, senders) = self.active.with_ordered(|ordered| {
@@ -115,6 +125,7 @@ impl Memory {
         // The size at which to seal is the usual one, lowered if memory is short, but never below a fixed minimum.
         let affordable = usual_limit.min(budget.share(Use::Rows)).min(for_rows / SEAL_FRACTION);
         let seal_limit = affordable.max(guaranteed / SEAL_FRACTION);
+        // If the budget is exceeded, evict sealed segments until they fit into what the active segment's rows leave.
         if budget.used() > budget.bytes_max() {
             let for_sealed_segments = usize::try_from(for_rows.saturating_sub(rows)).unwrap_or(usize::MAX);
             self.active.outbox.segments.lock().evict(for_sealed_segments);

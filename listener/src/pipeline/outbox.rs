@@ -1,6 +1,12 @@
 //! The outbox: hands sealed journal segments and closed statsd windows to the sinks, and deletes the segments that
 //! every sink has. A sink's *receipt* is the number of the last segment that the sink has taken. The *store* is the
 //! sink that writes to the warehouse.
+//!
+//! - A segment is *whole* once it is sealed and the rows of all its windows are built.
+//! - A segment's rows may be evicted from memory. The segment is then *read back*: decoded from its journal file again.
+//! - A segment is *set aside* for an operator if a sink refuses it, or if it cannot be read back.
+//! - A sink may have a *queue* on disk, as Graphite's has. The queue takes over a segment's windows, so that the
+//!   segment can be deleted before the windows are delivered.
 use super::lock::{Rank, Ranked};
 use super::quota::SetAsideQuota;
 use super::writer::Writer;
@@ -58,8 +64,10 @@ pub struct Outbox {
     writer: Arc<Writer>,
     /// The listener's name in the warehouse; see [`Outbox::stored_name`].
     name: watch::Sender<Arc<str>>,
+    /// How far each log had been read at the end of each segment, which is stored with the segment's rows.
     pub checkpoints: Checkpoints,
     pub(super) segments: Ranked<Segments>,
+    /// The share of the journal's budget that set-aside data takes.
     pub quota: SetAsideQuota,
     queues: OnceLock<Queues>,
     /// Held while the receipts are updated and written.
@@ -108,6 +116,7 @@ impl Outbox {
     /// those rows twice.
     pub fn rename(&self, name: &str) {
         self.name.send_replace(name.into());
+        // A rename means that a restored or cloned copy of the data directory (a *twin*) uses the former name.
         self.checkpoints.note_twin();
     }
 
@@ -116,7 +125,8 @@ impl Outbox {
         self.segments.lock().active().map_or(0, |segment| segment.number)
     }
 
-    /// Asks for the active segment to be stored soon, and returns its number.
+    /// Asks for the active segment to be sealed and stored soon, because a request's response waits for that. Returns
+    /// the segment's number.
     pub fn await_active(&self) -> u64 {
         let number = self.active_segment();
         self.awaited_below.fetch_max(number + 1, Ordering::SeqCst);
@@ -175,6 +185,7 @@ impl Outbox {
         let Some(segment) = segments.list.iter().find(|segment| segment.number >= first) else { return Ok(None) };
         let number = segment.number;
         let is_whole = segment.is_whole();
+        // `None` if the windows were evicted from memory.
         let windows = segment.content.windows.clone();
         drop(segments);
         let (cursor_segment, windows_taken) = cursor;
@@ -215,8 +226,8 @@ impl Outbox {
         Ok(batch)
     }
 
-    /// Like [`Outbox::batch`], but the batches may be [compact](metlog_model::streams). Only the warehouse accepts
-    /// compact batches.
+    /// A sealed segment's content, in batches that may be [compact](metlog_model::streams): fields that many rows share
+    /// are held only once. Only the warehouse accepts compact batches. `in_order` asks for the rows in journal order.
     ///
     /// # Errors
     /// If the segment must be read back and cannot be.
@@ -225,7 +236,8 @@ impl Outbox {
         Ok(Batch { listener: self.config.name.as_str().into(), segment: number, rows, windows })
     }
 
-    /// Rows and windows of a sealed segment, as for [`Outbox::batch`].
+    /// The rows and windows of a sealed segment. Both come from memory, unless they were evicted or `in_order` asks for
+    /// the rows in journal order.
     ///
     /// # Errors
     /// If the segment must be read back and cannot be.
@@ -299,6 +311,7 @@ impl Outbox {
         self.write_receipts(receipts)?;
         drop(acknowledging);
         self.retire();
+        // Deleting segments may have freed enough space to recreate the reserve, which a full disk has used up.
         self.writer.reserve.restore();
         self.notify();
         Ok(())

@@ -1,5 +1,8 @@
 //! Decides when to seal the active segment, and switches to the next. The next segment's file is prepared in advance,
 //! so the switch takes microseconds.
+//!
+//! A segment is sealed when it is large on disk or in memory, when it is old and has content, or when a request waits
+//! for its rows to be stored.
 use super::active::{Active, Fill};
 use super::counters::Counters;
 use super::memory::Memory;
@@ -38,7 +41,8 @@ pub struct Sealer {
     begun_at: AtomicI64,
     /// When a failed seal may be retried, in monotonic µs.
     retry_at: AtomicI64,
-    /// See [`Options::saves_memory`](crate::config::Options::saves_memory).
+    /// True if segments are sealed early to save memory: see
+    /// [`Options::saves_memory`](crate::config::Options::saves_memory).
     pub saves_memory: bool,
     /// True if the rows of new segments are evicted at once: counted, but not kept in memory.
     drops_rows: bool,
@@ -88,8 +92,8 @@ impl Sealer {
         if age >= AWAITED_AGE_MIN && self.active.outbox.is_active_awaited() && self.active.outbox.is_store_idle() {
             return true;
         }
-        let saves_memory = self.saves_memory && memory.held + evicted_bytes >= SMALL_ROWS_BYTES;
-        (age >= limits.roll_after.as_micros() as i64 && has_content) || (age >= SMALL_AGE_MIN && saves_memory)
+        let is_worth_freeing = self.saves_memory && memory.held + evicted_bytes >= SMALL_ROWS_BYTES;
+        (age >= limits.roll_after.as_micros() as i64 && has_content) || (age >= SMALL_AGE_MIN && is_worth_freeing)
     }
 
     /// When the active segment is due to be sealed by age, in monotonic µs. `i64::MAX` if the segment is old enough but
@@ -123,6 +127,8 @@ impl Sealer {
     /// Performs the seal. Fails with `WouldBlock` if the next segment's file, the *spare*, has not been created yet.
     fn switch(&self) -> io::Result<()> {
         let Active { gate, clock, writer, outbox, background, .. } = &*self.active;
+        // The gate keeps workers out, so that every journaled record is applied. First complete the old segment: close
+        // the statsd window if it is due, and collect the rows from the workers' buffers (*slots*).
         let _gate = gate.exclusive();
         let now = clock.now();
         self.active.close_window_gated(now);
@@ -130,6 +136,7 @@ impl Sealer {
         let Some(spare) = background.spare.lock().take() else { return Err(io::ErrorKind::WouldBlock.into()) };
         self.active.flush_slots(&mut segments);
         self.active.release_slots();
+        // Switch the journal to the spare. On failure, put the spare back for the next attempt.
         let mut journal = writer.journal.lock();
         let mut ordered = self.active.ordered.lock();
         let begin = self.first_record(&ordered, &segments);
@@ -139,6 +146,7 @@ impl Sealer {
             *background.spare.lock() = Some(spare);
             return Err(error);
         }
+        // Take snapshots of the open window and the senders, from which the new segment's start state is built.
         ordered.senders.requests.expire(now.wall);
         let window_snapshot = ordered.aggregator.cut();
         let senders = ordered.senders.clone();
@@ -146,6 +154,7 @@ impl Sealer {
         drop((ordered, journal));
         // The counts that were not journaled yet are included in the totals of the new segment's first record.
         *self.counters.unjournaled.lock() = Totals::default();
+        // Mark the old segment as sealed, with the read positions in logs at its end, and add the new segment.
         if let Some(active) = segments.active() {
             active.sealed = Some(begin.sealed());
             active.bytes += bytes;
@@ -158,6 +167,7 @@ impl Sealer {
         segments.list.push_back(next);
         segments.evict(self.config.memory_bytes);
         self.begun_at.store(now.steady, Ordering::Relaxed);
+        // Leave the slow work to the background threads, and wake the intake and the sinks that wait for the seal.
         background.queue_state(number, window_snapshot, senders);
         background.queue_spare(number + 1);
         drop(segments);
@@ -170,6 +180,7 @@ impl Sealer {
     fn first_record(&self, ordered: &Ordered, segments: &Segments) -> Begin {
         Begin {
             context: ordered.context.clone(),
+            // Only start-up writes a first record with `by_start`.
             by_start: false,
             totals: self.counters.totals(),
             open_values: ordered.aggregator.open_values(),

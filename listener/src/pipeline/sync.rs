@@ -1,4 +1,9 @@
 //! Syncs the journal to disk. One sync serves all waiting requests, which are woken together (group commit).
+//!
+//! A *position* says how far the journal has been appended to, and grows with each record. Each sync covers all appends
+//! up to the current position, and advances either `synced` or `failed` to that position. For example, if the sync up
+//! to 100 fails and the next, up to 150, succeeds, a record that ends at 120 is durable, but one that ends at 80 never
+//! is.
 use super::failure::Failure;
 use super::writer::Writer;
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -11,6 +16,7 @@ use tokio::sync::watch;
 #[derive(Debug)]
 pub struct Syncer {
     writer: Arc<Writer>,
+    /// Set from a failed sync until the next successful one.
     pub(super) failure: Failure,
     /// Set to skip syncs, if no data has to survive a power failure.
     pub is_off: AtomicBool,
@@ -20,6 +26,7 @@ pub struct Syncer {
     request: Condvar,
     /// Held during a sync, so that only one runs at a time. Intake never waits for this lock.
     syncing: Mutex<()>,
+    /// Tells the waiting requests how far syncs have come.
     reached: watch::Sender<Reached>,
 }
 

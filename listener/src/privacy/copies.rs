@@ -47,7 +47,9 @@ pub(super) struct CoveredValues<'r> {
 /// The part of the message in which a rule found its values.
 #[derive(Clone, Copy)]
 pub(super) enum Within<'r> {
+    /// The fields whose keys match this pattern. Only such a rule is also searched for by key.
     Fields(&'r Key),
+    /// The tokens, or any other values that are searched for without a key.
     Tokens,
     /// The payload. A payload rule can match part of a word, so the copies of its values need not be whole words
     /// either.
@@ -72,8 +74,10 @@ pub(super) fn redact(message: &mut Message, mut found: CoveredValues<'_>) -> Res
     if found.values.is_empty() && !matches!(found.within, Within::Fields(_)) {
         return Ok(());
     }
+    // The search compares each text with the unchanged message, so collect all changes before making any. The payload
+    // has no key, and so gets an empty one.
     let search = CopySearch { found, message, searched: Cell::new(0) };
-    let payload = if search.is_payload_a_line()? { search.rewritten("", &message.payload, 0)? } else { None };
+    let payload = if search.is_payload_a_line()? { search.redact_text("", &message.payload, 0)? } else { None };
     let mut fields = Vec::new();
     for (at, (key, value)) in message.fields.iter().enumerate() {
         if is_statistic && key == "name" {
@@ -82,7 +86,7 @@ pub(super) fn redact(message: &mut Message, mut found: CoveredValues<'_>) -> Res
         // Skip a field whose whole value equals a found value. Such a field is not a copy of the line, and the rule
         // does not name it. The exception is a field that equals the payload.
         if *value == message.payload || search.found.values.binary_search(value).is_err() {
-            let Some(text) = search.rewritten(key, value, 0)? else { continue };
+            let Some(text) = search.redact_text(key, value, 0)? else { continue };
             fields.push((at, text));
         }
     }
@@ -109,26 +113,32 @@ impl CopySearch<'_> {
     fn is_payload_a_line(&self) -> Result<bool, Unreadable> {
         let Message { r#type, payload, .. } = self.message;
         Ok(match self.found.within {
+            // The caller rewrites the payload itself.
             Within::Payload => false,
             _ if r#type == LINE_TYPE => true,
+            // The payload has a JSON member with a covered key.
             Within::Fields(key) if !members::covered("", payload, key)?.is_empty() => true,
+            // The rule has found no value that the payload could be the source of.
             _ if self.found.values.is_empty() => false,
             Within::Fields(key) if !pairs_in(payload, key).is_empty() => true,
+            // The payload begins like JSON, or repeats another part of the message.
             _ => nested::may_nest(payload) || self.is_copy(payload, 0),
         })
     }
 
     /// Applies the rule's action to the covered data in one text. Returns `None` if the text has no such data. `field`
     /// is the key of the field that holds the text, and `depth` counts the JSON strings that enclose the text.
-    fn rewritten(&self, field: &str, text: &str, depth: usize) -> Result<Option<String>, Unreadable> {
+    fn redact_text(&self, field: &str, text: &str, depth: usize) -> Result<Option<String>, Unreadable> {
         // Without values to search for, only a key can match. A key is followed by `=` or `:`, which JSON may escape.
         let may_have_key = || text.contains(['=', ':']) || (nested::may_nest(text) && text.contains('\\'));
         if self.found.values.is_empty() && !may_have_key() {
             return Ok(None);
         }
         if is_json(text) {
-            return self.rewritten_json(text, depth);
+            return self.redact_json(text, depth);
         }
+        // A place is a byte range of the text, with the unescaped value in that range. Find places by value and by key,
+        // and sort them so that a range comes before the ranges inside it.
         let mut places = self.values_in(text, depth)?;
         if let Within::Fields(key) = self.found.within {
             places.extend(pairs_in(text, key));
@@ -139,8 +149,9 @@ impl CopySearch<'_> {
         Ok(replaced(text, places.into_iter().map(replace)))
     }
 
-    /// Like `rewritten`, for a text that is valid JSON. Only string values are changed, so that the text stays valid.
-    fn rewritten_json(&self, text: &str, depth: usize) -> Result<Option<String>, Unreadable> {
+    /// Applies the rule's action inside each string value of a valid JSON text; `None` if nothing changes. Keys and
+    /// other values are left alone, so that the text stays valid.
+    fn redact_json(&self, text: &str, depth: usize) -> Result<Option<String>, Unreadable> {
         if depth == JSON_IN_STRINGS_MAX {
             return Err(Unreadable);
         }
@@ -156,23 +167,23 @@ impl CopySearch<'_> {
                 continue;
             }
             let string = unescaped(text.get(content_start..end - 1).unwrap_or_default());
-            if let Some(rewritten) = self.rewritten_string(&string, depth + 1)? {
+            if let Some(rewritten) = self.redact_json_string(&string, depth + 1)? {
                 changes.push((start..end, serde_json::Value::from(rewritten).to_string()));
             }
         }
         Ok(replaced(text, changes.into_iter()))
     }
 
-    /// Like `rewritten`, for the unescaped content of a JSON string.
-    fn rewritten_string(&self, string: &str, depth: usize) -> Result<Option<String>, Unreadable> {
+    /// Applies the rule's action to the unescaped content of a JSON string; `None` if nothing changes.
+    fn redact_json_string(&self, string: &str, depth: usize) -> Result<Option<String>, Unreadable> {
         // The string may itself be JSON, as when Docker wraps a line of JSON.
         if let Within::Fields(key) = self.found.within
             && let Some(inner) = nested::rewritten("", string, &super::Inside { key, action: self.found.action })?
             && inner.is_changed
         {
-            return Ok(Some(self.rewritten("", &inner.text, depth)?.unwrap_or(inner.text)));
+            return Ok(Some(self.redact_text("", &inner.text, depth)?.unwrap_or(inner.text)));
         }
-        self.rewritten("", string, depth)
+        self.redact_text("", string, depth)
     }
 
     /// Finds where the rule's values occur in the text, either verbatim or escaped.

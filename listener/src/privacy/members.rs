@@ -23,7 +23,8 @@ const STARTS_MAX: usize = 8;
 /// A byte range of a text, and the unescaped value in that range.
 pub(super) type Place<'v> = (Range<usize>, Cow<'v, str>);
 
-/// Finds the values of the members whose key is covered. `field` is the key of the field that holds the text.
+/// Finds the values of the members whose path matches `key`, the pattern of a privacy rule. `field` is the key of the
+/// field that holds the text, and is empty for the payload.
 ///
 /// # Errors
 /// If the text is nested too deeply to tell the path of a member.
@@ -43,7 +44,7 @@ pub(super) fn covered<'t>(field: &str, text: &'t str, key: &Key) -> Result<Vec<P
 /// The text is read once, byte by byte. Brackets track the depth, and each colon may end the key of a member.
 ///
 /// # Errors
-/// Like [`covered`].
+/// If the text is nested too deeply to tell the path of a member.
 pub(super) fn find<'t>(
     text: &'t str,
     is_wanted: impl Fn(&[Cow<'t, str>]) -> bool,
@@ -52,6 +53,7 @@ pub(super) fn find<'t>(
     if !text.contains(':') {
         return Ok(places);
     }
+    // The keys of the objects and arrays that enclose the current offset, outermost first.
     let mut path: Vec<Cow<'t, str>> = Vec::new();
     // For each key in the path, the bracket depth outside its value.
     let mut depths: Vec<usize> = Vec::new();
@@ -196,6 +198,7 @@ fn ends_member(text: &str) -> bool {
 /// quotes get more backslashes.
 #[derive(Clone, Copy)]
 struct Quote {
+    /// `"` or `'`.
     mark: u8,
     backslashes: usize,
 }

@@ -7,6 +7,13 @@
 //! The submodules apply the rules to other places where covered data can appear: `copies` to the copies of a parsed
 //! line, `members` to broken JSON, `unpacked` to the parts of a line, and `written` to the fields that intake rules
 //! write. `scan` applies the rules to log files that a query reads.
+//!
+//! A message has a *payload* (its text), *fields* (keys and values) and *tokens* (a list of strings). Any of these can
+//! hold JSON, which `nested::rewritten` walks: a visitor (`nested::Taken`) says which values are covered and what to
+//! put in their place, and the result is `None` if the text is not a JSON object or array.
+//!
+//! A *rotation* is a renamed log file, such as `app.log.1` for the log `app.log`. An error of the type `&'static str`
+//! is the reason under which a refused message is counted.
 mod copies;
 mod members;
 mod pattern;
@@ -176,6 +183,7 @@ impl Rules {
 
 impl Redactor for Rules {
     fn message(&self, message: &mut Message) -> Result<(), &'static str> {
+        // This also handles messages that were never unpacked from a line, and calls `CompiledRule::apply`.
         self.apply_to_unpacked(message)
     }
 
@@ -227,6 +235,8 @@ impl CompiledRule {
                 }
             }
             Matcher::Tokens(pattern) => {
+                // `tokens` becomes the new list. `values` collects the covered tokens, whose copies are removed
+                // afterwards.
                 let mut tokens = Vec::with_capacity(message.tokens.len());
                 let mut values = Vec::new();
                 for mut token in std::mem::take(&mut message.tokens) {
@@ -255,7 +265,8 @@ impl CompiledRule {
     }
 }
 
-/// Applies a field rule.
+/// Applies a field rule in three steps: to the fields whose keys match, to matching members of JSON inside any field or
+/// the payload, and to the copies of the covered values in other texts.
 fn redact_fields(message: &mut Message, key: &Key, action: &Action) -> Result<(), &'static str> {
     let mut values = rewrite(&mut message.fields, |name| key.matches(name), action);
     // Search the payload too: a line of JSON that has no message key becomes the payload as a whole.
@@ -275,7 +286,7 @@ fn redact_fields(message: &mut Message, key: &Key, action: &Action) -> Result<()
     copies::redact(message, CoveredValues { values, within: Within::Fields(key), action }).map_err(|_| UNREADABLE)
 }
 
-/// The tokens that match, if the payload is broken Metlog JSON.
+/// The tokens that match, if the payload is a broken message in Metlog's JSON format, with a list `tokens` of its own.
 fn tokens_in_damaged(payload: &str, pattern: &FullMatch) -> Result<Vec<String>, &'static str> {
     if !payload.contains("\"tokens\"") || is_json(payload) {
         return Ok(Vec::new());
@@ -293,7 +304,9 @@ struct Inside<'r> {
 }
 
 impl nested::Taken for Inside<'_> {
-    /// A member's bare key also counts, because within a string, fields cannot be distinguished from nested members.
+    /// For the field `body` with the text `{"user": {"email": 1}}`, `path` is `body.user.email`, `within` is
+    /// `user.email`, and `name` is `email`. The bare name also counts, because within a string, fields cannot be
+    /// distinguished from nested members.
     fn covers(&self, path: &str, within: &str, name: &str) -> bool {
         self.key.matches(path) || self.key.matches(within) || (!name.is_empty() && self.key.matches(name))
     }

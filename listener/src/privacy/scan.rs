@@ -1,11 +1,15 @@
-//! Applies privacy rules in a scan of log files, which returns only some parts of each message.
+//! Applies privacy rules in a scan of log files, which returns only some parts of each message: the *wanted* parts.
 //!
 //! Rewriting a message costs several times as much as parsing its line. So a [`Screen`] first checks whether the rules
 //! could change a wanted part, or refuse the message. With a rule that masks `client`, a count by `status` then needs
 //! no rewriting, unless a status contains the client's address.
 //!
-//! **Invariant.** The screen passes a record only if the rules leave its wanted parts as they are. It knows how the
-//! rules treat plain texts, and leaves every record with JSON in a text to the rules themselves.
+//! A *record* is a parsed line, and its *texts* are its payload and the values of its fields. A rule changes the texts
+//! that it *covers*, and also any *copy* of a covered value in another text. A text is *plain* if it holds no JSON,
+//! whole or broken.
+//!
+//! **Invariant.** The screen *passes* a record only if the rules leave its wanted parts as they are. The screen
+//! predicts only how the rules treat plain texts, and leaves every other record to the rules themselves.
 use super::{Action, CompiledRule, KeepAll, Matcher, Rules, copies, file_among, members};
 use metlog_formats::Redactor;
 use metlog_formats::metlog_json::nested;
@@ -65,11 +69,14 @@ impl Shape {
             _ => 0,
         }));
         let wanted_fields = fields_where(&|key| is_wanted(key, wanted));
+        // The screen cannot predict the rules for an item of a list (`LIST_FIELD`), or for a message that keeps the
+        // line from which its payload was taken (`ORIGINAL_FIELD`).
         let needs_rules =
             keys.iter().any(|key| key == LIST_FIELD || key == ORIGINAL_FIELD || key.len() > KEY_BYTES_MAX);
         Shape { wanted: wanted_fields | payload_if(wanted.payload), covered, needs_rules, keys }
     }
 
+    /// Whether the record has exactly this shape's keys, in the same order.
     fn fits(&self, record: &Record) -> bool {
         self.keys.len() == record.fields.len()
             && self.keys.iter().zip(record.fields.iter()).all(|(own, (key, _))| own == key)
@@ -114,11 +121,13 @@ impl<'r> Screen<'r> {
         if shape.needs_rules {
             return false;
         }
+        // Pair each rule that may apply with the fields that it names.
         let rules = self.rules.rules.iter().zip(&shape.covered);
         let mut rules_in_reverse = rules.rev().filter(|(compiled, _)| may_apply(compiled, record)).peekable();
         if rules_in_reverse.peek().is_none() {
             return true;
         }
+        // The texts with quotes or brackets are plain now, but a change to one of them could turn it into JSON.
         let Some(with_json_chars) = texts_with_json_chars(record) else { return false };
         // A rule sees what the earlier rules have left, so the texts that it takes values from must stay unchanged too.
         // The rules are checked from the last to the first, and each adds such texts for the rules before it.
@@ -136,6 +145,8 @@ impl<'r> Screen<'r> {
                 return false;
             }
             changes_source |= changed & source != 0;
+            // The prediction for this rule holds only if the earlier rules leave alone the texts that this rule takes
+            // values from, and the texts that could become JSON.
             must_not_change |= with_json_chars | covered | payload_if(matches!(compiled.matcher, Matcher::Payload(_)));
         }
         // A change of the source matters only if a wanted field was parsed from the source.
@@ -158,6 +169,7 @@ fn without_brackets(mask: &str) -> &str {
     mask.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(mask)
 }
 
+/// Whether the scan returns the field with this key. Without a list of keys, the scan returns all fields.
 fn is_wanted(key: &String, wanted: &WantedParts) -> bool {
     wanted.keys.as_ref().is_none_or(|keys| keys.contains(key))
 }
@@ -217,8 +229,9 @@ fn texts_in(record: &Record, mut set: TextSet) -> impl Iterator<Item = (TextSet,
     })
 }
 
-/// Those of the `examined` texts that the rule may change, in a record of plain texts. `covered` are the fields that
-/// the rule names. Returns `None` if the rule may do more, such as refuse the message.
+/// Predicts which texts a rule may change, in a record of plain texts. `covered` are the fields that the rule names.
+/// Copies of the covered values are looked for only in the `examined` texts. Returns `None` if the rule may do more,
+/// such as refuse the message.
 fn changed_texts(compiled: &CompiledRule, covered: TextSet, record: &Record, examined: TextSet) -> Option<TextSet> {
     // The set of the examined texts that contain a value.
     let with_copies = |value: &str| -> TextSet {
@@ -236,6 +249,7 @@ fn changed_texts(compiled: &CompiledRule, covered: TextSet, record: &Record, exa
                 changed |= with_copies(value);
             }
             for (bit, text) in texts_in(record, examined) {
+                // The rule also changes any `key=value` pair with a covered key.
                 if !copies::pairs_in(text, key).is_empty() {
                     changed |= bit;
                 }

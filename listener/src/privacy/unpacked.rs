@@ -9,6 +9,13 @@
 //! ```
 //!
 //! A rule for the field `events.user` then covers the field `user` of both messages.
+//!
+//! The parser leaves two fields from which this module learns about the whole line. `LIST_FIELD` marks a message as an
+//! item of a list, and names the list. `ORIGINAL_FIELD` keeps the *original line*, if only the text inside that line
+//! has become the payload: for the line `{"msg": "login", "user": "ann"}`, the text is `login`.
+//!
+//! `file` is the name of the log file that a message was read from, by which a rule for a log also applies to the log's
+//! rotations.
 use super::copies::{self, CoveredValues, LINE_TYPE, Within};
 use super::members::{self, Place};
 use super::{CompiledRule, Matcher, Rule, Rules, file_of, rewrite};
@@ -31,9 +38,10 @@ impl Rules {
             // Rebuild the message with the original line as its payload.
             let mut unsplit = message.clone();
             unsplit.payload = unsplit.fields.remove(at).1;
+            // If the rules change the line, keep this rebuilt message. Otherwise the message can stay unpacked.
             self.apply_to_line(&mut unsplit)?;
             if unsplit.payload != *line {
-                self.cover_text(&message.payload, line, file, &mut unsplit);
+                self.cover_unpacked_text(&message.payload, line, file, &mut unsplit);
                 *message = unsplit;
                 return Ok(());
             }
@@ -43,7 +51,7 @@ impl Rules {
 
     /// Applies the payload rules that match the unpacked `text` but not the `line` that contains it, such as patterns
     /// that begin with `^`. The matches are replaced in the payload of `unsplit`.
-    fn cover_text(&self, text: &str, line: &str, file: Option<&str>, unsplit: &mut Message) {
+    fn cover_unpacked_text(&self, text: &str, line: &str, file: Option<&str>, unsplit: &mut Message) {
         for CompiledRule { rule, matcher } in &self.rules {
             if let Matcher::Payload(pattern) = matcher
                 && rule.applies_to(&unsplit.r#type, &unsplit.logger, file)
@@ -61,6 +69,8 @@ impl Rules {
 
     /// Applies all rules to a message whose fields may have been taken from its payload.
     fn apply_to_line(&self, message: &mut Message) -> Result<(), &'static str> {
+        // Fields can be parsed only from JSON or logfmt. For such a payload, keep the message as it was received, to
+        // find out afterwards which fields came from a part that the rules have changed.
         let may_be_line = !message.fields.is_empty() && message.payload.contains(['"', '=']);
         let received = may_be_line.then(|| message.clone());
         // Copy the fields that describe the file and the list, since a rule may change those fields too.
@@ -83,22 +93,27 @@ impl Rules {
 
     /// Updates the fields that were parsed from the payload, after rules have changed the payload. Each such field gets
     /// the value that the new payload has, or is removed. `received` is the message before the rules.
+    ///
+    /// For example, if a payload rule turns `user=ann id=7` into `user=*** id=7`, the field `user` becomes `***`.
     fn follow_payload(&self, received: &Message, message: &mut Message) {
-        // Compare the keys and values in the payload after the rules with those before. `changed` keeps the old pairs
-        // that are gone.
+        // Parse the payload as it is now and as it was, and find the pairs of key and value that the rules have removed
+        // or changed.
         let new_pairs: HashSet<_> = fields_within(&message.payload).into_iter().collect();
-        let mut changed: HashSet<_> = fields_within(&received.payload).into_iter().collect();
-        changed.retain(|pair| !new_pairs.contains(pair));
+        let mut lost_pairs: HashSet<_> = fields_within(&received.payload).into_iter().collect();
+        lost_pairs.retain(|pair| !new_pairs.contains(pair));
+        // Find the fields that came from such a pair. A field that a rule names has its replacement already.
         let mut changed_keys = HashSet::new();
         for (key, value) in &received.fields {
             // A rule may leave a line that cannot be parsed. A value is then safe to keep only if it is intact.
-            let is_changed = changed.contains(&(without_repetition(key).to_owned(), value.clone()))
+            let is_changed = lost_pairs.contains(&(without_repetition(key).to_owned(), value.clone()))
                 && !self.names_field(key, received)
                 && !(new_pairs.is_empty() && is_intact(value, &received.payload, &message.payload));
             if is_changed {
                 changed_keys.insert(key);
             }
         }
+        // Give each of those fields its value in the new payload, or remove the field if the payload no longer has its
+        // key.
         let new_values: HashMap<_, _> = new_pairs.iter().map(|(key, value)| (key, value)).collect();
         message.fields.retain_mut(|field| {
             if !changed_keys.contains(&field.0) || new_pairs.contains(&*field) {
@@ -164,6 +179,8 @@ fn cover_item(list: List<'_>, compiled: &CompiledRule, item: &mut Message) -> Re
             // twice.
             let needs_rewrite = |name: &str| (covers_attributes || is_covered(name)) && !key.matches(name);
             let mut values = rewrite(&mut item.fields, |name| name != LIST_FIELD && needs_rewrite(name), action);
+            // `text_key` is the key in the item whose value became the payload. If that key is not covered, the payload
+            // may be JSON with covered members.
             if list.text_key.is_some_and(is_covered) {
                 let replacement = action.replacement(&item.payload).unwrap_or_default();
                 values.push(std::mem::replace(&mut item.payload, replacement));

@@ -9,6 +9,14 @@
 //!
 //! A written value is a slice of the text that it was taken from. So its address in memory shows which other texts
 //! contain the value, or a part of it, through any chain of extractions and renames.
+//!
+//! - A *row* is a message that borrows its texts. Its fields are its `own`, or `shared` with other rows.
+//! - A *secret* is a written value that a privacy rule covers, together with its replacement.
+//! - A *line* is a text that has a secret among other text, like the payload above.
+//!
+//! A hash must be the same wherever a value appears, so no value may be hashed twice. But an intake rule can extract a
+//! hash that a privacy rule made on arrival. Several functions therefore recognise such hashes, and skip or undo the
+//! second hash.
 use super::copies::{self, CoveredValues, Within};
 use super::pattern::Key;
 use super::{Action, Matcher, Rules, file_among, redact_fields};
@@ -83,6 +91,7 @@ impl Rules {
         cover_inside(&mut message, written, &secrets, &rules)?;
         // Treat the message as a line: whatever its type, the payload may be the text that the fields were taken from.
         let r#type = std::mem::replace(&mut message.r#type, copies::LINE_TYPE.to_owned());
+        // Search all texts for further copies of each secret. `Within::Tokens` searches by value, without a key.
         for (value, replacement) in secrets {
             let action = replacement.map_or(Action::Drop, Action::Mask);
             let found = CoveredValues { values: vec![value.to_owned()], within: Within::Tokens, action: &action };
@@ -173,8 +182,9 @@ fn replace_everywhere(message: &mut Message, from: &str, to: &str) {
     message.payload = message.payload.replace(from, to);
 }
 
-/// Like [`without_secrets`], but also recognises a copy of a secret, or of one of the `lines`, that is elsewhere in
-/// memory.
+/// Replaces the secrets in a text. Secrets are found by their addresses first. A text that overlaps none may be a copy
+/// elsewhere in memory, so the text is then compared with each secret, and searched for each of the `lines`. Returns
+/// `None` if the text is a secret that is removed.
 fn without_secrets_or_copies(text: &str, secrets: &[Secret<'_>], lines: &[(&str, String)]) -> Option<String> {
     let mut cleaned = without_secrets(text, secrets)?;
     if cleaned != text {
@@ -210,7 +220,9 @@ fn lines_with<'a>(texts: impl Iterator<Item = &'a str>, secrets: &[Secret<'_>]) 
     lines
 }
 
-/// Applies the rules to any JSON and `key=value` pairs inside the written values.
+/// Applies the rules to any JSON and `key=value` pairs inside the written values. Each change is repeated wherever the
+/// message has the written value. Rules that match the written field's own key are skipped, since `secrets` accounts
+/// for those rules.
 fn cover_inside(
     message: &mut Message,
     written: &[Written<'_>],
@@ -238,8 +250,9 @@ fn cover_inside(
     Ok(())
 }
 
-/// The hashes in a written value that this privacy rule already made in the value's source, and must not hash again. A
-/// word counts as such a hash only if applying the rule to the source once more replaces all occurrences of the word.
+/// The hashes in a written value that the privacy rule with this `key` and `action` already made in the value's source,
+/// and must not hash again. A word counts as such a hash only if applying the rule to the source once more replaces all
+/// occurrences of the word: the word is then at a place that the rule covers.
 fn hashes_in<'a>(
     field: &Written<'a>,
     written: &[Written<'a>],

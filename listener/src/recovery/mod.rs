@@ -3,6 +3,15 @@
 //!
 //! Anything missing or damaged is logged with its name and count, and never prevents start-up. Messages that were
 //! counted but cannot be found on disk appear as *missing* in the ledger.
+//!
+//! - A sink's *receipt* is the number of the last segment that the sink has. The *store* is the sink that writes to the
+//!   warehouse.
+//! - A segment's *first record* (`Begin`, and `Head` once read) holds the counts of everything before the segment, and
+//!   describes the statsd window that was open then. So the record also says how the previous segment was *sealed*.
+//! - A segment's *start state* (`StateAt`) holds the series and the senders, and is in a file of its own.
+//! - *Facts* are accepted messages, including statsd values.
+//! - A record is *torn* if its write was cut short. A segment is *healed* if its unreadable first record is rebuilt.
+//! - The *reserve* is a file that only takes up space. `reserve.with` deletes that file if a write finds the disk full.
 mod damage;
 mod redeliver;
 
@@ -108,6 +117,7 @@ pub fn open(
     let mut damage = Damage::default();
     let reserve = Reserve::new(&config.data);
     let saved_receipts = receipts::read_receipts(&config.data)?;
+    // Find the segments on disk, and which of them each sink already has.
     let list = scan_segments(config, &folder, &saved_receipts, store, &reserve, &mut damage)?;
     let oldest_number = list.front().map(|segment| segment.number);
     let oldest_begin = list.front().map(|segment| &segment.head.begin);
@@ -117,6 +127,7 @@ pub fn open(
     let number = known.max().unwrap_or_default() + 1;
     damage::log_gaps(&list.iter().map(|segment| segment.number).collect::<Vec<_>>(), &receipts, store);
     let mut segments = Segments { list: VecDeque::new(), receipts, store };
+    // This empty state is used only if the journal has no segment.
     let mut start_state = StartState::new(config, options, StateAt::default(), Totals::default(), now);
     // Go from the newest segment to the oldest, since the first record of a segment says how the previous one ended.
     // `following` holds that record and the number of its segment.
@@ -136,13 +147,16 @@ pub fn open(
         segments.list.push_front(segment);
         following = Some(begin_and_number);
     }
+    // Make the ledger balance: count the messages that were not found as missing, and add those that were found but
+    // never counted.
     let open_values = start_state.open_values();
     damage::reconcile(&mut start_state.totals, open_values, damage.healed, &mut segments);
     let recovered = begin_segment(config, &folder, number, segments, start_state, reserve, now)?;
     Ok((recovered, damage))
 }
 
-/// The new segment's start state.
+/// The new segment's start state, in the form that the pipeline continues from: the senders and the open window
+/// (`ordered`), the builder of closed windows' rows (`closer`), and the counts so far.
 struct StartState {
     ordered: Ordered,
     closer: Closer,
@@ -185,11 +199,13 @@ fn begin_segment(
     now: i64,
 ) -> io::Result<Recovered> {
     let state = StateAt {
+        // `cut` takes a snapshot of the open window.
         aggregate: start_state.closer.state(&start_state.ordered.aggregator.cut()),
         senders: start_state.ordered.senders.clone(),
     };
     // Write the state first, so that it exists whenever the segment's file does.
     let state_bytes = reserve.with(|| state_file::write(folder, number, &state))?;
+    // `by_start` notes that the record is written at start-up, and not by a running listener.
     let record = Begin {
         context: start_state.ordered.context.clone(),
         by_start: true,
@@ -291,6 +307,7 @@ fn is_unused(path: &Path) -> io::Result<bool> {
     if path.metadata()?.len() < SPARE_BYTES {
         return Ok(true);
     }
+    // A longer file with an unreadable header, or in the format of version 0.1, is never taken for unused.
     let Some(mut reader) = Reader::open(path)? else { return Ok(false) };
     if reader.framing().is_v1() {
         return Ok(false);
@@ -316,8 +333,9 @@ fn is_unused(path: &Path) -> io::Result<bool> {
     Ok(is_cut_short == Some(true) || is_zero)
 }
 
-/// Loads a segment that has a successor. Its number of accepted messages is the difference between the two segments'
-/// starting counts, so the segment usually need not be replayed.
+/// Loads a segment that has a successor, without its rows. `next` is the successor's first record. The number of
+/// accepted messages is the difference between the two segments' starting counts, so the segment usually need not be
+/// replayed.
 fn load_older_segment(folder: &Path, found: OnDisk, next: &Begin, next_number: u64) -> io::Result<Segment> {
     let OnDisk { number, bytes, path, head, healed, has_state } = found;
     let sealed = next.sealed();
@@ -334,7 +352,7 @@ fn load_older_segment(folder: &Path, found: OnDisk, next: &Begin, next_number: u
 
 /// Rebuilds a first record that is corrupt or from a later version, so that the rest of the segment can be read. The
 /// new record comes from replaying the segment `previous`, or from scratch if there is none. `last_stored` is the last
-/// segment that the store has.
+/// segment that the store has. Returns `None` if no record can be found in the file.
 fn heal(
     config: &Config,
     receipts: &Receipts,
@@ -344,9 +362,10 @@ fn heal(
     previous: Option<&OnDisk>,
 ) -> io::Result<Option<OnDisk>> {
     let folder = config.data.join("journal");
-    // If the file's header is unreadable, its salt is unknown, and without the salt no record can be found.
+    // Finding a record takes the salt in the file's header, so nothing can be rebuilt if the header is unreadable.
     let Some(mut reader) = Reader::open(path)? else { return Ok(None) };
     let Some((damaged_range, _)) = reader.next()? else { return Ok(None) };
+    // Work out the state and the counts with which the segment began.
     let saved_state = state_file::read(&folder, number);
     let (rebuilt_state, totals) = match previous {
         Some(previous) => state_after(&folder, previous, receipts, last_stored)?,
@@ -354,6 +373,7 @@ fn heal(
     };
     // The state is in a separate file, and may be intact.
     let state = saved_state.unwrap_or(rebuilt_state);
+    // Date the new first record by the record that follows it.
     let begun_at = match reader.next()? {
         Some((_, Entry::Record(record, _))) => record.received_at,
         _ => crate::clock::wall(),
@@ -373,6 +393,7 @@ fn heal(
     let payload = begin.to_json(revision).to_string();
     let mut builder = journal::record::Builder::of(journal::record::code::BEGIN, payload.as_bytes());
     let state_bytes = state_file::write(&folder, number, &state)?;
+    // Rewrite the file: its header, the new first record, and everything after the damaged record.
     atomic_file::replace_with(path, &path.with_extension("new"), Readers::Default, |file| {
         file.write_all(&reader.framing().head())?;
         file.write_all(builder.finish(reader.framing(), begun_at))?;
@@ -418,8 +439,10 @@ fn replay_newest_segment(
     if !has_state && replay::state_at(folder, number)?.is_none() {
         tracing::error!("the start state of {} is lost: series and senders start afresh", path.display());
     }
+    // Keep the rows in memory up to the limit; beyond the limit, only count them.
     let mut collected = Bounded { content: Content::empty(), bytes_max: config.memory_bytes };
     let mut replayed = replay::segment_from(folder, number, None, MissingState::StartEmpty, &mut collected)?;
+    // Keep a copy of the corrupt regions, and of the records of a newer version, for an operator.
     let mut reader = Reader::open(&path)?.ok_or(io::ErrorKind::InvalidData)?;
     for region in &replayed.corrupt {
         damage::keep_region(config, number, &mut reader, region.clone(), region.start)?;

@@ -1,9 +1,16 @@
 //! `metlog recover`: offers the data in the directory `set_aside`, which could not be read or delivered earlier, to the
-//! sinks again.
+//! sinks again. The *store* is the sink that writes to the warehouse. The directory holds:
+//!
+//! - Journal segments (`.mlj`). Each has its start state, and usually a *note*: a JSON file that says which sinks lack
+//!   the segment, and how the ledger has counted its messages.
+//! - Records of a newer version of metlog (`.mlj.newer`), which an older version could not read.
+//! - Subdirectories with documents that a sink has set aside itself.
+//!
+//! The *receipts* hold the ledger's counts of stored and set-aside messages, which a redelivery corrects.
 //!
 //! A segment is stored under its own number, so any part that is already stored is overwritten. Three kinds of data are
-//! instead stored under the listener's name plus `.recovered`: records that an older version could not read, the rest
-//! of a segment whose stored part has since been merged, and a segment whose number a clone may have used.
+//! instead stored under the listener's name plus `.recovered`: records of a newer version, the rest of a segment whose
+//! stored part the compactor has since merged, and a segment whose number a copy of the data directory may have used.
 use super::lock;
 use crate::config::Config;
 use crate::journal::cold::Cold;
@@ -59,6 +66,7 @@ pub async fn redeliver_all(
 ) -> io::Result<Vec<Redelivered>> {
     let _lock = lock(&config.data)?;
     let mut outcomes = redeliver_segments(config, configured_name, store, others).await?;
+    // Each of the other sinks delivers the documents that it has set aside itself.
     for sink in others {
         for Redelivery { file, result } in sink.redeliver(&config.name).await.map_err(io::Error::other)? {
             outcomes.push(match result {
@@ -68,7 +76,8 @@ pub async fn redeliver_all(
         }
     }
     let folder = config.data.join("set_aside");
-    // A segment's note and state, and a document's reason, belong to the file with the same name up to the first dot.
+    // Report the remaining files that have no outcome yet. A segment's note and state, and the file with a document's
+    // reason, are covered by the outcome of the file with the same name up to the first dot.
     let stem = |file: &Path| file.with_file_name(file.file_prefix().unwrap_or_default());
     let reported: HashSet<_> =
         outcomes.iter().filter(|outcome| outcome.left.is_some()).map(|outcome| stem(&outcome.file)).collect();
@@ -120,18 +129,29 @@ async fn redeliver_segments(
         } else {
             continue;
         };
+        // Both functions leave the path of the outcome empty, so add the path here.
         offered.push(Redelivered { file, ..done });
     }
     Ok(offered)
 }
 
-/// The outcome for a file that stays in `set_aside`. The caller fills in the path.
+/// The outcome for a file that stays in `set_aside`. The path is left empty, for the caller to fill in.
 fn undelivered(reason: impl ToString) -> Redelivered {
     Redelivered { file: PathBuf::new(), stored: 0, left: Some(reason.to_string()) }
 }
 
-/// Offers one segment to the sinks that lack it, and deletes its files once all have it. The caller fills in the
-/// outcome's path.
+/// Offers one segment to the sinks that lack it, and deletes its files once all have it. The outcome's path is left
+/// empty, for the caller to fill in.
+///
+/// Take a segment of 100 messages, of which only 70 could be read when the segment was first delivered:
+///
+/// ```text
+/// already_stored    70   the note counts these as stored
+/// set_aside         30   the note counts these as set aside
+/// readable          90   these can be read now, and are all written to the store
+/// recovered         20   these move from set aside to stored; 10 are still unreadable, so the files stay
+/// stored            20   the outcome reports these; 0 if an earlier run has counted them
+/// ```
 async fn redeliver_segment(
     config: &Config,
     configured_name: &str,
@@ -142,11 +162,14 @@ async fn redeliver_segment(
 ) -> io::Result<Redelivered> {
     let folder = config.data.join("set_aside");
     let note = Note::read(&folder, number);
+    // Decode the segment into rows. `sealed` says which statsd windows closed within the segment, and `facts` is the
+    // number of accepted messages.
     let mut collected = replay::Collected::default();
     let readable = match replay::segment(&folder, number, note.as_ref().map(|note| note.sealed), &mut collected) {
         Ok(replayed) => replayed.facts,
         Err(error) => return Ok(undelivered(error)),
     };
+    // Give each row its own copy of the fields that rows share, as sinks other than the warehouse require.
     collected.expand()?;
     // Use the name that the listener had when the segment was set aside, so that any part that was already stored is
     // overwritten.
@@ -155,34 +178,34 @@ async fn redeliver_segment(
         None => &config.name,
     };
     let batch = Batch { listener: listener.into(), segment: number, rows: collected.rows, windows: collected.windows };
-    // A segment without a note (its metadata file) was never counted, so its messages do not change the ledger.
-    // Messages that an earlier run counted as stored are not counted again.
-    let (counted, already_stored) = note.as_ref().map_or((0, 0), |note| (note.messages, note.stored));
-    let recovered = readable.saturating_sub(already_stored).min(counted);
+    // A segment without a note was never counted, so its messages do not change the ledger.
+    let (set_aside, already_stored) = note.as_ref().map_or((0, 0), |note| (note.messages, note.stored));
+    let recovered = readable.saturating_sub(already_stored).min(set_aside);
     let mut stored = 0;
+    // `note.sink` is the sink for which the segment was set aside: the store, or another sink.
     let is_for_store = note.as_ref().is_none_or(|note| receipts::is_same_store(&note.sink, store.name()));
     if is_for_store {
-        let cold = Cold::in_folder(&folder, number, note.as_ref().map(|note| note.sealed));
-        if let Err(error) = write_set_aside(config, store, &batch, &cold, readable).await {
+        let segment_files = Cold::in_folder(&folder, number, note.as_ref().map(|note| note.sealed));
+        if let Err(error) = write_set_aside(config, store, &batch, &segment_files, readable).await {
             return Ok(undelivered(error));
         }
         stored = count_as_stored(config, receipts, number, recovered)?;
     }
     // Other sinks get a segment only if all of it can be read, since they may not recognise a part that they already
     // have.
-    if recovered < counted {
+    if recovered < set_aside {
         return Ok(Redelivered {
             stored,
-            ..undelivered(format!("{} of its messages cannot be read", counted - recovered))
+            ..undelivered(format!("{} of its messages cannot be read", set_aside - recovered))
         });
     }
     if let Some(mut note) = note {
-        if let Some(reason) = offer_to_other_sinks(&batch, &mut note, &folder, others).await? {
-            return Ok(Redelivered { stored, ..undelivered(reason) });
+        if let Some(failure) = offer_to_other_sinks(&batch, &mut note, &folder, others).await? {
+            return Ok(Redelivered { stored, ..undelivered(failure) });
         }
         if !is_for_store {
-            if let Some(reason) = offer(&batch, &note.sink, others).await {
-                return Ok(undelivered(reason));
+            if let Some(failure) = offer_to_sink(&batch, &note.sink, others).await {
+                return Ok(undelivered(failure));
             }
             stored = recovered;
         }
@@ -192,24 +215,25 @@ async fn redeliver_segment(
 }
 
 /// Gives the store a set-aside segment that has this many messages. If other rows in the store have taken the segment's
-/// number, the segment is stored under the name for recovered data.
+/// number (`Unstored::Reused`), the segment is stored under the name for recovered data.
 async fn write_set_aside(
     config: &Config,
     store: &mut dyn Sink,
     batch: &Batch,
-    cold: &Cold,
+    segment_files: &Cold,
     messages: u64,
 ) -> Result<(), Unstored> {
-    let written = write(store, batch, cold, messages, History::SetAside).await;
+    let written = write_to_store(store, batch, segment_files, messages, History::SetAside).await;
     if !matches!(written, Err(Unstored::Reused)) {
         return written;
     }
     let renamed = Batch { listener: recovered_name(&config.name).into(), ..batch.clone() };
-    write(store, &renamed, cold, messages, History::Recovered).await
+    write_to_store(store, &renamed, segment_files, messages, History::Recovered).await
 }
 
-/// Offers a segment to each of its note's `other_sinks`, and saves the note in `folder` without each sink that takes
-/// the segment. Stops at the first sink that fails, and returns the reason.
+/// Offers a segment to each of its note's `other_sinks`. After each success, the note in `folder` is saved without that
+/// sink, so that no later run repeats the delivery. Returns `None` if all sinks take the segment, and otherwise
+/// describes the first failure.
 async fn offer_to_other_sinks(
     batch: &Batch,
     note: &mut Note,
@@ -217,8 +241,8 @@ async fn offer_to_other_sinks(
     sinks: &mut [Box<dyn Sink>],
 ) -> io::Result<Option<String>> {
     while let Some(name) = note.other_sinks.pop() {
-        if let Some(reason) = offer(batch, &name, sinks).await {
-            return Ok(Some(reason));
+        if let Some(failure) = offer_to_sink(batch, &name, sinks).await {
+            return Ok(Some(failure));
         }
         note.write(folder, batch.segment)?;
     }
@@ -248,31 +272,35 @@ fn remove_segment_files(folder: &Path, number: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Gives the store a segment that has this many messages. Gateways get the segment's files; other stores get its rows.
-async fn write(
+/// Gives the store a segment that has this many messages. Gateways get the open `segment_files`; other stores get the
+/// rows in `batch`. `history` tells the store whether the segment goes under its usual name or the name for recovered
+/// data.
+async fn write_to_store(
     store: &mut dyn Sink,
     batch: &Batch,
-    cold: &Cold,
+    segment_files: &Cold,
     messages: u64,
     history: History,
 ) -> Result<(), Unstored> {
     match store.destination() {
         Destination::Gateways(gateways) => {
-            let envelope = envelope::pack(cold, &batch.listener, messages, history).map_err(SinkError::retry)?;
+            let envelope =
+                envelope::pack(segment_files, &batch.listener, messages, history).map_err(SinkError::retry)?;
             gateways.send(envelope.into(), messages).await.map_err(|refused| {
                 if refused.kinds.contains(&Kind::Reused) { Unstored::Reused } else { SinkError::retry(refused).into() }
             })
         }
         Destination::Parquet(store) => {
-            let origin = cold.origin(messages, history).map_err(SinkError::retry)?;
+            // The origin identifies the segment's content, so that the store can tell a retry from other rows.
+            let origin = segment_files.origin(messages, history).map_err(SinkError::retry)?;
             store.store(batch, &origin).await.map(drop)
         }
         Destination::Other => store.write(batch).await.map(drop).map_err(Unstored::from),
     }
 }
 
-/// Writes a segment to the sink with this name. Returns the reason if the write failed.
-async fn offer(batch: &Batch, name: &str, sinks: &mut [Box<dyn Sink>]) -> Option<String> {
+/// Writes a segment to the sink with this name. Returns `None` on success, and otherwise describes the failure.
+async fn offer_to_sink(batch: &Batch, name: &str, sinks: &mut [Box<dyn Sink>]) -> Option<String> {
     let reason = match sinks.iter_mut().find(|sink| sink.name() == name) {
         Some(sink) => match sink.write(batch).await {
             Ok(_) => return None,
@@ -283,7 +311,8 @@ async fn offer(batch: &Batch, name: &str, sinks: &mut [Box<dyn Sink>]) -> Option
     Some(format!("it is stored, but was not delivered to the sink `{name}`: {reason}"))
 }
 
-/// Stores a file of records from a newer version, which an older version set aside because it could not read them.
+/// Stores a file of records from a newer version, which an older version set aside because it could not read them. The
+/// outcome's path is left empty, for the caller to fill in.
 async fn redeliver_newer_records(
     config: &Config,
     number: u64,
@@ -293,8 +322,11 @@ async fn redeliver_newer_records(
 ) -> io::Result<Redelivered> {
     let segment = fs::File::open(file)?;
     let mut found = replay::Collected::default();
+    // The file has no start state and was never sealed, so the replay gets the default state and no seal. `unknown`
+    // lists the records that this version cannot read either.
     let replayed = match replay::replay(segment, Default::default(), None, &mut found) {
         Ok(mut replayed) if replayed.unknown.is_empty() => {
+            // No record follows, so close the open statsd window to get its rows.
             let end = replayed.ordered.aggregator.window_end();
             replayed.close_window(end, &mut found)?;
             replayed
@@ -310,14 +342,16 @@ async fn redeliver_newer_records(
     found.expand()?;
     let listener = recovered_name(&config.name).into();
     let batch = Batch { listener, segment: number, rows: found.rows, windows: found.windows };
+    // A gateway decodes the file itself, and needs a seal to know which windows closed. Describe the file as sealed at
+    // start-up (`by_start`), as for any segment that no running listener has ended.
     let aggregator = &replayed.ordered.aggregator;
     let sealed = replay::Sealed { until: aggregator.window_end(), serial: aggregator.window_serial(), by_start: true };
-    let cold = Cold::stateless(file, number, sealed)?;
-    if let Err(error) = write(store, &batch, &cold, replayed.facts, History::Recovered).await {
+    let segment_files = Cold::stateless(file, number, sealed)?;
+    if let Err(error) = write_to_store(store, &batch, &segment_files, replayed.facts, History::Recovered).await {
         return Ok(undelivered(error));
     }
     // Close the file before it is deleted.
-    drop(cold);
+    drop(segment_files);
     let records = replayed.records;
     let key = format!("{}.newer", journal::file_name(number));
     // An earlier run may have counted the file, and then failed to delete it.

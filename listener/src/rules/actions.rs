@@ -3,6 +3,13 @@
 //!
 //! A row has its `own` fields, and `shared` fields that it has in common with other rows of the same *stream*, such as
 //! the lines of one log file.
+//!
+//! The log parser joins an exception or a crash to the line before it, so one row can hold an ordinary line and a
+//! *failure* in its later lines. A rule that drops the ordinary line spares the failure: the row is cut down to the
+//! failure instead of being dropped.
+//!
+//! Privacy rules have run before these rules, and *cover* the data that they hide. A field that a rule writes may have
+//! a covered key, so the privacy rules are applied to such fields again.
 use super::{Rule, Rules, TimeField, joined};
 use crate::privacy::{LINE_TYPE, Scope, Written};
 use metlog_filter::row::{Row, RowFilter};
@@ -17,12 +24,16 @@ const SEVERITY: &str = "severity";
 /// The result of applying all rules to a message.
 #[derive(Debug)]
 pub(super) enum Verdict<'r> {
+    /// The row is stored as it arrived.
     Unchanged,
+    /// Rules have changed the row in place.
     Changed,
     /// A rule wrote something that a privacy rule covers. This message, with the privacy rules applied, is stored
     /// instead of the row.
     Covered(Box<Message>),
+    /// This rule has dropped the row.
     Dropped(&'r Rule),
+    /// A privacy rule has refused the row, for this reason.
     Refused(&'static str),
 }
 
@@ -74,6 +85,7 @@ impl Rules {
             if decision == Decision::Drop {
                 return Verdict::Dropped(rule);
             }
+            // The decision is to change the row. For a dropping rule, that means to keep only the failure.
             if rule.drops {
                 joined::keep_failure(row);
                 is_only_failure = true;
@@ -91,6 +103,8 @@ impl Rules {
                 verdict = Verdict::Changed;
                 continue;
             }
+            // Apply the privacy rules of both the former and the current logger to all fields written so far. The row
+            // keeps its uncovered values, and the covered message is rebuilt from the row after each rule.
             let scope = Scope { types: &[row.r#type], loggers: &[former_logger, row.logger] };
             match self.privacy.cover(row, &written, scope, &mut []) {
                 Ok(message) => verdict = Verdict::Covered(Box::new(message)),
@@ -164,6 +178,7 @@ impl Rule {
         for field in renamed {
             write(row, field);
         }
+        // A configured value is taken from no text of the row, so its source is empty.
         for (key, value) in &self.set {
             write(row, Written { key, value, source_key: None, source: "" });
         }

@@ -2,6 +2,13 @@
 //!
 //! The output is usually in the format `streams`, in which the fields that many messages share (a *stream*) are written
 //! only once.
+//!
+//! Messages arrive in three forms: a datagram in the clients' *wire* format (`rewrite_wire`), a datagram of the format
+//! `streams` (`rewrite_streams`), and an Arrow batch that was decoded from any other format (`rewrite_rows`). Each
+//! message is loaded into one reused `Row`, and `Rules::judge` returns a verdict on that row.
+//!
+//! The result is a `Rewritten`: `kept` has the datagrams to journal, `rejected` counts the refused messages by reason,
+//! and `is_taken` says that the input counts as accepted even if rules have dropped all of it.
 use super::actions::Verdict;
 use super::rewriter::{Rewriter, Rewritten};
 use arrow::array::{Array, AsArray, MapArray, RecordBatch};
@@ -21,6 +28,7 @@ use std::borrow::Cow;
 const LENGTH_BYTES_MAX: usize = 5;
 /// The most bytes that all numbers of a message and of a header take on the wire.
 const NUMBERS_BYTES_MAX: usize = 128;
+/// The reason under which a message is rejected if its rewritten form cannot be encoded.
 const TOO_LONG: &str = "too_long_after_rules";
 
 impl<'r> Rewriter<'r> {
@@ -40,6 +48,8 @@ impl<'r> Rewriter<'r> {
         }
         let mut row = self.row();
         let mut rejected = Vec::new();
+        // A datagram is a header followed by *frames*, one for each message or span. `splice` keeps each frame unless
+        // the closure cuts it.
         let edited = edit::splice(datagram, |header, frame, splice| {
             let Frame::Message(view) = frame else { return };
             fill(&mut row, &view, &[]);
@@ -50,7 +60,7 @@ impl<'r> Rewriter<'r> {
                 Verdict::Changed => push_replacement(splice, &row, origin, header.opened_at),
                 Verdict::Covered(message) => push_replacement(splice, &Row::of(&message), origin, header.opened_at),
                 Verdict::Dropped(rule) => {
-                    self.count(rule);
+                    self.count_dropped(rule);
                     Ok(())
                 }
                 Verdict::Refused(reason) => Err(reason),
@@ -108,6 +118,8 @@ impl<'r> Rewriter<'r> {
         let pids = column("pid")?.as_primitive_opt::<Int64Type>()?;
         let lists = column("tokens")?.as_list_opt::<i32>()?;
         let tokens = lists.values().as_string_opt::<i32>()?;
+        // A row's fields are its own plus those of its stream, whose index is in `of_rows`. A batch without shared
+        // fields gets one empty stream.
         let FieldsColumn { own, shared } = FieldsColumn::of(column("fields")?)?;
         let streams = match shared {
             Some(shared) => (0..shared.streams.len()).map(|at| pairs(shared.streams, at).collect()).collect(),
@@ -138,7 +150,8 @@ impl<'r> Rewriter<'r> {
         Some(output.finish())
     }
 
-    /// Applies the rules to one row, and adds the result to `output`.
+    /// Applies the rules to one row, and adds the result to `output`. `stream` is the index of the row's shared fields
+    /// in the input. `is_from_log` is true if the listener made the row from lines of a log.
     fn apply_rules<'a>(&mut self, row: &mut Row<'a>, is_from_log: bool, stream: usize, output: &mut Output<'_>)
     where
         'r: 'a,
@@ -150,7 +163,7 @@ impl<'r> Rewriter<'r> {
                 output.push(row, is_stream_unchanged.then_some(stream));
             }
             Verdict::Covered(message) => output.push(&Row::of(&message), None),
-            Verdict::Dropped(rule) => self.count(rule),
+            Verdict::Dropped(rule) => self.count_dropped(rule),
             Verdict::Refused(reason) => output.rewritten.rejected.push((reason, 1)),
         }
     }
@@ -202,7 +215,8 @@ fn pairs(maps: &MapArray, at: usize) -> impl Iterator<Item = Pair<'_>> {
     (offsets[at] as usize..offsets[at + 1] as usize).map(|entry| (keys.value(entry), values.value(entry)))
 }
 
-/// The row as a draft to encode, for a datagram whose header has the host name and process ID in `origin`.
+/// The row as a draft to encode, for a datagram whose header has the host name and process ID in `origin`. The draft
+/// leaves out an origin that the header has, and the format's default version.
 fn draft<'a>(row: &Row<'a>, origin: (&str, i64)) -> Draft<'a> {
     Draft {
         timestamp: row.timestamp,
@@ -270,6 +284,7 @@ impl<'h> Output<'h> {
             Some(stream) => *self.streams[stream].get_or_insert_with(write_stream),
             None => write_stream(),
         };
+        // The header of the output has the process ID 0.
         let draft = draft(row, (self.hostname, 0));
         self.writer.push(&draft, row.tokens.iter().copied(), row.own.iter().copied(), stream).is_ok()
     }

@@ -17,6 +17,7 @@ const KEPT_BYTES_MAX: usize = 1 << 20;
 pub struct Buffers {
     /// Holds the messages that were taken out of their datagrams, until the batch ends.
     pub(super) messages: Option<Box<(Scratch, Decoded)>>,
+    /// Holds the spans of one datagram while rules select among them.
     pub(super) spans: Option<Box<(Scratch, Decoded)>>,
 }
 
@@ -72,7 +73,7 @@ impl<'r> Rewriter<'r> {
         if self.rules.privacy.is_empty() {
             return self.apply(code, datagram);
         }
-        Some(self.apply_to_all(code, metlog_formats::redact(code, datagram, &*self.rules.privacy)))
+        Some(self.apply_to_parts(code, metlog_formats::redact(code, datagram, &*self.rules.privacy)))
     }
 
     /// Applies the rules to the messages that were taken out of their datagrams. Returns the remaining messages in
@@ -96,7 +97,7 @@ impl<'r> Rewriter<'r> {
     }
 
     /// Counts a row that a rule has dropped.
-    pub(super) fn count(&mut self, rule: &'r Rule) {
+    pub(super) fn count_dropped(&mut self, rule: &'r Rule) {
         match self.filtered.iter_mut().find(|(known, _)| std::ptr::eq(*known, rule)) {
             Some((_, count)) => *count += 1,
             None => self.filtered.push((rule, 1)),
@@ -128,16 +129,19 @@ impl<'r> Rewriter<'r> {
                 edit::take_messages(code, datagram, self.at, scratch, decoded).map(Rewritten::from)
             }
             Kind::Spans => self.rewrite_spans(code, datagram),
+            // Spans in this format can be edited only after a conversion, so convert only if a rule may apply.
             Kind::Convertible { has_messages } => {
                 let is_needed = (has_messages && has_message_rules) || self.selects_a_span(code, datagram);
-                is_needed.then(|| self.apply_to_all(code, edit::convert(code, datagram)))
+                is_needed.then(|| self.apply_to_parts(code, edit::convert(code, datagram)))
             }
+            // There are no rules for messages, or the datagram has only metric values.
             Kind::Streams | Kind::Messages | Kind::Values => None,
         }
     }
 
-    /// Applies the rules to each part that privacy rules or a conversion made of a datagram.
-    fn apply_to_all(&mut self, code: u8, parts: Redacted) -> Rewritten {
+    /// Applies the rules to each part that privacy rules or a conversion made of a datagram. `parts.datagram` is what
+    /// remains in the original format, and `parts.moved` has the parts in other formats, each with its record code.
+    fn apply_to_parts(&mut self, code: u8, parts: Redacted) -> Rewritten {
         let mut combined = Rewritten { rejected: parts.rejected, ..Rewritten::default() };
         let remainder = parts.datagram.map(|datagram| (code, datagram));
         for (part_code, part) in remainder.into_iter().chain(parts.moved) {

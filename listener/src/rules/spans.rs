@@ -1,4 +1,11 @@
 //! Applies the rules to spans. Spans are decoded into rows to be selected, so that a condition can name any column.
+//!
+//! Each span gets a *fate*: the span is kept, dropped, or replaced by a changed copy in OTLP's types. To change a span,
+//! a rule treats it as a message's `Row`: the attributes are the fields, the name is the payload, and the service is
+//! the logger.
+//!
+//! Privacy rules have run before these rules. They are applied again (`cover`) to the fields that a rule writes. A rule
+//! that sets another service also brings in the privacy rules of that service.
 use super::Rule;
 use super::rewriter::{Rewriter, Rewritten};
 use crate::privacy::{self, Scope, Written};
@@ -21,6 +28,7 @@ const KEPT_ROWS_MAX: usize = 2_048;
 type FormerServices = HashMap<String, Vec<String>>;
 
 impl<'r> Rewriter<'r> {
+    /// True if any rule selects one of the datagram's spans. `code` names the datagram's format.
     pub(super) fn selects_a_span(&mut self, code: u8, datagram: &[u8]) -> bool {
         let Some(batch) = self.spans_of(code, datagram) else { return false };
         self.rules.span_rules.iter().any(|(rule, _)| !selected(rule, &batch).is_empty())
@@ -30,10 +38,12 @@ impl<'r> Rewriter<'r> {
     pub(super) fn rewrite_spans(&mut self, code: u8, datagram: &[u8]) -> Option<Rewritten> {
         let mut rewritten: Option<Rewritten> = None;
         let all_rules = self.rules;
+        // The rules that have not run yet. Each round of the loop consumes at least one.
         let mut rules = all_rules.span_rules.iter();
         let mut former_services = FormerServices::new();
         // After a rule changes spans, they are decoded again, so that the next rule sees the change.
         while rules.len() > 0 {
+            // Continue with the output of the previous round. If no datagram is left, no span is.
             let bytes = match &rewritten {
                 None => datagram,
                 Some(rewritten) => {
@@ -75,7 +85,7 @@ impl<'r> Rewriter<'r> {
                     continue;
                 }
                 if rule.drops {
-                    self.count(rule);
+                    self.count_dropped(rule);
                     fates[index] = Fate::Drop;
                     continue;
                 }
@@ -104,6 +114,7 @@ impl<'r> Rewriter<'r> {
         let (scratch, decoded) = &mut **self.buffers.spans.get_or_insert_default();
         decoded.rows.of::<SpanRows>().set_constants(self.constants);
         metlog_formats::decode(code, datagram, self.at, scratch, decoded);
+        // The pipeline decodes the datagram again, and reports the invalid spans then.
         decoded.rejects.clear();
         let batch = decoded.rows.batches().ok()?[Table::Spans].take()?;
         if batch.num_rows() > KEPT_ROWS_MAX {
@@ -123,6 +134,7 @@ fn note_service<'f>(former_services: &'f mut FormerServices, span: Span<'_>, rul
 
 /// Rewrites a datagram according to the `fates` of its decoded `spans`.
 fn apply_fates(code: u8, datagram: &[u8], spans: &Spans, fates: Vec<Fate>) -> Rewritten {
+    // `edit_spans` asks for the fate of each span by its ID, in the order in which the spans were decoded.
     let mut rows = spans.iter().zip(fates).peekable();
     let mut judge = |id: &[u8]| match rows.next_if(|(span, _)| span.span_id() == hex(id)) {
         Some((_, fate)) => fate,
@@ -145,6 +157,7 @@ fn change(
     service_privacy: &privacy::Rules,
     former_services: &[String],
 ) -> Result<Fate, &'static str> {
+    // Run the actions on a row made from the span, and collect the written fields that a privacy rule may cover.
     let former = Vec::from_iter(span.attributes().map(|attribute| (attribute.key, attribute.text)));
     let mut row = Row {
         r#type: redact::TYPE,
@@ -173,6 +186,7 @@ fn change(
     if let Some(otlp_span) = span_in(&mut data) {
         write_back(otlp_span, &row, former, rule);
     }
+    // If the rule sets another service, apply the privacy rules of that service to the whole span.
     let Some(service) = service else { return Ok(Fate::Replace(data)) };
     set_service(&mut data, service);
     let rejected = if service_privacy.is_empty() { Vec::new() } else { redact::traces(service_privacy, &mut data) };
@@ -257,6 +271,7 @@ fn span_in(data: &mut TracesData) -> Option<&mut proto::Span> {
     data.resource_spans.first_mut()?.scope_spans.first_mut()?.spans.first_mut()
 }
 
+/// A text as an OTLP attribute value.
 fn string(text: &str) -> Option<AnyValue> {
     Some(AnyValue { value: Some(any_value::Value::StringValue(text.to_owned())) })
 }

@@ -235,6 +235,7 @@ impl Adaptive {
 }
 
 impl Goal {
+    /// Limits a probability to the allowed range. A value that is not finite becomes 1.
     fn clamped(&self, probability: f64) -> f64 {
         if probability.is_finite() { probability.clamp(self.least_probability.min(1.0), 1.0) } else { 1.0 }
     }
@@ -245,6 +246,7 @@ impl Operation {
         Operation { served: vec![probability], ..Operation::default() }
     }
 
+    /// The probability that is served now.
     fn probability(&self) -> f64 {
         self.served.first().copied().unwrap_or(1.0)
     }
@@ -265,6 +267,8 @@ impl Operation {
         self.served.last().copied().unwrap_or(1.0)
     }
 
+    /// Ends a step: updates the estimate, and chooses the probability to serve next. `polls` holds the service's polls
+    /// in each recent step, newest first.
     fn step(&mut self, polls: &[u32; POLL_STEPS + 1], goal: &Goal) {
         self.estimate(self.effective(polls));
         let current = self.probability();
@@ -275,8 +279,15 @@ impl Operation {
         self.served.truncate(POLL_STEPS + 1);
     }
 
-    /// Updates the traffic with the spans of this step, which clients sampled with the probability `effective`.
+    /// Updates the traffic with the spans of this step, which clients sampled with the probability `effective`. There
+    /// are four cases:
+    ///
+    /// - An empty step changes nothing, and only lengthens the gap.
+    /// - The first traffic, or a sudden rise, replaces the estimate.
+    /// - The first few low steps in a row are ignored, since a pause may have covered a part of each.
+    /// - Any other step enters a moving average.
     fn estimate(&mut self, effective: f64) {
+        // The traces that began in this step, sampled or not.
         let traces = std::mem::take(&mut self.reported_traces) + std::mem::take(&mut self.unreported_spans) / effective;
         if traces == 0.0 {
             self.empty_steps = self.empty_steps.saturating_add(1);
@@ -295,6 +306,7 @@ impl Operation {
             self.low_steps = 0;
             return;
         }
+        // The sampled traces per second that the previous estimate predicts.
         let expected_per_second = previous * effective;
         // A step can be low only if enough sampled traces were expected in it to rule out chance.
         let is_low = observed < LOW * previous && expected_per_second * STEP_SECONDS >= GAP_TRACES_MAX;

@@ -1,5 +1,16 @@
-//! Appends the records of a batch to the journal, and decodes them into the worker's buffers (its *slot*). A request
-//! that was already journaled is recognised by its digest, and counted as a duplicate instead: see `retries`.
+//! Appends the records of a batch to the journal, and decodes them into the worker's buffers (its *slot*). A batch
+//! usually has one record. Messages that rules have *moved* to another format need further records.
+//!
+//! Two sets of counts describe a batch. `slot.decoded.counts` covers the journaled records, and its `facts` are the
+//! accepted messages. `unrecorded` covers the messages that get into no record, and that a replay of the records would
+//! therefore not count: duplicates, for example, and messages that are dropped because the journal refuses them.
+//!
+//! A request with `Retry::Recognised` is not journaled twice: a retry is counted as a duplicate. `senders.requests`
+//! remembers the recent requests by two digests, which are equal if there are no rules:
+//!
+//! - The *request digest* is that of the request as it arrived.
+//! - The *record digest* is that of a record that rules have made of the request. The record digest recognises a retry
+//!   when the request digest is unknown, as after a restart with privacy rules.
 use super::{Appended, BatchContext, Ingest, Retry};
 use crate::journal::ordered::{self, Ordered};
 use crate::journal::record::{Builder, code};
@@ -22,6 +33,7 @@ impl Ingest {
                     Some(end) => position = Some(end),
                     // Ask for a retry only if nothing is journaled yet. Otherwise a retry would repeat the first part.
                     None if position.is_none() && retry != Retry::Never => return Appended::Refused,
+                    // The record is lost, so count its messages as dropped.
                     None => unrecorded.drop(slot.messages()),
                 }
             }
@@ -46,8 +58,8 @@ impl Ingest {
         }
     }
 
-    /// Remembers the digest that a request had before rules changed it, so that a retry is recognised. The request's
-    /// records are journaled up to `end`. Returns where the request ends, including any [`Note`] with the digest.
+    /// Remembers the request digest of a request that went through rules, once its records are journaled up to the
+    /// position `end`. Returns where the request ends in the journal, including any [`Note`] that saves the digest.
     fn remember_request(
         &self,
         slot: &Slot,
@@ -55,40 +67,45 @@ impl Ingest {
         end: u64,
         unrecorded: &Totals,
     ) -> u64 {
-        let Retry::Recognised { request } = retry else { return end };
-        // If a part was dropped, a retry must be able to deliver that part. If nothing was accepted, a retry must get
-        // the same response.
+        let Retry::Recognised { request: request_digest } = retry else { return end };
+        // Without rules, `append` has remembered the digest already. If a part was dropped, a retry must be able to
+        // deliver that part. If nothing was accepted, a retry must get the same response.
         if checks.rules.is_empty() || unrecorded.dropped > 0 || slot.decoded.counts.facts == 0 {
             return end;
         }
         let now = self.active.clock.now().wall;
-        // With privacy rules, the digest of the original request is not written to the journal.
+        // The request digest could reveal a secret that privacy rules have removed, so keep the digest only in memory.
         if !checks.rules.privacy.is_empty() {
-            self.active.ordered.lock().senders.requests.insert_secret(request, now, end);
+            self.active.ordered.lock().senders.requests.insert_secret(request_digest, now, end);
             return end;
         }
-        let mut note = Builder::of(code::COUNTS, &serde_json::to_vec(&Note { request }).unwrap_or_default());
+        // A note has the same record code as counts. A replay tells the two apart by their JSON keys, and a version
+        // that does not know notes reads one as empty counts.
+        let mut note =
+            Builder::of(code::COUNTS, &serde_json::to_vec(&Note { request: request_digest }).unwrap_or_default());
         let mut journal = self.writer.journal.lock();
         // If the note cannot be written, the digests of the records still identify the request after a kill.
         let end = match journal.append(&mut note, now) {
             Ok(()) => journal.position(),
             Err(_) => end,
         };
-        self.active.ordered.lock().senders.requests.insert(request, None, now, end);
+        self.active.ordered.lock().senders.requests.insert(request_digest, None, now, end);
         end
     }
 
-    /// The journal position of an earlier copy of a request, which is looked up by the digest of the request as it
-    /// arrived, and then by the digest of its record. A copy that may have been lost does not make a retry a duplicate.
-    fn find_safe_copy(&self, request: Option<Digest>, record: Option<Digest>, now: i64) -> Option<u64> {
-        let original = request.map(Digest::short);
-        let find = |digest| self.active.ordered.lock().senders.requests.find(digest, original, now);
-        let position = request.and_then(find).or_else(|| record.and_then(find))?;
+    /// The journal position of an earlier copy of a request. Returns `None` if there is no copy, or if the copy may
+    /// have been lost because its sync failed or the store refused its segment. The retry is then journaled again.
+    fn find_safe_copy(&self, request_digest: Option<Digest>, record_digest: Option<Digest>, now: i64) -> Option<u64> {
+        let short_request_digest = request_digest.map(Digest::short);
+        let find = |digest| self.active.ordered.lock().senders.requests.find(digest, short_request_digest, now);
+        let position = request_digest.and_then(find).or_else(|| record_digest.and_then(find))?;
         let may_be_lost = self.syncer.has_failed(position) || self.active.outbox.may_have_refused(position);
         if may_be_lost { None } else { Some(position) }
     }
 
-    /// Appends the slot's record and applies it; returns where it ends, or `None` if the journal refuses it.
+    /// Appends the slot's record and applies it. Returns the journal position at which the record ends or, for a
+    /// duplicate, at which the earlier copy ends. Returns `None` if there is no room on disk or in memory, or the write
+    /// fails.
     fn append(
         &self,
         slot: &mut Slot,
@@ -102,14 +119,15 @@ impl Ingest {
         if !self.memory.admits_rows() {
             return None;
         }
-        // `request` identifies the request as it arrived, and `digest` the record that rules have made of it.
-        let request = if let Retry::Recognised { request } = retry { Some(request) } else { None };
-        let original = request.map(Digest::short);
-        let digest = if checks.rules.is_empty() { request } else { slot.builder.digest() };
+        // Both digests are `None` unless retries of the batch are recognised. Rules can turn two different requests
+        // into the same record, so a record digest is remembered together with a short form of the request digest.
+        let request_digest = if let Retry::Recognised { request } = retry { Some(request) } else { None };
+        let short_request_digest = request_digest.map(Digest::short);
+        let record_digest = if checks.rules.is_empty() { request_digest } else { slot.builder.digest() };
         let received_at = self.active.clock.now().wall;
         let mut journal = self.writer.journal.lock();
         // Look up under the journal's lock, so that the second of two concurrent identical requests finds the first.
-        if let Some(position) = self.find_safe_copy(request, digest, received_at) {
+        if let Some(position) = self.find_safe_copy(request_digest, record_digest, received_at) {
             drop(journal);
             let source = slot.sources.first().copied().flatten();
             self.count_rejected(&[(DUPLICATE, slot.messages())], source, b"", unrecorded);
@@ -125,16 +143,16 @@ impl Ingest {
         let mut ordered = self.active.ordered.lock();
         drop(journal);
         self.writer.failure.ended();
-        if let Some(digest) = digest {
-            ordered.senders.requests.insert(digest, original, received_at, position);
+        if let Some(record_digest) = record_digest {
+            ordered.senders.requests.insert(record_digest, short_request_digest, received_at, position);
         }
         let accepted_before = slot.decoded.counts.facts;
         self.apply_record(slot, ordered);
         // Forget a request of which nothing was accepted, so that a retry gets the same response.
-        if let Some(digest) = digest
+        if let Some(record_digest) = record_digest
             && slot.decoded.counts.facts == accepted_before
         {
-            self.active.ordered.lock().senders.requests.remove(digest);
+            self.active.ordered.lock().senders.requests.remove(record_digest);
         }
         for reject in slot.decoded.rejects.drain(..) {
             let source = slot.sources.get(reject.index).copied().flatten();
@@ -143,11 +161,16 @@ impl Ingest {
         Some(position)
     }
 
-    /// Applies the slot's journaled record, in the three phases that the module `ordered` describes. The lock `ordered`
-    /// is released after the first phase, so that workers decode in parallel.
+    /// Applies the slot's journaled record, in three phases:
+    ///
+    /// 1. *Enter* updates the state that depends on the order of records: the senders' sequence numbers and the open
+    ///    statsd window. The caller has locked that state, `ordered`, in journal order.
+    /// 2. *Decode* builds the rows. The lock is released, so that workers decode in parallel.
+    /// 3. *Settle* takes the lock again, and adds any statsd values that decoding found to the open window.
     fn apply_record(&self, slot: &mut Slot, mut ordered: Guard<'_, Ordered>) {
         let Slot { builder, decoded, scratch, items, window, .. } = slot;
         let Some(record) = builder.record() else { return };
+        // If the response reports on each item of the request, attribute the counts to an item after each datagram.
         let mut observe = |index, decoded: &Decoded| {
             if let Some(items) = items.as_mut() {
                 items.observe(index, decoded);

@@ -2,6 +2,10 @@
 //!
 //! Requests are lost, damaged or delayed until after their retry, responses are lost, and gateways die with part of a
 //! segment stored. In the end, each segment's objects must hold exactly what the host had when it was acknowledged.
+//!
+//! The *host* is the simulated listener (`World`). The host sends each sealed segment's files in an *envelope* to any
+//! gateway, which decodes the files and writes their rows to the warehouse. `Stored` holds each segment's payloads and
+//! its sum of the counter `hits`. A `Fault` is a deliberate mistake, which the audit must find.
 use super::{Fault, Stored, World, contents, run_with, seeds};
 use crate::delivery::pack;
 use crate::gateway::Gateway;
@@ -168,6 +172,7 @@ impl World {
             }
             _ => assert!(gateways.post(at, envelope)),
         }
+        // The host has got an acknowledgement. Record what the warehouse must now hold, and write the host's receipt.
         self.store.insert(number, self.rows(number, false));
         self.pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
         "forwarded"

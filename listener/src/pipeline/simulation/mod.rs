@@ -5,6 +5,11 @@
 //! Two faults can be injected to check that they are detected: an acknowledgement before the sync, and a receipt before
 //! the store has the rows. `gateways` runs the simulation with forwarding, and has two more faults. `restores` adds
 //! backups and clones.
+//!
+//! A *kill* loses the process's memory, and a *power cut* also loses the journal's unsynced bytes. A sender is
+//! *acknowledged* once its messages are synced. A *receipt* is the listener's record that the store has a segment. Each
+//! message has a unique payload, and statsd values add to the counter `hits`, so the audit can find any loss or
+//! repetition.
 mod gateways;
 mod losses;
 mod restores;
@@ -107,6 +112,7 @@ struct World {
     log: Vec<String>,
 }
 
+/// Starts a pipeline from the data directory, as a listener does after a restart.
 fn open(data: &Path, clock: &Arc<SimulatedClock>) -> Pipeline {
     drop(crate::recovery::lock(data).unwrap());
     let (found, _) =
@@ -255,6 +261,7 @@ impl World {
         "deliver"
     }
 
+    /// A sealed segment's payloads and its sum of `hits`. With `in_order`, the segment is read back from the journal.
     fn rows(&self, number: u64, in_order: bool) -> (Vec<String>, f64) {
         contents(&self.pipeline.outbox.content_of(number, in_order).unwrap().rows)
     }
@@ -282,6 +289,7 @@ impl World {
 
     /// Seals and stores everything, then audits the counts.
     fn end(mut self) -> Result<(), String> {
+        // Drain the pipeline: let the open window close, seal the active segment, and store every sealed segment.
         for _ in 0..3 {
             self.clock.steady.fetch_add(3 * SECOND, Ordering::Relaxed);
             self.clock.wall.fetch_add(3 * SECOND, Ordering::Relaxed);
@@ -302,6 +310,7 @@ impl World {
         if let Some(gateways) = self.gateways.take() {
             gateways.audit(&self.store).map_err(|what| format!("{what}: {:?}", self.log))?;
         }
+        // Audit: no message is stored twice, none that was acknowledged is lost, and the counter and the ledger add up.
         let mut payloads: Vec<&String> = self.store.values().flat_map(|(payloads, _)| payloads).collect();
         payloads.sort();
         let all = payloads.len();
@@ -344,6 +353,7 @@ fn run(seed: u64, fault: Fault) -> Result<(), String> {
     run_with(seed, fault, |world| (0..STEPS).for_each(|_| world.step()))
 }
 
+/// Runs `steps` in a new world, and then audits the world. An error describes what the audit has found.
 fn run_with(seed: u64, fault: Fault, steps: impl FnOnce(&mut World)) -> Result<(), String> {
     // Use memory if available, so that thousands of runs do not wait for a disk.
     let memory = Path::new("/dev/shm");

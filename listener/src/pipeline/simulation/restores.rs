@@ -4,6 +4,12 @@
 //! - An *original* is an object as a listener stored it. A *pass* of the compactor merges originals into new objects.
 //! - A *twin* is another copy of a data directory, with the same listener name and segment numbers.
 //! - The *register* is the warehouse's list of the segment numbers that have been used under a name.
+//! - A directory that finds a twin takes a new name. Its segments from before the rename are *inherited*: the twin may
+//!   store the same rows.
+//! - *Hot rows* are a listener's rows that are not stored yet. A query that reads hot rows skips the objects that have
+//!   the listener's name, from the number of the first hot segment on.
+//!
+//! Each machine is a `World`, the simulated listener of the parent module, and `at` is a machine's index.
 use super::{Fault, SECOND, World, contents, seeds};
 use crate::clock::Clock;
 use crate::delivery::store::{attempt, look_for_twin, origin};
@@ -130,10 +136,12 @@ impl Site {
         self.runtime.block_on(Owner::settle("test", data, last_segment(data).unwrap(), &self.warehouse)).unwrap()
     }
 
+    /// Starts a machine on a data directory.
     fn boot(&mut self, data: &Path) -> Machine {
         let owner = self.settle(data);
         // Each machine's clock starts at the same time, which is wrong for all but the first.
         let mut world = World::new(self.random.random(), data, Fault::None);
+        // Give the machine a range of payload numbers of its own, so that payloads stay unique among twins.
         world.sent = 1_000 * self.serial;
         world.pipeline.outbox.rename(owner.name());
         Machine { world, store: Parquet::new(Config::default(), self.warehouse.clone()).owned_by(owner) }
@@ -147,6 +155,7 @@ impl Site {
         machine.store = Parquet::new(Config::default(), self.warehouse.clone()).owned_by(owner);
     }
 
+    /// The machine accepts some messages, and acknowledges them.
     fn receive(&mut self, at: usize) {
         self.machines[at].world.messages();
         self.machines[at].world.sync();
@@ -205,6 +214,7 @@ impl Site {
     fn store(&mut self, at: usize, batch: &Batch) {
         let root = self.root();
         let merged: Vec<_> = self.objects(Table::Messages).into_iter().filter(|path| path.listener == MERGED).collect();
+        // To simulate `IgnoresMerged`, hide the merged objects while the segment is stored.
         let mut hidden: Vec<PathBuf> = Vec::new();
         if self.bug == Some(Bug::IgnoresMerged) {
             hidden.extend(merged.iter().map(|path| root.join(path.key())));
@@ -215,9 +225,11 @@ impl Site {
         let Machine { world, store } = &mut self.machines[at];
         let outbox = &world.pipeline.outbox;
         let messages = batch.fact_rows() + batch.value_count();
+        // The origin identifies the segment's content, so that the store can tell a retry from a twin's rows.
         let origin = origin(outbox, &world.pipeline.syncer, batch.segment, messages).unwrap();
         let named = Batch { listener: outbox.stored_name(), ..batch.clone() };
         let is_inherited = store.owner().unwrap().history(batch.segment) != History::Own;
+        // `attempt` is the real delivery. The mistakes call the sink below that level, or skip the segment.
         match self.bug {
             Some(Bug::NoRegister) => drop(self.runtime.block_on(store.write(&named))),
             Some(Bug::ForgetsFormerName) if is_inherited => drop(self.runtime.block_on(store.store(&named, &origin))),
@@ -272,7 +284,7 @@ impl Site {
         }
     }
 
-    /// The queries of a listener that has caught up must leave out no stored object.
+    /// Lets a listener catch up, and checks that its hot rows make queries skip no stored object.
     fn query(&mut self, at: usize) -> Result<(), String> {
         self.deliver(at, false);
         let Machine { world, store } = &mut self.machines[at];
@@ -288,6 +300,7 @@ impl Site {
         }
     }
 
+    /// Takes one random step on a random machine. A restored backup either replaces the machine or runs beside it.
     fn step(&mut self) -> Result<(), String> {
         let at = self.random.random_range(0..self.machines.len());
         let step = self.random.random_range(0..100);
