@@ -9,6 +9,13 @@
 //! A gap counts as lost unless the datagram arrives late. The last `SEEN` numbers are remembered individually, to
 //! distinguish out-of-order from duplicate datagrams; an older number is treated as a duplicate, since storing a
 //! message twice would be worse.
+//!
+//! A *sender* is one client in one process. Its data can go missing in two ways, which are counted separately:
+//!
+//! - *Lost* datagrams were sent, but never arrived. A gap shows only when a later number arrives, so an idle sender
+//!   sends *heartbeats*, which say how many datagrams it has sent.
+//! - *Dropped* messages were never sent, for example because the sender's queue was full. Each datagram's header has
+//!   the sender's running total of these.
 use metlog_formats::Verdict;
 use metlog_model::time::SECOND;
 use metlog_model::wire::v1::{Header, Heartbeat};
@@ -23,9 +30,10 @@ pub use metlog_model::status::SenderRow;
 const SEEN: u64 = 1_024;
 /// The number of 64-bit words in a bitmap of `SEEN` bits.
 pub(crate) const WORDS: usize = (SEEN / 64) as usize;
-/// A sender's maximum plausible datagrams per second. With the burst size `JUMP_MAX`, this limits a jump in sequence
-/// numbers: a larger jump is forged or broken, and must not be counted as lost datagrams.
+/// A sender's maximum plausible datagrams per second. With `JUMP_MAX`, this limits a jump in sequence numbers: a larger
+/// jump is forged or broken, and must not be counted as lost datagrams.
 const DATAGRAMS_PER_SECOND_MAX: u64 = 1_000_000;
+/// The jump in sequence numbers that is plausible even if no time has passed.
 const JUMP_MAX: u64 = 1 << 20;
 /// Sequence numbers from this one on are implausible: no sender runs that long.
 const SEQUENCE_END: u64 = 1 << 62;
@@ -38,18 +46,21 @@ const SENDERS_FORGOTTEN: usize = SENDERS_MAX / 16;
 /// one.
 pub(crate) type LossChange = [f64; 2];
 
+/// One sender's identity, position in its sequence, and counts.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Sender {
     pub id: u64,
     pub hostname: Arc<str>,
     pub logger: Arc<str>,
     pub pid: u32,
-    /// The sequence number at which tracking of the sender began.
+    /// The sequence number at which tracking of the sender began, or resumed after the sender had used another
+    /// listener.
     pub first: u64,
     /// The next expected sequence number.
     pub next: u64,
     /// A bitmap of the last `SEEN` sequence numbers, with a bit set for each that arrived.
     pub seen: [u64; WORDS],
+    /// The datagrams that were accepted, including late ones.
     pub datagrams: u64,
     pub lost: u64,
     pub late: u64,
@@ -82,8 +93,11 @@ pub struct Senders {
 }
 
 impl Senders {
-    /// Records a datagram. With `replay_window` (µs), a datagram from an unknown sender that was opened longer ago than
-    /// that is [`Verdict::Stale`]. With `must_be_plausible`, a sequence number that no sender can have reached is
+    /// Records a datagram that arrived at `received_at` (µs since 1970), and decides whether to accept it.
+    ///
+    /// `replay_window` (µs) guards against replayed traffic. An unknown sender has no remembered numbers that would
+    /// reveal a duplicate, so its datagram is [`Verdict::Stale`] if the sender began to fill it (`header.opened_at`)
+    /// longer ago than that. With `must_be_plausible`, a sequence number that no sender can have reached is
     /// [`Verdict::Implausible`].
     pub fn enter(
         &mut self,
@@ -95,7 +109,8 @@ impl Senders {
         self.enter_observed(header, received_at, replay_window, must_be_plausible, |_, _| ())
     }
 
-    /// Like [`Senders::enter`]. If the sender's losses change, calls `observe` with the sender's logger and the change.
+    /// Records a datagram, which is the work of [`Senders::enter`]. If the sender's counts of lost datagrams or dropped
+    /// messages change, calls `observe` with the sender's logger (its service's name) and the change.
     pub(crate) fn enter_observed(
         &mut self,
         header: &Header<'_>,
@@ -121,7 +136,7 @@ impl Senders {
         }
         sender.last_seen = received_at;
         let before = sender.losses();
-        let verdict = sender.enter(header.sequence);
+        let verdict = sender.record_arrival(header.sequence);
         if verdict != Verdict::Duplicate {
             sender.datagrams += 1;
             sender.dropped = sender.dropped.max(header.dropped);
@@ -131,8 +146,8 @@ impl Senders {
     }
 
     /// Records a heartbeat, in which a sender reports how many datagrams it has sent. Datagrams not yet received count
-    /// as lost, unless they arrive late. Repeating a heartbeat has no effect. `replay_window` is as for
-    /// [`Senders::enter`].
+    /// as lost, unless they arrive late. Repeating a heartbeat has no effect. An unknown sender's heartbeat is ignored
+    /// if it is older than `replay_window` (µs).
     pub fn heartbeat(
         &mut self,
         header: &Header<'_>,
@@ -143,7 +158,8 @@ impl Senders {
         self.heartbeat_observed(header, heartbeat, received_at, replay_window, |_, _| ());
     }
 
-    /// [`Senders::heartbeat`], with `observe` as for [`Senders::enter_observed`].
+    /// Records a heartbeat, which is the work of [`Senders::heartbeat`]. If the sender's counts of lost datagrams or
+    /// dropped messages change, calls `observe` with the sender's logger and the change.
     pub(crate) fn heartbeat_observed(
         &mut self,
         header: &Header<'_>,
@@ -153,8 +169,9 @@ impl Senders {
         observe: impl FnOnce(&str, LossChange),
     ) {
         let Heartbeat { sender: id, next, dropped } = *heartbeat;
-        // A sender that has used another listener address for a while announces, on its return, the first sequence
-        // number that went elsewhere. The header's `dropped` holds that number plus one.
+        // A sender that has used another listener's address for a while sends a special heartbeat on its return. That
+        // heartbeat reuses the header's `dropped` for the first sequence number that went elsewhere, plus one. In an
+        // ordinary heartbeat the field is 0, so `left_at` is `None`.
         let left_at = header.dropped.checked_sub(1).filter(|left_at| *left_at <= next);
         if !self.senders.contains_key(&id) {
             // An unknown sender is tracked from sequence number 0, but only if it has sent at most `SEEN` datagrams.
@@ -309,7 +326,7 @@ impl Sender {
     }
 
     /// Records the arrival of a sequence number, and decides whether its datagram is new, late or a duplicate.
-    fn enter(&mut self, sequence: u64) -> Verdict {
+    fn record_arrival(&mut self, sequence: u64) -> Verdict {
         let (word, bit) = seen_bit(sequence);
         if sequence >= self.next {
             self.skip_to(sequence);
@@ -349,146 +366,4 @@ impl Sender {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-    use std::collections::BTreeSet;
-
-    fn header<'a>(sequence: u64) -> Header<'a> {
-        Header {
-            sender: 1,
-            sequence,
-            opened_at: 0,
-            dropped: sequence,
-            pid: 2,
-            hostname: "h",
-            logger: "l",
-            key_id: None,
-        }
-    }
-
-    fn beat(sender: u64, next: u64) -> Heartbeat {
-        Heartbeat { sender, next, dropped: 0 }
-    }
-
-    proptest! {
-        /// For any order with gaps and repeats within the window, each number is new or late exactly once, and the lost
-        /// count equals the gaps below the highest.
-        #[test]
-        fn loss_is_exact(sequences in prop::collection::vec(0u64..SEEN, 1..400)) {
-            let mut senders = Senders::default();
-            let mut came = BTreeSet::new();
-            for sequence in &sequences {
-                let verdict = senders.enter(&header(*sequence), 0, None, true);
-                let highest = came.last().copied();
-                let expected = if !came.insert(*sequence) { Verdict::Duplicate }
-                    else if highest.is_some_and(|highest| *sequence < highest) { Verdict::Late }
-                    else { Verdict::New };
-                prop_assert_eq!(verdict, expected);
-            }
-            let highest = came.last().copied().unwrap_or_default();
-            prop_assert_eq!(senders.lost(), highest + 1 - came.len() as u64);
-            prop_assert_eq!(senders.rows()[0].duplicates as usize, sequences.len() - came.len());
-            prop_assert_eq!(senders.dropped(), highest);
-        }
-    }
-
-    proptest! {
-        /// A host name moves between three listeners, and finally visits each of them. Each listener counts only the
-        /// datagrams that were lost on the way to it.
-        #[test]
-        fn what_went_elsewhere_is_not_lost(stays in prop::collection::vec((0usize..3, 0u64..900, 0u64..4), 1..12)) {
-            let mut listeners: [Senders; 3] = Default::default();
-            let mut left_at = [0; 3];
-            let mut expected = [0; 3];
-            let mut next = 0;
-            for (at, arriving, lost) in stays.into_iter().chain((0..3).map(|at| (at, 0, 0))) {
-                for _ in 0..3 {
-                    listeners[at].heartbeat(&Header { dropped: left_at[at] + 1, ..header(0) }, &beat(1, next), 0, None);
-                }
-                for sequence in next..=next + arriving {
-                    prop_assert_eq!(listeners[at].enter(&header(sequence), 0, None, true), Verdict::New);
-                }
-                next += arriving + 1 + lost;
-                left_at[at] = next;
-                expected[at] += lost;
-            }
-            prop_assert_eq!(listeners.map(|senders| senders.lost()), expected);
-        }
-    }
-
-    #[test]
-    fn a_listener_with_a_new_address_counts_what_went_to_its_old_one() {
-        let mut senders = Senders::default();
-        senders.enter(&header(0), 0, None, true);
-        senders.heartbeat(&Header { dropped: 1, ..header(0) }, &beat(1, 50), 0, None);
-        assert_eq!(senders.lost(), 49);
-    }
-
-    #[test]
-    fn far_jumps_and_far_repeats() {
-        let mut senders = Senders::default();
-        for (sequence, verdict, lost) in [
-            (5_000, Verdict::New, 0),
-            (5_000 + 3 * SEEN, Verdict::New, 3 * SEEN - 1),
-            (5_001, Verdict::Duplicate, 3 * SEEN - 1),
-            (4_999 + 3 * SEEN, Verdict::Late, 3 * SEEN - 2),
-        ] {
-            assert_eq!(senders.enter(&header(sequence), 0, None, true), verdict);
-            assert_eq!(senders.lost(), lost);
-        }
-    }
-
-    #[test]
-    fn an_old_datagram_of_nobody_is_stale() {
-        let mut senders = Senders::default();
-        assert_eq!(senders.enter(&header(1), 100, Some(50), true), Verdict::Stale);
-        assert_eq!(senders.enter(&header(1), 40, Some(50), true), Verdict::New);
-    }
-
-    #[test]
-    fn the_silent_are_forgotten_but_not_their_losses() {
-        let mut senders = Senders::default();
-        for id in 0..=SENDERS_MAX as u64 {
-            senders.enter(&Header { sender: id, ..header(2) }, id as i64, None, true);
-        }
-        assert_eq!(senders.rows().len(), SENDERS_MAX + 1 - SENDERS_FORGOTTEN);
-        assert_eq!(senders.rows()[0].first_seen, SENDERS_FORGOTTEN as i64, "the longest silent go");
-        assert_eq!(senders.lost(), 2 * (SENDERS_MAX as u64 + 1));
-    }
-
-    #[test]
-    fn the_end_of_a_stream_shows_what_was_lost_last() {
-        let mut senders = Senders::default();
-        senders.enter(&header(0), 0, None, true);
-        for _ in 0..3 {
-            senders.heartbeat(&header(0), &beat(1, 5), 0, None);
-            assert_eq!(senders.lost(), 4);
-        }
-        assert_eq!(senders.enter(&header(3), 0, None, true), Verdict::Late);
-        assert_eq!(senders.enter(&header(5), 0, None, true), Verdict::New);
-        senders.heartbeat(&header(0), &beat(1, 2), 0, None);
-        assert_eq!(senders.lost(), 3);
-        senders.heartbeat(&header(0), &beat(9, 7), 0, None);
-        assert_eq!(senders.lost(), 10, "of one whose datagrams were all lost");
-    }
-
-    #[test]
-    fn forged_numbers_stay_small() {
-        let mut senders = Senders::default();
-        senders.enter(&header(0), 0, None, true);
-        for _ in 0..5 {
-            assert_eq!(senders.enter(&header(u64::MAX), 0, None, true), Verdict::Implausible);
-            assert_eq!(senders.enter(&header(1 << 61), 0, None, true), Verdict::Implausible);
-            assert_eq!(senders.enter(&Header { sender: 2, ..header(u64::MAX) }, 0, None, true), Verdict::Implausible);
-            senders.heartbeat(&header(0), &beat(1, u64::MAX), 0, None);
-        }
-        assert_eq!((senders.lost(), senders.rows()[0].implausible, senders.count()), (0, 10, 1));
-        let hour = 3_600 * SECOND;
-        assert_eq!(
-            senders.enter(&header(1_000_000_000), hour, None, true),
-            Verdict::New,
-            "of an hour in which we were away"
-        );
-    }
-}
+mod tests;

@@ -1,4 +1,13 @@
 //! Starts a listener: opens the data directory and the sockets, builds the pipeline, and starts the threads and tasks.
+//!
+//! Terms used here:
+//!
+//! - The *pipeline* writes input to the journal, and turns the input into rows. Its *outbox* holds the finished parts
+//!   of the journal until the sinks have them.
+//! - A *sink* is a destination for rows. Exactly one sink is the *store*. A *delivery* is the task that feeds one sink.
+//! - A *gateway* takes the data of other listeners over HTTP, and writes it to this listener's store.
+//! - A *worker* is a thread that takes input. The pipeline keeps buffers for each worker, by number.
+//! - [`Inner`] is the running listener's state, which all clones of the [`Listener`] share.
 use crate::clock::{self, SystemClock};
 use crate::config::{Config, Options};
 use crate::delivery::{self, Reports, SinkStates};
@@ -35,7 +44,7 @@ impl Listener {
         Listener::start_with(config, Options::default(), sinks, runtime)
     }
 
-    /// Like [`Listener::start`], with more settings.
+    /// Reads the data folder, binds the sockets and starts accepting messages, with the further settings in `options`.
     ///
     /// # Errors
     /// [`StartError`]; nothing is left running.
@@ -46,12 +55,14 @@ impl Listener {
         runtime: &Handle,
     ) -> Result<Listener, StartError> {
         let store = find_store(&sinks)?;
+        // A gateway needs an HTTP port, and a store that can take other listeners' data, which `relay` tells. The
+        // gateway starts without tokens; `replace_tokens` sets them below.
         let gateway = match store.relay() {
             Some(relay) if !config.http.is_empty() => Some(Gateway::new(relay, Vec::new(), &config.budget)),
             _ => None,
         };
         let store_name = store.name();
-        let names: Vec<&'static str> = sinks.iter().map(|sink| sink.name()).collect();
+        let sink_names: Vec<&'static str> = sinks.iter().map(|sink| sink.name()).collect();
         let data_error = |source| StartError::Data { folder: config.data.clone(), source };
 
         // Acquire the files and sockets before any thread starts.
@@ -60,8 +71,10 @@ impl Listener {
         let folder_lock = recovery::lock(&config.data).map_err(data_error)?;
         let Sockets { sources, http, servers, left_out } =
             Sockets::bind(&config, &options, runtime).map_err(StartError::Bind)?;
+        // `recovered` is the state that earlier runs left in the data folder, and `damage` counts the parts of the
+        // journal that could not be read.
         let (recovered, damage) =
-            recovery::open(&config, &options, &names, store_name, clock::wall()).map_err(data_error)?;
+            recovery::open(&config, &options, &sink_names, store_name, clock::wall()).map_err(data_error)?;
         let queues = delivery::open_queues(&config, &mut sinks).map_err(data_error)?;
 
         // Build the pipeline, and the state around it.
@@ -70,6 +83,7 @@ impl Listener {
         pipeline.outbox.set_queues(queues);
         apply_options(&mut pipeline, &options);
         let pipeline = Arc::new(pipeline);
+        // Install the checks and rules that input must pass before it is journaled.
         pipeline.ingest.admission.replace(&pipeline.config, &options.rules);
         let resources = Resources { sampling, tls, gateway, damage, left_out, folder_lock };
         let mut inner = Inner::new(&pipeline, resources, &sources, &workers, &options, runtime);
@@ -112,7 +126,9 @@ fn apply_options(pipeline: &mut Pipeline, options: &Options) {
 struct Sockets {
     /// The sockets of protocols without a response, such as statsd.
     sources: Vec<intake::Source>,
+    /// The HTTP ports, each with its bound address.
     http: Vec<(SocketAddr, TcpListener)>,
+    /// The ports of the other protocols that answer requests.
     servers: Vec<BoundServer>,
     /// Warnings about the addresses that are not listened on.
     left_out: Vec<String>,
@@ -156,10 +172,12 @@ struct Resources {
     gateway: Option<Arc<Gateway>>,
     damage: Damage,
     left_out: Vec<String>,
+    /// The lock that keeps other processes out of the data folder.
     folder_lock: File,
 }
 
 impl Inner {
+    /// Assembles the listener's state, and starts the task that keeps the sampling strategies up to date.
     fn new(
         pipeline: &Arc<Pipeline>,
         resources: Resources,
@@ -170,6 +188,7 @@ impl Inner {
     ) -> Inner {
         let Resources { sampling, tls, gateway, damage, left_out, folder_lock } = resources;
         let intake = Threads::default();
+        // `Submit` journals the requests that arrive at the HTTP ports and the other servers.
         let submit = Submit::new(pipeline, workers.first_for_requests, intake.end_flag(), sampling.clone(), options);
         let active = pipeline.active.clone();
         let sampling_task = runtime.spawn(sampling.follow(move || active.subscribe()));
@@ -189,6 +208,7 @@ impl Inner {
             intake,
             datagrams: Threads::default(),
             clock: Threads::default(),
+            // The sampling task is listed with the deliveries, so that a stop aborts it too.
             deliveries: Mutex::new(vec![sampling_task]),
             inputs,
             tls,
@@ -237,7 +257,12 @@ impl Inner {
         }
     }
 
-    /// Starts the periodic work: ticks, syncs, and background tasks.
+    /// Starts the four threads for periodic work:
+    ///
+    /// - `clock` closes statsd windows and seals the journal's segments when they are due.
+    /// - `sync` syncs the journal to disk, on request or after the configured interval.
+    /// - `windows` builds the rows of closed windows, and the start states of new segments.
+    /// - `files` writes files in the background, so that a slow disk delays no window.
     fn start_clock(&self) -> std::io::Result<()> {
         let interval = self.pipeline.config.journal.sync_interval;
         self.repeat("clock", Urgency::Urgent, |pipeline| {
@@ -272,8 +297,10 @@ impl Inner {
         for (worker, source) in sources.into_iter().enumerate() {
             let state = source.state();
             self.sockets.extend(state.clone());
-            // Only datagram sockets have a state.
+            // Only a datagram socket has a `state`, which holds its statistics. The threads of datagram sockets form a
+            // group of their own, because a stop ends them last.
             let threads = if state.is_some() { &self.datagrams } else { &self.intake };
+            // Through `end`, a stop asks the thread to catch up with its socket, and later to exit.
             let end = self.barrier.add_reader(threads.end_flag());
             let thread = source.start(self.pipeline.ingest.clone(), worker, state, end, &self.tls)?;
             threads.add(thread);

@@ -8,6 +8,16 @@
 //! 3. [`Listener::end_deliveries`] ends the listener's tasks on the async runtime. The process then shuts down its
 //!    other parts.
 //! 4. [`Listener::close`] closes the datagram sockets, just before the exit. Their last input stays in the journal.
+//!
+//! [`Listener::stop`] is the simpler way, in one call, which closes all inputs before it waits for the sinks.
+//!
+//! Terms used here:
+//!
+//! - The journal consists of numbered *segments*. Input goes to the *active* segment. *Sealing* ends that segment and
+//!   begins the next one. Sinks get only sealed segments, which wait in the *outbox*.
+//! - A *window* is an interval over which statsd values are aggregated. Its values become rows only when it ends.
+//! - A sink may have a *queue*, which takes windows from the sealed segments, and sends them later.
+//! - The *intake* is every input except datagram sockets.
 use crate::journal::ordered::Ordered;
 use crate::{Inner, Listener, TICK};
 use std::time::Duration;
@@ -54,10 +64,12 @@ impl Listener {
                 wait_until(|| current_window() != window).await;
             }
             self.seal().await;
-            let last = pipeline.outbox.active_segment() - 1;
-            wait_until(|| pipeline.outbox.lacking(last).is_empty()).await;
-            pipeline.outbox.end_queues_with(last);
-            wait_until(|| !pipeline.outbox.is_queued(last)).await;
+            let last_sealed = pipeline.outbox.active_segment() - 1;
+            // Wait until no sink lacks the last sealed segment, and then until the queues have sent that segment's
+            // windows. The windows of later segments are held back.
+            wait_until(|| pipeline.outbox.lacking(last_sealed).is_empty()).await;
+            pipeline.outbox.end_queues_with(last_sealed);
+            wait_until(|| !pipeline.outbox.is_queued(last_sealed)).await;
         };
         tokio::select! {
             () = delivered => true,
@@ -79,8 +91,8 @@ impl Listener {
         let delivered = async {
             let _ = timeout(INPUT_WAIT, ended).await;
             self.seal_content().await;
-            let last = outbox.active_segment() - 1;
-            wait_until(|| outbox.lacking(last).iter().all(is_failing)).await;
+            let last_sealed = outbox.active_segment() - 1;
+            wait_until(|| outbox.lacking(last_sealed).iter().all(is_failing)).await;
         };
         let _ = timeout(REST_WAIT, delivered).await;
     }
@@ -101,6 +113,7 @@ impl Listener {
         wait_until(|| self.inner.intake.have_ended() && self.inner.datagrams.have_ended()).await;
         let pipeline = &self.inner.pipeline;
         let drained = async {
+            // No more input arrives, so the queues may send the windows of all segments.
             pipeline.outbox.end_queues_with(u64::MAX);
             self.inner.submit.finished().await;
             wait_until(|| !pipeline.active.has_open_data()).await;
@@ -147,6 +160,7 @@ impl Listener {
         clock.end();
         self.inner.wake_clock();
         clock.join();
+        // Save the counts of input that never reached the journal.
         pipeline.ingest.journal_counts();
         pipeline.syncer.sync();
         // Datagrams that arrived during the sync are journaled, but not synced. A second sync after closing the sockets
@@ -157,12 +171,14 @@ impl Listener {
         Stopped { held: pipeline.ledger().held, waiting: pipeline.outbox.waiting() }
     }
 
+    /// Tells every input except datagram sockets to end, without waiting for any.
     fn end_intake(&self) {
         self.inner.inputs.stop_accepting();
         self.inner.scrapers.stop();
         self.inner.intake.end();
     }
 
+    /// Seals the active segment, and retries until that succeeds.
     async fn seal(&self) {
         while let Err(error) = self.inner.pipeline.sealer.seal() {
             let is_briefly_blocked = error.kind() == std::io::ErrorKind::WouldBlock;

@@ -1,5 +1,9 @@
 //! `Client`, the handle through which an application sends with one configuration. The crate's free functions offer the
 //! same calls for the process-wide client.
+//!
+//! Each call goes to the client's `Emitter`, which holds the settings and the *pipes*. A pipe is a queue with its
+//! sender thread, and `pipes.current()` is the calling process's pipe. The last argument of the statsd calls is the
+//! text of the tags, which is empty here; [`Client::with_tags`] adds tags.
 use crate::config::{Config, ConfigError};
 use crate::emitter::Emitter;
 use crate::message::MessageBuilder;
@@ -83,7 +87,8 @@ impl Client {
         self.start_span(name).entered()
     }
 
-    /// Like [`Client::span`], with an explicit parent, usually from a request. `None` starts a new trace.
+    /// Starts a child of `parent`, which usually comes from a request, and makes the new span current. `None` starts a
+    /// new trace. Dropping the returned guard ends and sends the span.
     pub fn span_of(&self, parent: Option<&Context>, name: &str) -> Entered<'static> {
         self.start_span_of(parent, name).entered()
     }
@@ -93,11 +98,12 @@ impl Client {
         Span::start_here(self.downgrade(), name)
     }
 
-    /// Like [`Client::start_span`], with an explicit parent. `None` starts a new trace.
+    /// Starts a child of `parent`, without making the new span current. `None` starts a new trace.
     pub fn start_span_of(&self, parent: Option<&Context>, name: &str) -> Span {
         Span::start(self.downgrade(), parent, name)
     }
 
+    /// A weak reference for spans and metric handles, which must not keep the client alive.
     pub(crate) fn downgrade(&self) -> ClientRef {
         ClientRef::Client(Arc::downgrade(self.emitter()))
     }
@@ -127,7 +133,7 @@ impl Client {
         self.count_with_rate(name, increment, 1.0)
     }
 
-    /// Like [`Client::count`], but sends only the fraction `rate` of the calls. The listener scales the count up again.
+    /// Adds to a counter, but sends only the fraction `rate` of the calls. The listener scales the count up again.
     pub fn count_with_rate(&self, name: &str, increment: impl Number, rate: f64) -> Outcome {
         Statsd::on(&self.emitter().statsd, |statsd| statsd.count(name, increment.quantity(), rate, ""))
     }
@@ -137,7 +143,7 @@ impl Client {
         self.gauge_with_rate(name, value, 1.0)
     }
 
-    /// Like [`Client::gauge`], sampled at `rate`.
+    /// Sets a gauge, but sends only the fraction `rate` of the calls.
     pub fn gauge_with_rate(&self, name: &str, value: impl Number, rate: f64) -> Outcome {
         Statsd::on(&self.emitter().statsd, |statsd| statsd.gauge(name, value.quantity(), rate, ""))
     }
@@ -152,7 +158,7 @@ impl Client {
         self.timing_with_rate(name, elapsed, 1.0)
     }
 
-    /// Like [`Client::timing`], sampled at `rate`; the listener scales the count up again.
+    /// Records a duration, but sends only the fraction `rate` of the calls. The listener scales the count up again.
     pub fn timing_with_rate(&self, name: &str, elapsed: Duration, rate: f64) -> Outcome {
         self.emitter().timing(name, elapsed, rate, "")
     }
@@ -162,7 +168,8 @@ impl Client {
         self.set_with_rate(name, member, 1.0)
     }
 
-    /// Like [`Client::set`], sampled at `rate`. A count of distinct members cannot be scaled up.
+    /// Adds a member to a set, but sends only the fraction `rate` of the calls. A count of distinct members cannot be
+    /// scaled up.
     pub fn set_with_rate(&self, name: &str, member: impl Display, rate: f64) -> Outcome {
         Statsd::on(&self.emitter().statsd, |statsd| statsd.set(name, &member, rate, ""))
     }
@@ -172,7 +179,8 @@ impl Client {
         self.timer_with_rate(name, 1.0)
     }
 
-    /// Like [`Client::timer`], sampled at `rate`. Unsampled calls do not read the clock.
+    /// Measures the time until the guard is dropped, in the fraction `rate` of the calls. The other calls do not read
+    /// the clock.
     pub fn timer_with_rate<'a>(&'a self, name: &'a str, rate: f64) -> Timer<'a> {
         Timer::start(Some(self.emitter()), name, rate)
     }
@@ -201,7 +209,7 @@ impl Client {
         self.emitter().pipes.flush()
     }
 
-    /// Like [`Client::flush`], but waits up to `timeout`.
+    /// Waits up to `timeout` for everything queued so far to be sent, and returns false on timeout.
     pub fn flush_timeout(&self, timeout: Duration) -> bool {
         self.emitter().pipes.flush_timeout(timeout)
     }

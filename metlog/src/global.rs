@@ -1,4 +1,8 @@
 //! The process-wide client. Its functions are safe to call from anywhere, even before `init`.
+//!
+//! `GLOBAL` holds the client's `Emitter`, which has the settings and the queue, and `Emitter::global()` reads it. There
+//! is no emitter before `init` or after the guard is dropped, and nothing is sent then. The last argument of the statsd
+//! calls is the text of the tags, which is empty here; [`with_tags`] adds tags.
 use crate::client::Client;
 use crate::config::{Config, ConfigError};
 use crate::emitter::{Emitter, GLOBAL};
@@ -71,7 +75,8 @@ pub fn span(name: &str) -> Entered<'static> {
     start_span(name).entered()
 }
 
-/// Like [`span`], with an explicit parent, usually from a request. `None` starts a new trace.
+/// Starts a child of `parent`, which usually comes from a request, and makes the new span current. `None` starts a new
+/// trace. Dropping the returned guard ends and sends the span.
 pub fn span_of(parent: Option<&Context>, name: &str) -> Entered<'static> {
     start_span_of(parent, name).entered()
 }
@@ -81,11 +86,13 @@ pub fn start_span(name: &str) -> Span {
     Span::start_here(ClientRef::Global, name)
 }
 
-/// Like [`start_span`], with an explicit parent. `None` starts a new trace.
+/// Starts a child of `parent`, without making the new span current. `None` starts a new trace.
 pub fn start_span_of(parent: Option<&Context>, name: &str) -> Span {
     Span::start(ClientRef::Global, parent, name)
 }
 
+/// Runs `call` with the statsd side of the process-wide client; [`Outcome::Off`] if there is no client, or statsd is
+/// off.
 fn on_statsd(call: impl FnOnce(&Statsd) -> Outcome) -> Outcome {
     Emitter::global().map_or(Outcome::Off, |emitter| Statsd::on(&emitter.statsd, call))
 }
@@ -125,7 +132,7 @@ pub fn count(name: &str, increment: impl Number) -> Outcome {
     count_with_rate(name, increment, 1.0)
 }
 
-/// Like [`count`], but sends only the fraction `rate` of the calls. The listener scales the count up again.
+/// Adds to a counter, but sends only the fraction `rate` of the calls. The listener scales the count up again.
 pub fn count_with_rate(name: &str, increment: impl Number, rate: f64) -> Outcome {
     on_statsd(|statsd| statsd.count(name, increment.quantity(), rate, ""))
 }
@@ -135,7 +142,7 @@ pub fn gauge(name: &str, value: impl Number) -> Outcome {
     gauge_with_rate(name, value, 1.0)
 }
 
-/// As [`gauge`], sampled at `rate`.
+/// Sets a gauge, but sends only the fraction `rate` of the calls.
 pub fn gauge_with_rate(name: &str, value: impl Number, rate: f64) -> Outcome {
     on_statsd(|statsd| statsd.gauge(name, value.quantity(), rate, ""))
 }
@@ -150,7 +157,7 @@ pub fn timing(name: &str, elapsed: Duration) -> Outcome {
     timing_with_rate(name, elapsed, 1.0)
 }
 
-/// As [`timing`], sampled at `rate`; the listener scales the count up again.
+/// Records a duration, but sends only the fraction `rate` of the calls. The listener scales the count up again.
 pub fn timing_with_rate(name: &str, elapsed: Duration, rate: f64) -> Outcome {
     Emitter::global().map_or(Outcome::Off, |emitter| emitter.timing(name, elapsed, rate, ""))
 }
@@ -160,7 +167,8 @@ pub fn set(name: &str, member: impl Display) -> Outcome {
     set_with_rate(name, member, 1.0)
 }
 
-/// As [`set`], sampled at `rate`. A count of distinct members cannot be scaled up.
+/// Adds a member to a set, but sends only the fraction `rate` of the calls. A count of distinct members cannot be
+/// scaled up.
 pub fn set_with_rate(name: &str, member: impl Display, rate: f64) -> Outcome {
     on_statsd(|statsd| statsd.set(name, &member, rate, ""))
 }
@@ -176,7 +184,8 @@ pub fn timer(name: &str) -> Timer<'_> {
     timer_with_rate(name, 1.0)
 }
 
-/// As [`timer`], sampled at `rate`. Calls that are not sampled do not even read the clock.
+/// Measures the time until the guard is dropped, in the fraction `rate` of the calls. The other calls do not read the
+/// clock.
 pub fn timer_with_rate(name: &str, rate: f64) -> Timer<'_> {
     Timer::start(Emitter::global(), name, rate)
 }
@@ -198,6 +207,7 @@ pub fn time<R>(name: &str, run: impl FnOnce() -> R) -> R {
 /// metlog::with_tags([("region", "eu")]).incr("orders");
 /// ```
 pub fn with_tags(tags: impl IntoIterator<Item = (impl Display, impl Display)>) -> Tagged<'static> {
+    // `None` stands for the process-wide client.
     Tagged::new(None, Tags::new(tags))
 }
 
@@ -214,7 +224,7 @@ pub fn flush() -> bool {
     Emitter::global().is_none_or(|emitter| emitter.pipes.flush())
 }
 
-/// Like [`flush`], but waits up to `timeout`.
+/// Waits up to `timeout` for everything queued so far to be sent, and returns false on timeout.
 pub fn flush_timeout(timeout: Duration) -> bool {
     Emitter::global().is_none_or(|emitter| emitter.pipes.flush_timeout(timeout))
 }

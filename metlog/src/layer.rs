@@ -1,5 +1,8 @@
 //! A `tracing_subscriber` layer that sends the `tracing` crate's events as messages, and optionally its spans as spans
 //! (cargo feature `tracing`).
+//!
+//! The layer keeps two things for each open `tracing` span. `Scopes` has the span's fields, which the events inside the
+//! span inherit. `Spans` exists only if spans are sent, and has the metlog [`Span`] that mirrors the `tracing` span.
 mod fields;
 mod open;
 mod spans;
@@ -43,6 +46,7 @@ pub const LAYER_TYPE_DEFAULT: &str = "log";
 /// ```
 #[derive(Debug, Clone)]
 pub struct Layer {
+    /// `None` stands for the process-wide client.
     client: Option<Client>,
     r#type: String,
     scopes: Arc<Scopes>,
@@ -82,6 +86,7 @@ impl Layer {
         self
     }
 
+    /// The settings and queue of the layer's client; `None` if the process-wide client is wanted, but does not exist.
     fn emitter(&self) -> Option<&Emitter> {
         match &self.client {
             Some(client) => Some(client.emitter()),
@@ -103,6 +108,7 @@ impl<S: Subscriber> tracing_subscriber::Layer<S> for Layer {
     fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
         self.scopes.begin(attributes, id);
         let Some(spans) = &self.spans else { return };
+        // A *contextual* span names no parent, and belongs to the thread's current span.
         let parent = match attributes.parent() {
             Some(parent) => Some(parent.clone()),
             None if attributes.is_contextual() => context.current_span().id().cloned(),

@@ -54,6 +54,7 @@ thread_local! {
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub struct Log {
+    /// `None` stands for the process-wide client.
     client: Option<Client>,
     r#type: String,
     level: LevelFilter,
@@ -123,6 +124,7 @@ impl Log {
         self.levels.iter().map(|(_, level)| *level).chain(other).fold(self.level, Ord::max)
     }
 
+    /// The settings and queue of the logger's client; `None` if the process-wide client is wanted, but does not exist.
     fn emitter(&self) -> Option<&Emitter> {
         match &self.client {
             Some(client) => Some(client.emitter()),
@@ -130,6 +132,7 @@ impl Log {
         }
     }
 
+    /// True if the levels of this logger let the record through. The other logger is not asked.
     fn is_enabled(&self, metadata: &Metadata<'_>) -> bool {
         let covers = |module: &str| {
             metadata.target().strip_prefix(module).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
@@ -203,7 +206,7 @@ impl log::Log for Log {
         }
     }
 
-    /// As [`Client::flush`]: waits until everything queued has been sent.
+    /// Waits up to the flush timeout until everything queued has been sent, and then flushes the other logger.
     fn flush(&self) {
         if let Some(emitter) = self.emitter() {
             emitter.pipes.flush();
@@ -226,6 +229,7 @@ impl fmt::Debug for Log {
 struct LoggingGuard;
 
 impl LoggingGuard {
+    /// Returns `None` if this thread is already logging.
     fn enter() -> Option<LoggingGuard> {
         // A thread that is exiting can no longer access its thread-local flag. Its records are dropped, because
         // recursion could not be detected.

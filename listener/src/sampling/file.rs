@@ -1,4 +1,7 @@
-//! Strategies from a file in the format of Jaeger's `strategies.json`.
+//! Reads sampling strategies from a file in the format of Jaeger's `strategies.json`.
+//!
+//! A *strategy* tells a service's clients which traces to sample. Its [`Pick`] is a probability or a number of traces
+//! per second, and its [`Operations`] give single operations, such as `/health`, a probability of their own.
 //!
 //! As in Jaeger, a service inherits the default strategy's operations, after any of its own, and uses its own rate for
 //! all other operations. An operation whose type is not `probabilistic` is ignored and reported. Unlike in Jaeger, a
@@ -88,6 +91,7 @@ impl Strategies {
         Strategies::from_json(text, probability).map_err(|error| error.to_string())
     }
 
+    /// Parses a file, and returns a typed error. `probability` is used if the file has no default strategy.
     pub(super) fn from_json(text: &str, probability: f64) -> Result<Strategies, StrategiesError> {
         // serde would accept an array, and read its items as the struct's fields in order.
         if text.trim_start().starts_with('[') {
@@ -102,8 +106,8 @@ impl Strategies {
         let mut strategies = Strategies::of_probability(probability);
         let warnings = &mut strategies.warnings;
         if let Some(entry) = &file.default_strategy {
-            let pick = pick("default_strategy", &entry.r#type, entry.param, warnings)?;
-            let listed = operations("default_strategy", &entry.operation_strategies, warnings)?;
+            let pick = parse_pick("default_strategy", &entry.r#type, entry.param, warnings)?;
+            let listed = parse_operations("default_strategy", &entry.operation_strategies, warnings)?;
             strategies.default = Strategy { pick, operations: per_operation(pick, listed) };
         }
         for entry in &file.service_strategies {
@@ -111,8 +115,8 @@ impl Strategies {
                 return Err(StrategiesError::NoService);
             }
             let name = format!("service `{}`", entry.service);
-            let pick = pick(&name, &entry.r#type, entry.param, warnings)?;
-            let mut listed = operations(&name, &entry.operation_strategies, warnings)?;
+            let pick = parse_pick(&name, &entry.r#type, entry.param, warnings)?;
+            let mut listed = parse_operations(&name, &entry.operation_strategies, warnings)?;
             let inherited = strategies.default.operations.iter().flat_map(|operations| &operations.listed);
             for (operation, probability) in inherited {
                 if listed.iter().all(|(own, _)| own != operation) {
@@ -127,7 +131,8 @@ impl Strategies {
     }
 }
 
-/// The per-operation part of a strategy; `None` if no operation is listed.
+/// The per-operation part of a strategy; `None` if no operation is listed. Unlisted operations get the probability in
+/// `pick`. This part cannot express traces per second, so a rate limit becomes [`PROBABILITY_OF_UNKNOWN`].
 fn per_operation(pick: Pick, listed: Vec<(String, f64)>) -> Option<Operations> {
     let default_probability = match pick {
         Pick::Probability(probability) => probability,
@@ -137,9 +142,9 @@ fn per_operation(pick: Pick, listed: Vec<(String, f64)>) -> Option<Operations> {
 }
 
 /// Converts an entry's `type` and `param`. `name` describes the entry in errors and warnings.
-fn pick(name: &str, r#type: &str, param: f64, warnings: &mut Vec<String>) -> Result<Pick, StrategiesError> {
+fn parse_pick(name: &str, r#type: &str, param: f64, warnings: &mut Vec<String>) -> Result<Pick, StrategiesError> {
     match r#type {
-        "probabilistic" => Ok(Pick::Probability(probability(name, param)?)),
+        "probabilistic" => Ok(Pick::Probability(check_probability(name, param)?)),
         "ratelimiting" if (0.0..=f64::from(i16::MAX)).contains(&param) => Ok(Pick::TracesPerSecond(param as u32)),
         "ratelimiting" => Err(StrategiesError::Rate { entry: name.to_owned(), param }),
         other => {
@@ -149,7 +154,7 @@ fn pick(name: &str, r#type: &str, param: f64, warnings: &mut Vec<String>) -> Res
     }
 }
 
-fn probability(name: &str, param: f64) -> Result<f64, StrategiesError> {
+fn check_probability(name: &str, param: f64) -> Result<f64, StrategiesError> {
     if (0.0..=1.0).contains(&param) {
         Ok(param)
     } else {
@@ -158,7 +163,7 @@ fn probability(name: &str, param: f64) -> Result<f64, StrategiesError> {
 }
 
 /// The probability of each operation. If an operation is listed twice, its first entry counts.
-fn operations(
+fn parse_operations(
     name: &str,
     entries: &[OperationEntry],
     warnings: &mut Vec<String>,
@@ -170,7 +175,7 @@ fn operations(
             warnings.push(format!("{name} is ignored: operations can only be `probabilistic`, not `{type}`"));
             continue;
         }
-        let probability = probability(&name, *param)?;
+        let probability = check_probability(&name, *param)?;
         if listed.iter().all(|(known, _)| known != operation) {
             listed.push((operation.clone(), probability));
         }

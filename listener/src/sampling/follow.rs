@@ -1,5 +1,10 @@
 //! The background task that keeps the sampling strategies up to date with incoming root spans, and with edits to the
 //! strategies file.
+//!
+//! The task works in *steps* of [`STEP_SECONDS`]. During a step, it counts *root spans*, which have no parent and so
+//! stand for one trace each. At the end of the step, adaptive sampling adjusts each operation's probability to those
+//! counts. The spans come from a [`Live`] subscription to the listener's new rows, which skips rows if the task falls
+//! behind.
 use super::adaptive::STEP_SECONDS;
 use super::current::{Sampling, read};
 use crate::live::{Live, LiveEvent};
@@ -11,7 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{MissedTickBehavior, interval};
 
-/// Root span counts by service, operation and, if reported, probability (as bits).
+/// Root span counts by service, operation and the sampling probability that the span reported, if any. The probability
+/// is kept as bits, because an `f64` cannot be a key.
 type Roots = HashMap<(String, String, Option<u64>), u64>;
 
 impl Sampling {
@@ -35,14 +41,14 @@ impl Sampling {
                 _ = ticks.tick() => {
                     let sampling = self.clone();
                     let step = std::mem::take(&mut step);
-                    let _ = tokio::task::spawn_blocking(move || sampling.step(step)).await;
+                    let _ = tokio::task::spawn_blocking(move || sampling.end_step(step)).await;
                 }
             }
         }
     }
 
-    /// One step: adjusts and saves the probabilities, and reloads the file.
-    fn step(&self, step: Step) {
+    /// Ends a step: adjusts and saves the probabilities, and reloads the strategies file.
+    fn end_step(&self, step: Step) {
         self.adapt(step);
         self.reload_file();
     }
@@ -99,6 +105,7 @@ async fn next_event(live: &mut Option<Live>) -> Option<LiveEvent> {
 #[derive(Debug, Default)]
 struct Step {
     roots: Roots,
+    /// All spans that were counted, whether roots or not.
     spans: u64,
     missed: u64,
 }
@@ -109,6 +116,7 @@ impl Step {
         if self.spans == 0 { 1.0 } else { (self.spans + self.missed) as f64 / self.spans as f64 }
     }
 
+    /// Counts a batch of rows of the table `spans`.
     fn count(&mut self, batch: &RecordBatch) {
         self.spans += batch.num_rows() as u64;
         let text = |name: &str| batch.column_by_name(name).and_then(|column| column.as_string_opt::<i32>());
@@ -166,7 +174,7 @@ mod tests {
             step.count(&spans(10, Some(0.1)));
             // As many spans were missed as were counted.
             step.missed = 20;
-            sampling.step(step);
+            sampling.end_step(step);
         }
         // 20 roots at 0.1 in 10 s are 20 traces per second.
         let (name, adapted) = probability(&sampling)[0].clone();
@@ -193,7 +201,7 @@ mod tests {
             [(strategies("0.25"), 0.25), (strategies("7"), 0.25), ("{".into(), 0.25), (strategies("0"), 0.0)]
         {
             std::fs::write(&file, &text).unwrap();
-            sampling.step(Step::default());
+            sampling.end_step(Step::default());
             assert_eq!(sampling.strategy("a").pick, Pick::Probability(expected), "{text}");
         }
         std::fs::remove_file(&file).unwrap();

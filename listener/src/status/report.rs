@@ -10,6 +10,9 @@ use std::sync::atomic::Ordering;
 
 impl Listener {
     /// Reports whether messages are being accepted and delivered, with any problems and warnings.
+    ///
+    /// Not every problem clears `ok`. That flag is false only if messages were lost recently, if a thread has died, or
+    /// if a stopping listener has begun to close its inputs.
     pub fn health(&self) -> Health {
         let mut problems = self.inner.pipeline.problems();
         let has_lost_thread = self.inner.threads().iter().any(|threads| threads.has_lost_one());
@@ -25,6 +28,7 @@ impl Listener {
         // Failed inputs do not clear `ok`. Restarting this listener, or routing traffic away from it, would only stop
         // its other inputs too.
         problems.extend(self.input_failures());
+        // `left_out` describes the addresses and inherited sockets that the listener does not read.
         let mut warnings = self.inner.left_out.clone();
         warnings.extend(self.input_warnings());
         warnings.extend(self.inner.pipeline.outbox.queue_warnings());
@@ -67,12 +71,14 @@ impl Listener {
         text.finish() + &self.inner.gateway.as_ref().map(|gateway| gateway.metrics_text()).unwrap_or_default()
     }
 
+    /// Adds the counts of the *ledger*, which accounts for what became of every message.
     fn ledger_metrics(&self, text: &mut Exposition) {
         let ledger = self.ledger();
         text.value(Metric::Received, ledger.received);
         let reasons = ledger.rejections().map(|(reason, count)| (Some(("reason", reason.to_owned())), count));
         text.metric(Metric::Rejected, reasons);
         let rules = ledger.filtered_by_rule().map(|(rule, count)| (Some(("rule", rule.to_owned())), count));
+        // This metric has no variant in `Metric`, so it is added by name to the page that `text` wraps.
         text.0.metric(super::metric::FILTERED, rules);
         text.value(Metric::Dropped, ledger.dropped);
         text.value(Metric::Stored, ledger.stored);
@@ -83,6 +89,7 @@ impl Listener {
         text.value(Metric::DroppedByClients, ledger.dropped_by_clients);
     }
 
+    /// Adds the metrics of the datagram sockets, the journal, the statsd series and the senders.
     fn intake_metrics(&self, text: &mut Exposition) {
         let pipeline = &self.inner.pipeline;
         let sockets = &self.inner.sockets;
@@ -98,6 +105,7 @@ impl Listener {
         text.value(Metric::TornTails, self.inner.damage.torn_tails);
         text.value(Metric::CorruptRecords, pipeline.counters.totals().corrupt_records);
         text.value(Metric::UnreadableSegments, self.inner.damage.unreadable_segments);
+        // `with_ordered` reads the state that changes in journal order, which includes the series and the senders.
         let (series, overflow, senders) = pipeline.active.with_ordered(|ordered| {
             (ordered.aggregator.series(), ordered.aggregator.overflow().clone(), ordered.senders.count())
         });

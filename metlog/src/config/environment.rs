@@ -49,7 +49,8 @@ impl Config {
         }
     }
 
-    /// Like [`Config::with_env`], but looks each variable up with `get`, so that tests need not change the environment.
+    /// Overrides this configuration with the variables that `get` finds. Tests pass their own `get`, so that they need
+    /// not change the environment.
     pub(super) fn with_variables(
         mut self,
         get: impl Fn(&'static str) -> Option<String>,

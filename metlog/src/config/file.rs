@@ -91,6 +91,7 @@ fn read(text: &str, path: Option<&Path>) -> Result<Config, ConfigError> {
     read_table(section, SETTINGS).map_err(|error| toml_error(error.describe(text)))
 }
 
+/// Builds a `T` from a TOML table: starts with the default, and applies each key's function from `settings`.
 fn read_table<T: Default>(value: &Value<'_>, settings: &[Setting<T>]) -> Result<T, SettingError> {
     let mut target = T::default();
     for (key, value) in table(value)? {

@@ -48,6 +48,7 @@ const HEADER_BYTES_FIXED: usize = 7 + 4 * 8 + 4 + 3;
 pub struct Config {
     /// The listener's host; empty if the option is not set.
     host: String,
+    /// `None` stands for the default port on `host`. An empty list turns messages off.
     destinations: Option<Vec<Destination>>,
     statsd: bool,
     statsd_destination: Option<Destination>,
@@ -58,6 +59,7 @@ pub struct Config {
     hostname: Option<String>,
     severity: Severity,
     r#type: String,
+    /// `None` if the option is not set, which also allows longer datagrams for long messages.
     datagram_bytes: Option<usize>,
     queue_bytes: usize,
     flush_timeout: Duration,
@@ -271,6 +273,7 @@ impl Config {
         Ok(settings)
     }
 
+    /// The part of the queue's capacity that statsd lines leave for messages.
     fn message_queue_bytes(&self) -> usize {
         let statsd_bytes = if self.statsd { self.queue_bytes / STATSD_QUEUE_DIVISOR } else { 0 };
         self.queue_bytes - statsd_bytes
@@ -343,6 +346,7 @@ impl Config {
         })
     }
 
+    /// The key that signs datagrams; `None` if signing is off. The options `key_id` and `key` must be set together.
     fn signing_key(&self) -> Result<Option<SigningKey>, ConfigError> {
         match (&self.key_id, &self.key) {
             (None, None) => Ok(None),

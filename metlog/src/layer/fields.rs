@@ -34,10 +34,11 @@ pub(super) struct Scope {
     parent: Option<Arc<Scope>>,
 }
 
-/// The fields of the open spans.
+/// The scope of each open span, by the span's id. `Open` is a map that threads share.
 pub(super) type Scopes = Open<Scope>;
 
 impl Scopes {
+    /// Stores a new span's fields.
     pub(super) fn begin(&self, attributes: &Attributes<'_>, id: &Id) {
         let mut recorded = RecordedFields::default();
         attributes.record(&mut recorded);
@@ -45,6 +46,7 @@ impl Scopes {
         self.insert(id, Scope { recorded: Mutex::new(recorded), parent });
     }
 
+    /// Adds or replaces the fields that are recorded after a span has begun.
     pub(super) fn record(&self, id: &Id, values: &Record<'_>) {
         let Some(scope) = self.get(id) else { return };
         // The values are formatted before the lock is taken, because a value's `Debug` may itself log, and would
@@ -57,6 +59,7 @@ impl Scopes {
         }
     }
 
+    /// Pushes a span onto this thread's stack. Does nothing in an exiting thread whose stack is already gone.
     pub(super) fn enter(&self, id: &Id) {
         let _ =
             ENTERED.try_with(|entered| entered.borrow_mut().push(Entered { layer: self.address(), id: id.clone() }));

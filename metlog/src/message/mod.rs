@@ -21,10 +21,12 @@ const FIELDS_INLINE: usize = 8;
 #[derive(Debug, Clone)]
 #[must_use = "a message leaves with `.send()`"]
 pub struct MessageBuilder<'a, S = &'a str> {
+    /// The client's settings and queue; `None` if there is no client, so that nothing is sent.
     emitter: Option<&'a Emitter>,
     r#type: Option<&'a str>,
     logger: Option<&'a str>,
     severity: Option<Severity>,
+    /// In µs since 1970; `None` stands for the time of sending.
     timestamp: Option<i64>,
     tokens: &'a [S],
     fields: Fields<'a>,
@@ -103,6 +105,7 @@ impl<'a, S: AsRef<str>> MessageBuilder<'a, S> {
             payload: self.payload,
             ..Draft::default()
         };
+        // These are closures, because the message is encoded again if the current datagram turns out to be full.
         let tokens = || self.tokens.iter().map(S::as_ref);
         let fields = || (0..self.fields.len()).map(|i| self.fields.get(i));
         emitter.emit(self.timestamp, draft, tokens, fields)

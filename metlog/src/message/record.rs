@@ -39,6 +39,8 @@ impl MessageBuilder<'_> {
             self = self.field(SERVICE, service);
         }
         self.logger = self.logger.map(|logger| &logger[..logger.floor_char_boundary(NAME_BYTES_MAX)]);
+        // `room` is what the largest datagram leaves for the payload and the fields, after its header, the message's
+        // logger and type, and the field with the service's version.
         let name_bytes = self.logger.map_or(0, str::len) + self.r#type.unwrap_or(&settings.r#type).len();
         let overhead = RESERVED_BYTES + name_bytes + field_size((VERSION, &settings.service_version));
         let datagram_bytes = settings.long_datagram_bytes.unwrap_or(settings.datagram_bytes);
@@ -59,8 +61,10 @@ impl MessageBuilder<'_> {
         let (mut intact, others): (Vec<_>, Vec<_>) = self.fields.iter().partition(is_never_truncated);
         intact.push((TRUNCATED, "true"));
         let room = room.saturating_sub(intact.iter().copied().map(field_size).sum());
+        // Step 1: select the fields that stay. Their names are not cut, so only the remaining room is for values.
         let kept = select_fields(others, room / 2);
         let room = room.saturating_sub(kept.iter().map(|(name, _)| size(name)).sum());
+        // Step 2: cut the payload and the values to one common limit.
         let sizes = kept.iter().map(|(_, value)| size(value)).chain([size(self.payload)]).collect();
         let limit = size_limit(sizes, room);
         let payload = truncate(self.payload, limit);
@@ -133,6 +137,7 @@ fn size_limit(mut sizes: Vec<usize>, mut room: usize) -> usize {
     usize::MAX
 }
 
+/// Cuts a text, and ends it with an ellipsis, if its [`size`] on the wire exceeds `limit`.
 fn truncate(text: &str, limit: usize) -> Cow<'_, str> {
     if size(text) <= limit {
         return text.into();

@@ -43,6 +43,7 @@ pub(super) fn ticks() -> u64 {
     if USES_COUNTER.load(Ordering::Relaxed) == YES { counter() } else { 0 }
 }
 
+/// Reads the TSC. Only [`ticks`] calls this, after checking that the TSC is usable.
 #[cfg(target_arch = "x86_64")]
 #[inline]
 fn counter() -> u64 {

@@ -11,6 +11,13 @@
 //! ```
 //!
 //! Then the thread sends a heartbeat if one is due, and sleeps for 1 to 20 ms: the more traffic, the shorter.
+//!
+//! A *heartbeat* tells the listener how many datagrams have been sent, so that the listener notices if the last ones
+//! were lost. Each header also carries the running total of items that the client has *dropped*.
+//!
+//! The [`Sender`] has a [`Drain`] for each lane, which takes the datagrams out. The drain's [`Output`] numbers them,
+//! and passes them to an [`Outlet`] for each destination, which owns the socket. An [`Encoder`] is a datagram of
+//! messages, and [`Lines`] is a datagram of statsd lines.
 use super::clock::{Clock, Measure};
 use super::heartbeat::{CLOSING_PAUSES, Schedule};
 use super::lane::{Datagram, Lane, Lines, restore_pool};
@@ -87,7 +94,9 @@ pub(super) fn prepare(settings: &Settings, origin: Origin) -> (State, Sender) {
     let mut message_drain = None;
     if !settings.destinations.is_empty() {
         let (mut lane, spare) = Lane::new(settings.message_datagrams, || encoder(settings.datagram_bytes));
+        // `long` is scratch space for a message that is too long for a pooled datagram.
         lane.long = settings.long_datagram_bytes.map(encoder);
+        // `Moves` tells a listener which datagrams went elsewhere, when the destination's address changes.
         let outlet = |destination| Outlet::with_moves(destination, Moves::new(encoder(settings.datagram_bytes)));
         messages = Some(lane);
         message_drain = Some(Drain::new(spare, settings.destinations.iter().cloned().map(outlet).collect()));
@@ -121,6 +130,7 @@ enum Tick {
         /// The share of the pool that was full, for messages or statsd lines, whichever is greater.
         share: f64,
     },
+    /// Both lanes were empty.
     Nothing,
     /// The pipe is closing, and this tick has sent everything that was left.
     Last,
@@ -137,29 +147,29 @@ impl Sender {
     /// The sender thread's loop, which returns when the pipe is closed.
     fn run(&mut self, ExitGuard(pipe): &ExitGuard) {
         let mut quiet_ticks = 0;
-        let mut measure = Measure::new();
+        let mut calibration = Measure::new();
         let mut pause = TICK;
-        let mut last = Instant::now();
+        let mut last_tick = Instant::now();
         loop {
             pipe.sleep(quiet_ticks >= QUIET_TICKS, pause, self.heartbeats.pause(Instant::now()));
             let now = Instant::now();
-            let elapsed = now - last;
-            last = now;
+            let elapsed = now - last_tick;
+            last_tick = now;
             pause = TICK;
-            match self.tick(pipe, &mut measure) {
+            match self.tick(pipe, &mut calibration) {
                 Tick::Sent { share } => {
                     quiet_ticks = 0;
                     pause = next_pause(share, elapsed);
                 }
                 Tick::Nothing => quiet_ticks += 1,
-                Tick::Last => return self.end(pipe),
+                Tick::Last => return self.send_closing_heartbeats(pipe),
             }
         }
     }
 
     /// Sends everything that is queued now. Items that arrive meanwhile wait for the next tick, so that a tick always
     /// ends.
-    fn tick(&mut self, pipe: &Pipe, measure: &mut Measure) -> Tick {
+    fn tick(&mut self, pipe: &Pipe, calibration: &mut Measure) -> Tick {
         let mut state = pipe.lock();
         // Flushes are numbered. This tick completes all flushes that have been requested so far.
         let flush_wanted = state.control.flush_wanted;
@@ -170,10 +180,10 @@ impl Sender {
         drop(state);
         // statsd lines go first, so that the headers of the messages can report any lines that a socket refused.
         if let Some(drain) = &mut self.statsd {
-            drain.run(pipe, statsd);
+            drain.send_waiting(pipe, statsd);
         }
         if let Some(drain) = &mut self.messages {
-            drain.run(pipe, messages);
+            drain.send_waiting(pipe, messages);
             if must_flush {
                 drain.announce_dropped(pipe);
             }
@@ -192,7 +202,7 @@ impl Sender {
             }
         }
         // Each tick also recalibrates the clock that dates messages.
-        let rate = measure.rate();
+        let rate = calibration.rate();
         let mut state = pipe.lock();
         state.control.flush_done = flush_wanted;
         if let Some(rate) = rate {
@@ -210,7 +220,7 @@ impl Sender {
     }
 
     /// Sends the closing heartbeats, after the queue has been emptied.
-    fn end(&mut self, pipe: &Pipe) {
+    fn send_closing_heartbeats(&mut self, pipe: &Pipe) {
         let Some(drain) = &mut self.messages else { return };
         if !drain.has_heartbeats() {
             return;
@@ -270,7 +280,7 @@ struct Output {
     send_errors: u64,
     /// How many statsd values were in datagrams that a socket refused. Those datagrams have no sequence number that
     /// would show the loss to the listener, so the values are added to the count of dropped items.
-    dropped: u64,
+    refused_values: u64,
 }
 
 impl Output {
@@ -284,7 +294,7 @@ impl Output {
             }
         }
         self.send_errors += refused;
-        self.dropped += refused * datagram.unnumbered();
+        self.refused_values += refused * datagram.unnumbered();
         datagram.clear();
         self.sequence += 1;
         self.announced_dropped = dropped;
@@ -293,12 +303,12 @@ impl Output {
 
 impl<D: Traffic> Drain<D> {
     fn new(spare: D, outlets: Vec<Outlet>) -> Drain<D> {
-        let output = Output { outlets, sequence: 0, announced_dropped: 0, send_errors: 0, dropped: 0 };
+        let output = Output { outlets, sequence: 0, announced_dropped: 0, send_errors: 0, refused_values: 0 };
         Drain { spare, batch: Vec::with_capacity(BATCH_DATAGRAMS), output }
     }
 
     /// Sends the waiting datagrams, oldest first, and returns them to the pool.
-    fn run(&mut self, pipe: &Pipe, waiting: Waiting) {
+    fn send_waiting(&mut self, pipe: &Pipe, waiting: Waiting) {
         let mut remaining = waiting.full;
         let mut taken = 0;
         // The last iteration takes nothing, and only returns the last batch to the pool.
@@ -333,6 +343,8 @@ impl<D: Traffic> Drain<D> {
         }
     }
 
+    /// Sends the spare. That is the half-filled datagram of this tick, or else an empty datagram, whose header still
+    /// reports the count of dropped items.
     fn send_spare(&mut self, pipe: &Pipe) {
         let dropped = pipe.lock().control.stats.dropped;
         self.output.send(&mut self.spare, dropped);
@@ -344,7 +356,7 @@ impl<D: Traffic> Drain<D> {
         let stats = &mut state.control.stats;
         *D::sent(stats) += datagrams as u64;
         stats.send_errors += std::mem::take(&mut self.output.send_errors);
-        stats.dropped += std::mem::take(&mut self.output.dropped);
+        stats.dropped += std::mem::take(&mut self.output.refused_values);
     }
 }
 
@@ -407,6 +419,7 @@ impl Pipe {
 }
 
 impl State {
+    /// True if the sender thread has nothing to do: nothing is queued, no flush waits, and the pipe is not closing.
     fn is_idle(&self) -> bool {
         let empty =
             self.messages.as_ref().is_none_or(Lane::is_empty) && self.statsd.as_ref().is_none_or(Lane::is_empty);

@@ -29,6 +29,7 @@ pub(crate) trait Datagram: Clone {
     fn prefetch(&self) {}
 }
 
+/// An `Encoder` is a datagram of messages in the wire format, which has sequence numbers.
 impl Datagram for Encoder {
     fn buffer_bytes(&self) -> usize {
         Encoder::buffer_bytes(self)
@@ -146,9 +147,9 @@ impl<D: Datagram> Lane<D> {
     /// spare.
     pub fn new(datagrams: usize, make: impl Fn() -> D) -> (Lane<D>, D) {
         // Two of the datagrams are not free: the current one and the spare.
-        let waiting = datagrams.saturating_sub(2).max(1);
-        let free = (0..waiting).map(|_| make()).collect();
-        (Lane { current: make(), full: VecDeque::with_capacity(waiting), free, long: None }, make())
+        let free_count = datagrams.saturating_sub(2).max(1);
+        let free = (0..free_count).map(|_| make()).collect();
+        (Lane { current: make(), full: VecDeque::with_capacity(free_count), free, long: None }, make())
     }
 
     /// Calls `write` to add an item to the current datagram, or to the next one if the current one is full. Returns the
@@ -172,6 +173,7 @@ impl<D: Datagram> Lane<D> {
                 // A few long messages would fill the queue, so the sender thread is woken at once.
                 Ok(()) if is_long => return (self.queue_long(), true),
                 Ok(()) => return (Outcome::Queued, urgent),
+                // `never` means that the item would not fit even if the datagram were empty.
                 Err(DoesNotFit { never: true }) if is_largest => return (Outcome::Oversize, urgent),
                 Err(DoesNotFit { never: true }) => is_long = true,
                 Err(DoesNotFit { never: false }) => {

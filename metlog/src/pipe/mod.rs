@@ -6,6 +6,10 @@
 //! A caller makes no system call, except to wake the sender thread: when the thread is asleep, when half of the pool is
 //! full, and after a long message. The sender thread polls more often the more traffic there is, and sleeps while there
 //! is none. The thread never holds the mutex while it sends.
+//!
+//! Messages and statsd lines each have their own pool, called a [`Lane`]. An [`Encoder`] is a datagram of messages, and
+//! [`Lines`] is a datagram of statsd lines. A *frame* is one item in an `Encoder`: a message, a span, or a result of
+//! the *mesh*, metlog's network prober. A *draft* is a message or span that borrows its text and is not encoded yet.
 mod clock;
 mod current;
 mod drain;
@@ -65,13 +69,15 @@ struct State {
     messages: Option<Lane<Encoder>>,
     statsd: Option<Lane<Lines>>,
     control: Control,
+    /// Turns the processor's tick count into a timestamp, which is cheaper than reading the system clock.
     clock: Clock,
 }
 
 /// One process's queues and sender thread.
 #[derive(Debug)]
 pub(crate) struct Pipe {
-    /// The fork generation in which the pipe was made; see `fork.rs`.
+    /// How many forks lay behind the process that made the pipe. A forked child has a higher count, and so knows that
+    /// it must start a pipe of its own.
     generation: u64,
     state: Mutex<State>,
     /// The sender thread sleeps on this condition variable.
@@ -162,7 +168,9 @@ impl Pipe {
         pipe
     }
 
-    /// Encodes a message straight into the datagram that will carry it. `timestamp` defaults to the current time.
+    /// Encodes a message straight into the datagram that will carry it. `timestamp` (µs since 1970) defaults to the
+    /// current time. `tokens` and `fields` are functions, because the message is encoded again if the current datagram
+    /// is full.
     #[inline]
     pub fn push<'t, 'f, T, F>(
         &self,
@@ -187,6 +195,7 @@ impl Pipe {
         self.push_frame(|encoder, now, is_largest| {
             loop {
                 let pushed = encoder.push_span(now, &span);
+                // `never` means that the span would not fit even if the datagram were empty.
                 let fits_no_datagram = is_largest && pushed == Err(DoesNotFit { never: true });
                 if !fits_no_datagram {
                     return pushed;
@@ -219,7 +228,7 @@ impl Pipe {
         let (Some(lane), Lifecycle::Running) = (messages, control.lifecycle) else { return control.refuse() };
         let now = clock.micros(ticks);
         let (outcome, urgent) = lane.push(|encoder, is_largest| push(encoder, now, is_largest));
-        self.finish(guard, urgent, outcome, |stats| stats.queued += 1)
+        self.count_and_wake(guard, urgent, outcome, |stats| stats.queued += 1)
     }
 
     /// Queues one statsd value, given in parts: a line, or the two lines of a negative gauge.
@@ -227,7 +236,7 @@ impl Pipe {
         self.push_statsd_with(|lines| lines.push(parts))
     }
 
-    /// Like [`Pipe::push_statsd`], but `write` produces the lines. `write` runs under the queue's lock, and runs a
+    /// Queues the statsd value that `write` appends to a datagram. `write` runs under the queue's lock, and runs a
     /// second time if the current datagram is full.
     #[inline]
     pub fn push_statsd_with(&self, write: impl Fn(&mut Lines) -> Result<(), DoesNotFit>) -> Outcome {
@@ -235,12 +244,13 @@ impl Pipe {
         let State { statsd, control, .. } = &mut *guard;
         let (Some(lane), Lifecycle::Running) = (statsd, control.lifecycle) else { return control.refuse() };
         let (outcome, urgent) = lane.push(|lines, _| write(lines));
-        self.finish(guard, urgent, outcome, |stats| stats.statsd_queued += 1)
+        self.count_and_wake(guard, urgent, outcome, |stats| stats.statsd_queued += 1)
     }
 
-    /// Counts an outcome, unlocks, and wakes the sender thread if needed.
+    /// Counts an outcome, unlocks, and wakes the sender thread if needed. `count` increments the counter for a queued
+    /// item. `urgent` is true if the lane is filling up, so that the sender thread should not wait for its next round.
     #[inline]
-    fn finish(
+    fn count_and_wake(
         &self,
         mut guard: MutexGuard<'_, State>,
         urgent: bool,

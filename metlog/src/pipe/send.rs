@@ -1,5 +1,14 @@
 //! Sends datagrams to one destination, on the sender thread. Failed sends are not retried: the listener sees a gap in
 //! the sequence.
+//!
+//! An [`Outlet`] opens its socket at the first send, and then adapts to three kinds of trouble:
+//!
+//! - The socket is full. The outlet waits briefly for room, but only once until the socket accepts a datagram again.
+//! - A send fails. The outlet opens a new socket, unless the last attempt to open one was recent.
+//! - A hostname gets a new address. The outlet looks the name up every minute and after failures, in another thread,
+//!   and keeps sending to the old address until the answer arrives.
+//!
+//! The targets `Capture`, which keeps datagrams for tests, and `Noop`, which discards them, have no socket.
 use super::moves::Moves;
 use crate::destination::{Destination, Target};
 use metlog_wire::limits::DATAGRAM_BYTES_MAX;
@@ -53,7 +62,9 @@ pub(super) struct Outlet {
     looked_up: bool,
     /// True if the socket stayed full for [`CONGESTION_WAIT`], and has not taken a datagram since.
     congested: bool,
-    /// The destination's former addresses. `None` for statsd lines, whose datagrams are not numbered.
+    /// The destination's former addresses. When the address changes, `Moves` tells the new listener which sequence
+    /// numbers went elsewhere, so that they do not count as lost. `None` for statsd lines, whose datagrams are not
+    /// numbered.
     moves: Option<Moves>,
 }
 
@@ -110,6 +121,7 @@ impl Outlet {
         }
     }
 
+    /// Sends a datagram of any kind, and updates the outlet's state from the result. Returns false on failure.
     fn send(&mut self, bytes: &[u8]) -> bool {
         if let Target::Noop = self.destination.0 {
             return true;
@@ -120,13 +132,13 @@ impl Outlet {
             // On UDP, `ConnectionRefused` reports the failure of an earlier datagram, and the current one was not sent.
             // On a Unix socket, the listener may have restarted at the same path. In both cases a second attempt may
             // work.
-            self.close_if_due();
+            self.reconnect_if_due();
             sent = self.try_send(bytes);
         }
         match &sent {
             Ok(()) => self.congested = false,
             Err(error) if error.kind() == ErrorKind::WouldBlock => self.congested = true,
-            Err(_) => self.close_if_due(),
+            Err(_) => self.reconnect_if_due(),
         }
         sent.is_ok()
     }
@@ -218,6 +230,8 @@ impl Outlet {
         if !self.looked_up {
             return false;
         }
+        // `None` means that no lookup is pending. Otherwise `try_recv` polls the lookup, whose answer may itself be an
+        // error.
         match self.looking_up.as_ref().map(Receiver::try_recv) {
             // No lookup is pending, and the last one is old.
             None if self.opened_at.is_none_or(|at| at.elapsed() >= age) => {
@@ -252,7 +266,7 @@ impl Outlet {
 
     /// Handles a failed send, after which the destination may have moved. A hostname is looked up again. Any other
     /// socket is closed, so that the next send reopens it. Neither happens while the socket is still new.
-    fn close_if_due(&mut self) {
+    fn reconnect_if_due(&mut self) {
         let is_hostname = self.follow_name(REOPEN_UDP_AFTER);
         if !is_hostname && self.may_reopen() {
             self.socket = None;

@@ -2,7 +2,8 @@
 //! feature `metrics`).
 //!
 //! A *series* is a name with its labels. Each use of a macro such as `counter!` asks the recorder for a *handle* to its
-//! series, so the recorder caches the handles.
+//! series, so the recorder caches the handles. Each cache is a `Table` of fixed size. When a table is full, its
+//! `get_or_insert` returns the new value as `Err`, without storing it.
 mod series;
 mod table;
 
@@ -119,6 +120,7 @@ impl Recorder {
         self
     }
 
+    /// Prepares the name and tags of a series' statsd lines, for this recorder's client.
     fn sender(&self, key: &Key) -> LineSender {
         LineSender::new(self.client.as_ref().map_or(ClientRef::Global, Client::downgrade), key)
     }
@@ -136,6 +138,8 @@ impl Recorder {
         Counter::from_arc(Arc::new(CounterSeries::new(self.sender(key), caching)))
     }
 
+    /// Creates a gauge's handle. DogStatsD has no deltas for a gauge with tags, so a gauge with labels keeps its own
+    /// value.
     fn new_gauge(&self, key: &Key, caching: Caching) -> Gauge {
         let has_labels = key.labels().next().is_some();
         if has_labels {

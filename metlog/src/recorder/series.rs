@@ -90,6 +90,7 @@ impl LineSender {
         LineSender { client, head: format!("{name}:"), tags }
     }
 
+    /// Queues one line. `form` selects the line's statsd type, such as `|c` for `Form::Count`.
     fn send(&self, value: Quantity, form: Form) -> Outcome {
         let sent = self.client.with(|emitter| match &emitter.statsd {
             Some(statsd) => statsd.send(form, &self.head, value, &self.tags),
@@ -98,6 +99,7 @@ impl LineSender {
         sent.unwrap_or(Outcome::Off)
     }
 
+    /// Counts a value that cannot be sent in the client's statistics, if statsd is on.
     fn count_dropped(&self) {
         self.client.with(|emitter| {
             if emitter.statsd.is_some() {
@@ -106,6 +108,7 @@ impl LineSender {
         });
     }
 
+    /// True if statsd is on, and the option `disabled_timers` does not cover this name.
     fn is_timed(&self, name: &str) -> bool {
         self.client.with(|emitter| emitter.is_timed(name)).unwrap_or_default()
     }
@@ -201,6 +204,8 @@ impl LabelledGaugeSeries {
         if updated.is_err() {
             return self.sender.count_dropped();
         }
+        // `send_latest` reads the value under the queue's lock, so that no thread queues an older value after a newer
+        // one.
         let LineSender { client, head, tags } = &self.sender;
         let read = || f64::from_bits(self.value.load(Ordering::Relaxed));
         client.with(|emitter| {

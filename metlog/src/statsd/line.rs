@@ -118,7 +118,8 @@ fn push_sanitized<const N: usize>(text: &mut InlineText<N>, part: &str, is_delim
     }
 }
 
-/// Like [`push_sanitized`], for any value. If its `Display` fails, the value is cut off, but the line stays whole.
+/// Appends a formatted value, with `_` in place of each delimiter. If the value's `Display` fails, the value is cut
+/// off, but the line stays whole.
 fn push_displayed<const N: usize>(text: &mut InlineText<N>, value: &dyn Display, is_delimiter: impl Fn(char) -> bool) {
     let _ = write!(Sanitizer { text, is_delimiter }, "{value}");
 }

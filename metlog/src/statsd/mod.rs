@@ -4,6 +4,9 @@
 //! cadence allocates a `String` for each line, and has no signed gauge deltas, negative gauges, fractional timers or
 //! sets of strings. So this library formats its own lines on the stack, and passes them through cadence's `Metric`
 //! trait. An application may also call cadence directly, which writes to the same queue.
+//!
+//! In the methods here, `rate` is the fraction of calls that are sent, and `tags` is a line's finished tag section:
+//! empty, or `|#key:value,…`. A line's type is `c` for a counter, `ms` for a timer, and `g` for a gauge.
 mod line;
 mod number;
 pub(crate) mod sample;
@@ -35,6 +38,7 @@ pub(crate) struct Statsd {
     cadence: StatsdClient,
     /// What every name begins with: empty, or ending in a dot.
     prefix: String,
+    /// The client's queue. `pipes.current()` gives the calling process's own, since a forked child needs a new one.
     pipes: Arc<Pipes>,
 }
 
@@ -118,6 +122,7 @@ impl Statsd {
         if !sample::is_sampled(rate) {
             return Outcome::SampledOut;
         }
+        // The lines get the rate 1, which is not written, because a gauge's value is never scaled up.
         let mut line = Line::default();
         if number::is_negative(&value) {
             line.add(&self.prefix, name, &0, "g", 1.0);
@@ -128,6 +133,7 @@ impl Statsd {
         self.enqueue(&line)
     }
 
+    /// Changes a gauge. The value always has a sign, as in `g:+2|g`, because a bare number would set the gauge.
     pub fn gauge_delta(&self, name: &str, delta: Quantity) -> Outcome {
         if !number::is_finite(&delta) {
             return self.pipes.current().count_dropped();

@@ -4,6 +4,9 @@
 //! The [`ResponseFuture`] owns the exchange until the response's head is ready, and then hands it to the response's
 //! [`Body`]. A response that is sent to its end is counted with its status, such as 200. If the client disconnects
 //! halfway, the body is dropped, and the request is counted with the status 499.
+//!
+//! Two layers use exchanges. The server layer follows the requests that the application receives, and the client layer
+//! follows those that it sends.
 use super::body::Body;
 use super::exception::Exception;
 use crate::Status;
@@ -84,6 +87,7 @@ impl MetricNames {
 #[derive(Debug)]
 pub(super) struct Exchange {
     pub span: Span,
+    /// The metlog client that sends the metrics. This is not the HTTP client.
     pub client: ClientRef,
     /// `None` in a client layer, which sends no metrics.
     pub metric_names: Option<std::sync::Arc<MetricNames>>,
@@ -92,12 +96,14 @@ pub(super) struct Exchange {
     pub began: Instant,
     /// True if the request has gRPC's content type.
     pub is_grpc: bool,
+    /// The HTTP status; `None` until the response's head arrives or the service fails.
     status: Option<u16>,
     grpc_status: Option<u16>,
     /// The response has gRPC's content type.
     is_grpc_response: bool,
     /// True if the response has reached its end or failed, rather than being abandoned.
     is_complete: bool,
+    /// True once the span has ended and the metrics are sent, which must happen only once.
     has_ended: bool,
 }
 
@@ -154,7 +160,7 @@ impl Exchange {
     }
 
     /// Marks the span as failed, and adds the exception as an event.
-    fn record(&self, exception: &Exception) {
+    fn record_exception(&self, exception: &Exception) {
         let Exception { r#type, message } = exception;
         let attributes = [("exception.type", (*r#type).into()), ("exception.message", message.as_str().into())];
         self.span.event_with("exception", &attributes);
@@ -163,12 +169,13 @@ impl Exchange {
 
     /// Ends the exchange, because the service or the body failed.
     pub fn failed(&mut self, exception: &Exception) {
-        self.record(exception);
+        self.record_exception(exception);
         self.status.get_or_insert(INTERNAL_SERVER_ERROR);
         self.is_complete = true;
         self.end();
     }
 
+    /// Ends the span and sends the metrics, at the first call only. An incomplete response counts as abandoned.
     fn end(&mut self) {
         if self.has_ended {
             return;
@@ -308,10 +315,11 @@ where
         Poll::Ready(match polled {
             Ok(response) => {
                 if let Some(exchange) = &mut exchange {
+                    // A handler can give the cause of a server error as an `Exception` in the response's extensions.
                     if response.status().is_server_error()
                         && let Some(exception) = response.extensions().get::<Exception>()
                     {
-                        exchange.record(exception);
+                        exchange.record_exception(exception);
                     }
                     exchange.response(response.status(), response.headers());
                 }

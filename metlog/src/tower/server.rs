@@ -27,6 +27,7 @@ pub struct Head<'r> {
     pub extensions: &'r Extensions,
 }
 
+/// A function that finds a request's route template; see [`Layer::route`].
 type Route = dyn for<'r> Fn(&Head<'r>) -> Option<Cow<'r, str>> + Send + Sync;
 
 /// A layer for servers: see the [module](super).
@@ -76,10 +77,15 @@ impl Layer {
         self
     }
 
+    /// Starts a request's span, as a child of the caller's span if the headers name one. The returned `Exchange`
+    /// follows the request until its response ends, and then ends the span and sends the metrics.
     fn begin<B>(&self, request: &mut Request<B>) -> Exchange {
         let client = self.client.as_ref().map_or(ClientRef::Global, Client::downgrade);
+        // `method_name` is for the span, as in `GET`, and `method` is for the counter's name, as in `get`.
         let (method_name, method) = method_names(request.method());
         let (parent, baggage) = headers::extract(request.headers());
+        // Baggage is key-value pairs that travel with a trace. A child span takes its baggage from its parent's
+        // context, so only a root span is given the baggage directly.
         let span = match parent {
             Some(parent) => {
                 Span::start_with(client.clone(), Some(&parent.with_baggage(baggage)), Vec::new(), method_name)
@@ -95,6 +101,7 @@ impl Layer {
         exchange
     }
 
+    /// Sets the span's kind and attributes from the request, and names the span after its gRPC method or its route.
     fn describe<B>(&self, span: &Span, method_name: &str, is_grpc: bool, request: &Request<B>) {
         let method = request.method();
         let uri = request.uri();
@@ -138,6 +145,7 @@ impl fmt::Debug for Layer {
     }
 }
 
+// The macro defines the `tower` service, which calls `Layer::begin` for each request.
 traced_service! {
     /// A service wrapped by a [`Layer`].
     Service, Layer

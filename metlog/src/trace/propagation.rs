@@ -1,5 +1,8 @@
 //! Reads a trace context from a request's headers, and writes one to headers, in the formats of W3C, Jaeger and Zipkin
 //! (B3). Incoming headers are untrusted, so their number and size are limited.
+//!
+//! A *context* identifies a trace and the caller's span, and says whether the trace is sampled. *Baggage* is the
+//! application's own key-value pairs, which travel with the trace. The *debug* flag of Jaeger and B3 forces sampling.
 use super::baggage::{self, Item};
 use super::context::{Context, id};
 use super::w3c;
@@ -98,6 +101,7 @@ pub(crate) fn extract<'h>(headers: impl IntoIterator<Item = (&'h str, &'h str)>)
     (context, items)
 }
 
+/// The values of all headers with this name, in any case. Oversized values are skipped.
 fn header_values<'h>(headers: &'h [(&'h str, &'h str)], name: &'h str) -> impl Iterator<Item = &'h str> {
     let is_match =
         move |(known, value): &&(&str, &str)| known.eq_ignore_ascii_case(name) && value.len() <= VALUE_BYTES_MAX;
@@ -112,13 +116,15 @@ fn single_value<'h>(headers: &'h [(&'h str, &'h str)], name: &'h str) -> Option<
     if is_repeated { None } else { Some(value) }
 }
 
+/// Parses `traceparent` and `tracestate`.
 fn w3c(headers: &[(&str, &str)]) -> Option<Context> {
     let mut context = w3c::parent(single_value(headers, "traceparent")?)?;
     context.trace_state = w3c::state(header_values(headers, "tracestate"));
     Some(context)
 }
 
-/// A context from a caller that uses Jaeger or B3, which have no trace state.
+/// A context from a caller that uses Jaeger or B3. These formats have no trace state, and no flag that says that the
+/// trace id is random. `sampled` is `None` if the caller left the decision open.
 fn remote(trace_id: [u8; 16], span_id: [u8; 8], sampled: Option<bool>, debug: bool) -> Context {
     Context {
         trace_id,
@@ -169,6 +175,7 @@ fn b3(headers: &[(&str, &str)]) -> Option<Context> {
     Some(remote(b3_trace_id(trace)?, b3_span_id(span)?, sampled, debug))
 }
 
+/// Parses the `X-B3-…` headers. `X-B3-Flags: 1` means debug.
 fn b3_multi(headers: &[(&str, &str)]) -> Option<Context> {
     let value = |name| single_value(headers, name).map(str::trim);
     let trace = b3_trace_id(value("x-b3-traceid")?)?;

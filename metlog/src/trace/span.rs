@@ -1,5 +1,9 @@
 //! Spans in progress. A span collects attributes, events and links while its operation runs, and is sent when it is
 //! dropped.
+//!
+//! Every span has a [`Context`], which holds the ids and the sampling decision that are passed on to children and to
+//! other services. Only a sampled span also has a `Record`, which holds the data to send. The module `current` keeps a
+//! stack of the spans that each thread has *entered*, and the innermost one is the thread's current span.
 use super::baggage::Item;
 use super::context::Context;
 use super::{SPAN_PARTS_MAX, current, ids};
@@ -45,6 +49,7 @@ struct Record {
     start: i64,
     /// The start on the monotonic clock, from which the duration and the times of events are measured.
     started: Instant,
+    /// The attributes, events and links are encoded in the wire format as they are added.
     attributes: Encoded,
     events: Encoded,
     links: Encoded,
@@ -90,13 +95,15 @@ impl Span {
         Span::start_with(client, parent, Vec::new(), name)
     }
 
-    /// Starts a span like [`Span::start`]. A root span gets `baggage`, and a child gets its parent's baggage instead.
+    /// Starts a child of `parent`, or else the root of a new trace. *Baggage* is key-value pairs that travel with a
+    /// trace. A root span gets `baggage`, and a child gets its parent's baggage instead.
     pub(crate) fn start_with(client: ClientRef, parent: Option<&Context>, baggage: Vec<Item>, name: &str) -> Span {
         // `sampling` is `None` if no client exists. Nothing is recorded then, and an undecided trace is not sampled.
         let sampling = client.with(|emitter| emitter.settings.sampling);
         let context = match parent {
             Some(parent) => {
                 let span_id = ids::span_id();
+                // A child follows its parent's decision. If the caller left the decision open, it is made now.
                 let sampled = match parent.sampled {
                     Some(sampled) => sampled,
                     None => sampling.is_some_and(|sampling| sampling.decide_late(ids::random())),
@@ -105,11 +112,13 @@ impl Span {
             }
             None => {
                 let trace_id = ids::trace_id();
+                // The trace state records the sampling probability.
                 let (sampled, trace_state) = sampling.map(|sampling| sampling.decide(trace_id)).unwrap_or_default();
                 Context {
                     trace_id,
                     span_id: ids::span_id(),
                     sampled: Some(sampled),
+                    // W3C's flag for a trace id that is random.
                     random: true,
                     debug: false,
                     trace_state,
@@ -233,10 +242,12 @@ impl Span {
         Entered { span: Held::Borrowed(self), not_send: PhantomData }
     }
 
+    /// Makes this span the thread's current one, without a guard. The caller must call [`Span::leave_here`] later.
     pub(crate) fn enter_here(&self) {
         current::enter(self.active.clone());
     }
 
+    /// Removes this span from the thread's stack of entered spans.
     pub(crate) fn leave_here(&self) {
         current::leave(&self.active);
     }
@@ -258,6 +269,7 @@ impl Span {
         self.finish();
     }
 
+    /// Sends the span if it is sampled. Only the first call sends; later calls return [`Outcome::Off`].
     fn finish(&self) -> Outcome {
         let Some(record) = &self.active.record else { return Outcome::SampledOut };
         let mut record = lock(record);
@@ -339,6 +351,7 @@ impl Record {
             dropped: [self.dropped_attributes, self.dropped_events, self.dropped_links],
             ..SpanDraft::default()
         };
+        // The resource describes the service, such as its version, and is the same for all of a client's spans.
         let push = |emitter: &Emitter| {
             emitter.pipes.current().push_span(&SpanDraft { resource: emitter.resource.as_ref(), ..draft })
         };

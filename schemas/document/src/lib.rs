@@ -16,6 +16,9 @@
 //!            line 3, listener.colour: unknown key, expected one of: statsd
 //! ```
 //!
+//! In the types of the `toml` crate, a `DeTable` is a parsed table, a `DeValue` is a parsed value, and `Spanned` adds a
+//! *span*, which is the range of bytes in the file.
+//!
 //! This crate is internal: its API may change in any release.
 pub mod value;
 
@@ -74,11 +77,12 @@ impl fmt::Display for Problem {
     }
 }
 
-/// State collected while reading a file.
+/// What the sections record while a file is read. All sections share the document, so this is in a `RefCell`.
 #[derive(Debug, Default)]
 struct Notes {
     problems: Vec<Problem>,
-    /// The span of the value of each key that is both present and requested.
+    /// For each key that is both present and requested, the span of its value, by full path. A conflict is reported
+    /// there.
     places: BTreeMap<String, Range<usize>>,
     /// Every requested key, present or not, without array indices.
     asked: BTreeSet<String>,

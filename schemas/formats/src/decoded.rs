@@ -3,6 +3,15 @@
 //! The output is rows, counts, examples of refused input, and metric values for the *open window*, which is the
 //! interval whose values the listener is aggregating now. A journal *record* is a batch of datagrams that were written
 //! to the journal together.
+//!
+//! Decoding has three phases. [`Format::enter`](crate::Format::enter) runs in journal order, and updates the
+//! [`InOrder`] state. [`Format::decode`](crate::Format::decode) runs in any order, and fills a [`Decoded`].
+//! [`Decoded::settle`] runs in journal order again, and adds the metric values to the window.
+//!
+//! A *cumulative series* reports running totals, which the listener turns into increases: the [`Total`]s 10 and 25 give
+//! a [`Delta`] of 15. The rules for that depend on the [`Revision`](crate::Revision) that a journal was written with,
+//! so `InOrder` has one method for each: `grown` for the first, `increase` for the second, and `advance` for the
+//! current one.
 use crate::sample::{Sample, Value};
 use metlog_model::sent::TimerTypes;
 use metlog_model::table::Builders;
@@ -97,7 +106,7 @@ pub trait InOrder {
     /// The refusal reason.
     fn add(&mut self, sample: &Sample<'_>) -> Result<(), &'static str>;
 
-    /// Like [`InOrder::add`], and also records the statsd type (`ms`, `h` or `d`) that a timer's value was sent as.
+    /// Adds a value to the open window, and records the statsd type (`ms`, `h` or `d`) that a timer was sent as.
     ///
     /// # Errors
     /// The refusal reason.
@@ -106,7 +115,8 @@ pub trait InOrder {
         self.add(sample)
     }
 
-    /// Like [`InOrder::increase`], but follows the older decoding rules of [`super::Revision::First`].
+    /// Records a series' latest total, and returns the increase since its previous total. This follows the rules of
+    /// [`super::Revision::First`], in which a series has a single total, however many processes report it.
     ///
     /// # Errors
     /// The refusal reason: the total is not newer than the previous one, or there are too many series.
@@ -118,7 +128,7 @@ pub trait InOrder {
 
     /// Records the latest total from one writer of a cumulative series, and returns the increase since that writer's
     /// previous total. A *writer* is one process that reports the series; writers are distinguished by their start
-    /// times.
+    /// times. This follows the rules of [`super::Revision::Second`].
     ///
     /// # Errors
     /// The refusal reason: the total is not newer than the previous one, or there are too many series.
@@ -126,11 +136,12 @@ pub trait InOrder {
         self.grown(series.bytes, total, received_at)
     }
 
-    /// Like [`InOrder::increase`], but follows the rules of [`super::Revision::Third`]. The returned flag is true if
-    /// adding the increase to the total of the writer's previous row gives exactly the new total.
+    /// Records one writer's latest total, and returns the increase by the rules of [`super::Revision::Third`]. The
+    /// returned flag is true if adding the increase to the total of the writer's previous row gives exactly the new
+    /// total.
     ///
     /// # Errors
-    /// The same as for [`InOrder::increase`].
+    /// The refusal reason: the total is not newer than the previous one, or there are too many series.
     fn advance(&mut self, series: SeriesId<'_>, total: Total, received_at: i64) -> Result<(Delta, bool), &'static str> {
         Ok((self.increase(series, total, received_at)?, false))
     }
@@ -247,7 +258,7 @@ pub struct Decoded {
     /// The metric values that [`Format::decode`](crate::Format::decode) found. That phase runs in any order, so the
     /// values wait here until [`Decoded::settle`] adds them to the window in journal order.
     pub samples: Vec<OwnedSample>,
-    /// Up to [`REJECTS_MAX`] samples of refused input.
+    /// Up to [`REJECTS_MAX`] examples of refused input.
     pub rejects: Vec<Reject>,
 }
 
@@ -268,6 +279,7 @@ impl Decoded {
         self.add_typed(sample, TimerTypes::MILLISECONDS, state, entry);
     }
 
+    /// Adds a value to the open window, and counts it as accepted or refused. `types` is a timer's statsd type.
     #[inline(always)]
     pub(crate) fn add_typed(&mut self, sample: &Sample<'_>, types: TimerTypes, state: &mut impl InOrder, entry: Entry) {
         match state.add_typed(sample, types) {
@@ -285,13 +297,14 @@ impl Decoded {
         self.settle_typed(TimerTypes::MILLISECONDS, state, entry);
     }
 
-    /// Like [`Decoded::settle`], for a record whose timers were sent as this statsd type.
+    /// Adds `samples` to the open window, for a record whose timers were sent as the statsd type `types`.
     #[doc(hidden)]
     pub fn settle_typed(&mut self, types: TimerTypes, state: &mut impl InOrder, entry: Entry) {
         let mut samples = std::mem::take(&mut self.samples);
         for sample in samples.drain(..) {
             self.add_typed(&sample.sample(), types, state, entry);
         }
+        // Keep the empty vector's allocation for the next record.
         self.samples = samples;
     }
 }

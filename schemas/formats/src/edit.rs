@@ -2,6 +2,11 @@
 //!
 //! A datagram with a sequence number is kept even if the rules remove all of its rows. Otherwise the listener would see
 //! a gap in the sender's sequence, and count the datagram as lost.
+//!
+//! A `code` is the byte in a journal record that names the format of the record's datagrams. Each edit returns a
+//! [`Redacted`], the type that privacy rules use too: `datagram` is what remains to be journaled, `moved` has the parts
+//! that were converted to other formats, and `rejected` counts the refused messages. A [`Judge`] is a callback that
+//! gets each span's id, and returns the span's [`Fate`]: keep, drop or replace.
 use crate::metlog_json::{MetlogJson, objects};
 use crate::otlp::fields::{request_field, resource_group_field, scope_group_field, span_field};
 use crate::otlp::proto::{Cursor, Malformed, Value, put_bytes, put_message};
@@ -43,6 +48,7 @@ pub fn kind(code: u8, datagram: &[u8]) -> Kind {
     const OTLP_LOGS: u8 = Signal::Logs.code();
     const OTLP_TRACES: u8 = Signal::Traces.code();
     match code {
+        // A datagram with the code of `streams` may also be in the wire format or in JSON, so its first bytes decide.
         streams::CODE if datagram.starts_with(&streams::MAGIC) => Kind::Streams,
         Wire::CODE | streams::CODE if Wire::recognises(datagram) => Kind::Wire,
         Wire::CODE | streams::CODE if MetlogJson::recognises(datagram) => Kind::Messages,
@@ -90,6 +96,8 @@ pub fn take_messages(
                 return None;
             }
             for line in datagram.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty()) {
+                // statsd makes its rows in `enter`. `AcceptAll` stands in for the listener's state, which must not
+                // change here.
                 if starts_statsd_message(line) {
                     Statsd::enter(line, at, scratch, &mut AcceptAll, out)
                 } else {
@@ -108,6 +116,7 @@ pub fn take_messages(
         }
         _ => crate::decode(code, datagram, at, scratch, out),
     }
+    // The caller gets the refusals in the result, so take the counts and examples back out of `out`.
     out.rejects.clear();
     let rejected = std::mem::take(&mut out.counts).rejected;
     if out.rows.of::<MessageRows>().len() <= rows_before {
@@ -143,31 +152,33 @@ pub fn edit_spans(code: u8, datagram: &[u8], judge: Judge<'_>) -> Redacted {
     edit_otlp_spans(datagram, judge)
 }
 
-/// Like [`edit_spans`], for an OTLP request.
+/// Copies an OTLP request, and keeps, drops or replaces each span as `judge` decides. The result has no datagram if no
+/// span remains.
 fn edit_otlp_spans(datagram: &[u8], judge: Judge<'_>) -> Redacted {
     let mut request = Vec::with_capacity(datagram.len());
     let mut replaced = Vec::new();
-    let mut has_spans = false;
+    let mut has_spans_left = false;
     // A replaced span is left out of the copy, and its replacement is appended afterwards.
     let mut is_kept = |span: &[u8]| match judge(otlp_span_id(span)) {
         Fate::Drop => false,
         Fate::Keep => {
-            has_spans = true;
+            has_spans_left = true;
             true
         }
         Fate::Replace(data) => {
-            has_spans = true;
+            has_spans_left = true;
             replaced.append(&mut data.encode_to_vec());
             false
         }
     };
+    // A request groups its spans by resource, and then by scope.
     let path = [request_field::RESOURCES, resource_group_field::SCOPES, scope_group_field::ITEMS];
     if let Err(malformed) = retain(datagram, &path, &mut is_kept, &mut request) {
         return Redacted::refused(malformed.into());
     }
     // In protobuf, two concatenated requests form one request with the spans of both.
     request.append(&mut replaced);
-    Redacted { datagram: has_spans.then_some(request), ..Redacted::default() }
+    Redacted { datagram: has_spans_left.then_some(request), ..Redacted::default() }
 }
 
 /// The id of an OTLP span; empty if the span has none.

@@ -11,6 +11,9 @@
 //! ```
 //!
 //! Decoding is pure, except for the state behind [`InOrder`]. Nothing outside this crate matches on formats.
+//!
+//! The *open window* is the interval whose metric values the listener is aggregating now. *Redaction* applies the
+//! operator's privacy rules to a datagram before the datagram is journaled.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod arrival;
@@ -184,7 +187,7 @@ macro_rules! formats {
             None
         }
 
-        /// See [`Format::IS_WHOLE`].
+        /// True if datagrams with this code are whole requests of any length, rather than socket datagrams.
         pub fn is_whole(code: u8) -> bool {
             $($(#[$attribute])* if code == $module::$format::CODE {
                 return $module::$format::IS_WHOLE;
@@ -192,7 +195,7 @@ macro_rules! formats {
             false
         }
 
-        /// See [`Format::NEEDS_ARRIVAL`].
+        /// True if the listener must put an [`Arrival`] in front of each message with this code.
         pub fn needs_arrival(code: u8) -> bool {
             $($(#[$attribute])* if code == $module::$format::CODE {
                 return $module::$format::NEEDS_ARRIVAL;
@@ -200,7 +203,7 @@ macro_rules! formats {
             false
         }
 
-        /// See [`Format::count`].
+        /// The number of messages in a datagram. An unreadable datagram counts as one message.
         pub fn count(code: u8, datagram: &[u8]) -> u64 {
             $($(#[$attribute])* if code == $module::$format::CODE && $module::$format::recognises(datagram) {
                 return $module::$format::count(datagram);
@@ -208,7 +211,7 @@ macro_rules! formats {
             1
         }
 
-        /// See [`Format::verify`].
+        /// Checks that one of the keys signed the datagram, if its format supports signatures.
         ///
         /// # Errors
         /// The refusal reason.
@@ -219,7 +222,7 @@ macro_rules! formats {
             Err(unrecognised(datagram))
         }
 
-        /// See [`Format::redact`].
+        /// Applies the privacy rules to a datagram. Unreadable input is refused.
         pub fn redact(code: u8, datagram: &[u8], rules: &dyn Redactor) -> Redacted {
             $($(#[$attribute])* if code == $module::$format::CODE && $module::$format::recognises(datagram) {
                 return $module::$format::redact(datagram, rules);
@@ -227,7 +230,8 @@ macro_rules! formats {
             Redacted::refused(unrecognised(datagram))
         }
 
-        /// See [`Format::enter`]. Call [`Scratch::begin`] before a record's first datagram.
+        /// Runs the first phase of decoding, in journal order. Call [`Scratch::begin`] before a record's first
+        /// datagram.
         #[inline]
         pub fn enter(
             code: u8,
@@ -242,7 +246,8 @@ macro_rules! formats {
             })*
         }
 
-        /// See [`Format::decode`]. Counts the datagram, and refuses it if no format with this code recognises it.
+        /// Runs the second phase of decoding, which produces rows and metric values. Counts the datagram, and refuses
+        /// it if no format with this code recognises it.
         #[inline]
         pub fn decode(code: u8, datagram: &[u8], entry: Entry, scratch: &mut Scratch, out: &mut Decoded) {
             out.counts.datagrams += 1;
@@ -252,7 +257,7 @@ macro_rules! formats {
             out.reject(entry, unrecognised(datagram), 1, datagram);
         }
 
-        /// See [`Format::describe`].
+        /// Describes each message in a datagram as a JSON value, for an operator.
         ///
         /// # Errors
         /// The reason, if the datagram cannot be read at all.

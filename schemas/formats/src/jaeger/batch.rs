@@ -1,4 +1,12 @@
 //! Decodes Jaeger's Thrift `Batch` straight into the columns of `spans`.
+//!
+//! A batch has a list of spans, and the *process* that sent them: a service name and tags. The process becomes the
+//! rows' *resource*, a span's tags become attributes, and its logs become events.
+//!
+//! A [`Protocol`] is a reader of one of Thrift's two encodings. Its `field` returns the next field's id and type, or
+//! `None` at the end of a struct. That method needs `last_field_id`, because the compact encoding writes each id as the
+//! difference from the previous one. A clone of a reader is a bookmark: a field that is needed later is bookmarked and
+//! skipped.
 use super::fields::{batch_field, log_field, process_field, reference_field, span_field, tag_field, tag_type};
 use super::tags::{self, DerivedColumns};
 use crate::thrift::{Error, FieldType, Protocol, Result};
@@ -50,7 +58,8 @@ pub(super) fn count<'a, P: Protocol<'a>>(reader: &mut P) -> Result<u64> {
 }
 
 /// Decodes a batch into rows. After a Thrift error the rest of the batch is unreadable, so the remaining spans are
-/// counted as refused, using the span count that the batch claims.
+/// counted as refused, using the span count that the batch claims. `out.reject` takes the reason, the number of refused
+/// spans, and the input to keep as an example; `out.counts.fact` counts an accepted span.
 pub(super) fn decode<'a, P: Protocol<'a>>(mut reader: P, at: Entry, out: &mut Decoded) {
     let bytes = reader.rest();
     let mut spans = match begin_batch(&mut reader, out) {
@@ -65,15 +74,15 @@ pub(super) fn decode<'a, P: Protocol<'a>>(mut reader: P, at: Entry, out: &mut De
         Err(error) => return out.reject(at, error.reason(), 1, bytes),
     };
     for index in 0..len {
-        let start = spans.rest();
+        let span_bytes = spans.rest();
         let mut row = rows(out).begin();
         match read_span(&mut spans, &mut row) {
             Ok(true) => match row.commit(at.received_at) {
                 Ok(()) => out.counts.fact(),
-                Err(refusal) => out.reject(at, refusal.reason(), 1, start),
+                Err(refusal) => out.reject(at, refusal.reason(), 1, span_bytes),
             },
-            Ok(false) => out.reject(at, Refusal::Timestamp.reason(), 1, start),
-            Err(error) => return out.reject(at, error.reason(), (len - index) as u64, start),
+            Ok(false) => out.reject(at, Refusal::Timestamp.reason(), 1, span_bytes),
+            Err(error) => return out.reject(at, error.reason(), (len - index) as u64, span_bytes),
         }
     }
 }
@@ -126,6 +135,7 @@ fn read_span<'a, P: Protocol<'a>>(reader: &mut P, row: &mut SpanRow<'_>) -> Resu
     let mut duration = 0;
     let mut flags = 0;
     let mut references = None;
+    // Some tags also decide columns, such as the span's kind and status. `derived` collects those tags.
     let mut derived = DerivedColumns::default();
     let mut last_field_id = 0;
     while let Some((id, kind)) = reader.field(&mut last_field_id)? {
@@ -156,6 +166,7 @@ fn read_span<'a, P: Protocol<'a>>(reader: &mut P, row: &mut SpanRow<'_>) -> Resu
     }
     let trace = trace_id(trace_high, trace_low);
     row.trace_id(trace);
+    // References are read last, because choosing the parent needs the trace id and the parent field.
     if let Some(mut references) = references {
         read_references(&mut references, trace, &mut parent, row)?;
     }
@@ -289,6 +300,7 @@ fn read_logs<'a, P: Protocol<'a>>(reader: &mut P, row: &mut SpanRow<'_>) -> Resu
             Some(fields) => event_name(fields.clone())?,
             None => "",
         };
+        // The last argument is the number of dropped attributes, which Jaeger does not report.
         row.event(nanos(timestamp).unwrap_or(0), name, 0);
         if let Some(mut fields) = fields {
             each_tag(&mut fields, |key, value| {

@@ -1,4 +1,8 @@
 //! The [`Format`] implementation for Jaeger, which dispatches on a datagram's first byte.
+//!
+//! A datagram is either a protobuf request, or a Thrift call in the compact or the binary encoding. The Thrift
+//! functions take the encoding as `P`. Only a Thrift batch can have a sequence number, which [`Format::enter`] reports
+//! to the listener so that lost batches are counted.
 use super::fields::call_field;
 use super::{batch, proto, sender};
 use crate::thrift::{Binary, Call, Compact, Error, FieldType, Protocol};
@@ -20,6 +24,7 @@ const BINARY: [u8; 2] = [0x80, 0x00];
 /// The first byte of a protobuf `PostSpansRequest`, which is the tag of the request's only field.
 const PROTO: u8 = 0x0a;
 
+/// A UDP socket with a default port. `yields` makes the listener skip the socket if another program has that port.
 const fn socket(key: &'static str, port: u16) -> Socket {
     Socket { key, name: key, code: CODE, transport: Transport::Udp, default_port: Some(port), yields: true }
 }
@@ -36,9 +41,9 @@ impl Format for Jaeger {
 
     fn count(datagram: &[u8]) -> u64 {
         let count = match datagram.first() {
-            Some(&COMPACT) => count::<Compact<'_>>(datagram),
+            Some(&COMPACT) => count_thrift::<Compact<'_>>(datagram),
             Some(&PROTO) => Ok(proto::count(datagram)),
-            _ => count::<Binary<'_>>(datagram),
+            _ => count_thrift::<Binary<'_>>(datagram),
         };
         count.unwrap_or(1).max(1)
     }
@@ -61,17 +66,17 @@ impl Format for Jaeger {
 
     fn enter(datagram: &[u8], entry: Entry, _: &mut crate::Scratch, state: &mut impl InOrder, _: &mut Decoded) {
         match datagram.first() {
-            Some(&COMPACT) => sender::note::<Compact<'_>>(datagram, entry, state),
+            Some(&COMPACT) => sender::report_sequence::<Compact<'_>>(datagram, entry, state),
             Some(&PROTO) => (),
-            _ => sender::note::<Binary<'_>>(datagram, entry, state),
+            _ => sender::report_sequence::<Binary<'_>>(datagram, entry, state),
         }
     }
 
     fn decode(datagram: &[u8], entry: Entry, _: &mut crate::Scratch, out: &mut Decoded) {
         match datagram.first() {
-            Some(&COMPACT) => decode::<Compact<'_>>(datagram, entry, out),
+            Some(&COMPACT) => decode_thrift::<Compact<'_>>(datagram, entry, out),
             Some(&PROTO) => proto::decode(datagram, entry, out),
-            _ => decode::<Binary<'_>>(datagram, entry, out),
+            _ => decode_thrift::<Binary<'_>>(datagram, entry, out),
         }
     }
 
@@ -88,7 +93,7 @@ enum Method {
 }
 
 /// Reads the field header of a call's only argument, which must have the `expected` type.
-fn argument<'a, P: Protocol<'a>>(reader: &mut P, expected: FieldType) -> Result<(), Error> {
+fn read_argument_header<'a, P: Protocol<'a>>(reader: &mut P, expected: FieldType) -> Result<(), Error> {
     let mut last_field_id = 0;
     match reader.field(&mut last_field_id)? {
         Some((call_field::ARGUMENT, kind)) if kind == expected => Ok(()),
@@ -97,20 +102,20 @@ fn argument<'a, P: Protocol<'a>>(reader: &mut P, expected: FieldType) -> Result<
 }
 
 /// Reads a Thrift call's header, and leaves the input at the call's argument.
-fn call<'a, P: Protocol<'a>>(reader: &mut P) -> Result<Method, Error> {
+fn read_call<'a, P: Protocol<'a>>(reader: &mut P) -> Result<Method, Error> {
     let Call { name, .. } = reader.call()?;
     let (method, argument_type) = match name {
         b"emitBatch" => (Method::Batch, FieldType::Struct),
         b"emitZipkinBatch" => (Method::Zipkin, FieldType::List),
         _ => return Ok(Method::Unknown),
     };
-    argument(reader, argument_type)?;
+    read_argument_header(reader, argument_type)?;
     Ok(method)
 }
 
-fn count<'a, P: Protocol<'a>>(datagram: &'a [u8]) -> Result<u64, Error> {
+fn count_thrift<'a, P: Protocol<'a>>(datagram: &'a [u8]) -> Result<u64, Error> {
     let mut reader = P::new(datagram);
-    match call(&mut reader)? {
+    match read_call(&mut reader)? {
         Method::Unknown => Err(Error::Malformed),
         Method::Batch => batch::count(&mut reader),
         Method::Zipkin => {
@@ -120,9 +125,9 @@ fn count<'a, P: Protocol<'a>>(datagram: &'a [u8]) -> Result<u64, Error> {
     }
 }
 
-fn decode<'a, P: Protocol<'a>>(datagram: &'a [u8], entry: Entry, out: &mut Decoded) {
+fn decode_thrift<'a, P: Protocol<'a>>(datagram: &'a [u8], entry: Entry, out: &mut Decoded) {
     let mut reader = P::new(datagram);
-    match call(&mut reader) {
+    match read_call(&mut reader) {
         Ok(Method::Batch) => batch::decode(reader, entry, out),
         Ok(Method::Zipkin) => zipkin::thrift::decode_list(reader, entry, out),
         Ok(Method::Unknown) => out.reject(entry, "jaeger_unknown_method", 1, datagram),

@@ -1,5 +1,12 @@
 //! Decodes the Jaeger collector's protobuf `PostSpansRequest` into rows of `spans`. The field numbers are those in
 //! jaeger-idl, proto/api_v2/{collector,model}.proto.
+//!
+//! A request has batches, and a batch has spans and the *process* that sent them: a service name and tags. The process
+//! becomes the rows' *resource*, a span's tags become attributes, and its logs become events.
+//!
+//! A [`Cursor`] returns the number and value of each field of a message. If a single-valued field is repeated, protobuf
+//! uses the last value, hence `each(…).last()`. `out.reject` takes the reason, the number of refused spans, and the
+//! input to keep as an example; `out.counts.fact` counts an accepted span.
 use super::batch::{Reference, rows, write_flags, write_link};
 use super::tags::{self, DerivedColumns};
 use crate::otlp::proto::{Cursor, Malformed, Value as Field};
@@ -170,6 +177,7 @@ fn read_span(span: &[u8], row: &mut SpanRow<'_>) -> Result<bool, Malformed> {
     let mut flags = 0;
     let mut start = 0;
     let mut duration = 0;
+    // Some tags also decide columns, such as the span's kind and status. `derived` collects those tags.
     let mut derived = DerivedColumns::default();
     let mut cursor = Cursor::new(span);
     while let Some((field, value)) = cursor.next()? {
@@ -293,6 +301,7 @@ fn read_log(log: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
             break;
         }
     }
+    // The last argument is the number of dropped attributes, which Jaeger does not report.
     row.event(u64::try_from(time).unwrap_or(0), name, 0);
     for field in each(log, log_field::FIELDS) {
         let (key, value) = read_tag(field)?;
@@ -301,6 +310,7 @@ fn read_log(log: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
     Ok(())
 }
 
+/// Reads a `KeyValue` as its key and its value. A tag of an unknown type gets a placeholder text as its value.
 fn read_tag(tag: &[u8]) -> Result<(Cow<'_, str>, Value<'_>), Malformed> {
     let mut key = Cow::Borrowed("");
     let mut r#type = tag_type::STRING;

@@ -3,6 +3,9 @@
 //!
 //! Clients that number their batches have a `client-uuid` process tag. A batch with a repeated number affects the
 //! counts but is not refused, because forked processes share the tag, and every process's spans must be stored.
+//!
+//! `P` is a reader of one of Thrift's two encodings. Its `field` returns the next field's id and type, or `None` at the
+//! end of a struct, and keeps the previous id in `last_field_id` for the compact encoding.
 use super::batch::each_tag;
 use super::fields::{batch_field, call_field, process_field, stats_field, tag_field, tag_type};
 use crate::thrift::write::{Writer, call, code};
@@ -24,11 +27,13 @@ struct BatchFields<'a> {
 }
 
 /// Reports a batch's sender and sequence number to `state`, if the batch has a number.
-pub(super) fn note<'a, P: Protocol<'a>>(datagram: &'a [u8], entry: Entry, state: &mut impl InOrder) {
+pub(super) fn report_sequence<'a, P: Protocol<'a>>(datagram: &'a [u8], entry: Entry, state: &mut impl InOrder) {
     let Ok(Some(fields)) = read_batch_fields(P::new(datagram)) else { return };
     // Jaeger numbers batches from 1, but the listener expects sequence numbers from 0.
     let Some(number @ 1..) = fields.number else { return };
     let sequence = number.cast_unsigned() - 1;
+    // The listener tracks senders by the headers of metlog's own datagrams, so describe the batch as such a header. The
+    // verdict is ignored, because no batch is refused for its number.
     let header = Header {
         sender: identity(fields.service, fields.uuid),
         sequence,
@@ -43,14 +48,16 @@ pub(super) fn note<'a, P: Protocol<'a>>(datagram: &'a [u8], entry: Entry, state:
 }
 
 /// Writes a batch with the datagram's sender and sequence number, but no spans; `None` if the datagram has no number.
+/// Redaction journals this stub in place of the original batch, so that the sequence has no gap.
 pub(super) fn stub<'a, P: Protocol<'a>>(datagram: &'a [u8]) -> Option<Vec<u8>> {
     let Ok(Some(fields)) = read_batch_fields(P::new(datagram)) else { return None };
     let number = fields.number?;
     let tags = [("client-uuid", fields.uuid), ("hostname", fields.hostname)];
     let mut writer = Writer::default();
-    let sequence = 0;
+    // The call's id is unrelated to the batch's sequence number. A strict header begins with Thrift's version.
+    let call_id = 0;
     let is_strict = true;
-    writer.call(b"emitBatch", call::ONE_WAY, sequence, is_strict);
+    writer.call(b"emitBatch", call::ONE_WAY, call_id, is_strict);
     writer.field(code::STRUCT, call_field::ARGUMENT);
     writer.field(code::STRUCT, batch_field::PROCESS);
     writer.field(code::BYTES, process_field::SERVICE_NAME).string(fields.service.as_bytes());
@@ -65,6 +72,7 @@ pub(super) fn stub<'a, P: Protocol<'a>>(datagram: &'a [u8]) -> Option<Vec<u8>> {
     writer.field(code::LIST, batch_field::SPANS).list(code::STRUCT, 0);
     writer.field(code::I64, batch_field::SEQUENCE_NUMBER).i64(number);
     writer.field(code::STRUCT, batch_field::CLIENT_STATS);
+    // The reader adds up all reasons for drops, so one field can carry the total.
     writer.field(code::I64, stats_field::FULL_QUEUE_DROPPED_SPANS).i64(fields.dropped.cast_signed());
     // End the statistics, the batch and the call's arguments.
     writer.stop().stop().stop();
