@@ -2,6 +2,17 @@
 //!
 //! Each journal record holds messages together with the read positions after those messages, so that a crash neither
 //! loses nor repeats a line. Unlike sockets, files can wait, so they are not read while the journal is short of room.
+//!
+//! An *input* is one entry of `[[listener.files]]`, and is identified by its index. Its *constant fields* are
+//! configured keys and values that all of its rows get. The thread repeats these steps:
+//!
+//! 1. *Scan*: the `Follower` looks for files with new lines.
+//! 2. Read those lines into a `Bulk`, which packs messages into datagrams, and journal them one record at a time.
+//! 3. Publish the status, and rest until the next scan.
+//!
+//! The status has several kinds of trouble. A *problem* lasts as long as its cause, such as a file that cannot be read.
+//! A *failure* is a problem that needs someone to act, unlike a file that has yet to be written. A *notice* reports a
+//! past event, such as a lost file. Notices, and problems that are not failures, are shown as *warnings*.
 use crate::kubernetes::Pods;
 use crate::pipeline::{Inlet, Pipeline};
 use crate::positions::Positions;
@@ -108,11 +119,12 @@ pub struct Files {
     /// True if the files are read to their ends once, instead of being followed.
     reads_once: bool,
     /// Whether the settings come from a command line, so that advice names options instead of keys.
-    has_options: bool,
+    advises_options: bool,
 }
 
 impl Files {
-    /// Starts the thread, which resumes from the positions in the journal and runs until `end` is set.
+    /// Starts the thread, which resumes from the positions in the journal and runs until `end` is set. `next` must hold
+    /// the first settings. `pods` describes the containers of Kubernetes that the files belong to.
     pub fn start(
         next: Next,
         pods: Option<Arc<Pods>>,
@@ -122,6 +134,7 @@ impl Files {
         status: Arc<Mutex<FilesStatus>>,
     ) -> std::io::Result<JoinHandle<()>> {
         let positions = pipeline.active.with_ordered(|ordered| ordered.senders.positions.clone());
+        // `tracked` has the position in each known file, and `unreadable` counts the positions that cannot be decoded.
         let (changes, tracked, unreadable) = Changes::restore(positions.files());
         if unreadable > 0 {
             tracing::error!(
@@ -154,13 +167,14 @@ impl Files {
             notices,
             scan_failure: None,
             reads_once: false,
-            has_options: false,
+            advises_options: false,
         };
         std::thread::Builder::new().name("log files".into()).spawn(move || files.run())
     }
 
-    /// Skips the lines that another copy of the data directory has already stored.
-    fn catch_up(&mut self) {
+    /// Skips the lines that another copy of the data directory has already stored, as after a restore from a backup.
+    /// The warehouse keeps the positions of those lines, so this first waits for its response.
+    fn skip_stored_lines(&mut self) {
         for positions in self.pipeline.outbox.checkpoints.wait_for_stored(&self.end) {
             let (_, stored_positions, _) = Changes::restore(positions.files());
             match self.follower.catch_up(stored_positions) {
@@ -178,9 +192,10 @@ impl Files {
         }
     }
 
+    /// The thread's body: scans, reads and publishes until the listener stops.
     fn run(&mut self) {
         self.take_settings();
-        self.catch_up();
+        self.skip_stored_lines();
         while !self.has_ended() {
             self.take_settings();
             // Scans go on while the journal is full, so that deleted files stay open and the lag is current.
@@ -233,7 +248,7 @@ impl Files {
         }
         self.reads_once = options.reads_files_once;
         // Only a command line reads files once.
-        self.has_options |= self.reads_once;
+        self.advises_options |= self.reads_once;
         self.fields = options.file_fields;
     }
 
@@ -257,8 +272,9 @@ impl Files {
         let mut published_at = Instant::now();
         let mut has_more = true;
         while has_more {
-            // Wait here instead of returning: after another scan, a compressed file would be decompressed from its
-            // start.
+            // Asking for 0 bytes checks only that the journal has the headroom that files must leave to other inputs.
+            // When reading once, wait for that here instead of returning: after another scan, a compressed file would
+            // be decompressed from its start.
             while self.reads_once && !self.has_ended() && !self.pipeline.ingest.has_room_for_files(0) {
                 std::thread::sleep(POLL);
             }
@@ -283,7 +299,8 @@ impl Files {
     }
 
     /// Reads lines into `bulk`, starting with `input`, until `bulk` has `bytes_max` or the constant fields change.
-    /// Returns true if there is more to read.
+    /// Returns true if there is more to read. `now` is the time for lines that have none, and advances by 1 µs per
+    /// line, so that such lines keep their order.
     fn fill_record(&mut self, input: Option<usize>, bytes_max: usize, mut now: i64) -> bool {
         let mut has_more = true;
         while has_more && self.bulk.bytes() < bytes_max {
@@ -376,7 +393,7 @@ impl Files {
     /// How each log is parsed, with advice that names either command-line options or configuration keys.
     fn plans(&self) -> Vec<LogPlan> {
         let mut plans = self.follower.plans();
-        if !self.has_options {
+        if !self.advises_options {
             for line in plans.iter_mut().flat_map(|log| &mut log.plan) {
                 *line = options_as_keys(line);
             }

@@ -41,6 +41,7 @@ pub struct Inputs {
 }
 
 impl Inputs {
+    /// `label_cache` limits and reports the memory in which remote write caches the labels of series.
     pub fn new(options: &Options, logs_worker: usize, label_cache: Arc<CacheAccount>) -> Inputs {
         Inputs {
             routes: Arc::default(),
@@ -80,8 +81,8 @@ pub fn bind_http(addresses: &[SocketAddr]) -> io::Result<Vec<(SocketAddr, TcpLis
 }
 
 impl Listener {
-    /// Replaces who may post over HTTP, and the hosts that may use this listener as a gateway. Takes effect with the
-    /// next request.
+    /// Replaces who may post over HTTP, and the hosts that may use this listener as a *gateway*, which writes to the
+    /// warehouse on their behalf. Takes effect with the next request.
     pub fn replace_tokens(&self, submit: SubmitConfig, gateway_tokens: Vec<SubmitToken>) {
         let Inner { inputs, gateway, pipeline, .. } = &*self.inner;
         if submit.is_on() && pipeline.config.http.is_empty() {
@@ -132,6 +133,7 @@ impl Listener {
         let budget = &pipeline.config.budget;
         let limits = Limits::default();
         let current = Arc::clone(&inputs.routes);
+        // This router has no routes of its own. It passes every request to the current routes, which a reload replaces.
         let router = Router::new().fallback(move |request: Request| current.lock().clone().oneshot(request));
         for (address, socket) in http {
             inputs.accept(
@@ -147,13 +149,14 @@ impl Listener {
 }
 
 impl Inner {
-    /// Starts following log files and systemd's journal.
+    /// Starts following log files and systemd's journal, and watching the pods of Kubernetes if that is configured.
     pub(crate) fn start_logs(&self, options: &Options, runtime: &Handle) -> io::Result<()> {
         let mut pods = None;
         if let Some(config) = &options.kubernetes
             && !options.files.is_empty()
         {
             let watched = Arc::new(kubernetes::Pods::open(&self.pipeline.config.data, self.problems.clone()));
+            // The watch is kept with the tasks that deliver to the sinks, so that it ends with them.
             self.deliveries.lock().push(runtime.spawn(kubernetes::watch(config.clone(), watched.clone())));
             pods = Some(watched);
         }

@@ -133,7 +133,8 @@ impl SubmitConfig {
         self.tokens.is_empty() || self.loggers.iter().any(LoggerPattern::matches_all)
     }
 
-    /// Whether a page from the request's origin may post; a request without an origin is not from a page.
+    /// Whether a page from the request's origin may post. Returns the allowed origin, for the CORS headers of the
+    /// response; `None` for a request without an origin, which is not from a page.
     ///
     /// # Errors
     /// [`Denied::Origin`].
@@ -142,7 +143,8 @@ impl SubmitConfig {
         if super::is_listed_origin(&self.origins, origin) { Ok(Some(origin.clone())) } else { Err(Denied::Origin) }
     }
 
-    /// Checks the request's token. `grants` says whether a token's loggers are sufficient.
+    /// Checks the request's token. `grants` says whether a token's loggers are sufficient, and `missing_token_error`
+    /// gives the error for a request without a token.
     fn allow_token(
         &self,
         headers: &HeaderMap,

@@ -2,6 +2,13 @@
 //!
 //! A segment is sent in the journal's own encoding, packed into an *envelope* (see `journal::envelope`). The host
 //! decodes a segment only if a gateway cannot decode it, or counts a different number of messages.
+//!
+//! The `Outbox` holds the journal's sealed segments, and knows how many messages were counted in each (`expected`). A
+//! segment is *acknowledged* there once the host is done with it. If the gateways refuse the segment permanently, or
+//! some of its messages are unreadable, the segment is first *set aside*: kept for an operator.
+//!
+//! `send` packs the envelope, and `offer` retries that envelope. The envelope includes the host's name and the number
+//! of messages, so `send` packs it again if either changes.
 use super::store::history;
 use super::{BACKOFF, SinkStates, blocking, handle_read_error, record_attempt, set_aside, set_aside_unreadable, wait};
 use crate::journal::envelope;
@@ -69,7 +76,9 @@ async fn send(
 
 /// The state of one segment's delivery, which is kept when the segment is packed again.
 struct Attempts {
+    /// The segment's number.
     number: u64,
+    /// The number of messages that the envelope declares.
     messages: u64,
     /// True once the host has counted the messages again, which it does at most once.
     is_recounted: bool,
@@ -97,6 +106,7 @@ async fn offer(
 ) -> io::Result<Offered> {
     let Attempts { number, messages, .. } = *attempts;
     let _charged = outbox.config().budget.charge(Use::Sinks, envelope.len() as u64);
+    // `refused.kinds` has the reasons of the gateways that were tried.
     while let Err(refused) = sink.send(envelope.clone(), messages).await {
         // Another copy of the data directory has used this segment's number, so take a new name. Rename only once: the
         // new name is random, so a second refusal must have another cause.
@@ -129,13 +139,15 @@ async fn offer(
         wait(&mut attempts.backoff, NAME, &error).await;
     }
     record_attempt(states, NAME, &Ok(Receipt { written: messages, set_aside: 0 }));
+    // A checkpoint says how far the log files were read, so that a restored host does not send their lines again.
     if let Some(checkpoint) = blocking(outbox, move |outbox| Ok(outbox.checkpoints.for_segment(number))).await? {
         sink.save_checkpoint(checkpoint).await;
     }
     Ok(Offered::Stored)
 }
 
-/// Syncs a sealed segment, and builds its envelope.
+/// Syncs a sealed segment, and builds its envelope. `history` tells the store whether the segment began under a former
+/// name of this host.
 ///
 /// A gateway may finish an attempt after the host has restarted and sent the segment again, so both attempts must have
 /// the same content. Without the sync, a power cut could change where the segment ends.

@@ -3,6 +3,16 @@
 //! A segment is retried until the sink has it or refuses it permanently, and the journal keeps the segment until then.
 //! A segment that is refused or unreadable is *set aside*: kept in the directory `set_aside` with a note of the reason,
 //! until an operator runs `metlog recover`.
+//!
+//! A *segment* is one file of the journal, and is *sealed* once nothing more is written to it. The `Outbox` holds the
+//! sealed segments, and knows how many messages were counted in each (`expected`). A task *acknowledges* a segment once
+//! it is done with it, and the outbox deletes the segments that all sinks have acknowledged.
+//!
+//! A sink has one of three roles:
+//! - The *store* writes segments to the warehouse, directly or through gateways.
+//! - A *copy sink*, such as HTTP or Kafka, gets the same segments as an extra copy.
+//! - A *sink of windows*, such as Graphite, gets statsd's aggregation windows as they close. If the sink has a *queue*,
+//!   it adds the windows to that queue on disk, which sends them on by itself.
 mod forward;
 mod probe;
 mod reports;
@@ -72,7 +82,8 @@ pub fn open_queues(config: &Config, sinks: &mut [Box<dyn Sink>]) -> std::io::Res
     Ok(queues)
 }
 
-/// Serves a sink until its task is aborted.
+/// Serves a sink until its task is aborted: feeds it from the journal and, if it has a queue, sends what is queued.
+/// `syncer` syncs the journal to disk.
 pub async fn deliver(outbox: Arc<Outbox>, syncer: Arc<Syncer>, sink: Box<dyn Sink>, states: SinkStates) {
     let name = sink.name();
     let from_queue = async {
@@ -95,20 +106,25 @@ async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dy
         Destination::Gateways(_) | Destination::Other => None,
     };
     let mut twin_check_at = Instant::now();
+    // Before the first write, find out whether the data directory or the warehouse was restored from a backup.
     if sink.role() == Role::Store {
         resume::compare_with_store(&outbox, &mut *sink).await;
     }
     loop {
+        // The probe is the start-up check of the destination, which is repeated until it passes.
         probe.run(&mut *sink, &states).await;
         // Mark the signal as seen before looking for work, so that work which arrives later ends the wait below.
         progress.borrow_and_update();
         let had_work = match (sink.role(), sink.destination()) {
-            (Role::Windows, _) => windows(&outbox, &mut *sink, &states, &mut cursor).await,
+            (Role::Windows, _) => deliver_windows(&outbox, &mut *sink, &states, &mut cursor).await,
             (_, Destination::Gateways(gateways)) => forward::segment(&outbox, &syncer, gateways, &states).await,
-            (_, Destination::Parquet(_) | Destination::Other) => segment(&outbox, &syncer, &mut *sink, &states).await,
+            (_, Destination::Parquet(_) | Destination::Other) => {
+                deliver_segment(&outbox, &syncer, &mut *sink, &states).await
+            }
         };
         match had_work {
             Ok(true) => (),
+            // With nothing to deliver, wait for new work, the next probe or the next look for a twin.
             Ok(false) => tokio::select! {
                 changed = progress.changed() => if changed.is_err() { return },
                 () = probe.due() => (),
@@ -121,6 +137,7 @@ async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dy
                     twin_check_at = Instant::now() + twin_check_interval.unwrap_or_default();
                 }
             },
+            // `require_room` returns this error if a segment must be set aside, and does not fit.
             Err(error) if error.kind() == std::io::ErrorKind::QuotaExceeded => pause(sink.name(), &states, error).await,
             Err(error) => {
                 tracing::error!("{}: {error}", sink.name());
@@ -131,7 +148,7 @@ async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dy
 }
 
 /// Delivers the next sealed segment; false if there is none.
-async fn segment(
+async fn deliver_segment(
     outbox: &Arc<Outbox>,
     syncer: &Arc<Syncer>,
     sink: &mut dyn Sink,
@@ -148,9 +165,11 @@ async fn segment(
         Ok(batch) => batch,
         Err(error) => return handle_read_error(outbox, sink.name(), number, error).await,
     };
-    // Messages that were counted on arrival, but are not in the batch, were in damaged records.
+    // Messages that were counted on arrival, but are not in the batch, were in damaged records. In the batch, a message
+    // is either a row (`fact_rows`) or a value in a window (`value_count`).
     let unreadable = outbox.expected(number).saturating_sub(batch.fact_rows() + batch.value_count());
     set_aside_unreadable(outbox, number, sink.name(), unreadable, states)?;
+    // Count the rows against the memory budget for as long as the write takes, with all its retries.
     let bytes = metlog_model::streams::memory_bytes(batch.rows.iter().flat_map(|(_, rows)| rows)) as u64;
     let charged = outbox.config().budget.charge(Use::Sinks, bytes);
     let written = match sink.destination() {
@@ -177,6 +196,7 @@ async fn segment(
 /// Pauses a sink until the directory `set_aside` has room.
 async fn wait_for_room(outbox: &Arc<Outbox>, sink: &'static str, states: &SinkStates) -> std::io::Result<()> {
     let mut has_paused = false;
+    // Asking for 0 further bytes tells whether the directory is within its quota now.
     let has_room = |outbox: &Outbox| -> std::io::Result<bool> { Ok(outbox.quota.has_room(0)) };
     while !blocking(outbox, has_room).await? {
         pause(sink, states, NO_ROOM).await;
@@ -190,7 +210,7 @@ async fn wait_for_room(outbox: &Arc<Outbox>, sink: &'static str, states: &SinkSt
 
 /// Delivers windows closed since the last call; false if there are none. `cursor` holds a segment's number, and how
 /// many of that segment's windows the sink has taken.
-async fn windows(
+async fn deliver_windows(
     outbox: &Arc<Outbox>,
     sink: &mut dyn Sink,
     states: &SinkStates,
@@ -205,6 +225,8 @@ async fn windows(
     };
     let (next, advanced) = blocking(outbox, read).await?;
     let (current_segment, _) = advanced;
+    // `last` is true for the last windows of a sealed segment. Only those come with `metrics`, the statsd values that
+    // have their own timestamp.
     let ClosedWindows { segment, windows, metrics, last } = match next {
         Ok(Some(next)) => next,
         Ok(None) => return Ok(false),
@@ -232,7 +254,7 @@ async fn windows(
 }
 
 /// Handles an `error` in reading a segment back. A corrupt or missing segment is set aside, since it would block all
-/// later ones. Other errors may be temporary, and are returned.
+/// later ones; the result is then true, as after a delivery. Other errors may be temporary, and are returned.
 async fn handle_read_error(
     outbox: &Arc<Outbox>,
     sink: &'static str,
@@ -325,8 +347,9 @@ fn set_aside_unreadable(
     Ok(())
 }
 
-/// Keeps an undeliverable segment where an operator can find it, even on a full disk. If `set_aside` has no room, this
-/// returns an error, and the segment stays in the journal.
+/// Keeps an undeliverable segment where an operator can find it, even on a full disk. `messages` is the number of its
+/// messages that `sink` does not get. If `set_aside` has no room, this returns an error, and the segment stays in the
+/// journal.
 fn set_aside(outbox: &Outbox, number: u64, sink: &str, messages: u64, why: &str) -> std::io::Result<()> {
     require_room(outbox, number, why)?;
     let Some(sealed) = outbox.sealed(number) else { return Ok(()) };

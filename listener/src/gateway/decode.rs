@@ -1,5 +1,10 @@
 //! Decodes a forwarded segment into rows, within the request's memory reservation. The segment carries its own decoding
 //! settings, so the gateway's configuration does not affect the result.
+//!
+//! A host sends an *envelope* with three parts. The *segment* is one file of its journal. The *start state* is the
+//! state of aggregation when that segment began. The *label* has the host's name, the segment's number, and the sizes
+//! and count of messages. Decoding is a *replay*: the segment's records are applied to the start state, and a
+//! `Collector` receives the rows.
 use super::memory::Room;
 use super::refusal::Refusal;
 use crate::journal::envelope::{Label, Opened};
@@ -24,9 +29,10 @@ const STATE_COPIES: u64 = 8;
 /// Approximate memory of a series while its segment is replayed.
 const SERIES_BYTES: u64 = 512;
 
-/// The decoded content of an *envelope*: the request body with a segment, its start state and a label.
+/// The decoded content of an envelope.
 pub struct Decoded {
     pub batch: Batch,
+    /// Identifies the segment, so that the store can recognise a retry.
     pub origin: Origin,
     pub messages: u64,
 }
@@ -41,6 +47,7 @@ pub fn decode(
     let opened = Opened::new(&envelope).map_err(Refusal::damaged)?;
     let label = opened.label.clone();
     allow(&label)?;
+    // The input is the unpacked content, `label.bytes` long, and the start state once that is decoded.
     let input_bytes = label.bytes.saturating_add(label.state_bytes.saturating_mul(STATE_COPIES));
     room.grow_to(input_bytes.saturating_add(envelope.capacity() as u64))?;
     // Reserve the likely total now. Otherwise many requests would start at once, and none would have the memory to
@@ -105,7 +112,8 @@ impl Collector for Rows<'_> {
             return;
         }
         if batch.num_rows() > 0 {
-            // Count the shared bytes too: the store expands compact rows if it has to compare them with stored rows.
+            // `held` is the batch's own memory. `shared` is what its rows would add if each had its own copy of the
+            // fields that they share. Count both: the store makes those copies if it has to compare with stored rows.
             let Measured { held, shared } = self.meter.add(&batch);
             self.bytes += ROW_COPIES * held as u64 + shared as u64;
             self.rows[table].push(batch);

@@ -3,6 +3,10 @@
 //!
 //! Forwarded messages pass through neither the gateway's journal nor its ledger. They stay in the host's journal until
 //! the gateway responds, so a gateway has nothing to lose, and any other gateway can take over.
+//!
+//! Names: a host has a configured name, and its data directory has an ID. `Host` holds both. `listener` is the name
+//! that a segment is stored under. That is either the configured name, which one data directory must first *claim* in
+//! the warehouse, or a name that ends in the host's ID, which needs no claim.
 mod decode;
 mod memory;
 mod refusal;
@@ -37,7 +41,9 @@ pub struct Gateway {
     relay: Relay,
     /// The hosts' tokens. Their `loggers` patterns match the names of hosts.
     tokens: Mutex<SubmitConfig>,
+    /// The memory for requests, of which each request reserves a `Room`.
     memory: Memory,
+    /// One permit for each segment that may be in progress.
     segment_permits: Arc<Semaphore>,
     counts: Mutex<Counts>,
 }
@@ -101,6 +107,7 @@ impl Gateway {
         });
         // `_room` keeps the rows' memory reserved until they are stored.
         let (decoded, _room) = decoding.await.map_err(|error| Refusal::Unreadable(error.to_string()))?;
+        // `batch` has the rows, and `origin` identifies the segment, so that the store can recognise a retry.
         let Decoded { batch, mut origin, messages } = decoded?;
         // An *inherited* segment began while the host had another name. Storing it adds an entry to that former
         // name's list of used segment numbers. A host must not be able to do that for another host's name.
@@ -117,7 +124,7 @@ impl Gateway {
         Ok(messages)
     }
 
-    /// Checks that a host may write as `listener`.
+    /// Checks that a host may write as `listener`, and that it holds the claim if that name needs one.
     async fn admit(&self, host: &Host, listener: &str) -> Result<(), Refusal> {
         if needs_claim(host, listener)? {
             self.relay.verify(host).await?;

@@ -1,4 +1,16 @@
 //! A gateway's routes on `listener.http`. The token is checked before any of the body is read.
+//!
+//! A *gateway* writes to the warehouse on behalf of *hosts*, listeners that have no credentials for it. In a path,
+//! `name` is the host's configured name, and `id` identifies its data directory. The actions are:
+//!
+//! ```text
+//! segment      store a segment of the host's journal
+//! checkpoint   save how far the host has read its log files
+//! checkpoints  return the latest checkpoints of the hosts with this name
+//! claim        reserve the name for this data directory
+//! report       store the host's status as its announcement, which servers read
+//! withdraw     delete the announcement of a name that the host no longer has
+//! ```
 use super::Gateway;
 use super::memory::Room;
 use super::refusal::Refusal;
@@ -109,6 +121,8 @@ async fn perform(
     Ok(Done::default())
 }
 
+/// Checks that the request's token is valid for the host `name`. A gateway's tokens list the names of hosts where other
+/// tokens list loggers, so `UnknownLogger` means that no token is for this name.
 fn authorize(gateway: &Gateway, name: &str, headers: &HeaderMap) -> Result<(), Refusal> {
     gateway.tokens.lock().allow(name, headers, crate::clock::wall() / SECOND).map_err(|denied| match denied {
         Denied::WrongToken => Refusal::OtherName(name.to_owned()),

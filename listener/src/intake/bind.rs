@@ -1,4 +1,7 @@
 //! Creates and binds sockets, sets their options, and reads back the buffer size and drop count from the kernel.
+//!
+//! An *inherited* socket is one that systemd has bound and passed to this process. systemd keeps the socket open during
+//! a restart, so an inherited socket is always preferred to a new one.
 pub mod inherited;
 
 use super::permissions;
@@ -83,6 +86,7 @@ fn new_udp(address: SocketAddr, is_shared: bool, overlaps: bool, receive_buffer:
     bind().map_err(|error| with_context(&format!("UDP {address}"), &error))
 }
 
+/// Lets the kernel coalesce the datagrams of a bound UDP socket (GRO), and sets the options of all datagram sockets.
 fn finish_udp(socket: Socket, receive_buffer: usize) -> io::Result<Bound> {
     let address = socket.local_addr()?.as_socket().ok_or(io::ErrorKind::AddrNotAvailable)?;
     // Older kernels do not coalesce datagrams, so each arrives separately.
@@ -169,7 +173,9 @@ fn request_buffer(socket: &Socket, bytes: usize) -> io::Result<usize> {
 
 /// Sets the options that every datagram socket needs, whether the socket is new or inherited.
 fn finish(socket: Socket, address: String, receive_buffer: usize) -> io::Result<Bound> {
-    // systemd may have set a buffer beyond the system limit, and requesting a size again would shrink that buffer.
+    // systemd may have set a buffer beyond the system limit, and requesting a size again would shrink that buffer. So
+    // use a throwaway socket, `fresh`, to learn the default size and what a request would be granted. Request the size
+    // for the real socket only if it still has the default, or if its buffer would grow.
     let fresh = Socket::new(socket.domain()?, Type::DGRAM, None)?;
     let size = socket.recv_buffer_size()?;
     let has_default_size = size == fresh.recv_buffer_size()?;

@@ -49,7 +49,7 @@ const NO_RECORDED_VALUE: u64 = 1;
 
 type Fields = Arc<[(String, String)]>;
 
-/// The current and former constant fields of each input's metrics.
+/// The current and former constant fields of each input's metrics, by the input's key in `[listener]`.
 #[derive(Debug, Default)]
 pub struct FormerFields(Mutex<HashMap<Option<&'static str>, History>>);
 
@@ -70,11 +70,12 @@ struct Former {
 
 impl FormerFields {
     /// Journals an end marker for the old series of each gauge in a protobuf `request`. Call this before journaling the
-    /// request itself.
+    /// request itself. `ingest` is the pipeline, and `inlet` says which input the request came from.
     pub fn end_series(&self, ingest: &Ingest, inlet: Inlet<'_>, request: &[u8]) {
         let checks = ingest.admission.current();
         for (fields, ends) in self.ends(inlet.input, &checks.rules.constants(inlet.input, &[]), request) {
-            // If the journal refuses the markers, PromQL ends the series after `LOOKBACK`, as it does after a restart.
+            // `exact` gives the markers the former fields in place of the configured ones. If the journal refuses the
+            // markers, PromQL ends the series after `LOOKBACK`, as it does after a restart.
             let inlet = Inlet { exact: Some(&fields), ..inlet };
             ingest.offer(inlet, Signal::Metrics.code(), std::iter::once((&ends[..], None)), Trust::Signature);
         }
@@ -90,6 +91,7 @@ impl FormerFields {
     ) -> Vec<(Fields, Vec<u8>)> {
         let mut inputs = self.0.lock();
         let history = inputs.entry(input).or_insert_with(|| History { current: current.into(), former: Vec::new() });
+        // Forget the sets whose series have timed out, and a set that a reload has made current again.
         history.former.retain(|former| former.replaced_at.elapsed() < LOOKBACK && *former.fields != *current);
         if *history.current != *current {
             let fields = std::mem::replace(&mut history.current, current.into());
@@ -122,6 +124,7 @@ fn with_end_markers(
     let mut time = 0;
     let mut cursor = Cursor::new(message);
     while let Some((number, field)) = cursor.next()? {
+        // `path` tells the level: `[]` is a data point, and `[_]` is the gauge or sum that holds the points.
         match (path, field) {
             // Of a data point, keep only the attributes and the time.
             ([], Value::Bytes(attribute)) if number == POINT_ATTRIBUTES => put_bytes(number, attribute, &mut copy),

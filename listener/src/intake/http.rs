@@ -63,10 +63,10 @@ async fn messages(
     }
     let source = peer_of(&request);
     let (body, room) = Body::read(&submit, request, BODY_BYTES_MAX).await?;
-    let journal = move |submit: &Submit, room: &mut Room| {
+    let append = move |submit: &Submit, room: &mut Room| {
         let text = body.into_text(room)?;
         let items = split_within(&text, ITEMS_MAX, room)?;
-        Ok::<_, Failure>(submit.journal(metlog_json::RECORD_CODE, items.into_iter(), source, Trust::Signature)?)
+        Ok::<_, Failure>(submit.append_items(metlog_json::RECORD_CODE, items.into_iter(), source, Trust::Signature)?)
     };
-    Ok(answer(&submit.submit_with(room, journal).await?))
+    Ok(answer(&submit.run_and_confirm(room, append).await?))
 }

@@ -61,7 +61,9 @@ pub struct Source {
 
 #[derive(Debug)]
 enum SourceKind {
+    /// A UDP or Unix datagram socket.
     Datagrams(Bound),
+    /// A listening TCP or Unix stream socket.
     Lines(socket2::Socket),
 }
 
@@ -90,7 +92,8 @@ pub fn bind_all(config: &Config, options: &Options, left_out: &mut Vec<String>) 
     Ok(sources)
 }
 
-/// Binds the sockets of one input, and adds them to `sources`.
+/// Binds the sockets of one input, and adds them to `sources`. `backlog` raises the queue length of Unix datagram
+/// sockets.
 fn bind_one(
     listen: &Listen,
     config: &Config,
@@ -145,7 +148,8 @@ impl Source {
         }
     }
 
-    /// Starts receiving in a thread of its own, until asked to stop.
+    /// Starts receiving in a thread of its own, until `end` asks it to stop. The thread passes its input to the worker
+    /// with the index `worker` in the pipeline `ingest`. `state` is the result of [`Source::state`].
     ///
     /// # Errors
     /// If the thread cannot be spawned.

@@ -1,5 +1,18 @@
 //! The receive loop of a datagram socket: reads datagrams in batches, and passes each batch straight to the pipeline,
 //! which writes it to the journal as one or more records.
+//!
+//! One system call fills a *batch* of buffers, the *slots*. Each filled slot is a `Part`: one datagram, or several that
+//! the kernel has coalesced. The batch's parts are then grouped into records.
+//!
+//! A stopping listener signals to the loop through an `Ending`, in two stages:
+//!
+//! 1. `is_awaited` becomes true: the listener waits until all datagrams that have already arrived are in the journal.
+//!    The loop reports that with `caught_up` once it finds the socket empty, and then goes on reading.
+//! 2. `is_due` becomes true: the loop reads what is left, and returns.
+//!
+//! statsd values are aggregated in *windows* of time. While the process is suspended, datagrams queue up in the socket.
+//! The loop then *reads late*: it asks the kernel when each datagram arrived, so that each value gets into the window
+//! of that time.
 use super::arrivals::Arrivals;
 use super::bind::{self, Bound};
 use super::ending::Ending;
@@ -88,18 +101,18 @@ impl Part {
 
 /// Puts the statsd values that waited in a socket while the process was suspended into the windows in which they
 /// arrived, instead of the current window.
-struct CatchUp {
+struct LateReading {
     /// The number by which the pipeline knows this socket's thread.
     reader: usize,
-    /// True while the thread is catching up, and so the kernel reports arrival times.
+    /// True while the thread reads late, and so the kernel reports arrival times.
     is_on: bool,
 }
 
-impl CatchUp {
-    fn new(ingest: &Ingest, bound: &Bound) -> CatchUp {
+impl LateReading {
+    fn new(ingest: &Ingest, bound: &Bound) -> LateReading {
         let is_on = false;
         bind::report_arrivals(bound, is_on);
-        CatchUp { reader: ingest.active.add_timed_reader(), is_on }
+        LateReading { reader: ingest.active.add_timed_reader(), is_on }
     }
 
     /// Switches arrival timestamps on or off as needed. Returns the reader's number if the next batch must be assigned
@@ -113,7 +126,10 @@ impl CatchUp {
     }
 }
 
-/// Receives datagrams from one socket into the pipeline, until asked to stop.
+/// Receives datagrams from one socket into the pipeline (`ingest`), until asked to stop.
+///
+/// `inlet` selects the pipeline's worker and the configured fields of the rows, and `code` is the format's code in the
+/// journal. `arrivals` is set only for syslog, and prefixes each message with its time and sender.
 pub fn receive(
     ingest: &Ingest,
     inlet: Inlet<'static>,
@@ -129,12 +145,13 @@ pub fn receive(
     let batch = scaled(ingest.budget(), BATCH);
     let mut parts = Vec::with_capacity(BATCH);
     let mut give_up_at = None;
-    let mut catch_up = (metlog_formats::name(code) == Some("statsd")).then(|| CatchUp::new(ingest, bound));
+    let mut late_reading = (metlog_formats::name(code) == Some("statsd")).then(|| LateReading::new(ingest, bound));
     loop {
-        // Drain the socket at shutdown, but do not let a flood keep it open.
-        let is_ending = end.is_due();
-        let is_awaited = end.is_awaited();
-        if is_ending {
+        // Check for a stop before reading: only a read that began after the signal proves, by finding nothing, that no
+        // earlier datagram is left. At shutdown, drain the socket, but do not let a flood keep it open.
+        let must_close = end.is_due();
+        let must_catch_up = end.is_awaited();
+        if must_close {
             let deadline = *give_up_at.get_or_insert_with(|| Instant::now() + DRAIN_TIME);
             if Instant::now() >= deadline {
                 return;
@@ -144,17 +161,18 @@ pub fn receive(
         let slots = if parts.len() < BATCH_AT_REST { BATCH_AT_REST } else { batch };
         parts.clear();
         // `late_reader` is set only while the thread reads statsd datagrams that arrived during a suspension.
-        let late_reader = catch_up.as_mut().and_then(|catch_up| catch_up.check(ingest, bound));
-        let must_not_block = is_ending || is_awaited || late_reader.is_some();
+        let late_reader = late_reading.as_mut().and_then(|late_reading| late_reading.check(ingest, bound));
+        let must_not_block = must_close || must_catch_up || late_reader.is_some();
         match fill(bound, &mut memory[..slots * STRIDE_BYTES], &mut parts, state, must_not_block) {
             Ok(dropped) => ingest.kernel_dropped(&state.address, dropped),
+            // The socket is empty.
             Err(Errno::EAGAIN) => {
                 count_trailing_drops(ingest, bound, state);
                 wait_for_window(ingest, late_reader, None);
-                if is_ending {
+                if must_close {
                     return;
                 }
-                if is_awaited {
+                if must_catch_up {
                     end.caught_up();
                     let _ = bound.socket.set_read_timeout(Some(STOPPING_TIMEOUT));
                 }
@@ -168,20 +186,21 @@ pub fn receive(
             }
         }
         reject_truncated(ingest, code, &mut parts, &memory);
-        // Unless the thread is catching up, only size splits the batch into records.
+        // Unless the thread reads late, only size splits the batch into records.
         let may_share_record = |a: &Part, b: &Part| late_reader.is_none() || a.arrival_step() == b.arrival_step();
         for record in parts.chunk_by(may_share_record).flat_map(records) {
             wait_for_window(ingest, late_reader, record[0].arrived_at);
             journal_record(ingest, inlet, code, record, &memory, arrivals.as_mut());
         }
+        // With little traffic, let datagrams accumulate. `is_patient` means that the socket can buffer them.
         if parts.len() < BATCH_AT_REST && bound.is_patient && !must_not_block {
             std::thread::sleep(PAUSE);
         }
     }
 }
 
-/// If the thread is catching up, waits until the statsd window of the time `arrived_at` is open. Without a time, the
-/// current time counts. `late_reader` is the result of [`CatchUp::check`].
+/// If the thread reads late, waits until the statsd window of the time `arrived_at` is open. `None` stands for now, and
+/// is passed once the socket is empty. `late_reader` is the result of [`LateReading::check`].
 fn wait_for_window(ingest: &Ingest, late_reader: Option<usize>, arrived_at: Option<i64>) {
     if let Some(reader) = late_reader {
         ingest.active.wait_for_window(reader, arrived_at.unwrap_or_else(crate::clock::wall));
@@ -227,8 +246,8 @@ fn journal_record(
     ingest.take(inlet, code, arrivals.datagrams());
 }
 
-/// Receives one batch with one system call. Returns the number of datagrams that the kernel dropped since the last
-/// call.
+/// Receives one batch with one system call, into the slots of `memory`, and adds a part to `parts` for each filled
+/// slot. Returns the number of datagrams that the kernel dropped since the last call.
 fn fill(
     bound: &Bound,
     memory: &mut [u8],
@@ -294,6 +313,7 @@ fn records(mut parts: &[Part]) -> impl Iterator<Item = &[Part]> {
 /// socket's creation, which may be before this process started.
 fn newly_dropped(bound: &Bound, state: &SocketState, total: u32) -> u64 {
     let before = state.kernel_dropped.load(Ordering::Relaxed);
+    // Subtract the drops that earlier processes have counted, and those that this process has counted.
     let new_drops = total.wrapping_sub(bound.counted_drops).wrapping_sub(before as u32);
     // A datagram that was queued before the last check carries an older count. The subtraction then wraps around, which
     // must not count as four billion drops.

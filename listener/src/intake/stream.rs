@@ -1,5 +1,18 @@
 //! Lines and syslog messages over TCP and Unix stream sockets, for senders that cannot afford loss: if the journal is
 //! full, reading pauses and the senders wait.
+//!
+//! A port has one of two modes. In *line mode*, all that has arrived up to the last newline is journaled as one piece.
+//! In *syslog mode*, a `Framer` splits the input into single messages, and a batch (`Arrivals`) prefixes each message
+//! with its time and sender. The pipeline (`Ingest`) calls each such piece or message a *datagram*.
+//!
+//! A stopping listener signals to each thread through an `Ending`, in two stages:
+//!
+//! 1. `is_awaited` becomes true: the listener waits until all input that has already arrived is in the journal. A
+//!    thread reports that with `caught_up` once it finds its socket empty, and then goes on reading.
+//! 2. `is_due` becomes true: the thread reads what is left, and closes its socket.
+//!
+//! A thread checks both flags *before* it reads. Only a read that began after the signal proves, by finding nothing,
+//! that no earlier input is left.
 use super::arrivals::Arrivals;
 use super::connections::{Limits, TurnedAway};
 use super::ending::Ending;
@@ -45,6 +58,9 @@ const WARN_EVERY: Duration = Duration::from_secs(10);
 
 /// Accepts connections until asked to stop, then waits for the open connections to end. Each connection has its own
 /// thread, and all share one worker of the pipeline.
+///
+/// `socket` describes the input and its format, and `listener` is the bound socket. `syslog_batch` is an empty batch in
+/// syslog mode, and `None` in line mode.
 pub fn accept(
     ingest: &Arc<Ingest>,
     worker: usize,
@@ -52,9 +68,9 @@ pub fn accept(
     listener: Socket,
     mut end: Ending,
     tls: Option<&Tls>,
-    arrivals: Option<Arrivals>,
+    syslog_batch: Option<Arrivals>,
 ) -> io::Result<()> {
-    let connection_bytes = CONNECTION_BYTES + if arrivals.is_some() { 2 * BATCH_BYTES as u64 } else { 0 };
+    let connection_bytes = CONNECTION_BYTES + if syslog_batch.is_some() { 2 * BATCH_BYTES as u64 } else { 0 };
     listener.set_nonblocking(true)?;
     let port = Arc::new(Port {
         ingest: Arc::clone(ingest),
@@ -62,14 +78,14 @@ pub fn accept(
         code: socket.code,
         name: socket.name,
         tls: tls.cloned(),
-        arrivals,
+        syslog_batch,
         open: AtomicUsize::new(0),
         connections_max: Limits::default().connections,
         warned_at: Mutex::new(None),
     });
     let turned_away = TurnedAway::default();
     while !end.is_due() {
-        let is_awaited = end.is_awaited();
+        let must_catch_up = end.is_awaited();
         match listener.accept() {
             Ok((stream, peer)) if port.open_connections() < port.connections_max => {
                 let bytes = if port.open_connections() < GUARANTEED { 0 } else { connection_bytes };
@@ -79,8 +95,9 @@ pub fn accept(
                 }
             }
             Ok((_, peer)) => turned_away.note(port.name, peer.as_socket()),
-            // The socket does not block, so an error usually means that no connection is waiting.
-            Err(_) if is_awaited => end.caught_up(),
+            // The socket does not block, so an error usually means that no connection is waiting. Each accepted
+            // connection has a clone of `end`, and so catches up by itself.
+            Err(_) if must_catch_up => end.caught_up(),
             Err(_) => std::thread::sleep(ACCEPT_POLL),
         }
     }
@@ -95,13 +112,14 @@ pub fn accept(
 /// The state that the connections of one listening socket share.
 struct Port {
     ingest: Arc<Ingest>,
+    /// Selects the pipeline's worker, and the configured fields that the port's rows get.
     inlet: Inlet<'static>,
     /// The journal's record code for the socket's format.
     code: u8,
     name: &'static str,
     tls: Option<Tls>,
-    /// For syslog, an empty batch that each connection copies.
-    arrivals: Option<Arrivals>,
+    /// In syslog mode, an empty batch that each connection copies; `None` in line mode.
+    syslog_batch: Option<Arrivals>,
     /// The number of open connections.
     open: AtomicUsize,
     connections_max: usize,
@@ -117,21 +135,22 @@ impl Port {
     /// Starts the thread that reads a connection. The thread holds `memory` until the connection has ended.
     fn spawn_reader(self: &Arc<Self>, stream: Socket, peer: Source, end: Ending, memory: Reservation) {
         self.open.fetch_add(1, Ordering::Relaxed);
-        let frames = self.arrivals.clone().map(|arrivals| (Framer::default(), arrivals));
+        let syslog = self.syslog_batch.clone().map(|batch| (Framer::default(), batch));
         let port = Arc::clone(self);
         let thread = std::thread::Builder::new().name(self.name.into()).stack_size(STACK_BYTES);
         let spawned = thread.spawn(move || {
             let _memory = memory;
-            port.read_connection(stream, peer, end, frames);
+            port.read_connection(stream, peer, end, syslog);
         });
         if spawned.is_err() {
             self.open.fetch_sub(1, Ordering::Relaxed);
         }
     }
 
-    fn read_connection(&self, stream: Socket, peer: Source, end: Ending, frames: Option<Frames>) {
+    /// The body of a connection's thread: reads until the connection ends, and then counts it as closed.
+    fn read_connection(&self, stream: Socket, peer: Source, end: Ending, syslog: Option<SyslogState>) {
         let has_many_connections = || self.open_connections() > self.connections_max / 2;
-        let mut lines = Lines {
+        let mut connection = Connection {
             ingest: &self.ingest,
             inlet: self.inlet,
             code: self.code,
@@ -140,25 +159,27 @@ impl Port {
             end,
             warned_at: &self.warned_at,
         };
-        if let Err(error) = lines.serve(stream, self.tls.as_ref(), frames, has_many_connections) {
+        if let Err(error) = connection.serve(stream, self.tls.as_ref(), syslog, has_many_connections) {
             tracing::debug!("{} from {peer:?}: {error}", self.name);
         }
         self.open.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// The state of a syslog connection, whose input is split into single messages, and not just at the last newline.
-type Frames = (Framer, Arrivals);
+/// What a connection needs in syslog mode: the framer that finds its messages, and the batch that collects them. An
+/// `Option<SyslogState>` is `None` in line mode.
+type SyslogState = (Framer, Arrivals);
 
 /// True if a connection that has been `idle` for so long must be closed.
 fn has_timed_out(idle: Duration, is_syslog: bool, has_many_connections: impl Fn() -> bool) -> bool {
     (idle >= IDLE && !is_syslog) || (idle >= IDLE_WHEN_MANY && has_many_connections())
 }
 
-/// True if a pause of length `idle` ends the syslog message in `pending`. A pause can do so only after a newline. In
-/// the middle of a line, more input is sure to come.
-fn pause_ends_message(frames: Option<&Frames>, idle: Duration, pending: &[u8]) -> bool {
-    let Some((framer, _)) = frames else { return false };
+/// True if a pause of length `idle` ends the syslog message in `pending`. A message may have several lines, so a
+/// newline alone need not end it. A pause can do so only after a newline: in the middle of a line, more input is sure
+/// to come.
+fn pause_ends_message(syslog: Option<&SyslogState>, idle: Duration, pending: &[u8]) -> bool {
+    let Some((framer, _)) = syslog else { return false };
     idle >= framer.pause() && pending.ends_with(b"\n")
 }
 
@@ -201,8 +222,9 @@ impl Buffer {
     }
 }
 
-/// The reader of one connection.
-struct Lines<'p> {
+/// The reader of one connection. `source` is the address of the sender, and `end` has the signals of a stop. The other
+/// fields come from the [`Port`].
+struct Connection<'p> {
     ingest: &'p Ingest,
     inlet: Inlet<'static>,
     code: u8,
@@ -213,13 +235,13 @@ struct Lines<'p> {
     warned_at: &'p Mutex<Option<Instant>>,
 }
 
-impl Lines<'_> {
+impl Connection<'_> {
     /// Reads a connection until it ends, over TLS if configured.
     fn serve(
         &mut self,
         stream: Socket,
         tls: Option<&Tls>,
-        frames: Option<Frames>,
+        syslog: Option<SyslogState>,
         has_many_connections: impl Fn() -> bool,
     ) -> io::Result<()> {
         stream.set_nonblocking(false)?;
@@ -227,10 +249,10 @@ impl Lines<'_> {
         stream.set_keepalive(true)?;
         // The handshake writes to a peer that might not read.
         stream.set_write_timeout(Some(WRITE_TIMEOUT))?;
-        let Some(tls) = tls else { return self.read(stream, frames, has_many_connections) };
+        let Some(tls) = tls else { return self.read(stream, syslog, has_many_connections) };
         let mut stream = tls.blocking(stream)?;
-        let is_syslog = frames.is_some();
-        let outcome = self.read(&mut stream, frames, has_many_connections);
+        let is_syslog = syslog.is_some();
+        let outcome = self.read(&mut stream, syslog, has_many_connections);
         if let Err(error) = &outcome
             && error.kind() == io::ErrorKind::InvalidData
             && stream.conn.is_handshaking()
@@ -258,42 +280,49 @@ impl Lines<'_> {
     fn read(
         &mut self,
         mut stream: impl Read,
-        mut frames: Option<Frames>,
+        mut syslog: Option<SyslogState>,
         has_many_connections: impl Fn() -> bool,
     ) -> io::Result<()> {
         let mut buffer = Buffer::new();
         let mut give_up_at = None;
         let mut last_read = Instant::now();
         loop {
-            let is_ending = self.end.is_due();
-            let is_awaited = self.end.is_awaited();
-            if is_ending && give_up_at.is_none() {
+            // Check for a stop. A sender that never pauses gets `DRAIN_TIME` before it is cut off.
+            let must_close = self.end.is_due();
+            let must_catch_up = self.end.is_awaited();
+            if must_close && give_up_at.is_none() {
                 give_up_at = Some(Instant::now() + DRAIN_TIME);
             }
-            let is_past_deadline = is_ending && give_up_at.is_some_and(|deadline| Instant::now() >= deadline);
+            let is_past_deadline = must_close && give_up_at.is_some_and(|deadline| Instant::now() >= deadline);
+            // Read once. `flow` says what ends the last pending message: with `Running`, more of it may follow; with
+            // `Paused`, a final newline ends it; with `Closed`, it is complete even without a newline.
             let flow = match buffer.read_from(&mut stream) {
-                Ok(0) => return self.finish(buffer.pending(), frames.as_mut(), Flow::Closed),
+                Ok(0) => return self.finish(buffer.pending(), syslog.as_mut(), Flow::Closed),
                 Ok(_) => Flow::Running,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
-                    if is_awaited {
+                    // Nothing arrived within `READ_TIMEOUT`, so the socket is empty. That may end the connection, or a
+                    // syslog message, or neither.
+                    if must_catch_up {
                         self.end.caught_up();
                     }
                     let idle = last_read.elapsed();
-                    if is_ending || has_timed_out(idle, frames.is_some(), &has_many_connections) {
-                        return self.finish(buffer.pending(), frames.as_mut(), Flow::Paused);
+                    if must_close || has_timed_out(idle, syslog.is_some(), &has_many_connections) {
+                        return self.finish(buffer.pending(), syslog.as_mut(), Flow::Paused);
                     }
-                    if !pause_ends_message(frames.as_ref(), idle, buffer.pending()) {
+                    if !pause_ends_message(syslog.as_ref(), idle, buffer.pending()) {
                         continue;
                     }
                     Flow::Paused
                 }
                 Err(error) => {
-                    self.finish(buffer.pending(), frames.as_mut(), Flow::Paused)?;
+                    // The error may have cut a line short, so use `Paused`, which accepts only whole lines.
+                    self.finish(buffer.pending(), syslog.as_mut(), Flow::Paused)?;
                     return Err(error);
                 }
             };
-            let consumed = self.take_complete_lines(buffer.pending(), frames.as_mut(), flow);
+            // Journal what is complete, and keep the rest for the next read.
+            let consumed = self.journal_complete_lines(buffer.pending(), syslog.as_mut(), flow);
             if flow == Flow::Running {
                 // Restart the idle timer after journaling, since waiting for a full journal is not the sender's
                 // idleness.
@@ -301,18 +330,19 @@ impl Lines<'_> {
             }
             buffer.consume(consumed);
             // Syslog needs no check here, since its framer skips messages that are too long.
-            if buffer.pending().len() > LINE_BYTES_MAX && frames.is_none() {
+            if buffer.pending().len() > LINE_BYTES_MAX && syslog.is_none() {
                 return self.refuse(buffer.pending(), "line_too_long");
             }
             if is_past_deadline {
-                return self.finish(buffer.pending(), frames.as_mut(), Flow::Paused);
+                return self.finish(buffer.pending(), syslog.as_mut(), Flow::Paused);
             }
         }
     }
 
-    /// At the end of a connection, journals the complete lines or messages, and rejects the rest.
-    fn finish(&self, bytes: &[u8], frames: Option<&mut Frames>, flow: Flow) -> io::Result<()> {
-        let consumed = self.take_complete_lines(bytes, frames, flow);
+    /// At the end of a connection, journals the complete lines or messages, and rejects the rest. `flow` is `Closed` if
+    /// the sender closed the connection, and `Paused` for any other end: a stop, idleness or an error.
+    fn finish(&self, bytes: &[u8], syslog: Option<&mut SyslogState>, flow: Flow) -> io::Result<()> {
+        let consumed = self.journal_complete_lines(bytes, syslog, flow);
         self.refuse(&bytes[consumed..], "line_cut_off")
     }
 
@@ -326,15 +356,18 @@ impl Lines<'_> {
     }
 
     /// Journals the complete lines or messages at the start of `bytes`, and returns their length.
-    fn take_complete_lines(&self, bytes: &[u8], frames: Option<&mut Frames>, flow: Flow) -> usize {
-        let Some((framer, batch)) = frames else {
+    fn journal_complete_lines(&self, bytes: &[u8], syslog: Option<&mut SyslogState>, flow: Flow) -> usize {
+        // In line mode, all complete lines become one datagram.
+        let Some((framer, batch)) = syslog else {
             let is_end = flow == Flow::Closed;
             let consumed = if is_end { bytes.len() } else { memchr::memrchr(b'\n', bytes).map_or(0, |at| at + 1) };
             if consumed > 0 {
-                self.take(std::iter::once((&bytes[..consumed], self.source)));
+                self.journal_with_retries(std::iter::once((&bytes[..consumed], self.source)));
             }
             return consumed;
         };
+        // In syslog mode, fill and journal batches until no complete message is left. The framer removes each message
+        // from the start of `rest`.
         let mut rest = bytes;
         let now = crate::clock::wall();
         loop {
@@ -351,13 +384,13 @@ impl Lines<'_> {
             if batch.memory_bytes() == 0 {
                 return bytes.len() - rest.len();
             }
-            self.take(batch.datagrams());
+            self.journal_with_retries(batch.datagrams());
         }
     }
 
-    /// Offers datagrams until the journal accepts them. At shutdown there is one last attempt, and a refusal counts as
-    /// dropped.
-    fn take<'d>(&self, datagrams: impl Iterator<Item = (&'d [u8], Source)> + Clone) {
+    /// Offers datagrams until the journal accepts them. `Ingest::offer` counts nothing if the journal refuses. At
+    /// shutdown the last attempt uses `Ingest::take`, which counts a refusal as dropped.
+    fn journal_with_retries<'d>(&self, datagrams: impl Iterator<Item = (&'d [u8], Source)> + Clone) {
         while self.ingest.offer(self.inlet, self.code, datagrams.clone(), Trust::Signature) == IngestOutcome::TryAgain {
             if self.end.is_due() {
                 self.ingest.take(self.inlet, self.code, datagrams);

@@ -26,9 +26,12 @@ const PIECE_BYTES: usize = 128 << 10;
 pub struct Cold {
     /// Opened when the segment was found: the file may be deleted before it is read.
     segment: io::Result<File>,
+    /// The state file. After an error, `rebuilt_state` takes its place.
     state: io::Result<File>,
+    /// The journal's folder, which is needed only to rebuild the start state.
     folder: PathBuf,
     pub(super) number: u64,
+    /// Which statsd window was open when the segment was closed for writing; `None` if it is still being written.
     pub(super) sealed: Option<Sealed>,
     /// The encoded start state, for a segment that has no state file.
     rebuilt_state: OnceLock<Vec<u8>>,
@@ -64,6 +67,7 @@ impl Cold {
     pub(crate) fn stateless(file: &Path, number: u64, sealed: Sealed) -> io::Result<Cold> {
         Ok(Cold {
             segment: File::open(file),
+            // There is no state file, and `rebuilt_state` is filled in advance, so no folder is ever read.
             state: Err(io::ErrorKind::NotFound.into()),
             folder: PathBuf::new(),
             number,
@@ -96,6 +100,7 @@ impl Cold {
         Ok(())
     }
 
+    /// The size of the start state, whether that is in a file or rebuilt.
     pub(super) fn state_bytes(&self) -> io::Result<u64> {
         match &self.state {
             Ok(file) => Ok(file.metadata()?.len()),
@@ -117,6 +122,7 @@ impl Cold {
     }
 }
 
+/// The interface through which queries read a segment: its bytes, and a description to pass to [`decode_segment`].
 impl ColdSegment for Cold {
     fn description(&self) -> String {
         let description = Description { sealed: self.sealed, state_bytes: self.state_bytes().unwrap_or_default() };
@@ -154,10 +160,11 @@ pub fn decode_segment(description: &str, bytes: &[u8]) -> Result<TableMap<Vec<Re
     Ok(rows)
 }
 
-/// Like [`decode_segment`], in batches that may be [compact](metlog_model::streams).
+/// Decodes a segment's rows into batches that may be [compact](metlog_model::streams): the fields that many rows share
+/// are stored only once.
 ///
 /// # Errors
-/// As for [`decode_segment`].
+/// If the bytes are not a segment, or are too corrupt to read.
 pub fn decode_compact_segment(description: &str, bytes: &[u8]) -> Result<TableMap<Vec<RecordBatch>>, ArrowError> {
     let to_arrow_error = |error: io::Error| ArrowError::IoError(error.to_string(), error);
     let Description { sealed, state_bytes } =
@@ -166,6 +173,7 @@ pub fn decode_compact_segment(description: &str, bytes: &[u8]) -> Result<TableMa
         return Err(to_arrow_error(io::ErrorKind::UnexpectedEof.into()));
     };
     let mut collected = Collected::default();
+    // Version 0.1 kept the start state in the first record of the segment, and later versions in the state file.
     let state = replay::state_in(segment).or_else(|| state_file::decode(state)).ok_or_else(|| {
         to_arrow_error(io::Error::new(io::ErrorKind::InvalidData, "the state of a segment cannot be read"))
     })?;

@@ -49,6 +49,7 @@ pub enum Refused {
 pub struct Spare {
     segment: u64,
     file: File,
+    /// The file's random magic number and checksum seed, with which its records are written.
     framing: Framing,
     /// The size of the file's header, which is all that the file holds so far.
     head_bytes: u64,
@@ -77,7 +78,7 @@ impl Spare {
     }
 }
 
-/// The segment folder and the active segment.
+/// The writer of the active segment, which also keeps the total size of the journal within its budget.
 #[derive(Debug)]
 pub struct Journal {
     config: JournalConfig,
@@ -182,13 +183,15 @@ impl Journal {
         self.position
     }
 
-    /// Records the start of a window, with its end and serial number. If the write fails, it is retried before the next
-    /// append.
+    /// Records the start of a statsd *window*, the period over which values are aggregated, so that a replay puts each
+    /// value into the same window. `end` and `now` are in µs since 1970, and `serial` numbers the windows. If the write
+    /// fails, it is retried before the next append.
     pub fn window_began(&mut self, end: i64, serial: u64, now: i64) {
         self.unrecorded_windows.push((end, serial));
         let _ = self.write_windows(now);
     }
 
+    /// Writes the starts of windows that are not recorded yet, oldest first.
     fn write_windows(&mut self, received_at: i64) -> Result<(), Refused> {
         while let Some((end, serial)) = self.unrecorded_windows.first().copied() {
             let payload = [end.to_le_bytes(), serial.to_le_bytes()].concat();
@@ -210,6 +213,7 @@ impl Journal {
         self.write(builder.finish(self.framing, received_at))
     }
 
+    /// Writes a finished record to the active segment, without checking the budget.
     fn write(&mut self, record: &[u8]) -> Result<(), Refused> {
         if let Err(error) = (&*self.file).write_all(record) {
             // The write may have been partial. Truncate it, or the next append would follow a torn record.

@@ -4,6 +4,12 @@
 //! Some state depends on the order of the records: the senders' sequence numbers and the open window. A record is
 //! therefore applied in three phases. [`enter`] updates that state in journal order, [`decode`] builds rows in any
 //! order, and [`settle`] adds the values that decoding found to the open window.
+//!
+//! Terms:
+//! - A *window* is the period over which metric values are aggregated, and a *series* is one metric with its tags.
+//! - *Constant fields* are configured keys and values that all rows of a record get.
+//! - `Decoded` collects the output of the phases: rows, counts and metric values. `Scratch` holds the decoders'
+//!   settings and buffers, and carries what a decoder learns in the first phase over to the second.
 use crate::aggregate::Aggregator;
 use crate::journal::begin::Context;
 use crate::journal::record::{Opened, Record};
@@ -31,12 +37,16 @@ pub struct Ordered {
     pub is_v1: bool,
 }
 
+/// The callbacks through which a decoder reads and changes the ordered state. An error is a rejection reason.
 impl InOrder for Ordered {
+    /// Checks a datagram's sequence number against its sender's. A change in the number of datagrams that the sender
+    /// has lost is added to the loss counters of its logger.
     fn sender(&mut self, header: &Header<'_>, received_at: i64) -> Verdict {
         let add_losses = |logger: &str, change| self.aggregator.add_losses(self.revision, logger, change);
         self.senders.enter_observed(header, received_at, self.context.replay_window, !self.is_v1, add_losses)
     }
 
+    /// Records how many datagrams a sender says that it has sent, which may reveal further losses.
     fn heartbeat(&mut self, header: &Header<'_>, heartbeat: &Heartbeat, received_at: i64) {
         let add_losses = |logger: &str, change| self.aggregator.add_losses(self.revision, logger, change);
         self.senders.heartbeat_observed(header, heartbeat, received_at, self.context.replay_window, add_losses);
@@ -46,6 +56,7 @@ impl InOrder for Ordered {
         self.add_typed(sample, TimerTypes::UNKNOWN)
     }
 
+    /// Adds a value to the open window. `types` is the statsd type (`ms`, `h` or `d`) that a timer was sent as.
     #[inline(always)]
     fn add_typed(&mut self, sample: &Sample<'_>, types: TimerTypes) -> Result<(), &'static str> {
         self.aggregator.add_in(self.revision, sample, types).map_err(|refused| refused.reason())
@@ -66,11 +77,13 @@ impl InOrder for Ordered {
         self.senders.totals.advance(series, total, received_at, self.context.windows.series_max, constants)
     }
 
+    /// Checks that a series' name and tags are within the size limits. Returns the listener's host name.
     fn check_series(&mut self, name: &str, tags: &[(String, String)]) -> Result<&str, &'static str> {
         self.aggregator.check_size(name, tags).map_err(|refused| refused.reason())?;
         Ok(&self.context.hostname)
     }
 
+    /// Counts a datagram of metric values with this many lines.
     fn packet(&mut self, lines: u64) {
         self.aggregator.packet(lines);
     }
@@ -80,13 +93,14 @@ impl InOrder for Ordered {
     }
 }
 
-/// The first phase of applying a record, which must run in journal order. `input` is the input number in the record's
-/// header.
+/// The first phase of applying a record, which must run in journal order. `input` is the number in the record's header
+/// that identifies the listener's input, or 0 if that is unknown.
 pub fn enter(record: &Record<'_>, input: u16, ordered: &mut Ordered, scratch: &mut Scratch, decoded: &mut Decoded) {
     enter_observed(record, input, ordered, scratch, decoded, |_, _| ());
 }
 
-/// Like [`enter`], and calls `observe` after each datagram with the datagram's index and the output so far.
+/// Runs the first phase: sets the record's constant fields, and lets the decoder of each datagram update `ordered`.
+/// Calls `observe` after each datagram with the datagram's index and the output so far.
 pub(crate) fn enter_observed(
     record: &Record<'_>,
     input: u16,
@@ -97,6 +111,7 @@ pub(crate) fn enter_observed(
 ) {
     scratch.begin();
     decoded.rows.begin_record();
+    // From here on, `record` has only the received datagrams, without the fields and positions that precede them.
     let Opened { constants, positions, input: record } = record.open();
     // Copy the constant fields only if they differ from those of the previous record.
     let previous_constants = scratch.constants.iter().map(|(key, value)| (key.as_str(), value.as_str()));
@@ -125,7 +140,8 @@ pub fn decode(record: &Record<'_>, scratch: &mut Scratch, decoded: &mut Decoded)
     decode_observed(record, scratch, decoded, |_, _| ())
 }
 
-/// Like [`decode`], and calls `observe` after each datagram with the datagram's index and the output so far.
+/// Runs the second phase, and calls `observe` after each datagram with the datagram's index and the output so far.
+/// Returns true if there are metric values for [`settle`].
 pub(crate) fn decode_observed(
     record: &Record<'_>,
     scratch: &mut Scratch,
@@ -145,6 +161,7 @@ pub(crate) fn decode_observed(
 pub fn settle(record: &Record<'_>, ordered: &mut Ordered, decoded: &mut Decoded) {
     let Opened { constants, input, .. } = record.open();
     ordered.aggregator.set_constants(&constants);
+    // These values are not attributed to an input: 0 stands for an unknown one.
     ordered.aggregator.set_input(0);
     // oslo.metrics sends durations in seconds, so its timers must not be marked as milliseconds.
     let types = if input.code == oslo_metrics::CODE { TimerTypes::HISTOGRAM } else { TimerTypes::MILLISECONDS };

@@ -25,6 +25,7 @@ pub enum Entry<'r> {
 #[derive(Debug)]
 pub struct Reader<R> {
     input: Input<R>,
+    /// The magic number that starts each record of this file, and the seed of its checksums.
     framing: Framing,
     /// The offset of the next entry.
     at: u64,

@@ -38,10 +38,10 @@ pub mod code {
     /// Datagrams made from log files, which have no sender. The first datagram holds no message, but the positions, if
     /// any, up to which the logs were read for this record.
     pub const FILES: u8 = 8;
-    /// Like [`FILES`], but the datagrams may use *streams*, which store the values that many lines share only once.
+    /// Datagrams made from logs, after a first one with the read positions. *Streams* may hold values that lines share.
     pub const LOGS: u8 = 9;
-    /// Wraps a record of datagrams whose rows all get the same constant fields. The first datagram holds the code of
-    /// the wrapped record and the fields.
+    /// Wraps a record of datagrams whose rows all get the same *constant fields*, configured keys and values. The first
+    /// datagram holds the code of the wrapped record and the fields.
     pub const CONSTANTS: u8 = 10;
 }
 
@@ -193,6 +193,7 @@ impl<'a> Record<'a> {
     pub(crate) fn open(&self) -> Opened<'a> {
         let (constants, input) = self.open_constants();
         let opened = Opened { constants, positions: None, input };
+        // A record from logs gets the code of the format that decodes its messages. Other records have no positions.
         let code = match opened.input.code {
             code::FILES => metlog_json::RECORD_CODE,
             code::LOGS => streams::CODE,
@@ -281,12 +282,12 @@ impl Builder {
         self.bytes[INPUT_AT..INPUT_AT + 2].copy_from_slice(&number.to_le_bytes());
     }
 
-    /// The record's input number: see [`input`].
+    /// The number of the input that the record came from; 0 if unknown.
     pub(crate) fn input(&self) -> u16 {
         input(&self.bytes)
     }
 
-    /// The record's digest: see [`digest`].
+    /// The hash by which a retry of the record's request is recognised; `None` unless the record is marked as unique.
     pub(crate) fn digest(&self) -> Option<Digest> {
         digest(&self.bytes)
     }
@@ -372,6 +373,7 @@ pub fn length_of(header: &[u8]) -> Option<usize> {
     (length <= PAYLOAD_BYTES_MAX).then_some(HEADER_BYTES + length)
 }
 
+/// The record at the start of `bytes`, and its size; `None` if it is incomplete or its checksum is wrong.
 fn intact_record(framing: Framing, bytes: &[u8]) -> Option<(Record<'_>, usize)> {
     let mut check = framing.check(bytes)?;
     let record = bytes.get(..check.record_bytes)?;

@@ -1,5 +1,19 @@
 //! Replays a journal segment, record by record, to rebuild its rows and statsd windows. A replay begins from the
 //! segment's *start state* (see `state_file`), and gives the same rows as the live pipeline did.
+//!
+//! A *window* is the period over which statsd values are aggregated. Windows and segments do not line up: a window's
+//! rows belong to the segment in which the window closes. The start state has the values of the window that was open
+//! when the segment began. A segment is *sealed* when the next one begins, and the next one's first record says which
+//! window was open then:
+//!
+//! ```text
+//! segment 7   BEGIN (window 40)   values   WINDOW 41   values
+//! segment 8   BEGIN (window 41)   values   WINDOW 42   ...
+//! ```
+//!
+//! Replaying segment 7 gives the rows of window 40. The values of window 41 go into the start state of segment 8.
+//!
+//! An `Aggregator` holds the open window, and a `Closer` turns each closed window into rows.
 use crate::aggregate::{Aggregator, Closer, Closing};
 use crate::journal::begin::Begin;
 use crate::journal::ordered::{self, Ordered};
@@ -34,7 +48,7 @@ pub struct Sealed {
     pub until: i64,
     /// The serial number of the window that was open at the seal.
     pub serial: u64,
-    /// True if the segment was sealed at start-up.
+    /// True if the segment was sealed by the next start of the listener, and not by the process that wrote it.
     pub by_start: bool,
 }
 
@@ -123,7 +137,7 @@ pub struct Replayed {
 }
 
 impl Replayed {
-    /// The state to resume from.
+    /// The state at the segment's end, which is the start state of the next segment.
     pub fn state(&mut self) -> StateAt {
         let aggregate = self.closer.state(&self.ordered.aggregator.cut());
         StateAt { aggregate, senders: self.ordered.senders.clone() }
@@ -232,10 +246,11 @@ pub enum MissingState {
     StartEmpty,
 }
 
-/// Reads a whole segment like [`segment`]; `missing` says what to do if its start state is missing.
+/// Replays a whole segment from a folder. `sealed` is `None` if the segment was never sealed, and `missing` says what
+/// to do if its start state is missing.
 ///
 /// # Errors
-/// Same as [`segment`].
+/// If the file is not a segment, its first record cannot be read, or a start state is required and missing.
 pub fn segment_from(
     folder: &Path,
     number: u64,
@@ -288,6 +303,7 @@ pub fn replay(
         Aggregator::new(context.windows.clone(), context.hostname.clone(), state.aggregate, now);
     aggregator.set_window_serial(window_serial);
     if framing.is_v1() {
+        // Version 0.1 had no limits on the names and memory of series, so the replay must not reject any.
         aggregator.without_bounds();
     }
     let ordered =
@@ -335,8 +351,10 @@ impl<'k> Reading<'k> {
         self.replayed.records += 1;
         match record.code {
             code::BEGIN | code::CHECKPOINT => return Ok(()),
+            // Version 0.1's record for counts of refused input.
             code::TALLY => self.counted.add(&v01::tally(record.payload).unwrap_or_default()),
-            // A record of this kind holds either the digest of a request, or counts.
+            // A record of this kind holds either counts of refused input, or a `Note`: the digest of a request that
+            // rules changed before it was journaled. The digest is remembered, so that a retry is recognised.
             code::COUNTS => match serde_json::from_slice(record.payload) {
                 Ok(Note { request }) => {
                     self.replayed.ordered.senders.requests.insert(request, None, record.received_at, ALREADY_ON_DISK)
@@ -348,6 +366,7 @@ impl<'k> Reading<'k> {
                 let Some(serial) = rest.first_chunk() else { return Ok(()) };
                 return self.window_began(i64::from_le_bytes(*end), u64::from_le_bytes(*serial));
             }
+            // A code without a known format was written by a newer program.
             _ if metlog_formats::name(record.open().input.code).is_none() => {
                 self.replayed.unknown.push(range);
                 return Ok(());
@@ -366,7 +385,8 @@ impl<'k> Reading<'k> {
         self.replayed.emit_window(closing, self.collector)
     }
 
-    /// Applies a record of datagrams, in the three phases that `ordered` describes.
+    /// Applies a record of datagrams in three phases: `enter` updates the state that depends on journal order, `decode`
+    /// builds the rows, and `settle` adds the metric values that decoding found, if any, to the open window.
     fn datagrams(&mut self, record: &Record<'_>, bytes: &[u8]) -> io::Result<()> {
         if self.framing.is_v1() {
             self.close_until(record.received_at)?;

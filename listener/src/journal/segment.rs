@@ -1,5 +1,17 @@
 //! The in-memory list of journal segments: their decoded contents, which sinks still need them, and which rows are not
 //! in the store yet.
+//!
+//! A *segment* is one file of the journal. It goes through these stages:
+//!
+//! 1. *Active*: records are appended to it.
+//! 2. *Sealed*: the next segment has begun. The rows of its statsd *windows*, the periods over which values are
+//!    aggregated, may still be being built.
+//! 3. *Whole*: all rows are built, so sinks can take it. A sink's *receipt* is the last segment that the sink has
+//!    taken.
+//! 4. *Retired*: every sink has it, and its files are deleted.
+//!
+//! A segment's rows are *resident* (in memory) until they are *evicted* to save memory. Evicted rows are decoded again
+//! from the file, which needs the segment's *start state*: the state of aggregation when the segment began.
 use super::state_file;
 use crate::journal::replay::{Collector, Sealed};
 use crate::ledger::Receipts;
@@ -70,6 +82,7 @@ impl Content {
         }
     }
 
+    /// Adds a batch without counting its rows as facts. Evicted content keeps only the size of the batch.
     fn put(&mut self, table: Table, batch: RecordBatch) {
         let Measured { held, shared } = self.meter.add(&batch);
         self.has_no_rows = false;

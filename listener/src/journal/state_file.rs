@@ -1,6 +1,6 @@
-//! The *state file* next to a journal segment, which holds the segment's start state. The state has the statsd series,
-//! idle gauges and the open window, the positions in log files, and the senders with their running totals and recent
-//! requests.
+//! The *state file* next to a journal segment, which holds the segment's *start state*: all that decoding the segment
+//! needs from earlier segments. The state has the statsd series, idle gauges and the open window, the positions in log
+//! files, and the senders with their running totals and recent requests.
 //!
 //! The file begins with `METLOGS1`, followed by sections. All numbers are little-endian:
 //!
@@ -68,7 +68,8 @@ pub fn encode(state: &StateAt) -> io::Result<Vec<u8>> {
     let StateAt { aggregate, senders } = state;
     push_serialized(&mut bytes, AGGREGATE, aggregate)?;
     push_serialized(&mut bytes, SENDERS, senders)?;
-    // The other sections are optional, and are left out if they would be empty.
+    // The other sections hold fields that the encodings of `aggregate` and `senders` leave out. These sections are
+    // optional, and are omitted if they would be empty.
     if !senders.totals.is_empty() {
         push_serialized(&mut bytes, TOTALS, &senders.totals)?;
     }
@@ -132,6 +133,7 @@ pub fn decode(bytes: &[u8]) -> Option<StateAt> {
         }
         rest = after;
     }
+    // Put the content of the optional sections back into the two structures that it came from.
     let mut aggregate = aggregate?;
     aggregate.set_timer_types(timer_types?);
     aggregate.set_timer_weights(timer_weights?);

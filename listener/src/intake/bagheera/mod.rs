@@ -4,6 +4,13 @@
 //!
 //! 201 means journaled and synced; the body is the id. The logger in the URL applies to every message. A supplied id
 //! becomes the `submit_id` field; the same document with the same id is not stored again while it is remembered.
+//!
+//! A *document* is the body of one request, and an *item* is the JSON text of one of its messages. For example:
+//!
+//! ```text
+//! POST /submit/shop/7   {"type":"click"}
+//! is journaled as       {"type":"click","logger":"shop","submit_id":"7"}
+//! ```
 mod repeats;
 
 pub use repeats::Repeats;
@@ -59,6 +66,7 @@ pub fn router(submit: Submit, config: Arc<SubmitConfig>, repeats: Repeats) -> Ro
         .with_state(intake)
 }
 
+/// Handles every method: checks the origin of a web page, dispatches, and adds the CORS headers to the response.
 async fn answer(State(intake): State<Intake>, request: Request) -> Response {
     let origin = match intake.config.allow_origin(request.headers()) {
         Ok(origin) => origin,
@@ -66,13 +74,14 @@ async fn answer(State(intake): State<Intake>, request: Request) -> Response {
     };
     let mut response = match *request.method() {
         Method::OPTIONS => preflight(origin.is_some()),
-        Method::POST | Method::PUT => intake.take(request).await,
+        Method::POST | Method::PUT => intake.post(request).await,
         _ => refusal(StatusCode::FORBIDDEN, "only POST and PUT are allowed here: nothing can be read or deleted"),
     };
     cors::allow(response.headers_mut(), origin);
     response
 }
 
+/// Answers a browser's CORS preflight, which asks whether a page may post. Only an allowed origin gets this far.
 fn preflight(has_origin: bool) -> Response {
     if !has_origin {
         return refusal(StatusCode::FORBIDDEN, "OPTIONS is only supported for CORS preflight requests");
@@ -92,7 +101,7 @@ fn refused(denied: Denied) -> Response {
 
 impl Intake {
     /// Handles a POST or PUT: journals the body's messages, unless the same document was accepted before.
-    async fn take(&self, request: Request) -> Response {
+    async fn post(&self, request: Request) -> Response {
         let (logger, id) = match address(request.uri().path()) {
             Ok(found) => found,
             Err(reason) => return refusal(StatusCode::NOT_FOUND, reason),
@@ -108,7 +117,8 @@ impl Intake {
         if items.is_empty() {
             return refusal(StatusCode::BAD_REQUEST, "the body has no messages");
         }
-        // Only a document with an id can be recognised as a retry.
+        // Only a document with an id can be recognised as a retry. `under_way` marks a new document as in flight:
+        // `done` remembers the document, and dropping the mark forgets it, so that a failed request can be retried.
         let under_way = match id.as_deref() {
             None => None,
             Some(id) => match self.repeats.begin(&logger, id, &body) {
@@ -124,12 +134,12 @@ impl Intake {
         let ending = ending(&logger, id.as_deref());
         let items: Vec<_> = items.into_iter().map(|item| with_ending(item, &ending)).collect();
         let submit = self.submit.clone();
-        let journal = move |submit: &Submit, _: &mut Room| {
-            submit.journal_items(metlog_json::RECORD_CODE, &items, source, Trust::Authorised).map_err(Failure::from)
+        let append = move |submit: &Submit, _: &mut Room| {
+            submit.append_fitting(metlog_json::RECORD_CODE, &items, source, Trust::Authorised).map_err(Failure::from)
         };
         // A separate task keeps running if the client disconnects: the id of anything journaled must be remembered.
         let journaled = tokio::spawn(async move {
-            let submitted = submit.submit_with(room, journal).await?;
+            let submitted = submit.run_and_confirm(room, append).await?;
             if submitted.accepted > 0
                 && let Some(under_way) = under_way
             {
@@ -139,6 +149,7 @@ impl Intake {
         });
         match journaled.await.unwrap_or(Err(Failure::Unavailable(Unavailable::Stopping))) {
             Err(failure) => failure.into_response(),
+            // With nothing accepted, there is no id to return, so the response lists the rejections instead.
             Ok(submitted) if submitted.accepted == 0 => super::response::answer(&submitted),
             Ok(Submitted { rejected, .. }) => created(&id.unwrap_or_else(new_id), &rejected),
         }

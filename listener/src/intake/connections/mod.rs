@@ -2,6 +2,10 @@
 //!
 //! File descriptors are reserved for the journal: [`raise_descriptor_limit`] requests as many as the system allows, and
 //! connections use only a share of them.
+//!
+//! Each port has a `Roster` of its open connections, in which a `Peer` stands for one connection. If the port is full,
+//! the roster either refuses a new connection or *evicts* (closes) an old one, preferably an idle one. `TimedBody`
+//! limits how long a client may take to send a body, and `TimedWriter` how long it may leave a response unread.
 mod roster;
 pub(super) mod service;
 
@@ -93,6 +97,7 @@ pub fn raise_descriptor_limit() -> usize {
 /// Logs refused connections at a limited rate, however many there are.
 #[derive(Debug, Default)]
 pub struct TurnedAway {
+    /// The number of connections refused since the last warning.
     count: AtomicU64,
     logged_at: parking_lot::Mutex<Option<Instant>>,
 }
@@ -125,13 +130,13 @@ pub async fn serve(
         let tls = tls.clone();
         async move {
             // Without TLS, gRPC uses HTTP/2 from the first byte.
-            let Some(tls) = tls else { return http1_or_2(stream, &peer, router, limits).await };
+            let Some(tls) = tls else { return serve_http1_or_2(stream, &peer, router, limits).await };
             let Some(stream) = handshake(&tls, stream, &peer, name, limits).await else { return };
             let (_, session) = stream.get_ref();
             if session.alpn_protocol() == Some(HTTP2_ALPN) {
-                http2_from_start(stream, &peer, router, limits).await
+                serve_http2(stream, &peer, router, limits).await
             } else {
-                http1(stream, &peer, router, limits).await
+                serve_http1(stream, &peer, router, limits).await
             }
         }
     };
@@ -151,9 +156,9 @@ pub async fn serve_grpc(
         let router = router.clone();
         let tls = tls.clone();
         async move {
-            let Some(tls) = tls else { return http2(stream, &peer, router, limits).await };
+            let Some(tls) = tls else { return serve_plain_http2(stream, &peer, router, limits).await };
             let Some(stream) = handshake(&tls, stream, &peer, name, limits).await else { return };
-            http2_from_start(stream, &peer, router, limits).await;
+            serve_http2(stream, &peer, router, limits).await;
         }
     };
     accept_each(listener, name, limits, budget, serve).await;
@@ -250,7 +255,7 @@ fn service(
 }
 
 /// Serves one connection that speaks HTTP/1.1.
-async fn http1<S>(stream: S, peer: &Arc<Peer>, router: Router, limits: Limits)
+async fn serve_http1<S>(stream: S, peer: &Arc<Peer>, router: Router, limits: Limits)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
@@ -270,13 +275,13 @@ where
 
 /// Serves one connection in either protocol, detected from its first bytes: no HTTP/1.1 method starts like the HTTP/2
 /// preface.
-async fn http1_or_2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits: Limits) {
+async fn serve_http1_or_2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits: Limits) {
     let mut first = [0u8; 3];
     let Ok(Ok(())) = tokio::time::timeout(limits.head, peek_exact(&stream, &mut first)).await else { return };
     if first == *b"PRI" {
-        http2(stream, peer, router, limits).await;
+        serve_plain_http2(stream, peer, router, limits).await;
     } else {
-        http1(stream, peer, router, limits).await;
+        serve_http1(stream, peer, router, limits).await;
     }
 }
 
@@ -292,16 +297,16 @@ async fn peek_exact(stream: &TcpStream, first: &mut [u8]) -> std::io::Result<()>
     Ok(())
 }
 
-/// Serves one connection that speaks HTTP/2 from its first byte. The preface must arrive in time. After that, a peer
-/// may idle as long as it answers pings, and is disconnected otherwise.
-async fn http2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits: Limits) {
+/// Serves an HTTP/2 connection without TLS. The *preface*, the fixed bytes with which a client begins, must arrive in
+/// time. With TLS, the handshake has that timeout instead.
+async fn serve_plain_http2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits: Limits) {
     let mut first = [0u8; HTTP2_PREFACE_BYTES];
     let Ok(Ok(())) = tokio::time::timeout(limits.head, peek_exact(&stream, &mut first)).await else { return };
-    http2_from_start(stream, peer, router, limits).await;
+    serve_http2(stream, peer, router, limits).await;
 }
 
-/// Serves an HTTP/2 connection that has already started.
-async fn http2_from_start<S>(stream: S, peer: &Arc<Peer>, router: Router, limits: Limits)
+/// Serves one connection that speaks HTTP/2. The peer may idle as long as it answers pings.
+async fn serve_http2<S>(stream: S, peer: &Arc<Peer>, router: Router, limits: Limits)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
@@ -326,6 +331,7 @@ where
 #[derive(Debug, Clone)]
 pub(crate) struct BodyLimit {
     time: Duration,
+    /// Set by a handler through `only_stalling`, and read by the request's [`TimedBody`].
     restarts_on_data: Arc<AtomicBool>,
 }
 
@@ -341,6 +347,7 @@ impl BodyLimit {
 struct TimedBody {
     /// `None` once the body has ended or failed.
     body: Option<Incoming>,
+    /// The timer that fires at the deadline.
     until: Pin<Box<Sleep>>,
     limit: BodyLimit,
     /// False until the handler first reads the body. The timeout restarts then, since waiting in a queue is not the

@@ -1,6 +1,6 @@
 //! Describes a protocol's server, such as OTLP's or Zipkin's, for the list `SERVERS`, and passes connections to it.
 use super::roster::Peer;
-use super::{Limits, accept_each, http1};
+use super::{Limits, accept_each, serve_http1};
 use crate::intake::submit::Submit;
 use crate::intake::tls::Tls;
 use axum::Router;
@@ -72,7 +72,7 @@ impl Server {
             (Service::Http(router), None) => {
                 accept_each(listener, self.name, limits, budget, move |stream, peer| {
                     let router = router.clone();
-                    async move { http1(stream, &peer, router, limits).await }
+                    async move { serve_http1(stream, &peer, router, limits).await }
                 })
                 .await;
             }

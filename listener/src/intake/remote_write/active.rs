@@ -3,6 +3,16 @@
 //!
 //! The state consists of hashes and a cache, and is kept only in memory. It only decides what is journaled, so a replay
 //! does not need it.
+//!
+//! Terms:
+//! - A *staleness marker* is the special sample with which a sender ends a series.
+//! - A series is *active* from a recent sample until its staleness marker, or until it has been idle for
+//!   `ACTIVE_MINUTES`. Samples that are older than that on arrival are *history*, and make no series active.
+//! - A series is *rewritten* if privacy rules cover one of its labels. With a rule that masks `user`, both
+//!   `logins{user="a"}` and `logins{user="b"}` would be stored as `logins{user="*"}`. The first to arrive becomes the
+//!   *holder* of those labels, and the other is rejected.
+//!
+//! The decoder of a request asks an `Admission` about each series, through the trait `Receiver`.
 use super::valid::{Parsed, ValidLabels};
 use crate::pipeline::CacheAccount;
 use crate::privacy::Rules;
@@ -29,12 +39,15 @@ const METADATA_MAX: usize = 100_000;
 /// The active series of one listener.
 #[derive(Debug)]
 pub struct ActiveSeries {
+    /// The maximum number of active series.
     pub series_max: usize,
     hasher: DefaultHashBuilder,
     started: Instant,
     known: Mutex<Tracked>,
 }
 
+/// The state that requests share. A series is identified by the hash of its labels, and a minute is counted from
+/// `ActiveSeries::started`.
 #[derive(Debug, Default)]
 struct Tracked {
     /// The minute of each series' last sample.
@@ -43,6 +56,7 @@ struct Tracked {
     rewritten: HashMap<u64, Holder>,
     /// The hashes of the metadata that was stored in the current period of [`METADATA_MINUTES`].
     metadata: HashSet<u64>,
+    /// A cache from the encoded labels of a series to their hash and size, which saves parsing them again.
     valid: ValidLabels,
     /// Minutes since the start, as of the last request.
     minute: u32,
@@ -75,6 +89,7 @@ impl ActiveSeries {
         ActiveSeries { series_max: series_max.unwrap_or(SERIES_MAX), hasher, started: Instant::now(), known }
     }
 
+    /// Starts a request, whose series will be stored under these privacy rules.
     pub fn begin<'a>(&'a self, rules: &'a Rules) -> Admission<'a> {
         self.begin_at((self.started.elapsed().as_secs() / 60) as u32, rules)
     }
@@ -113,9 +128,9 @@ impl Admission<'_> {
         Some(self.active.hasher.hash_one((others, covered)))
     }
 
-    /// Applies the limit to the series `id`, and records the series if it is accepted. `stored_as` comes from
-    /// [`Admission::rewritten`]. `newest` is the time of the series' newest sample, and `ends` is true if the series
-    /// ends with a staleness marker.
+    /// Applies the limit to the series `id`, and records the series if it is accepted; the error is a rejection reason.
+    /// `stored_as` is the hash of the rewritten labels, if the series is rewritten. `newest` is the time of the series'
+    /// newest sample, and `ends` is true if the series ends with a staleness marker.
     fn track(
         &self,
         tracked: &mut Tracked,
@@ -164,17 +179,20 @@ impl Admission<'_> {
 }
 
 impl Receiver for Admission<'_> {
+    /// Admits a series whose samples are current, as those of a scrape are.
     fn admit(&mut self, labels: &[(&str, &str)], ends: bool) -> Result<(), &'static str> {
         self.admit_as_of(labels, ends, i64::MAX)
     }
 
+    /// Admits a series whose newest sample has the time `newest`, in µs since 1970.
     fn admit_as_of(&mut self, labels: &[(&str, &str)], ends: bool, newest: i64) -> Result<(), &'static str> {
         let id = self.active.hasher.hash_one(labels);
         let stored_as = self.rewritten(labels);
         self.track(&mut self.active.known.lock(), id, stored_as, ends, newest)
     }
 
-    // Privacy rules for tags must see every series' labels, so the cache is not used while there are any.
+    /// Caches valid labels under their `encoded` bytes, for `admit_again`. Privacy rules for tags must see every
+    /// series' labels, so the cache is not used while there are any.
     fn remember(&mut self, encoded: &[u8], labels: &[(&str, &str)], label_bytes: usize) {
         if !self.rules.has_tag_rules() {
             let parse = || Parsed { id: self.active.hasher.hash_one(labels), label_bytes };
@@ -182,6 +200,8 @@ impl Receiver for Admission<'_> {
         }
     }
 
+    /// Admits a series from the cache, and returns the size of its labels. After `None`, the decoder parses the labels
+    /// and calls `admit_as_of`, which also gives the reason for a rejection.
     fn admit_again(&mut self, encoded: &[u8], ends: bool, newest: i64) -> Option<usize> {
         if self.rules.has_tag_rules() {
             return None;
@@ -192,6 +212,7 @@ impl Receiver for Admission<'_> {
         Some(label_bytes)
     }
 
+    /// True unless this metric's name, type, help text and unit were stored recently.
     fn wants_metadata(&mut self, metadata: [&str; 4]) -> bool {
         let id = self.active.hasher.hash_one(metadata);
         let is_new = !self.active.known.lock().metadata.contains(&id);

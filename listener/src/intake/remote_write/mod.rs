@@ -2,6 +2,10 @@
 //!
 //! 204 means that every sample is on disk. After 400 the valid samples are on disk, and the `…-Written` headers count
 //! them. Senders must retry 5xx, but Prometheus by default drops a request after 429, so all back-pressure uses 503.
+//!
+//! A request has samples and *metadata*: the type, help text and unit of each metric. `prometheus::prepare` splits the
+//! request into one record for each (`Prepared`). Meanwhile it asks an `Admission` whether each series is within the
+//! limit on active series, and which metadata is new. A `Room` is the memory that is reserved for the request.
 mod active;
 mod valid;
 
@@ -90,6 +94,7 @@ async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request)
     let series_max = active.series_max;
     // `make` runs on another thread and returns only the record, so it leaves the counts of rejected samples here.
     let outcome = Arc::new(OnceLock::new());
+    // The block collects every failure of reading and journaling, so that one place below can count it.
     let journaled = async {
         let (body, room) = Body::read(submit, request, BODY_BYTES_MAX).await?;
         let this = submit.clone();
@@ -103,6 +108,7 @@ async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request)
         submit.submit_request(CODE, source, room, |samples| !samples.is_empty(), make).await
     };
     let journaled = journaled.await;
+    // A body that is too long or unreadable counts as one rejected message. A temporary failure has no reason.
     if let Err(failure) = &journaled
         && let Some(reason) = failure.reason("remote_write_too_long", "remote_write_unreadable")
     {
@@ -131,6 +137,7 @@ fn report_rejections(
     series_max: usize,
 ) -> Vec<String> {
     let mut problems = Vec::new();
+    // `examples` has, for each reason, the name of the first metric that was rejected for it.
     for ((reason, count), (_, name)) in prepared.counts.rejected.iter().zip(&prepared.examples) {
         submit.ingest.reject(reason, *count, source, name.as_bytes());
         // 1.0 does not specify exemplars, and its senders cannot tell a partial write from a failed one.
@@ -178,7 +185,7 @@ pub(super) fn journal_metadata(
     source: Source,
 ) -> Result<(), Unavailable> {
     if !prepared.metadata.is_empty() {
-        submit.journal(CODE, std::iter::once(prepared.metadata.as_slice()), source, Trust::Authorised)?;
+        submit.append_items(CODE, std::iter::once(prepared.metadata.as_slice()), source, Trust::Authorised)?;
         admission.commit_metadata();
     }
     Ok(())

@@ -1,4 +1,7 @@
 //! Fetches the page of a scrape target, within the job's timeout and size limit, and within the memory for requests.
+//!
+//! A *page* is the text with a target's metrics. Its memory is reserved as a `Room`, which `Submit` grants from the
+//! same pool as for incoming requests.
 use super::names::Names;
 use super::tls;
 use crate::config::ScrapeJob;
@@ -44,6 +47,7 @@ pub enum Error {
     Intake(#[from] Failure),
 }
 
+/// The message for a page that the listener itself could not take.
 fn explain(failure: &Failure) -> &'static str {
     match failure {
         Failure::Unavailable(Unavailable::Full(_)) => "the journal is full",
@@ -63,6 +67,7 @@ impl From<reqwest::Error> for Error {
 #[derive(Debug)]
 pub struct Fetcher {
     pub job: ScrapeJob,
+    /// Decides which metrics the job keeps, by their names.
     pub names: Names,
     /// The HTTP clients, with the contents of the TLS files that they were built from.
     clients: Mutex<Option<(tls::Files, Clients)>>,
@@ -137,6 +142,7 @@ impl Fetcher {
         Ok(files.configure(builder)?)
     }
 
+    /// Fetches and decompresses the page at `url`, within the job's timeout.
     pub async fn fetch(&self, url: &Url, submit: &Submit) -> Result<Fetched, Error> {
         tokio::time::timeout(self.job.timeout, self.get(url, submit)).await.map_err(|_| Error::Timeout)?
     }
@@ -154,6 +160,7 @@ impl Fetcher {
         request
     }
 
+    /// Sends the request, and sends it once more on a new connection if the server had closed the pooled one.
     async fn send(&self, url: &Url) -> Result<Response, Error> {
         let Clients { pooled, without_pool } = self.clients().await?;
         let token = self.job.token_file.as_deref().map(read).transpose()?;
@@ -167,6 +174,7 @@ impl Fetcher {
         Ok(if was_closed { send(&without_pool).await? } else { first? })
     }
 
+    /// Does the work of `fetch`, without the timeout: sends the request, and reads the body piece by piece.
     async fn get(&self, url: &Url, submit: &Submit) -> Result<Fetched, Error> {
         let mut response = self.send(url).await?;
         if response.status() != StatusCode::OK {
@@ -176,6 +184,7 @@ impl Fetcher {
         let is_open_metrics = kind.is_some_and(|kind| kind.starts_with(b"application/openmetrics-text"));
         let syntax = if is_open_metrics { Syntax::OpenMetrics } else { Syntax::Text };
         let is_gzip = Encoding::from_headers(response.headers()) == Some(Encoding::Gzip);
+        // The reservation starts empty, and `append` grows it with the page.
         let mut room = submit.begin(0).map_err(Failure::from)?;
         let mut text = Vec::new();
         let mut append = |piece: &[u8]| self.append(piece, &mut text, &mut room, submit);

@@ -2,6 +2,10 @@
 //! a target's page, the task stores a *staleness marker*, a special sample that ends the series.
 //!
 //! A target is identified by its labels, so a target keeps its series when its address or settings change.
+//!
+//! A *job* is a group of targets with the same settings. A target's task is steered through a channel that holds its
+//! latest `Order`: scrape with these settings, or end the series and stop. After each scrape, the task reports its
+//! `Findings`, a list of failures and warnings.
 mod fetch;
 mod names;
 mod target;
@@ -70,6 +74,8 @@ impl Scrapers {
         }
     }
 
+    /// Makes the running targets match `jobs`. A known target gets its new settings, a new target gets a task, and a
+    /// target that is no longer listed is ordered to end its series.
     fn set_jobs(&self, jobs: Vec<ScrapeJob>) {
         let mut tasks = self.tasks.lock();
         let Some(tasks) = tasks.as_mut() else { return };
@@ -99,6 +105,7 @@ impl Scrapers {
         self.targets.publish(&running);
     }
 
+    /// Spawns the task of a new target, whose share of `quota` starts at 0 bytes.
     fn start(&self, labels: &Labels, order: Order, tasks: &mut JoinSet<()>) -> Running {
         let (orders, received) = watch::channel(order);
         let targets = Arc::clone(&self.targets);
@@ -116,6 +123,7 @@ impl Scrapers {
 }
 
 impl Targets {
+    /// Records the findings of a target's last scrape, and publishes them if they have changed.
     fn report(&self, labels: &Labels, findings: Findings) {
         let mut running = self.running.lock();
         if let Some(target) = running.get_mut(labels)
@@ -126,6 +134,7 @@ impl Targets {
         }
     }
 
+    /// Replaces the listener's scrape problems by the findings of all running targets.
     fn publish(&self, running: &BTreeMap<Labels, Running>) {
         for level in [Level::Failure, Level::Warning] {
             let mut problems = Vec::new();

@@ -1,5 +1,14 @@
 //! The task for one scrape target: schedules the scrapes, and journals their samples. A series that has disappeared
 //! from the page gets a *staleness marker*, the sample with which Prometheus ends a series.
+//!
+//! A *page* is the target's response to a scrape, and `Page` holds its parsed samples. The task keeps the previous page
+//! to see which series have disappeared. Each scrape also stores a `Report` about itself: whether the target was up,
+//! and how long the scrape took. Times are in ms since 1970.
+//!
+//! Memory is counted in three ways:
+//! - A `Room` covers one scrape, from fetching the page until its samples are on disk.
+//! - `Previous` charges the kept page to the process's budget between scrapes.
+//! - `Scraper::quota` counts the same page against a smaller limit, which the kept pages of all targets share.
 use super::fetch::{Error, Fetched, Fetcher};
 use crate::intake::failure::{Failure, Unavailable};
 use crate::intake::remote_write::{ActiveSeries, Admission, explain, journal_metadata};
@@ -41,8 +50,10 @@ pub enum Order {
 /// What to scrape, and with which settings.
 #[derive(Debug)]
 pub struct Plan {
+    /// The job's settings and HTTP clients.
     pub fetcher: Arc<Fetcher>,
     pub url: Url,
+    /// The labels that identify the target.
     pub target: Target,
 }
 
@@ -67,7 +78,9 @@ struct ParsedPage {
 
 /// The state that one target's task keeps between scrapes.
 pub struct Scraper {
+    /// The way into the journal.
     submit: Submit,
+    /// The listener's active series, whose number is limited.
     active: Arc<ActiveSeries>,
     previous: Arc<Previous>,
     /// This target's share of the memory for the previous pages of all targets.
@@ -233,8 +246,9 @@ impl Scraper {
         self.store(bytes, room, prepare).await
     }
 
-    /// Journals the record that `prepare` builds from a page of size `bytes`, and remembers the page that `prepare`
-    /// returns.
+    /// Journals the record that `prepare` builds from a new page of size `bytes`. `prepare` gets the previous page, and
+    /// an `Admission` that applies the limit on active series. It returns the samples with the counts of rejections
+    /// (`Prepared`), and the page to keep for the next scrape.
     async fn store(
         &mut self,
         bytes: usize,
@@ -250,10 +264,10 @@ impl Scraper {
         room.grow((COPIES * bytes).max(MARKER_COPIES * self.previous.page.bytes()))?;
         let previous = Arc::clone(&self.previous);
         let active = Arc::clone(&self.active);
-        // `journal` runs on another thread, and can only return the journal's outcome. The channel brings back the
+        // `append` runs on another thread, and can only return the journal's outcome. The channel brings back the
         // counts of rejected samples, and the page to remember.
         let (sender, receiver) = tokio::sync::oneshot::channel();
-        let journal = move |submit: &Submit, _: &mut Room| {
+        let append = move |submit: &Submit, _: &mut Room| {
             let privacy = submit.ingest.privacy_rules();
             let mut admission = active.begin(&privacy);
             let (mut prepared, page) = prepare(&previous.page, &mut admission);
@@ -261,9 +275,9 @@ impl Scraper {
             let record = std::mem::take(&mut prepared.samples);
             let _ = sender.send((prepared, page));
             let records = if record.is_empty() { None } else { Some(record.as_slice()) };
-            submit.journal(CODE, records.into_iter(), None, Trust::Authorised)
+            submit.append_items(CODE, records.into_iter(), None, Trust::Authorised)
         };
-        self.submit.sync_with(room, journal).await?;
+        self.submit.run_until_synced(room, append).await?;
         let (prepared, page) = receiver.await.map_err(|_| Unavailable::Stopping)?;
         let memory = self.submit.ingest.budget().charge(Use::Requests, page.bytes() as u64);
         self.quota.shrink(page.bytes() as u64);
@@ -274,6 +288,7 @@ impl Scraper {
     /// Counts the samples that were rejected, and returns a warning for each reason.
     fn report_rejections(&self, prepared: &Prepared) -> Findings {
         let mut findings = Findings::new();
+        // `examples` has, for each reason, the name of the first metric that was rejected for it.
         for ((reason, count), (_, name)) in prepared.counts.rejected.iter().zip(&prepared.examples) {
             self.submit.ingest.reject(reason, *count, None, name.as_bytes());
             let advice = explain(reason, self.active.series_max);
@@ -291,6 +306,7 @@ impl Scraper {
             (scrape::prepare_end(time, previous, admission), Page::default())
         };
         loop {
+            // There is no new page, so the sizes are 0. `store` reserves the memory for the markers.
             let stored = match self.submit.begin(0) {
                 Ok(room) => self.store(0, room, prepare).await,
                 Err(unavailable) => Err(unavailable.into()),

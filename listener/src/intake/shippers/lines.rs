@@ -51,13 +51,17 @@ pub fn options(query: &str) -> Result<Option<(Options, Keys)>, Failure> {
     Ok(Some((options, keys)))
 }
 
-/// Journals the lines of an authorised request, and responds once the lines are on disk.
+/// Journals the lines of an authorised request, and responds once the lines are on disk. `options` has the format of
+/// the lines, and the `Keys` under which they have their time, level and text.
 pub async fn respond(submit: &Submit, request: Request, options: (Options, Keys)) -> Result<Response, Failure> {
     let source = peer_of(&request);
     let ingest = submit.ingest.clone();
     let decode = move |body: Vec<u8>, batch: &mut Batch<'_>| read(body, options, &ingest.privacy_rules(), batch);
+    // Lines are rejected at two stages: `rejected` has those that `read` refused, and `counts` those that the pipeline
+    // refused afterwards. `counts.facts` is the number of accepted messages.
     let Journaled { response: ParsedBody { parser, mut errors }, rejected, counts } =
         journal(submit, request, Trust::Signature, Body::into_text, decode).await?;
+    // Report this sender in the status if some of its lines had no readable time.
     submit.ingest.undated.add(Protocol::Http, source, parser.undated());
     if parser.counts.truncated > 0 {
         tracing::warn!("/api/messages: {} lines were cut to the longest that a row holds", parser.counts.truncated);
@@ -93,6 +97,7 @@ fn read(
         body = as_lines(&body, ITEMS_MAX)?.unwrap_or(body);
     }
     let unreadable = |error: std::io::Error| Error::Unreadable(error.to_string());
+    // `Stream` is the reader for log files. A body has no file name, so the path is empty.
     let mut stream = Stream::open(Cursor::new(body), Path::new(""), Encoding::Utf8).map_err(unreadable)?;
     let mut parser = Parser::new(options);
     parser.set_keys(keys);
@@ -153,9 +158,10 @@ fn reword(remark: &Remark) -> String {
     }
 }
 
-/// Converts the other JSON layouts that log shippers send to one object per line. Those layouts are an array, and
-/// objects without newlines between them. Returns `None` for any other body.
+/// Converts the other JSON layouts that log shippers send to one object per line. Those layouts are an array,
+/// `[{"a":1},{"a":2}]`, and objects without newlines between them, `{"a":1}{"a":2}`. Returns `None` for any other body.
 fn as_lines(body: &[u8], items_max: usize) -> Result<Option<Vec<u8>>, Error> {
+    // Ignore a byte order mark, and white space around the JSON.
     let text = split::without_mark(body).trim_ascii();
     let items = match text.first() {
         Some(b'[') => match split::messages(text, items_max) {

@@ -2,6 +2,10 @@
 //! journals their requests.
 //!
 //! As at `/api/messages`, a successful response means that the accepted messages are journaled and synced.
+//!
+//! Each protocol supplies two steps. `unpack` decompresses the body, and `decode` adds its messages to a `Batch`, which
+//! packs them into datagrams for the journal. Both steps work within a `Room`, the memory that is reserved for the
+//! request.
 mod elasticsearch;
 pub(super) mod lines;
 mod loki;
@@ -10,7 +14,7 @@ use super::body::{BODY_BYTES_MAX, Body};
 use super::failure::{Failure, Unavailable};
 use super::openapi::SHIPPERS_OPENAPI;
 use super::peer::peer_of;
-use super::submit::{BUSY_WAIT, Room, Submit, Unsynced, denials, turns};
+use super::submit::{Appended, BUSY_WAIT, Room, Submit, denials, turns};
 use crate::config::submit::SubmitConfig;
 use crate::ledger::Totals;
 use crate::pipeline::{Source, Trust};
@@ -26,8 +30,10 @@ use std::sync::Arc;
 const COPIES: usize = 3;
 /// The rejection reason for a request that exceeds a limit.
 const TOO_LONG: &str = "request_too_long";
+/// The response to a shipper without a token, if the listener requires signatures.
 const UNSIGNED: &str = "`listener.keys` admits only signed messages: use a token of [listener.submit]";
 
+/// The state that the handlers share: the way into the journal, and who may post.
 #[derive(Debug, Clone)]
 struct Intake {
     submit: Submit,
@@ -67,8 +73,8 @@ pub(super) fn allow(submit: &Submit, config: &SubmitConfig, request: &Request) -
 }
 
 impl Intake {
-    /// Like [`journal`], for Loki and Elasticsearch. A request that fails permanently counts as one rejected message,
-    /// with the reason `unreadable` or [`TOO_LONG`].
+    /// Journals a request of the Loki or Elasticsearch protocol, and returns once it is on disk. A request that fails
+    /// permanently counts as one rejected message, with the reason `unreadable` or [`TOO_LONG`].
     async fn take<T: Send + 'static>(
         &self,
         request: Request,
@@ -115,8 +121,9 @@ async fn journal<T: Send + 'static>(
     decode: impl FnOnce(Vec<u8>, &mut Batch<'_>) -> Result<T, Error> + Send + 'static,
 ) -> Result<Journaled<T>, Failure> {
     let source = peer_of(&request);
-    // Fluent Bit's requests queue for memory. A request whose body is slow to arrive gives up its turn, and goes on
-    // reading.
+    // Fluent Bit's requests queue for memory, since it drops a chunk that is refused twice. `turn` is the request's
+    // permit from that queue. A request whose body is slow to arrive gives up its turn, so as not to hold up the
+    // others, and goes on reading.
     let turn = submit.turns.wait(&request).await;
     let mut reading = std::pin::pin!(Body::read(submit, request, BODY_BYTES_MAX));
     let (body, room) = match tokio::time::timeout(turns::ARRIVAL_MAX, &mut reading).await {
@@ -126,11 +133,11 @@ async fn journal<T: Send + 'static>(
             reading.await?
         }
     };
-    let journal = move |submit: &Submit, room: &mut Room| {
+    let append = move |submit: &Submit, room: &mut Room| {
         let body = unpack(body, room)?;
         decode_and_append(submit, room, body, source, trust, decode)
     };
-    submit.submit_with(room, journal).await
+    submit.run_and_confirm(room, append).await
 }
 
 /// Decodes an unpacked body within the memory reservation `room`, and appends its messages to the journal. Blocking.
@@ -141,9 +148,10 @@ fn decode_and_append<T>(
     source: Source,
     trust: Trust,
     decode: impl FnOnce(Vec<u8>, &mut Batch<'_>) -> Result<T, Error>,
-) -> Result<Unsynced<Journaled<T>>, Failure> {
+) -> Result<Appended<Journaled<T>>, Failure> {
     let body_bytes = body.len();
-    // The decoder only learns that `reserve` returned false, so the reason is kept here for the response.
+    // The batch calls `reserve` with the size of its messages as it grows. The decoder only learns that `reserve`
+    // returned false, so the reason is kept here for the response.
     let refusal = Cell::new(None);
     let mut reserve = |bytes: usize| match room.grow(body_bytes + COPIES * bytes) {
         Ok(()) => true,
@@ -154,8 +162,9 @@ fn decode_and_append<T>(
     };
     let mut batch = Batch::new(crate::clock::wall(), &mut reserve);
     let response = decode(body, &mut batch).map_err(|error| refusal.take().unwrap_or_else(|| error.into()))?;
+    // `undated` counts the messages that had no readable time, and `truncated` counts those that were cut short.
     let Decoded { datagrams, rejected, undated, truncated } = batch.finish();
-    Ok(submit.journal_logs(&datagrams, source, trust, |counts| {
+    Ok(submit.append_logs(&datagrams, source, trust, |counts| {
         // Count rejections only after journaling, since a request that the journal refuses will be sent again.
         for Rejection { reason, count, sample } in &rejected {
             submit.ingest.reject(reason, *count, source, sample.as_bytes());

@@ -1,16 +1,18 @@
-//! Intake for requests that get a response. Many requests run at once; each is validated item by item, and answered
-//! once its data is on disk.
+//! Intake for requests that get a response. Many requests run at once, and each is answered once its data is on disk.
 //!
-//! A handler takes these steps:
+//! 1. `Submit::begin` reserves a `Room`: memory that counts both against a limit for all requests, and against the
+//!    budget of the whole process. The handler grows the `Room` as it reads the body.
+//! 2. An `append_*` method writes the request to the journal. In each, `code` names the format, `source` is the
+//!    sender's address, and `trust` says whether the sender must sign its messages if keys are configured.
+//! 3. A `run_*` method runs step 2 on a thread that may block, and then waits until the journal is synced.
+//!    One sync serves all waiting requests.
 //!
-//! 1. `Submit::begin` reserves memory for the request, as a `Room`.
-//! 2. The handler reads the body, and grows the `Room` as needed.
-//! 3. One of the `submit` methods appends a record to the journal, and waits until the journal is synced. One sync
-//!    serves all waiting requests (`pipeline/sync.rs`).
+//! The `submit*` methods combine steps 2 and 3. `submit` and `submit_authorised` take separate items, and report
+//! rejections by index. `submit_whole` and `submit_request` take one body, and count rejections by reason.
 //!
-//! A request that cannot be accepted now is refused with a retry delay. The submodules hold the state that all requests
-//! share: `uploads` limits the memory of unfinished bodies, `turns` queues requests that wait for memory, `storing`
-//! lets requests wait for the store, and `denials` logs requests that were not allowed.
+//! A request that cannot be accepted now is refused with a retry delay. The submodules hold shared state: `uploads`
+//! limits the memory of unfinished bodies, `turns` queues requests that wait for memory, `storing` lets requests wait
+//! for the *store* (the warehouse), and `denials` logs requests that were not allowed.
 pub(super) mod denials;
 mod storing;
 pub(super) mod turns;
@@ -41,8 +43,7 @@ use uploads::Uploads;
 
 /// Maximum total bytes of concurrent requests.
 const BYTES_MAX: usize = 64 << 20;
-/// One request counts as at most this much of [`BYTES_MAX`], so that a large request need not wait until no other is in
-/// flight.
+/// One request counts as at most this much of [`BYTES_MAX`], so that a large one need not wait for all others to end.
 const ONE_REQUEST_BYTES_MAX: usize = BYTES_MAX / 4 * 3;
 /// Maximum item size in [`Submit::submit`]: what a datagram can carry.
 const ITEM_BYTES_MAX: usize = 65_536;
@@ -67,24 +68,24 @@ pub struct Submitted {
     pub rejected: Vec<(usize, &'static str)>,
 }
 
-/// An outcome that may be reported once the journal is synced up to `position`.
+/// The result of an append. `outcome` may be reported to the sender once the journal is synced up to `position`.
 #[derive(Debug)]
-pub(super) struct Unsynced<T> {
+pub(super) struct Appended<T> {
     outcome: T,
     /// `None` if nothing was journaled.
     position: Option<u64>,
-    /// The statsd window that may hold values from the request: see [`Contents::window`].
+    /// The statsd window that may hold values from the request. The store has those only after the window has closed.
     window: Option<u64>,
 }
 
-impl<T> Unsynced<T> {
-    fn new(outcome: IngestOutcome, report: impl FnOnce(Contents) -> T) -> Result<Unsynced<T>, Unavailable> {
+impl<T> Appended<T> {
+    fn new(outcome: IngestOutcome, report: impl FnOnce(Contents) -> T) -> Result<Appended<T>, Unavailable> {
         match outcome {
             IngestOutcome::Journaled { position, contents } => {
-                Ok(Unsynced { window: contents.window, outcome: report(contents), position: Some(position) })
+                Ok(Appended { window: contents.window, outcome: report(contents), position: Some(position) })
             }
             IngestOutcome::NothingToJournal(contents) => {
-                Ok(Unsynced { outcome: report(contents), position: None, window: None })
+                Ok(Appended { outcome: report(contents), position: None, window: None })
             }
             IngestOutcome::Dropped | IngestOutcome::TryAgain => Err(FULL),
         }
@@ -123,7 +124,7 @@ impl Room {
         })
     }
 
-    /// Like [`Room::reach`], but the error distinguishes a request that can never fit from one that must wait.
+    /// Grows the room to `bytes` in total. Fails with `OverBudget` if that can never fit, and with `Busy` if not now.
     pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Failure> {
         let budget = self.submit.ingest.budget();
         let bytes_max = self.submit.bytes_max();
@@ -154,9 +155,9 @@ pub struct Submit {
     /// The first worker that serves requests.
     first_worker: usize,
     next_worker: Arc<AtomicUsize>,
-    /// The input's key in `[listener]`: see [`Inlet::input`].
+    /// The input's key in `[listener]`, which selects its *constant fields*: configured values that all its rows get.
     input: Option<&'static str>,
-    /// If set, fixed constant fields that replace the configured ones: see [`Inlet::exact`].
+    /// If set, the constant fields to use in place of the currently configured ones.
     constants: Option<Arc<[(String, String)]>>,
     /// One permit for each byte that concurrent requests may use.
     memory: Arc<Semaphore>,
@@ -213,8 +214,7 @@ impl Submit {
         Submit { input: Some(key), ..self.clone() }
     }
 
-    /// A handle that is fixed to the currently configured constant fields, even across reloads; `None` if this handle
-    /// is already fixed to the same fields.
+    /// A handle that keeps the current constant fields across reloads; `None` if this handle already keeps those.
     pub(super) fn with_new_constants(&self) -> Option<Submit> {
         let checks = self.ingest.admission.current();
         let current = checks.rules.constants(self.input, &[]);
@@ -244,14 +244,14 @@ impl Submit {
         source: Source,
         room: Room,
     ) -> Result<Submitted, Unavailable> {
-        let journal = move |this: &Submit, _: &mut Room| this.journal_items(code, &items, source, Trust::Signature);
-        self.sync_with(room, journal).await
+        let append = move |this: &Submit, _: &mut Room| this.append_fitting(code, &items, source, Trust::Signature);
+        self.run_until_synced(room, append).await
     }
 
-    /// Like [`Submit::submit`], for senders that are already authorised and need no signature.
+    /// Journals the items of a sender that needs no signature, and returns once they are on disk.
     ///
     /// # Errors
-    /// Same as [`Submit::submit`].
+    /// [`Unavailable`], in which case nothing from the request is counted.
     pub async fn submit_authorised(
         &self,
         code: u8,
@@ -259,22 +259,21 @@ impl Submit {
         source: Source,
         room: Room,
     ) -> Result<Submitted, Unavailable> {
-        let journal = move |this: &Submit, _: &mut Room| this.journal_items(code, &items, source, Trust::Authorised);
-        self.sync_with(room, journal).await
+        let append = move |this: &Submit, _: &mut Room| this.append_fitting(code, &items, source, Trust::Authorised);
+        self.run_until_synced(room, append).await
     }
 
-    /// Like [`Submit::journal`], but rejects the items that are too long.
-    pub(super) fn journal_items(
+    /// Appends the items of at most [`ITEM_BYTES_MAX`] as one record, and rejects the longer ones.
+    pub(super) fn append_fitting(
         &self,
         code: u8,
         items: &[Vec<u8>],
         source: Source,
         trust: Trust,
-    ) -> Result<Unsynced<Submitted>, Unavailable> {
-        let (too_long, fitting): (Vec<_>, Vec<_>) =
-            (0..items.len()).partition(|index| items[*index].len() > ITEM_BYTES_MAX);
-        let mut unsynced = self.journal(code, fitting.iter().map(|index| items[*index].as_slice()), source, trust)?;
-        let rejected = &mut unsynced.outcome.rejected;
+    ) -> Result<Appended<Submitted>, Unavailable> {
+        let (too_long, fitting): (Vec<_>, Vec<_>) = (0..items.len()).partition(|at| items[*at].len() > ITEM_BYTES_MAX);
+        let mut appended = self.append_items(code, fitting.iter().map(|at| items[*at].as_slice()), source, trust)?;
+        let rejected = &mut appended.outcome.rejected;
         // Convert positions among the fitting items to positions in the request.
         for (index, _) in rejected.iter_mut() {
             *index = fitting[*index];
@@ -284,19 +283,19 @@ impl Submit {
             rejected.push((index, TOO_LONG));
         }
         rejected.sort_unstable();
-        Ok(unsynced)
+        Ok(appended)
     }
 
-    /// Like [`Submit::sync_with`], for a request over the network. Also waits for the store, if that is configured.
-    pub(super) async fn submit_with<T: Send + 'static>(
+    /// Runs `append` for a network request. Waits for the sync, and also for the store if that is configured.
+    pub(super) async fn run_and_confirm<T: Send + 'static>(
         &self,
         room: Room,
-        journal: impl FnOnce(&Submit, &mut Room) -> Result<Unsynced<T>, Failure> + Send + 'static,
+        append: impl FnOnce(&Submit, &mut Room) -> Result<Appended<T>, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
         if self.storing.as_ref().is_some_and(|storing| storing.is_stalled()) {
             return Err(Failure::NotStoring);
         }
-        let (Unsynced { outcome, position, window }, mut room) = self.append_and_sync(room, journal).await?;
+        let (Appended { outcome, position, window }, mut room) = self.run_keeping_room(room, append).await?;
         let (Some(storing), Some(position)) = (&self.storing, position) else { return Ok(outcome) };
         // Free the request's memory for others, but keep one permit so that a stop still waits for the response.
         let _in_flight = room.permit.split(1);
@@ -304,46 +303,45 @@ impl Submit {
         if storing.wait(position, window).await { Ok(outcome) } else { Err(Failure::NotStoring) }
     }
 
-    /// Runs `journal` on a thread that may block, and returns once the appended record is on disk. `journal` must end
-    /// with an append, such as [`Submit::journal`].
-    pub(super) async fn sync_with<T: Send + 'static, E: From<Unavailable> + Send + 'static>(
+    /// Runs `append`, a closure that ends with an `append_*` method, and returns its outcome once that is on disk.
+    pub(super) async fn run_until_synced<T: Send + 'static, E: From<Unavailable> + Send + 'static>(
         &self,
         room: Room,
-        journal: impl FnOnce(&Submit, &mut Room) -> Result<Unsynced<T>, E> + Send + 'static,
+        append: impl FnOnce(&Submit, &mut Room) -> Result<Appended<T>, E> + Send + 'static,
     ) -> Result<T, E> {
-        self.append_and_sync(room, journal).await.map(|(appended, _)| appended.outcome)
+        self.run_keeping_room(room, append).await.map(|(appended, _)| appended.outcome)
     }
 
-    async fn append_and_sync<T: Send + 'static, E: From<Unavailable> + Send + 'static>(
+    /// Runs `append` on a thread that may block, and waits for the sync. Returns `room` too, so the caller can keep it.
+    async fn run_keeping_room<T: Send + 'static, E: From<Unavailable> + Send + 'static>(
         &self,
         mut room: Room,
-        journal: impl FnOnce(&Submit, &mut Room) -> Result<Unsynced<T>, E> + Send + 'static,
-    ) -> Result<(Unsynced<T>, Room), E> {
+        append: impl FnOnce(&Submit, &mut Room) -> Result<Appended<T>, E> + Send + 'static,
+    ) -> Result<(Appended<T>, Room), E> {
         let this = self.clone();
         let thread = self.threads.clone().acquire_owned().await.map_err(|_| Unavailable::Stopping)?;
         let work = move || {
-            let journaled = journal(&this, &mut room);
+            let appended = append(&this, &mut room);
             drop(thread);
-            if let Ok(Unsynced { position: Some(position), .. }) = journaled {
+            if let Ok(Appended { position: Some(position), .. }) = appended {
                 this.syncer.sync_if_idle(position);
             }
             // Hold the reservation until the record is on disk, and while journaling even if the client disconnects,
             // because a stop waits for all reservations.
-            (journaled, room)
+            (appended, room)
         };
-        let (journaled, room) = tokio::task::spawn_blocking(work).await.map_err(|_| Unavailable::Stopping)?;
-        let journaled = journaled?;
-        if let Some(position) = journaled.position
+        let (appended, room) = tokio::task::spawn_blocking(work).await.map_err(|_| Unavailable::Stopping)?;
+        let appended = appended?;
+        if let Some(position) = appended.position
             && !self.syncer.synced(position).wait().await
         {
             return Err(FULL.into());
         }
-        Ok((journaled, room))
+        Ok((appended, room))
     }
 
     /// Journals a request as a whole, all or nothing, and returns once it is on disk. Rejected parts are counted and
-    /// reported in the result. `make` produces the bytes to journal, on a thread that may block; `code` is their record
-    /// code.
+    /// reported in the result. `make` produces the bytes to journal, on a thread that may block.
     ///
     /// # Errors
     /// The error from `make`, or [`Unavailable`]; in either case nothing from the request is counted.
@@ -358,15 +356,15 @@ impl Submit {
         B: AsRef<[u8]>,
         E: From<Unavailable> + Send + 'static,
     {
-        let journal = move |this: &Submit, room: &mut Room| {
+        let append = move |this: &Submit, room: &mut Room| {
             let is_unique = false;
-            this.journal_whole(code, make(room)?.as_ref(), source, is_unique).map_err(E::from)
+            this.append_whole(code, make(room)?.as_ref(), source, is_unique).map_err(E::from)
         };
-        self.sync_with(room, journal).await
+        self.run_until_synced(room, append).await
     }
 
-    /// Like [`Submit::submit_whole`], for a request over the network. If `is_unique` returns true for the request, a
-    /// retry is acknowledged without being stored again.
+    /// Journals the bytes from `make` as a whole, and waits for the sync, and for the store if that is configured. If
+    /// `is_unique` returns true for the bytes, an identical later request is a retry, and is not stored again.
     pub(super) async fn submit_request<B: AsRef<[u8]>>(
         &self,
         code: u8,
@@ -375,27 +373,28 @@ impl Submit {
         is_unique: impl FnOnce(&[u8]) -> bool + Send + 'static,
         make: impl FnOnce(&mut Room) -> Result<B, Failure> + Send + 'static,
     ) -> Result<Whole, Failure> {
-        let journal = move |this: &Submit, room: &mut Room| {
+        let append = move |this: &Submit, room: &mut Room| {
             let request = make(room)?;
-            this.journal_whole(code, request.as_ref(), source, is_unique(request.as_ref())).map_err(Failure::from)
+            this.append_whole(code, request.as_ref(), source, is_unique(request.as_ref())).map_err(Failure::from)
         };
-        self.submit_with(room, journal).await
+        self.run_and_confirm(room, append).await
     }
 
-    fn journal_whole(
+    /// Appends a request in one piece. With `is_unique`, a copy of a recent request is not appended again.
+    fn append_whole(
         &self,
         code: u8,
         request: &[u8],
         source: Source,
         is_unique: bool,
-    ) -> Result<Unsynced<Whole>, Unavailable> {
+    ) -> Result<Appended<Whole>, Unavailable> {
         let outcome = if is_unique {
             self.ingest.offer_unique(self.inlet(), code, request, source)
         } else {
             self.ingest.offer(self.inlet(), code, std::iter::once((request, source)), Trust::Signature)
         };
-        Unsynced::new(outcome, |Contents { mut counts, .. }| {
-            // The response to a retry reports the duplicate items as accepted.
+        Appended::new(outcome, |Contents { mut counts, .. }| {
+            // `facts` counts the accepted items. The response to a retry reports the duplicates as accepted too.
             let accepted = counts.facts + counts.rejected.remove(DUPLICATE).unwrap_or_default();
             Whole { accepted, rejected: counts.rejected.into_iter().collect() }
         })
@@ -432,8 +431,7 @@ impl Submit {
         let _ = self.memory.acquire_many(self.bytes_max() as u32).await;
     }
 
-    /// The longest body that fits in memory three times: as the body, its record and its rows. A longer body fails with
-    /// [`Failure::OverBudget`].
+    /// The longest body that fits in the memory for requests three times: as the body, its record and its rows.
     pub(super) fn body_bytes_max(&self) -> usize {
         self.bytes_max() / 3
     }
@@ -443,7 +441,7 @@ impl Submit {
         scaled(self.ingest.budget(), BYTES_MAX)
     }
 
-    /// Acquires a share of [`BYTES_MAX`].
+    /// Acquires one permit per byte, but at least one, so that [`Submit::finished`] waits for every request.
     fn permit(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Unavailable> {
         if self.end.load(Ordering::Relaxed) {
             return Err(Unavailable::Stopping);
@@ -452,42 +450,39 @@ impl Submit {
         self.memory.clone().try_acquire_many_owned(permits).map_err(|_| Unavailable::Busy(BUSY_WAIT))
     }
 
-    /// The inlet (pipeline worker, input and constant fields) for the next request. Requests take turns among the
-    /// workers.
+    /// Where the next request enters the pipeline: the next worker in turn, with the constant fields of this input.
     pub(super) fn inlet(&self) -> Inlet<'_> {
         let worker = self.first_worker + self.next_worker.fetch_add(1, Ordering::Relaxed) % WORKERS;
         Inlet { input: self.input, exact: self.constants.as_deref(), ..worker.into() }
     }
 
-    /// Journals datagrams that were made from logs as one record, all or none. `report` builds the outcome from the
-    /// counts.
-    pub(super) fn journal_logs<T>(
+    /// Appends datagrams of log messages as one record, all or none. `report` builds the outcome from the counts.
+    pub(super) fn append_logs<T>(
         &self,
         datagrams: &[Vec<u8>],
         source: Source,
         trust: Trust,
         report: impl FnOnce(Totals) -> T,
-    ) -> Result<Unsynced<T>, Unavailable> {
+    ) -> Result<Appended<T>, Unavailable> {
         let positions = Positions::encode(&[]);
         // A record of logs starts with the read positions of followed files, and a request has no such positions.
         let header = if datagrams.is_empty() { None } else { Some(&positions) };
         let all = header.into_iter().chain(datagrams);
-        let outcome =
-            self.ingest.offer(self.inlet(), code::LOGS, all.map(|datagram| (datagram.as_slice(), source)), trust);
-        Unsynced::new(outcome, |contents| report(contents.counts))
+        let outcome = self.ingest.offer(self.inlet(), code::LOGS, all.map(|bytes| (bytes.as_slice(), source)), trust);
+        Appended::new(outcome, |contents| report(contents.counts))
     }
 
-    /// Journals items as one record, all or none. Rejected items are found while the record is decoded into rows.
-    pub(super) fn journal<'i>(
+    /// Appends items as one record, all or none. Rejected items are found while the record is decoded into rows.
+    pub(super) fn append_items<'i>(
         &self,
         code: u8,
         items: impl ExactSizeIterator<Item = &'i [u8]>,
         source: Source,
         trust: Trust,
-    ) -> Result<Unsynced<Submitted>, Unavailable> {
+    ) -> Result<Appended<Submitted>, Unavailable> {
         let count = items.len();
         let outcome = self.ingest.offer_items(self.inlet(), code, items.map(|item| (item, source)), trust);
-        Unsynced::new(outcome, |Contents { rejected, .. }| Submitted {
+        Appended::new(outcome, |Contents { rejected, .. }| Submitted {
             accepted: (count - rejected.len()) as u64,
             rejected,
         })

@@ -1,5 +1,9 @@
 //! Scribe: the `Log` call over framed Thrift in the binary protocol. The reply is OK when all entries are on disk, and
 //! TRY_LATER when none is.
+//!
+//! A *frame* is a 4-byte length followed by one call or reply. A call has a header, with the name of the method and a
+//! sequence number that the reply repeats, and then the arguments. The one argument of `Log` is a list of entries,
+//! which is journaled as it is.
 use super::{REQUEST_BYTES_MAX, RequestFormat, Unreadable, take};
 use crate::intake::connections::service::{Server, Service, Stream};
 use crate::intake::failure::Failure;
@@ -52,6 +56,7 @@ const STEP_BYTES_MIN: usize = 16 << 10;
 /// The number of copies of a call in memory: its frame, its journal record and its rows.
 const COPIES: usize = 3;
 
+/// Tells `take`, which journals the requests of all tracing protocols, how to check and count a list of entries.
 const LOG: RequestFormat = RequestFormat {
     code: scribe::CODE,
     unreadable: "scribe_unreadable",
@@ -59,6 +64,7 @@ const LOG: RequestFormat = RequestFormat {
     to_journal: |bytes| if scribe::is_list(&bytes) { Ok(bytes) } else { Err(Unreadable::Scribe) },
 };
 
+/// The handler that the server runs for each connection.
 fn service(submit: Submit) -> Service {
     Service::Stream(Arc::new(move |stream, peer| {
         let submit = submit.clone();
@@ -71,7 +77,8 @@ fn service(submit: Submit) -> Service {
     }))
 }
 
-/// Serves calls sequentially.
+/// Serves a connection's calls one after another. Returns `Ok` if the client closes the connection or stays idle, and
+/// an error if the connection must be cut.
 async fn serve(mut stream: Stream, peer: SocketAddr, submit: Submit) -> std::io::Result<()> {
     loop {
         let Ok(length) = timeout(IDLE, stream.read_u32()).await else { return Ok(()) };
@@ -80,10 +87,12 @@ async fn serve(mut stream: Stream, peer: SocketAddr, submit: Submit) -> std::io:
             Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => return Ok(()),
             Err(error) => return Err(error),
         };
+        // A frame beyond the fixed limit for requests ends the connection.
         if length > REQUEST_BYTES_MAX {
             submit.refuse(LOG.unreadable, Some(peer), b"");
             return Err(std::io::Error::other(format!("a frame of {length} bytes is too long")));
         }
+        // A frame that can never fit into this listener's memory gets an exception, since a retry would not help.
         if length > submit.body_bytes_max() {
             let head = timeout(CALL_TIMEOUT, skip_frame(&mut stream, length)).await??;
             reply(&mut stream, &head, Reply::Exception(PROTOCOL_ERROR, Failure::OverBudget.to_string())).await?;
@@ -137,7 +146,8 @@ async fn skip_frame(stream: &mut Stream, length: usize) -> std::io::Result<Vec<u
     Ok(head)
 }
 
-/// Reads a frame, reserving memory as data arrives; `None` if there is no memory.
+/// Reads a frame, reserving memory as data arrives; `None` if there is no memory. `room` is the call's reservation.
+/// `upload` also counts the bytes against the client's address, so that one stalled client cannot take all memory.
 async fn read(
     stream: &mut Stream,
     length: usize,
@@ -186,6 +196,7 @@ fn method(frame: &[u8]) -> Result<Method, Error> {
     Err(Error::Malformed)
 }
 
+/// The reply to a call: a result code, or an exception with its code and message.
 enum Reply {
     Result(i32),
     Exception(i32, String),
