@@ -51,9 +51,9 @@ static VACANT: LazyLock<Arc<Identity>> =
 #[derive(Debug)]
 pub struct Series {
     pub identity: Arc<Identity>,
-    /// End of the last window with a value, in µs; 0 if none yet.
+    /// A time, not a value: the end of the last window that had a value, in µs. 0 marks a series that is still new.
     pub last_value: i64,
-    /// A gauge's value, or [`UNSET`].
+    /// A gauge's value, or [`UNSET`]. Meaningless until [`Index::revive`] or [`Index::restore`] has set it.
     pub gauge: f64,
     /// The position of the series' data in the current [part](super::part) of the open window. Valid only if `epoch` is
     /// current.

@@ -196,6 +196,7 @@ impl TimeReader {
         let rest = &text[start..];
         let span = |length: usize, has_date: bool| Span { start, end: start + length, has_date };
         if let Some(length) = self.length_of_own(rest) {
+            // The user's format, or else the usual ones, may show that this text is a time of day without a date.
             let is_clock = self.clock(&rest[..length]).is_some()
                 || grammar::scan(rest).is_some_and(|written| written.date.is_none() && written.length >= length);
             return Some(span(length, !is_clock));
@@ -326,8 +327,8 @@ pub fn local_time((year, month, day): order::Reading, clock: i64, latest: i64) -
     (0..=YEARS_BACK).filter_map(|back| in_year(latest.year() - back)).find(|time| *time <= latest)
 }
 
-/// Finds the zone of a value that has more text after its timestamp. Unlike a line, a value has no message, so all of
-/// `rest` must describe the zone.
+/// Finds the zone of a time field, such as `10:00:00 +0100 CET`, that has more text after its timestamp. No message
+/// follows in a field, so all of `rest` must describe the zone: either one name, or remarks after an offset.
 fn zone_with_rest<'t>(zone: Option<WrittenZone<'t>>, rest: &'t str) -> Option<WrittenZone<'t>> {
     let mut words = rest.split_whitespace();
     let zone = zone.or_else(|| words.next().map(WrittenZone::Name))?;
