@@ -5,8 +5,8 @@
 //! no rewriting, unless a status contains the client's address.
 //!
 //! A *record* is a parsed line, and its *texts* are its payload and the values of its fields. A rule changes the texts
-//! that it *covers*, and also any *copy* of a covered value in another text. A text is *plain* if it holds no JSON,
-//! whole or broken.
+//! that it *covers*, and may also change a *copy* of a covered value in another text. A text is *plain* if it holds no
+//! JSON, whole or broken.
 //!
 //! **Invariant.** The screen *passes* a record only if the rules leave its wanted parts as they are. The screen
 //! predicts only how the rules treat plain texts, and leaves every other record to the rules themselves.
@@ -127,7 +127,7 @@ impl<'r> Screen<'r> {
         if rules_in_reverse.peek().is_none() {
             return true;
         }
-        // The texts with quotes or brackets are plain now, but a change to one of them could turn it into JSON.
+        // Give up unless all texts with quotes or brackets are plain. Even then, a change could turn one into JSON.
         let Some(with_json_chars) = texts_with_json_chars(record) else { return false };
         // A rule sees what the earlier rules have left, so the texts that it takes values from must stay unchanged too.
         // The rules are checked from the last to the first, and each adds such texts for the rules before it.
@@ -249,7 +249,7 @@ fn changed_texts(compiled: &CompiledRule, covered: TextSet, record: &Record, exa
                 changed |= with_copies(value);
             }
             for (bit, text) in texts_in(record, examined) {
-                // The rule also changes any `key=value` pair with a covered key.
+                // The rule may also change a `key=value` pair with a covered key.
                 if !copies::pairs_in(text, key).is_empty() {
                     changed |= bit;
                 }
