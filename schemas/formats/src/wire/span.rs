@@ -260,7 +260,7 @@ impl Kept<'_> {
 }
 
 /// Applies the rules to attributes, and returns the attributes that remain.
-fn kept<'a>(attributes: Attributes<'a>, rules: &mut SpanRules<'_>) -> Result<Vec<Kept<'a>>, &'static str> {
+fn redact_attributes<'a>(attributes: Attributes<'a>, rules: &mut SpanRules<'_>) -> Result<Vec<Kept<'a>>, &'static str> {
     let mut kept = Vec::new();
     for (key, value) in attributes {
         match rules.value(key, value.into())? {
