@@ -111,6 +111,8 @@ def test_follows_the_catalog(exported, catalog, conda_program, tmp_path_factory)
 
 
 def test_dropping_an_exported_table_keeps_the_objects(port, exported):
-    objects = sorted(exported.root.glob("**/*.parquet"))
+    # The dropped table's export goes, and with it the export's own links to some objects.
+    export = exported.root / "iceberg/messages"
+    objects = sorted(path for path in exported.root.glob("**/*.parquet") if not path.is_relative_to(export))
     declare(port, "iceberg", exported.statements("trino", "--iceberg"))("DROP TABLE messages")
     assert sorted(exported.root.glob("**/*.parquet")) == objects
