@@ -212,10 +212,10 @@ def test_a_chart_has_the_numbers_of_one_server(cluster, name):
     assert_remote(work)
 
 
-def flight_call(sql):
-    """A client of the server `forced`, the command for a query, and the options of a call."""
+def flight_call():
+    """A client of the server `forced`, the command for `BY_LOGGER`, and the options of a call."""
     # A protobuf `Any` that holds a statement.
-    statement = b"\x0a" + length_and_text(sql)
+    statement = b"\x0a" + length_and_text(BY_LOGGER)
     kind = length_and_text("type.googleapis.com/arrow.flight.protocol.sql.CommandStatementQuery")
     command = pyarrow.flight.FlightDescriptor.for_command(b"\x0a" + kind + bytes([0x12, len(statement)]) + statement)
     options = pyarrow.flight.FlightCallOptions(headers=[(b"authorization", b"Bearer root")])
@@ -224,7 +224,7 @@ def flight_call(sql):
 
 def test_a_query_that_ends_with_calls_under_way_blames_no_server(cluster):
     forced = cluster.servers["forced"]
-    client, command, options = flight_call(BY_LOGGER)
+    client, command, options = flight_call()
     with client:
         for _ in range(40):
             # Flight plans the query for its schema, and then drops it.
@@ -234,7 +234,7 @@ def test_a_query_that_ends_with_calls_under_way_blames_no_server(cluster):
 
 
 def test_flight_runs_its_queries_on_all_servers(cluster):
-    client, command, options = flight_call(BY_LOGGER)
+    client, command, options = flight_call()
     with client, cluster.watch(cluster.servers["forced"]) as work:
         ticket = client.get_flight_info(command, options).endpoints[0].ticket
         assert [tuple(row.values()) for row in client.do_get(ticket, options).read_all().to_pylist()] == COUNTS

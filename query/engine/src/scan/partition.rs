@@ -57,7 +57,7 @@ impl Hours {
     /// The hour of this day that a folder such as `hour=03` covers; `None` for any other name.
     pub(crate) fn of_folder_in(self, name: &str) -> Option<Hours> {
         let of_day = name.strip_prefix("hour=").filter(|digits| digits.len() == 2)?.parse::<i64>().ok()?;
-        let hour = Hour(self.first.0.checked_add(of_day)?);
+        let hour = Hour(self.first.0 + of_day);
         (self.first.0..=self.last.0).contains(&hour.0).then(|| Hours::of_object(hour))
     }
 

@@ -101,14 +101,8 @@ impl Style {
         let name = if name == "{}" { "value" } else { name };
         let shown = self.format(value);
         let is_long = shown.chars().count() > BIG_CHARACTERS_MAX;
-        html! { div.measure.big {
-            span.note {
-                (visible(name))
-                @if let Some((_, class, word)) = level { " " span class={ "badge " (class) } { (word) } }
-            }
-            strong class=[level.map(|(_, class, _)| class)] title=[value] data-long[is_long] { (shown) }
-            (below)
-        } }
+        let class = level.map(|(_, class, _)| class);
+        tile_around(name, level, html! { strong class=[class] title=[value] data-long[is_long] { (shown) } }, below)
     }
 
     /// Its thresholds, the worse first.
@@ -135,9 +129,18 @@ impl Style {
 
 /// Like [`Style::tile`], for a time, a date or a duration. The value reads as in a table, and has no unit or threshold.
 pub(crate) fn temporal_tile(name: &str, value: &Cell, below: Markup) -> Markup {
+    let shown = html! { strong data-long { @if *value == Cell::Null { "–" } @else { (value.show()) } } };
+    tile_around(name, None, shown, below)
+}
+
+/// The tile that holds a `value`, with a badge for the threshold that the value has reached.
+fn tile_around(name: &str, level: Option<Level>, value: Markup, below: Markup) -> Markup {
     html! { div.measure.big {
-        span.note { (visible(name)) }
-        strong data-long { @if *value == Cell::Null { "–" } @else { (value.show()) } }
+        span.note {
+            (visible(name))
+            @if let Some((_, class, word)) = level { " " span class={ "badge " (class) } { (word) } }
+        }
+        (value)
         (below)
     } }
 }

@@ -1,20 +1,24 @@
 //! The queries for messages: a page of the list, the message of a permalink, those around one, and those of a trace.
-use super::message::{self, Message, TRACE_KEYS};
+use super::message::{self, LISTED_CHARACTERS_MAX, Message, TRACE_KEYS};
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use metlog_engine::Scanned;
 use metlog_engine::trace::Trace;
 use metlog_reports::range::{Micros, Range, timestamp};
 
-/// The select list for lists of messages, in which a hundred long payloads must not take a hundred megabytes.
-const SELECTED: &str = "timestamp, received_at, type, logger, severity, hostname, pid, tokens, \
-    case when octet_length(payload) > 65536 then left(payload, 65536) else payload end as payload, fields, env_version";
 /// The select list for one message.
 const WHOLE: &str =
     "timestamp, received_at, type, logger, severity, hostname, pid, tokens, payload, fields, env_version";
 
 /// Maximum messages with the same timestamp to search.
 const SAME_TIME_MAX: usize = 1_000;
+
+/// The select list for lists of messages, in which a hundred long payloads must not take a hundred megabytes.
+fn listed_columns() -> String {
+    let most = LISTED_CHARACTERS_MAX;
+    let shortened = format!("case when octet_length(payload) > {most} then left(payload, {most}) else payload end");
+    WHOLE.replace("payload", &format!("{shortened} as payload"))
+}
 
 /// The newest messages that meet an SQL condition, after the first `skip`, and what was read to find them.
 pub(super) async fn newest(
@@ -23,8 +27,9 @@ pub(super) async fn newest(
     limit: usize,
     skip: usize,
 ) -> Result<(ResultSet, Option<Scanned>), ViewError> {
+    let selected = listed_columns();
     let sql = format!(
-        "select {SELECTED} from messages where {condition} \
+        "select {selected} from messages where {condition} \
          order by timestamp desc, received_at desc, payload limit {limit} offset {skip}"
     );
     request.query_with_statistics(&sql).await
@@ -57,11 +62,12 @@ pub(super) struct Stretch {
 /// The SQL for the messages in some stretches that have the same values in `columns` as `message`.
 pub(super) fn around(message: &Message, columns: &[&str], stretches: &[Stretch]) -> String {
     let same = String::from_iter(columns.iter().map(|column| format!(" and {column} = {}", message.literal(column))));
+    let selected = listed_columns();
     let mut parts = Vec::new();
     for Stretch { times, is_newest_first, limit } in stretches {
         let order = if *is_newest_first { "desc" } else { "asc" };
         parts.push(format!(
-            "select * from (select {SELECTED} from messages where timestamp >= {} and timestamp < {}{same} \
+            "select * from (select {selected} from messages where timestamp >= {} and timestamp < {}{same} \
              order by timestamp {order}, received_at {order} limit {limit})",
             timestamp(times.start),
             timestamp(times.end)
@@ -78,8 +84,9 @@ pub(super) async fn of_trace(
     limit: usize,
 ) -> Result<Vec<Message>, ViewError> {
     let ids = format!("('{}', '{}')", trace.id, trace.id.short());
+    let selected = listed_columns();
     let sql = format!(
-        "select {SELECTED} from messages where {} and ({}) order by severity, timestamp, received_at limit {limit}",
+        "select {selected} from messages where {} and ({}) order by severity, timestamp, received_at limit {limit}",
         range.condition("timestamp"),
         TRACE_KEYS.map(|key| format!("fields['{key}'] in {ids}")).join(" or ")
     );

@@ -13,7 +13,7 @@ use metlog_reports::telling;
 use sha2::{Digest, Sha256};
 
 /// The characters of a payload that the queries for lists of messages keep.
-const LISTED_CHARACTERS_MAX: usize = 65_536;
+pub(super) const LISTED_CHARACTERS_MAX: usize = 65_536;
 
 /// Digits in a message id.
 const ID_DIGITS: usize = 16;
