@@ -37,7 +37,7 @@ pub(super) async fn card(request: RequestContext, status: PendingStatus) -> Mark
 fn table(request: &RequestContext, mut status: FleetStatus) -> Markup {
     let warnings = status.warnings();
     status.listeners.sort_by_cached_key(|row| (Reverse(row.warning().is_some()), row.state != State::Up));
-    let all = request.link("/explore", &[("sql", "select * from listeners order by name")]);
+    let all = request.link("/explore", &[("sql", super::links::LISTENERS)]);
     html! {
         section.card #listeners {
             div.card-head { h2 { "Listeners" } a.note href=(all) { (counted(status.listeners.len() as u64, "listener")) " in SQL" } }

@@ -1,13 +1,11 @@
 //! The ledger as a flow: from what was created to what is stored, each loss where it happens and linked to its rows.
 use super::REJECTED;
+use super::links::SENDERS_WITH_LOSSES;
 use crate::live::Snapshot;
 use crate::part::flow::{Loss, Stage, flow};
 use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_reports::number::counted;
-
-/// Senders with losses, in SQL.
-pub(super) const SENDERS_WITH_LOSSES: &str = "select hostname, logger, pid, datagrams, lost, dropped, late, duplicates, last_seen\nfrom senders\nwhere lost > 0 or dropped > 0\norder by lost + dropped desc";
 
 /// The flow.
 pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Markup {

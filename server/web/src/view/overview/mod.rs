@@ -7,6 +7,7 @@
 mod first;
 mod fleet;
 mod ledger;
+mod links;
 mod logs;
 mod places;
 mod rates;

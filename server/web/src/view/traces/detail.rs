@@ -1,5 +1,6 @@
 //! Span details: times, attributes, events, links in both directions, warnings, and a link to its messages.
 use super::format;
+use super::links::spans_linking_to;
 use super::waterfall::{ROWS, View};
 use crate::request::RequestContext;
 use crate::text::{block, cell, has_lines, headline, visible};
@@ -28,13 +29,8 @@ pub(super) fn show(
     let is_windowed = view.is_stored && view.rows.len() > ROWS;
     let of_parent = is_windowed.then(|| request.here_with(&[("span", &span.parent_id.to_string()), ("at", "")]));
     let warnings: Vec<&String> = outlined.warnings.iter().chain(&span.warnings).collect();
-    let trace = span.trace_id;
     let id = span.span_id;
-    let linking = format!(
-        "select timestamp, trace_id, span_id, service, name from \
-         (select timestamp, trace_id, span_id, service, name, unnest(links) as link from spans where cardinality(links) > 0) \
-         where link['trace_id'] = '{trace}' and link['span_id'] = '{id}' order by timestamp desc limit 100"
-    );
+    let linking = spans_linking_to(span);
     let filter = format!("name={}", metlog_read::filter::quoted(&span.name));
     html! {
         div.detail {

@@ -6,6 +6,7 @@ mod export;
 mod flame;
 mod format;
 mod lines;
+mod links;
 mod live;
 mod map;
 mod matches;
