@@ -221,10 +221,11 @@ impl CertificateResolver {
         current.checked_at = now;
         let modified_times = current.files.modified_times();
         if modified_times != current.modified_times {
-            current.modified_times = modified_times;
+            // A failed read is tried again: correcting a file's permissions does not change its modification time.
             match current.files.read() {
                 Ok(key) => {
                     tracing::info!("certificate reloaded");
+                    current.modified_times = modified_times;
                     current.key = key;
                 }
                 Err(error) => tracing::error!("cannot reload the certificate: {error}"),
@@ -254,5 +255,29 @@ mod tests {
         std::fs::write(&certificate, "nothing").unwrap();
         let error = Tls::load(&certificate, &key).unwrap_err();
         assert!(error.contains("certificate.pem"), "{error}");
+    }
+
+    #[test]
+    fn a_failed_reload_is_tried_again_though_the_files_have_the_same_times() {
+        let folder = tempfile::tempdir().unwrap();
+        let certificate = folder.path().join("certificate.pem");
+        let key = folder.path().join("key.pem");
+        let write = |path: &Path, text: &str, modified_seconds: u64| {
+            std::fs::write(path, text).unwrap();
+            let modified = SystemTime::UNIX_EPOCH + Duration::from_secs(modified_seconds);
+            std::fs::File::open(path).unwrap().set_modified(modified).unwrap();
+        };
+        let [old, renewed] = [(); 2].map(|()| rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap());
+        write(&certificate, &old.cert.pem(), 1);
+        write(&key, &old.signing_key.serialize_pem(), 1);
+        let resolver = CertificateResolver { current: Mutex::new(Current::read(&certificate, &key).unwrap()) };
+        let start = Instant::now();
+
+        write(&certificate, &renewed.cert.pem(), 2);
+        write(&key, "unreadable", 2);
+        assert_eq!(&resolver.key(start + CHECK_INTERVAL).cert[0], old.cert.der());
+
+        write(&key, &renewed.signing_key.serialize_pem(), 2);
+        assert_eq!(&resolver.key(start + 2 * CHECK_INTERVAL).cert[0], renewed.cert.der());
     }
 }
