@@ -63,7 +63,8 @@ pub fn producer(config: &Config, id: &str) -> ClientConfig {
         client.set("compression.type", "lz4");
     }
     // Use the Java client's partitioner, so that topics of other producers can be joined by key.
-    if client.get("partitioner").is_none() {
+    // librdkafka takes both names for one property, and would get them in a random order.
+    if client.get("partitioner").is_none() && client.get("topic.partitioner").is_none() {
         client.set("partitioner", "murmur2_random");
     }
     client.set("enable.idempotence", "true").set("message.max.bytes", config.record_bytes.to_string());
@@ -81,4 +82,22 @@ pub fn consumer(config: &Config, id: &str) -> ClientConfig {
     // With `read_committed`, the broker withholds offsets until a pending transaction is resolved.
     client.set("group.id", id).set("enable.auto.commit", "false").set("isolation.level", "read_committed");
     client
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_partitioner_yields_to_the_users_under_either_name() {
+        let mut config = Config::new("unused".into());
+        assert_eq!(producer(&config, "id").get("partitioner"), Some("murmur2_random"));
+        for name in ["partitioner", "topic.partitioner"] {
+            check_property(name, "consistent").unwrap();
+            config.properties = vec![(name.to_owned(), "consistent".to_owned())];
+            let client = producer(&config, "id");
+            let partitioners = ["partitioner", "topic.partitioner"].map(|key| client.get(key));
+            assert_eq!(Vec::from_iter(partitioners.into_iter().flatten()), ["consistent"], "{name}");
+        }
+    }
 }
