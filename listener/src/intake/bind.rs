@@ -59,7 +59,7 @@ pub fn udp(mut address: SocketAddr, workers: usize, receive_buffer: usize) -> io
         let is_shared = workers > 1;
         let overlaps = !narrower.is_empty();
         let bound = new_udp(address, is_shared, overlaps, receive_buffer);
-        let bound = bound.inspect_err(|error| inherited::explain(error, address))?;
+        let bound = bound.inspect_err(|error| inherited::explain(error, Type::DGRAM, address))?;
         // If the configured port was 0, the other workers share the port that the kernel chose.
         address = bound.address.parse().unwrap_or(address);
         sockets.push(bound);
@@ -125,7 +125,7 @@ pub fn tcp(address: SocketAddr) -> io::Result<Socket> {
 pub fn listen_tcp(address: SocketAddr) -> io::Result<TcpListener> {
     let listener = match inherited::at(Type::STREAM, address).next() {
         Some(socket) => socket?.into(),
-        None => TcpListener::bind(address).inspect_err(|error| inherited::explain(error, address))?,
+        None => TcpListener::bind(address).inspect_err(|error| inherited::explain(error, Type::STREAM, address))?,
     };
     listener.set_nonblocking(true)?;
     Ok(listener)

@@ -30,7 +30,7 @@ pub fn inherit_sockets() {
         // Check the process ID, since child processes inherit the variables too.
         let is_for_this_process = number("LISTEN_PID") == Some(std::process::id());
         let count = if is_for_this_process { number("LISTEN_FDS").unwrap_or(0) } else { 0 };
-        // The descriptors are consecutive. Stop at the first that is not open, and skip any that is not a socket.
+        // The descriptors are consecutive. Stop at the first that is not open, and close any that is not a socket.
         (FIRST_DESCRIPTOR..).take(count as usize).map_while(adopt).filter_map(Inherited::new).collect()
     });
 }
@@ -111,13 +111,13 @@ pub fn outlives_process(address: SocketAddr) -> bool {
     all().any(|inherited| inherited.kind == Type::STREAM && inherited.is_bound_to(address))
 }
 
-/// After an "address in use" error, logs the inherited sockets with the same port. The error alone would mislead, since
-/// the process that holds the port is this one.
-pub(super) fn explain(error: &io::Error, address: SocketAddr) {
+/// After an "address in use" error, logs the inherited sockets of the same kind and port. The error alone would
+/// mislead, since the process that holds the port is this one.
+pub(super) fn explain(error: &io::Error, kind: Type, address: SocketAddr) {
     if error.kind() != io::ErrorKind::AddrInUse {
         return;
     }
-    for inherited in all() {
+    for inherited in all().filter(|inherited| inherited.kind == kind) {
         if inherited.address.as_socket().is_some_and(|bound| bound.port() == address.port()) {
             let name = inherited.describe();
             tracing::error!("systemd passes {name}, not {address}: the socket unit needs the configured address");
