@@ -340,7 +340,8 @@ impl Sender {
         }
         self.seen[word] |= bit;
         self.late += 1;
-        // Datagrams sent before tracking began were never counted as lost.
+        // Datagrams sent before tracking began, or while the sender was absent, were never counted as lost. A gap from
+        // before an absence cannot be told from those, so it stays counted.
         if sequence >= self.first && self.lost > 0 {
             self.lost -= 1;
         }

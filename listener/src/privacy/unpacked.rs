@@ -30,6 +30,7 @@ impl Rules {
     pub(super) fn apply_to_unpacked(&self, message: &mut Message) -> Result<(), &'static str> {
         let list = list_field(message).and_then(List::from_field);
         let file = file_of(message);
+        // This first test saves the copies below. Each rule is tested again later, as earlier rules leave the message.
         if !self.rules.iter().any(|compiled| reaches(&compiled.rule, list, file, message)) {
             return Ok(());
         }

@@ -38,6 +38,15 @@ const SHIPPERS_KEYS: [&str; 5] = ["agent.type", "log.offset", "log.file.path", "
 /// The field that keeps a document's index, if the document names a different logger.
 const INDEX_FIELD: &str = "_index";
 
+/// Where the time that accompanies a line comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TimeSource {
+    /// The shipper has stamped the line.
+    Shipper,
+    /// The time is that at which the listener received the line.
+    Receipt,
+}
+
 /// Turns lines and documents into messages.
 #[derive(Debug)]
 pub struct Relay {
@@ -48,7 +57,7 @@ pub struct Relay {
     documents: Option<Single>,
     /// The message that is returned.
     record: Record,
-    /// The shipper's object in which that message's line was wrapped.
+    /// The shipper's object in which the line of `record` was wrapped.
     wrapper: Record,
     /// A cache of the `_index` field that was last added to a document.
     index: Arc<Fields>,
@@ -112,15 +121,16 @@ impl Relay {
         labels: impl Iterator<Item = (&'l str, &'l str)> + Clone,
         stream: &mut StreamLabels,
     ) -> Parsed<'_> {
-        let mut read = self.read_line(line, time, true);
+        let mut read = self.read_line(line, time, TimeSource::Shipper);
         if self.is_wrapper(line, read) {
-            read = self.read_wrapped(true);
+            read = self.read_wrapped(TimeSource::Shipper);
         }
         if read.is_statistic {
             return Parsed::Statistic(&self.record.payload);
         }
         // A label is better evidence of the severity than the first word of a plain text line.
-        labels::adopt(&mut self.record, read.has_severity && !read.is_whole, labels, stream);
+        let keeps_severity = read.has_severity && !read.is_whole;
+        labels::adopt(&mut self.record, keeps_severity, labels, stream);
         Parsed::Text(&self.record)
     }
 
@@ -132,15 +142,16 @@ impl Relay {
             return None;
         }
         let json = || Single::new(Options { format: Format::Json, ..self.options.clone() }, self.keys.clone());
-        let mut read = self.documents.get_or_insert_with(json).read(text, now, false, &mut self.record);
+        let is_dated = false;
+        let mut read = self.documents.get_or_insert_with(json).read(text, now, is_dated, &mut self.record);
         // The parser has kept the text whole and found no fields, so the text is an empty object or no JSON at all.
         if read.is_whole && self.record.fields.is_empty() && serde_json::from_str::<IgnoredAny>(text).is_err() {
             return None;
         }
         if self.is_wrapper(text, read) {
             // A wrapper that states no time has been given `now`.
-            let has_own_time = self.record.timestamp != now;
-            read = self.read_wrapped(has_own_time);
+            let source = if self.record.timestamp == now { TimeSource::Receipt } else { TimeSource::Shipper };
+            read = self.read_wrapped(source);
         }
         let record = &mut self.record;
         if read.is_statistic {
@@ -157,17 +168,18 @@ impl Relay {
         Some(Parsed::Text(record))
     }
 
-    /// Parses the payload of `outer` as a line of a program's output. The program's logger and host come from `outer`,
-    /// unless the line is Metlog JSON that names a logger and is not from a container.
+    /// Parses the payload of `outer` as a line of a program's output, and adds the fields and columns of `outer`:
+    /// - The logger and host, unless the line is Metlog JSON that names a logger and is not from a container.
+    /// - The type, the pid and any severity but the default, unless the line is Metlog JSON.
     pub(crate) fn inside(&mut self, outer: &Record) -> Parsed<'_> {
-        self.inside_with(outer, false)
+        let is_severity_a_guess = false;
+        self.inside_with(outer, is_severity_a_guess)
     }
 
-    /// Parses the payload of `outer` as a line of a program's output, and adds the columns and fields of `outer`. The
-    /// outer severity overrides the line's, unless it is the default, or `is_severity_a_guess` is set and the line
-    /// states a severity.
+    /// Like [`Relay::inside`], but if `is_severity_a_guess` is set, a severity that the line states wins over that of
+    /// `outer`.
     pub(crate) fn inside_with(&mut self, outer: &Record, is_severity_a_guess: bool) -> Parsed<'_> {
-        let read = self.read_line(&outer.payload, outer.timestamp, true);
+        let read = self.read_line(&outer.payload, outer.timestamp, TimeSource::Shipper);
         let record = &mut self.record;
         if read.is_statistic {
             return Parsed::Statistic(&record.payload);
@@ -203,9 +215,9 @@ impl Relay {
         Parsed::Text(record)
     }
 
-    /// Reads a line into the record. `is_dated` says that `time` is the shipper's timestamp, and not the time of
-    /// receipt.
-    fn read_line(&mut self, line: &str, time: i64, is_dated: bool) -> Read {
+    /// Reads a line into the record. `time` is for a line that states none.
+    fn read_line(&mut self, line: &str, time: i64, source: TimeSource) -> Read {
+        let is_dated = source == TimeSource::Shipper;
         let whole = line.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
         let line = &whole[..whole.floor_char_boundary(LINE_BYTES_MAX)];
         self.truncated += u64::from(line.len() < whole.len());
@@ -221,20 +233,23 @@ impl Relay {
 
     /// Whether the record was read from a *wrapper*: an object in which a shipper has wrapped an unparsed line.
     fn is_wrapper(&self, text: &str, read: Read) -> bool {
+        // A wrapper is a JSON object with a message. An object with a severity, or Metlog JSON, is a program's own line.
+        if !text.starts_with('{') || read.is_whole || read.has_severity || read.is_metlog {
+            return false;
+        }
         let fields = &self.record.fields;
-        let key = "\"log\":";
-        let is_text = |at: usize| text[at + key.len()..].trim_ascii_start().starts_with('"');
-        // Fluent Bit's wrapper has only the key `log`. If `log` is still a field, another key was the message.
-        let has_log = || fields.get("log").is_none() && memchr::memmem::find_iter(text.as_bytes(), key).any(is_text);
-        let may_be_wrapper = text.starts_with('{') && !(read.has_severity || read.is_whole || read.is_metlog);
-        may_be_wrapper && (fields.iter().any(|(key, _)| SHIPPERS_KEYS.contains(&key)) || has_log())
+        if fields.iter().any(|(key, _)| SHIPPERS_KEYS.contains(&key)) {
+            return true;
+        }
+        // Fluent Bit's wrapper has the line under `log`. If `log` is still a field, another key was the message.
+        fields.get("log").is_none() && has_string_under_log_key(text)
     }
 
     /// Parses the line inside a wrapper, and adds the wrapper's fields and columns to the result.
-    fn read_wrapped(&mut self, is_dated: bool) -> Read {
+    fn read_wrapped(&mut self, source: TimeSource) -> Read {
         std::mem::swap(&mut self.record, &mut self.wrapper);
         let line = std::mem::take(&mut self.wrapper.payload);
-        let read = self.read_line(&line, self.wrapper.timestamp, is_dated);
+        let read = self.read_line(&line, self.wrapper.timestamp, source);
         let Relay { record, wrapper, .. } = self;
         let own_count = record.fields.len();
         // Drop Logstash's copy of the line, which would escape the privacy rules for the line's fields.
@@ -248,9 +263,17 @@ impl Relay {
             ("process.pid", pid.as_deref().unwrap_or_default()),
         ];
         let columns = columns.into_iter().filter(|(_, value)| !value.is_empty());
-        // Treat the wrapper's columns as labels, which fill only what the line has left empty. The severity is kept.
-        labels::adopt(record, true, columns, &mut StreamLabels::default());
+        // Treat the wrapper's columns as labels, which fill only what the line has left empty.
+        let keeps_severity = true;
+        labels::adopt(record, keeps_severity, columns, &mut StreamLabels::default());
         wrapper.payload = line;
         read
     }
+}
+
+/// Whether some key `log` in a JSON text has a string as its value.
+fn has_string_under_log_key(json: &str) -> bool {
+    let key = "\"log\":";
+    let mut positions = memchr::memmem::find_iter(json.as_bytes(), key);
+    positions.any(|at| json[at + key.len()..].trim_ascii_start().starts_with('"'))
 }

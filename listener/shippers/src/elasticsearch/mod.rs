@@ -39,7 +39,7 @@ pub fn call<'p>(method: &str, path: &[&'p str]) -> Call<'p> {
     let reads = matches!(method, "GET" | "HEAD");
     let writes = matches!(method, "POST" | "PUT");
     let is_index = |name: &str| !name.starts_with('_');
-    // Pretend that every template, policy and index exists, so that senders skip most of their setup.
+    // Answer requests for templates, policies and indexes with success, so that senders skip most of their setup.
     let setup = || Call::Fixed(if reads { json!({}) } else { json!({"acknowledged": true}) });
     match *path {
         _ if !reads && !writes => Call::Unsupported,

@@ -28,9 +28,9 @@ use tokio::sync::watch;
 /// The rejection reason for a scrape that the journal did not take.
 const NOT_JOURNALED: &str = "scrape_not_stored";
 /// The number of copies of a page's samples to reserve memory for. They exist as the parsed page, the page that is
-/// remembered, a journal record and rows.
+/// remembered, a journal record and rows, and one more copy is a margin.
 const COPIES: usize = 5;
-/// The number of copies to reserve for the staleness markers of the previous page, which become a record and rows.
+/// The number of copies to reserve for the staleness markers of the previous page: a record, rows and a margin.
 const MARKER_COPIES: usize = 3;
 /// The mean wait before another attempt, if other requests are using the memory.
 const BUSY_WAIT: Duration = Duration::from_millis(250);

@@ -19,7 +19,8 @@ pub const HEARTBEAT_SENDER: u64 = 0;
 ///
 /// - Check [`Datagram::heartbeat`](super::Datagram::heartbeat) before using the header's sequence number, which in a
 ///   heartbeat is a placeholder.
-/// - Count each missing sequence number below `next` as lost, until that datagram arrives late.
+/// - Count each missing sequence number below `next` as lost, until that datagram arrives late. The exception is the
+///   notice of a move, whose header has `left_at + 1` as `dropped`: the numbers from `left_at` on went elsewhere.
 /// - Never rewind the sender's sequence, and never count a heartbeat as a duplicate. A heartbeat may be repeated, may
 ///   be late, or may overtake the datagrams that it counts.
 /// - As for any datagram, first refuse the heartbeat if a required signature is wrong, and apply the replay window if

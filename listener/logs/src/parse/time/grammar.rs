@@ -350,13 +350,13 @@ impl<'t> Scanner<'t> {
         (!is_address).then_some((minute, second))
     }
 
-    /// Scans a fraction of a second, as µs. Two digits after a colon are not accepted: they could be the frames of a
-    /// video, or the start of an address.
+    /// Scans a fraction of a second, as µs. After a colon, it must have 3, 6 or 9 digits, or end in `Z`: other digits
+    /// could be the frames of a video, or the start of an address.
     fn fraction(&mut self) -> Option<i64> {
         let separator = self.one_of(b".,:")?;
         let digits = self.take(u8::is_ascii_digit);
         let is_fraction = match separator {
-            b':' => matches!(digits.len(), 3 | 6 | 9) && self.word_end().is_some() || self.peek() == Some(b'Z'),
+            b':' => (matches!(digits.len(), 3 | 6 | 9) && self.word_end().is_some()) || self.peek() == Some(b'Z'),
             _ => true,
         };
         let six = digits.bytes().chain(std::iter::repeat(b'0')).take(6);
