@@ -1,4 +1,8 @@
-//! The Parquet sink's output, read back with a separate reader.
+//! Tests the objects that the Parquet sink writes, by reading them back with the `parquet` crate. Also has the helpers
+//! that the submodules share.
+//!
+//! An *object* is a file in the warehouse, and its *key* is its path there. The *probe* is the sink's start-up check,
+//! which writes, lists, reads and deletes a small object.
 pub(super) mod faulty;
 mod permissions;
 mod random;
@@ -34,11 +38,13 @@ use std::time::Duration;
 use tempfile::TempDir;
 use url::Url;
 
-/// Tables with two rows in [`sample_batch`], each in its own hour.
+/// The number of tables besides `messages` and `metrics`. Each has two rows in [`sample_batch`], an hour apart.
 const OTHER_TABLES: usize = Table::COUNT - 2;
-/// The trace index for its spans.
-const INDEX_OBJECTS: usize = 1;
+/// The number of objects that [`sample_batch`] becomes: two of `messages`, one of `metrics`, two of each other table,
+/// and one of the trace index.
+const SAMPLE_OBJECTS: usize = 2 + 1 + 2 * OTHER_TABLES + 1;
 
+/// All rows of a Parquet file.
 fn read(bytes: Bytes) -> RecordBatch {
     let reader = ParquetRecordBatchReaderBuilder::try_new(bytes).unwrap().build().unwrap();
     let schema = reader.schema();
@@ -46,7 +52,7 @@ fn read(bytes: Bytes) -> RecordBatch {
     concat_batches(&schema, &batches).unwrap()
 }
 
-/// Every object of a store, by key.
+/// The key and the content of every object in a store, sorted by key.
 async fn objects_in(store: &dyn ObjectStore) -> Vec<(String, Bytes)> {
     let mut listed: Vec<_> = store.list(None).try_collect().await.unwrap();
     listed.sort_by(|a, b| a.location.cmp(&b.location));
@@ -58,11 +64,13 @@ async fn objects_in(store: &dyn ObjectStore) -> Vec<(String, Bytes)> {
     objects
 }
 
+/// An empty in-memory store, and a warehouse under `prefix` in that store.
 fn in_memory(prefix: &str) -> (Arc<InMemory>, Store) {
     let objects = Arc::new(InMemory::new());
     (objects.clone(), Store { objects, prefix: Path::from(prefix), folder: None })
 }
 
+/// Rows of `messages` with these times, in µs since 1970. Each row's payload is its index.
 fn messages(timestamps: &[i64]) -> RecordBatch {
     let mut rows = MessageRows::default();
     for (nth, timestamp) in timestamps.iter().enumerate() {
@@ -71,12 +79,19 @@ fn messages(timestamps: &[i64]) -> RecordBatch {
     rows.finish().unwrap()
 }
 
+/// Segment 3 of the listener `l`, with only these messages.
 fn batch_of(messages: Vec<RecordBatch>) -> Batch {
     let mut rows = TableMap::default();
     rows[Table::Messages] = messages;
     Batch { listener: "l".into(), segment: 3, rows, windows: Vec::new() }
 }
 
+/// Encodes object number `index` of `rows`. `batch` only supplies the listener and the segment for the object's path.
+fn encode_object(rows: &OrderedRows, index: usize, batch: &Batch, config: &Config) -> (ObjectPath, Bytes) {
+    rows.encode(index, batch, config, &[]).unwrap().unwrap()
+}
+
+/// The values of the first column, which must hold timestamps.
 fn times(rows: &RecordBatch) -> Vec<i64> {
     rows.column(0).as_primitive::<TimestampMicrosecondType>().values().to_vec()
 }
@@ -86,11 +101,12 @@ async fn a_batch_becomes_one_object_for_each_table_and_hour() {
     let (objects, store) = in_memory("ware/house");
     let batch = sample_batch().unwrap();
     let receipt = Parquet::new(Config::default(), store).write(&batch).await.unwrap();
-    let of_others: u64 = Table::ALL[2..].iter().map(|table| table.definition().counted(2)).sum();
-    assert_eq!(receipt, Receipt { written: 6 + 2 * 24 + of_others, set_aside: 0 });
+    // The receipt counts six messages, two statsd windows of 24 values each, and the rows of the other tables.
+    let other_rows: u64 = Table::ALL[2..].iter().map(|table| table.definition().counted(2)).sum();
+    assert_eq!(receipt, Receipt { written: 6 + 2 * 24 + other_rows, set_aside: 0 });
     let objects = objects_in(objects.as_ref()).await;
     let keys: Vec<&str> = objects.iter().map(|(key, _)| key.as_str()).collect();
-    assert_eq!(keys.len(), 3 + 2 * OTHER_TABLES + INDEX_OBJECTS);
+    assert_eq!(keys.len(), SAMPLE_OBJECTS);
     assert_eq!(
         keys[..3],
         [
@@ -99,24 +115,28 @@ async fn a_batch_becomes_one_object_for_each_table_and_hour() {
             "ware/house/metrics/dt=2026-01-02/hour=03/listener_1-000000000007.parquet",
         ]
     );
-    let first = read(objects[0].1.clone());
+    let (_, first_hour_bytes) = &objects[0];
+    let first = read(first_hour_bytes.clone());
     assert_eq!(first.schema().fields(), Table::Messages.schema().fields());
     assert!(times(&first).is_sorted());
-    // Rows with equal timestamps keep their order: part 0 before part 1.
+    // Messages 1 and 3 have the same timestamp, and keep their order.
     let payloads: Vec<_> = first.column_by_name("payload").unwrap().as_string::<i32>().iter().flatten().collect();
     assert_eq!(payloads, ["payload \"1\"\n", "payload \"3\"\n", "payload \"0\"\n", "payload \"4\"\n"]);
-    let metrics = read(objects[2].1.clone());
+    let (_, metrics_bytes) = &objects[2];
+    let metrics = read(metrics_bytes.clone());
+    // Each of the two windows has four series that are not idle.
     assert_eq!((metrics.num_rows(), metrics.schema().fields()), (8, Table::Metrics.schema().fields()));
 }
 
 #[tokio::test]
-async fn nothing_comes_to_no_object() {
+async fn a_batch_without_rows_writes_no_object() {
     let (objects, store) = in_memory("");
     let receipt = Parquet::new(Config::default(), store).write(&batch_of(vec![messages(&[])])).await.unwrap();
     assert_eq!(receipt, Receipt::default());
     assert!(objects_in(objects.as_ref()).await.is_empty());
 }
 
+/// The footer of a Parquet file, with its page index.
 fn metadata(bytes: &Bytes) -> Arc<ParquetMetaData> {
     let options = ArrowReaderOptions::new().with_page_index_policy(PageIndexPolicy::Required);
     ArrowReaderMetadata::load(bytes, options).unwrap().metadata().clone()
@@ -125,14 +145,15 @@ fn metadata(bytes: &Bytes) -> Arc<ParquetMetaData> {
 /// Guarantees: objects have everything readers need to skip data: statistics, page index, Bloom filters, sort order,
 /// row groups.
 #[test]
-fn an_object_has_what_readers_skip_by() {
+fn an_object_has_the_metadata_that_lets_readers_skip_data() {
     let batch = batch_of(vec![messages(&(0..1_000).collect::<Vec<_>>())]);
     let config = Config { row_group_rows: 400, ..Config::default() };
     let ordered = OrderedRows::new(Table::Messages, batch.rows[Table::Messages].clone()).unwrap();
-    let (_, bytes) = ordered.encode(0, &batch, &config, &[]).unwrap().unwrap();
+    let (_, bytes) = encode_object(&ordered, 0, &batch, &config);
     let metadata = metadata(&bytes);
     let groups: Vec<i64> = metadata.row_groups().iter().map(|group| group.num_rows()).collect();
     assert_eq!(groups, [400, 400, 200]);
+    // The second row group has the times 400 to 799.
     let group = metadata.row_group(1);
     assert_eq!(group.sorting_columns().map(|columns| columns[0].column_idx), Some(0));
     let column = |name: &str| group.columns().iter().find(|column| column.column_path().string() == name).unwrap();
@@ -153,9 +174,9 @@ fn other_codecs_apply_to_every_column_and_keep_the_rows() {
     let batch = batch_of(vec![messages(&(0..1_000).collect::<Vec<_>>())]);
     let ordered = OrderedRows::new(Table::Messages, batch.rows[Table::Messages].clone()).unwrap();
     for (compression_level, codec) in [(Config::SNAPPY, Compression::SNAPPY), (Config::LZ4, Compression::LZ4_RAW)] {
-        let (_, bytes) =
-            ordered.encode(0, &batch, &Config { compression_level, ..Config::default() }, &[]).unwrap().unwrap();
-        assert!(metadata(&bytes).row_group(0).columns().iter().all(|it| it.compression() == codec));
+        let config = Config { compression_level, ..Config::default() };
+        let (_, bytes) = encode_object(&ordered, 0, &batch, &config);
+        assert!(metadata(&bytes).row_group(0).columns().iter().all(|column| column.compression() == codec));
         let mut rows = ::parquet::arrow::arrow_reader::ParquetRecordBatchReader::try_new(bytes, 1_000).unwrap();
         assert_eq!(rows.next().unwrap().unwrap().columns(), batch.rows[Table::Messages][0].columns());
     }
@@ -169,9 +190,11 @@ proptest! {
         parts in prop::collection::vec(prop::collection::vec(0..3 * HOUR / 1_000_000, 0..40), 0..4),
         already_sorted in any::<bool>(),
     ) {
+        // Each part has the times of one record batch. The times are generated in seconds, and converted to µs here.
         let mut parts: Vec<Vec<i64>> =
             parts.into_iter().map(|part| part.into_iter().map(|seconds| seconds * 1_000_000).collect()).collect();
         if already_sorted {
+            // Sort the times across all parts, and keep each part's length.
             let mut all: Vec<i64> = parts.concat();
             all.sort();
             let mut rest = all.as_slice();
@@ -181,6 +204,7 @@ proptest! {
                 rest = behind;
             }
         }
+        // Each row's time, part, and index within the part. The index is also the row's payload.
         let mut expected: Vec<(i64, usize, usize)> = Vec::new();
         for (part, times) in parts.iter().enumerate() {
             expected.extend(times.iter().enumerate().map(|(row, time)| (*time, part, row)));
@@ -190,8 +214,8 @@ proptest! {
         let batch = batch_of(parts.iter().map(|times| messages(times)).collect());
         let ordered = OrderedRows::new(Table::Messages, batch.rows[Table::Messages].clone()).unwrap();
         let mut found = Vec::new();
-        for at in 0..ordered.len() {
-            let (path, bytes) = ordered.encode(at, &batch, &Config::default(), &[]).unwrap().unwrap();
+        for index in 0..ordered.len() {
+            let (path, bytes) = encode_object(&ordered, index, &batch, &Config::default());
             let rows = read(bytes);
             prop_assert!(times(&rows).iter().all(|time| path.partition == Partition::Hour(Hour::of(*time))));
             let payloads = rows.column_by_name("payload").unwrap().as_string::<i32>().clone();
@@ -215,15 +239,17 @@ impl Folder {
         open_store(Url::from_directory_path(self.root.path()).unwrap().as_str(), &[], []).unwrap()
     }
 
-    /// The object that is written last.
-    fn last(&self) -> std::path::PathBuf {
+    /// The file for the metrics of [`sample_batch`], which the sink writes after the messages.
+    fn metrics_file(&self) -> std::path::PathBuf {
         let table = Table::Metrics;
+        // 2026-01-02T03:00:00Z
         let hour = Hour(1_767_322_800 / 3_600);
         let path = ObjectPath { table, partition: hour.into(), listener: "listener_1".into(), segment: 7 };
         self.root.path().join(path.key())
     }
 }
 
+/// An S3 store at `address`, with a time limit for each request such as `10s`.
 fn s3_at(address: SocketAddr, timeout: &str) -> Store {
     let options = [
         ("endpoint", format!("http://{address}")),
@@ -259,16 +285,17 @@ impl Place for Folder {
         rows
     }
 
-    /// Puts a folder at the last object's path, so that only this write fails.
+    /// Puts a folder in place of the metrics' file, so that a write fails after it has stored the messages.
     fn fail_part_way(&self, failing: bool) {
         if failing {
-            std::fs::create_dir_all(self.last().join("in the way")).unwrap();
+            std::fs::create_dir_all(self.metrics_file().join("in the way")).unwrap();
         } else {
-            std::fs::remove_dir_all(self.last()).unwrap();
+            std::fs::remove_dir_all(self.metrics_file()).unwrap();
         }
     }
 }
 
+/// Guarantees: the Parquet sink passes the checks that every sink must pass.
 #[tokio::test]
 async fn it_keeps_the_contract() {
     assert_eq!(conformance::check(Folder::new).await, Ok(()));
@@ -276,21 +303,22 @@ async fn it_keeps_the_contract() {
 
 /// Guarantees: a killed process's half-written file is not seen as an object, and the retry reuses it.
 #[tokio::test]
-async fn a_torn_file_is_never_seen() {
+async fn a_half_written_file_is_not_listed_as_an_object() {
     let folder = Folder::new();
-    let last = folder.last();
-    let torn = last.with_file_name(format!(".{}#1", last.file_name().unwrap().to_string_lossy()));
+    let file = folder.metrics_file();
+    // The temporary name under which the sink writes the file.
+    let torn = file.with_file_name(format!(".{}#1", file.file_name().unwrap().to_string_lossy()));
     std::fs::create_dir_all(torn.parent().unwrap()).unwrap();
     std::fs::write(&torn, b"PAR1 and no more").unwrap();
     assert!(objects_in(folder.store().objects.as_ref()).await.is_empty());
     folder.sink().write(&sample_batch().unwrap()).await.unwrap();
-    assert!(!torn.exists() && last.exists());
-    assert_eq!(objects_in(folder.store().objects.as_ref()).await.len(), 3 + 2 * OTHER_TABLES + INDEX_OBJECTS);
+    assert!(!torn.exists() && file.exists());
+    assert_eq!(objects_in(folder.store().objects.as_ref()).await.len(), SAMPLE_OBJECTS);
 }
 
-/// The store's own timeout fires, rather than ours.
+/// Guarantees: if the store's own timeout fires before the sink's `put_timeout`, the error asks for a retry.
 #[tokio::test]
-async fn a_request_has_its_own_timeout() {
+async fn a_request_that_times_out_in_the_store_is_retried() {
     let black_hole = BlackHole::new().unwrap();
     let mut sink = Parquet::new(Config::default(), s3_at(black_hole.address(), "100ms"));
     let error = sink.write(&sample_batch().unwrap()).await.unwrap_err();
@@ -299,7 +327,7 @@ async fn a_request_has_its_own_timeout() {
 
 /// A write with an invalid zstd compression level can never succeed.
 #[tokio::test]
-async fn what_can_never_be_encoded_is_set_aside() {
+async fn a_batch_that_can_never_be_encoded_is_set_aside() {
     let (_, store) = in_memory("");
     let config = Config { compression_level: 99, ..Config::default() };
     let error = Parquet::new(config, store).write(&sample_batch().unwrap()).await.unwrap_err();
@@ -308,8 +336,9 @@ async fn what_can_never_be_encoded_is_set_aside() {
 
 /// Objects larger than one part use multipart upload and read back intact.
 #[tokio::test]
-async fn a_large_object_goes_up_in_parts() {
+async fn a_large_object_is_uploaded_in_parts() {
     let (objects, store) = in_memory("p");
+    // Three parts of up to 16 MiB. The pattern's length is a prime, so that the parts differ from each other.
     let bytes = Bytes::from((0..40_000_000_u32).map(|n| (n % 251) as u8).collect::<Vec<_>>());
     ObjectWriter::new(store, Duration::from_secs(60)).put("a/b.parquet", bytes.clone()).await.unwrap();
     let found = objects_in(objects.as_ref()).await;
@@ -325,15 +354,15 @@ async fn files_are_written_one_at_a_time() {
     let results = futures::future::join_all(puts).await;
     assert!(results.iter().any(Result::is_ok));
     assert!(results.iter().flat_map(|result| result.as_ref().err()).all(|error| error.next == Next::Retry(None)));
-    assert_eq!(std::fs::read_dir(folder.root.path().join("x")).unwrap().count(), 1, "nothing is left behind");
+    assert_eq!(std::fs::read_dir(folder.root.path().join("x")).unwrap().count(), 1, "no temporary file is left");
 }
 
-/// Guarantees: checking a folder leaves nothing behind, and reports which operation fails.
+/// Guarantees: probing a folder leaves nothing behind, and reports which operation fails.
 #[tokio::test]
-async fn a_folder_is_checked_and_left_as_it_was() {
+async fn the_probe_leaves_a_folder_unchanged() {
     let folder = Folder::new();
     folder.sink().probe().await.unwrap();
-    assert_eq!(std::fs::read_dir(folder.root.path()).unwrap().count(), 0, "nothing is left behind");
+    assert_eq!(std::fs::read_dir(folder.root.path()).unwrap().count(), 0, "the probe leaves nothing behind");
     // A file in the way blocks even a user who may write everywhere.
     std::fs::write(folder.root.path().join("_probe"), "in the way").unwrap();
     let error = folder.sink().probe().await.unwrap_err();
@@ -342,16 +371,16 @@ async fn a_folder_is_checked_and_left_as_it_was() {
 
 /// Guarantees: another process's probe object is left alone.
 #[tokio::test]
-async fn two_checks_do_not_disturb_each_other() {
+async fn concurrent_probes_do_not_disturb_each_other() {
     let folder = Folder::new();
     let mut sinks: Vec<_> = (0..8).map(|_| folder.sink()).collect();
     let results = futures::future::join_all(sinks.iter_mut().map(|sink| sink.probe())).await;
     assert!(results.iter().all(Result::is_ok), "{results:?}");
 }
 
-/// A folder on a read-only medium.
+/// `/proc/self` stands in for a read-only medium, because not even root can create files there.
 #[tokio::test]
-async fn a_folder_that_can_only_be_read_is_found_by_the_check() {
+async fn the_probe_reports_a_read_only_folder() {
     let objects = Arc::new(object_store::local::LocalFileSystem::new_with_prefix("/proc/self").unwrap());
     let store = Store { objects, prefix: object_store::path::Path::default(), folder: Some("/proc/self".into()) };
     let error = Parquet::new(Config::default(), store).probe().await.unwrap_err();

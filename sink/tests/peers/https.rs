@@ -1,4 +1,4 @@
-//! The HTTP sink over TLS, with the certificates that the system trusts.
+//! Tests that the HTTP sink sends over TLS only to a server whose certificate the system trusts.
 //!
 //! Trusted certificates come from the process environment, so each test runs its client in a separate process by
 //! re-executing this binary.
@@ -20,10 +20,10 @@ use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-/// Tells the client where to send.
+/// The environment variable that passes the server's URL to the client process.
 const URL: &str = "METLOG_TEST_URL";
 
-/// A self-signed certificate for `localhost`, and its key; for tests only.
+/// The path of a file in `tests/tls`, which has a self-signed certificate for `localhost` and its key, for tests only.
 fn tls_file(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tls").join(name)
 }
@@ -56,7 +56,7 @@ async fn server() -> (u16, Arc<AtomicUsize>) {
     (port, answered)
 }
 
-/// Runs [`client`] in a process that trusts what is in `trusted`.
+/// Runs [`client`] in a process that trusts only the certificates in the file `trusted`.
 async fn run_client(port: u16, trusted: PathBuf) -> Output {
     let mut client = Command::new(std::env::current_exe().expect("this test"));
     client.args(["--exact", "https::client", "--ignored", "--nocapture"]);
@@ -65,7 +65,7 @@ async fn run_client(port: u16, trusted: PathBuf) -> Output {
     tokio::task::spawn_blocking(move || client.output()).await.expect("it ran").expect("it started")
 }
 
-/// Probes, writes a batch, and prints each outcome.
+/// The client process: runs the sink's start-up check (`probe`), writes a batch, and prints the outcome of each step.
 #[tokio::test]
 #[ignore = "the other tests run it, in a process of its own"]
 async fn client() {
@@ -73,12 +73,13 @@ async fn client() {
     let folder = tempfile::tempdir().expect("a folder");
     let url = UrlTemplate::parse(&url).expect("a URL");
     let mut sink = Http::new(Config::new(url, folder.path())).expect("a sink");
-    for (what, result) in
-        [("probe", sink.probe().await), ("write", sink.write(&sample_batch().expect("a batch")).await.map(|_| ()))]
-    {
+    let probed = sink.probe().await;
+    let written = sink.write(&sample_batch().expect("a batch")).await.map(|_| ());
+    for (step, result) in [("probe", probed), ("write", written)] {
         match result {
-            Ok(()) => println!("{what}: taken"),
-            Err(error) => println!("{what}: {}: {error}", if error.next == Next::SetAside { "gone" } else { "later" }),
+            Ok(()) => println!("{step}: accepted"),
+            Err(error) if error.next == Next::SetAside => println!("{step}: set aside: {error}"),
+            Err(error) => println!("{step}: retry: {error}"),
         }
     }
 }
@@ -87,21 +88,21 @@ async fn client() {
 async fn documents_go_to_a_server_whose_certificate_is_trusted() {
     let (port, answered) = server().await;
     let output = run_client(port, tls_file("certificate.pem")).await;
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(said.contains("probe: taken") && said.contains("write: taken"), "{output:?}");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(stdout.contains("probe: accepted") && stdout.contains("write: accepted"), "{output:?}");
     assert_eq!(answered.load(Ordering::SeqCst), 1 + 2, "the probe and two documents");
 }
 
-/// Guarantees: a response from an untrusted server is not a receipt.
+/// Guarantees: an untrusted server gets no request, and the error names the certificate and asks for a retry.
 #[tokio::test]
-async fn a_server_that_nobody_vouches_for_gets_nothing() {
+async fn a_server_with_an_untrusted_certificate_gets_nothing() {
     let (port, answered) = server().await;
-    let nobody = tempfile::NamedTempFile::new().expect("a file");
-    let output = run_client(port, nobody.path().to_owned()).await;
-    let said = String::from_utf8_lossy(&output.stdout);
-    for what in ["probe: later: ", "write: later: "] {
-        let line = said.lines().find_map(|line| line.split_once(what)).map(|(_, why)| why);
-        assert!(line.is_some_and(|why| why.contains("certificate")), "{output:?}");
+    let no_certificates = tempfile::NamedTempFile::new().expect("a file");
+    let output = run_client(port, no_certificates.path().to_owned()).await;
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    for prefix in ["probe: retry: ", "write: retry: "] {
+        let reason = stdout.lines().find_map(|line| line.split_once(prefix)).map(|(_, reason)| reason);
+        assert!(reason.is_some_and(|reason| reason.contains("certificate")), "{output:?}");
     }
     assert_eq!(answered.load(Ordering::SeqCst), 0);
 }

@@ -1,7 +1,8 @@
-//! The sink conformance suite against a real Kafka broker, through a proxy that breaks commits.
+//! Runs the checks that every sink must pass (`conformance`) against a real Kafka broker, through a proxy that can drop
+//! the request that commits a transaction, or the response to that request.
 //!
-//! `cargo xtask kafka` starts the broker and runs these tests. It sets `METLOG_TEST_KAFKA` to one listener of the broker, and
-//! `METLOG_TEST_KAFKA_PROXY` to the address that this listener advertises.
+//! `cargo xtask kafka` starts the broker and runs these tests. It sets `METLOG_TEST_KAFKA` to one listener of the
+//! broker, and `METLOG_TEST_KAFKA_PROXY` to the address that this listener advertises, where the tests run the proxy.
 #![cfg(feature = "kafka")]
 use metlog_model::table::Table;
 use metlog_sink::Sink;
@@ -20,7 +21,8 @@ use std::time::Duration;
 
 /// The API key of the request that commits a transaction.
 const END_TXN: [u8; 2] = [0, 26];
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The time limit for each request of the consumers that read the topics back.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The half of a commit that the proxy drops.
 #[derive(Clone, Copy, PartialEq)]
@@ -29,9 +31,10 @@ enum Lost {
     Response,
 }
 
-/// By the sink's group.
+/// The sinks whose commits the proxy currently breaks, by `Config::group`, which is part of each commit request.
 static FAULTS: Mutex<BTreeMap<String, Lost>> = Mutex::new(BTreeMap::new());
 
+/// The proxy's address. The first use starts the proxy.
 static PROXY: LazyLock<String> = LazyLock::new(|| {
     let address = std::env::var("METLOG_TEST_KAFKA_PROXY").expect("run this test with `cargo xtask kafka`");
     let listener = TcpListener::bind(&address).unwrap();
@@ -43,7 +46,8 @@ static PROXY: LazyLock<String> = LazyLock::new(|| {
     address
 });
 
-fn frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+/// Reads one request or response of Kafka's protocol, including the four bytes of length that precede it.
+fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
     let mut body = vec![0; u32::from_be_bytes(length) as usize];
@@ -51,17 +55,19 @@ fn frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     Ok([&length[..], &body].concat())
 }
 
+/// Relays a client's requests and the broker's responses. Closes the connection to drop a part of a commit.
 fn forward(mut client: TcpStream) -> io::Result<()> {
     let mut broker = TcpStream::connect(std::env::var("METLOG_TEST_KAFKA").unwrap())?;
     loop {
-        let request = frame(&mut client)?;
+        let request = read_frame(&mut client)?;
+        // A request's API key follows its length.
         let is_commit_of = |group: &str| request[4..6] == END_TXN && String::from_utf8_lossy(&request).contains(group);
         let lost = FAULTS.lock().iter().find(|(group, _)| is_commit_of(group)).map(|(_, lost)| *lost);
         if lost == Some(Lost::Request) {
             return client.shutdown(Shutdown::Both);
         }
         broker.write_all(&request)?;
-        let response = frame(&mut broker)?;
+        let response = read_frame(&mut broker)?;
         if lost == Some(Lost::Response) {
             return client.shutdown(Shutdown::Both);
         }
@@ -69,6 +75,7 @@ fn forward(mut client: TcpStream) -> io::Result<()> {
     }
 }
 
+/// A sink's destination: two topics with unique names. `lost` says how commits fail during `fail_part_way`.
 struct Topics {
     config: Config,
     lost: Lost,
@@ -85,6 +92,7 @@ impl Topics {
     }
 }
 
+/// A consumer with this isolation level, which reports when it reaches the end of a partition.
 fn consumer(isolation: &str) -> BaseConsumer {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", &*PROXY).set("group.id", "conformance").set("isolation.level", isolation);
@@ -110,9 +118,10 @@ impl Place for Topics {
         let all = consumer("read_uncommitted");
         let mut partitions = TopicPartitionList::new();
         for Topic { name, .. } in &self.config.topics {
-            for partition in all.fetch_metadata(Some(name), PATIENCE).unwrap().topics()[0].partitions() {
-                // The broker writes a transaction's markers after it has acknowledged the commit.
-                let end = |consumer: &BaseConsumer| consumer.fetch_watermarks(name, partition.id(), PATIENCE).unwrap();
+            for partition in all.fetch_metadata(Some(name), TIMEOUT).unwrap().topics()[0].partitions() {
+                // The broker writes a transaction's markers after it has acknowledged the commit, so wait until both
+                // consumers see the same end of the partition.
+                let end = |consumer: &BaseConsumer| consumer.fetch_watermarks(name, partition.id(), TIMEOUT).unwrap();
                 while end(&committed) != end(&all) {
                     thread::sleep(Duration::from_millis(20));
                 }
@@ -121,11 +130,11 @@ impl Place for Topics {
         }
         committed.assign(&partitions).unwrap();
         let mut contents = Vec::new();
-        let mut ended = 0;
-        while ended < partitions.count() {
-            match committed.poll(PATIENCE).unwrap() {
+        let mut finished_partitions = 0;
+        while finished_partitions < partitions.count() {
+            match committed.poll(TIMEOUT).unwrap() {
                 Ok(record) => contents.push(record.payload().unwrap().escape_ascii().to_string()),
-                Err(KafkaError::PartitionEOF(_)) => ended += 1,
+                Err(KafkaError::PartitionEOF(_)) => finished_partitions += 1,
                 Err(error) => panic!("{error}"),
             }
         }
@@ -137,10 +146,10 @@ impl Place for Topics {
         let mut faults = FAULTS.lock();
         let group = self.config.group.clone();
         if failing {
-            faults.insert(group, self.lost)
+            faults.insert(group, self.lost);
         } else {
-            faults.remove(&group)
-        };
+            faults.remove(&group);
+        }
     }
 }
 

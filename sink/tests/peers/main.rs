@@ -1,4 +1,5 @@
-//! The sinks against real servers. One binary links faster than four.
+//! Integration tests of the sinks: against a real carbon, a TLS server and a Kafka broker, and of the size of stored
+//! pings. The four modules share one binary, because that links faster than four.
 #![allow(clippy::unwrap_used)]
 
 mod carbon;

@@ -1,4 +1,8 @@
-//! The storage cost of mesh results.
+//! Tests how many bytes of Parquet the mesh's network measurements take.
+//!
+//! In each interval, an agent sends a few *probes* to every other node, its *targets*. The probes of one interval,
+//! target and protocol are a *train*, and become one row of the table `pings`. A lost probe also gets its own row in
+//! the table `probes`.
 use metlog_model::table::{RowBuilder, Table, TableMap, pings, probes};
 use metlog_model::wire::v1::{Pair, Ping, Probe};
 use metlog_sink::Batch;
@@ -7,23 +11,29 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use sketches_ddsketch::DDSketch;
 
-/// Maximum bytes stored per probe; Pingmesh used 120.
-const BYTES_A_PROBE_MAX: f64 = 10.0;
+/// Maximum bytes stored per probe. Microsoft's Pingmesh used 120.
+const BYTES_PER_PROBE_MAX: f64 = 10.0;
+/// The start of the first interval, in µs since 1970.
 const START: i64 = 1_700_000_000_000_000;
+/// The length of an interval, in µs.
 const INTERVAL: u64 = 10_000_000;
-/// One agent in a full mesh, over a five-minute segment.
+/// The targets of one agent in a full mesh of 128 nodes.
 const TARGETS: usize = 127;
+/// The intervals in a journal segment of five minutes.
 const INTERVALS: u64 = 30;
 
-/// A probe train's round trips: most are short, some wait for a CPU.
+/// A train's round-trip times, in µs. Most are up to 60% above `base`. One in a hundred is up to 40 times as long, as
+/// if the probe had waited for a CPU.
 fn round_trips(random: &mut StdRng, base: f64, count: usize) -> Vec<f64> {
-    let one = |random: &mut StdRng| {
-        let tail = if random.random_range(0..100) == 0 { random.random_range(1.0..40.0) } else { 1.0 };
-        base * tail * (1.0 + random.random_range(0.0..0.6_f64))
-    };
-    (0..count).map(|_| one(random)).collect()
+    let mut times = Vec::new();
+    for _ in 0..count {
+        let slowdown: f64 = if random.random_range(0..100) == 0 { random.random_range(1.0..40.0) } else { 1.0 };
+        times.push(base * slowdown * (1.0 + random.random_range(0.0..0.6_f64)));
+    }
+    times
 }
 
+/// The row of `pings` for a train in which every probe got a reply. `sketch` is the encoded histogram of `round_trips`.
 fn ping<'a>(
     pair: Pair<'a>,
     timestamp: i64,
@@ -52,12 +62,13 @@ fn ping<'a>(
     }
 }
 
-/// Guarantees: with one probe in a thousand lost, each getting its own row, a probe takes at most ten bytes.
+/// Guarantees: a probe takes at most ten bytes on average, even though one train in a hundred adds a row for a lost
+/// probe.
 #[test]
-fn a_probe_takes_ten_bytes() {
+fn a_probe_takes_at_most_ten_bytes() {
     let mut random = StdRng::seed_from_u64(11);
-    let mut rows = pings::Rows::default();
-    let mut singles = probes::Rows::default();
+    let mut ping_rows = pings::Rows::default();
+    let mut probe_rows = probes::Rows::default();
     let mut sent = 0;
     for sequence in 0..INTERVALS {
         for target in 0..TARGETS {
@@ -71,17 +82,21 @@ fn a_probe_takes_ten_bytes() {
                 ..Pair::default()
             };
             let pair = Pair { target_zone: if target < 64 { "a" } else { "b" }, target_rack: &rack, ..pair };
+            // Each target has its own shortest round trip, in µs.
             let base = 30.0 + target as f64;
-            for (kind, count) in [("udp", 10), ("tcp", 1)] {
+            for (kind, train_length) in [("udp", 10), ("tcp", 1)] {
                 let pair = Pair { kind, ..pair };
-                let round_trips = round_trips(&mut random, base, count);
+                let round_trips = round_trips(&mut random, base, train_length);
                 let mut sketch = DDSketch::new(sketches_ddsketch::Config::defaults());
-                round_trips.iter().for_each(|rtt| sketch.add(*rtt));
+                for rtt in &round_trips {
+                    sketch.add(*rtt);
+                }
+                // UDP probes rotate through 16 source ports, and each TCP connection gets an ephemeral port.
                 let port = if kind == "udp" { 40_000 + sequence % 16 } else { random.random_range(32_768..61_000) };
                 let timestamp = START + (sequence * INTERVAL) as i64;
                 let received = timestamp + random.random_range(0..10_000_000);
-                rows.push(&ping(pair, timestamp, &round_trips, &sketch.to_java_bytes(), port, sequence), received);
-                sent += count;
+                ping_rows.push(&ping(pair, timestamp, &round_trips, &sketch.to_java_bytes(), port, sequence), received);
+                sent += train_length;
                 if random.random_range(0..100) == 0 {
                     let lost = Probe {
                         timestamp: received,
@@ -90,16 +105,16 @@ fn a_probe_takes_ten_bytes() {
                         source_port: port,
                         ..Probe::default()
                     };
-                    singles.push(&Probe { payload_bytes: 64, sequence, ..lost }, received);
+                    probe_rows.push(&Probe { payload_bytes: 64, sequence, ..lost }, received);
                 }
             }
         }
     }
     let mut tables = TableMap::default();
-    tables[Table::Pings] = vec![rows.finish().unwrap()];
-    tables[Table::Probes] = vec![singles.finish().unwrap()];
+    tables[Table::Pings] = vec![ping_rows.finish().unwrap()];
+    tables[Table::Probes] = vec![probe_rows.finish().unwrap()];
     let batch = Batch { listener: "l".into(), segment: 1, rows: tables, windows: Vec::new() };
     let bytes = encode_only(&batch, &Config::default()).unwrap() as f64 / sent as f64;
-    println!("{bytes:.2} bytes a probe, of {sent} probes");
-    assert!(bytes <= BYTES_A_PROBE_MAX, "{bytes:.2} bytes a probe");
+    println!("{bytes:.2} bytes per probe, of {sent} probes");
+    assert!(bytes <= BYTES_PER_PROBE_MAX, "{bytes:.2} bytes per probe");
 }

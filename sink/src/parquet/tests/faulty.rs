@@ -1,4 +1,6 @@
-//! An in-memory store that logs requests, and fails or stalls those of chosen kinds. It has no conditional writes.
+//! An in-memory object store for tests, which logs requests and can fail or stall the requests of chosen kinds.
+//!
+//! The store has no conditional writes: every put overwrites, whatever mode the caller asks for.
 use async_trait::async_trait;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
@@ -14,6 +16,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// A kind of request. `Part`, `Complete` and `Abort` are the steps of a multipart upload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Request {
     Put,
@@ -25,6 +28,7 @@ pub enum Request {
     Abort,
 }
 
+/// How a request fails: with a missing permission, with a temporary error, or by never getting a response.
 #[derive(Debug, Clone, Copy)]
 pub enum Fault {
     Denied,
@@ -32,23 +36,25 @@ pub enum Fault {
     Stalled,
 }
 
-/// Clones share everything.
+/// The store. Clones share their objects, faults and log.
 #[derive(Debug, Clone, Default)]
 pub struct Faulty {
+    /// The stored objects. Direct access bypasses the faults and the log.
     pub objects: Arc<InMemory>,
     faults: Arc<Mutex<HashMap<Request, Fault>>>,
     log: Arc<Mutex<Vec<Request>>>,
     /// Each request takes up to this many milliseconds.
     latency_max: u64,
+    /// The state of the generator of latencies.
     random: Arc<Mutex<u64>>,
-    /// How far its clock is ahead.
+    /// How far the store's clock is ahead of this host's. The skew shows in the modification time that a get returns.
     skew: chrono::TimeDelta,
     /// Nothing below this directory may be written.
     read_only: Option<&'static str>,
 }
 
 impl Faulty {
-    /// With seeded random latencies, for a paused clock.
+    /// A store whose requests take random times that depend on `seed`. Meant for tests with a paused clock.
     pub fn with_latency(seed: u64) -> Faulty {
         Faulty { latency_max: 50, random: Arc::new(Mutex::new(seed)), ..Faulty::default() }
     }
@@ -61,10 +67,12 @@ impl Faulty {
         Faulty { read_only: Some(directory), ..Faulty::default() }
     }
 
+    /// A warehouse under the prefix `w` in this store.
     pub fn store(&self) -> Store {
         Store { objects: Arc::new(self.clone()), prefix: Path::from("w"), folder: None }
     }
 
+    /// Makes every request of this kind fail, until [`Faulty::repair`] is called.
     pub fn fail(&self, request: Request, fault: Fault) {
         self.faults.lock().insert(request, fault);
     }
@@ -84,9 +92,11 @@ impl Faulty {
         listing.map_ok(|object| object.location.to_string()).try_collect().await.unwrap()
     }
 
-    async fn admit(&self, request: Request) -> Result<()> {
+    /// Logs a request, waits for its latency, and then applies the fault that is set for its kind, if any.
+    async fn intercept(&self, request: Request) -> Result<()> {
         self.log.lock().push(request);
         if self.latency_max > 0 {
+            // One step of a linear congruential generator, whose high bits are the most random.
             let random = {
                 let mut state = self.random.lock();
                 *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -113,7 +123,7 @@ impl std::fmt::Display for Faulty {
 #[async_trait]
 impl ObjectStore for Faulty {
     async fn put_opts(&self, path: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
-        self.admit(Request::Put).await?;
+        self.intercept(Request::Put).await?;
         if self.read_only.is_some_and(|directory| path.prefix_matches(&self.store().path(directory))) {
             return Err(Error::PermissionDenied { path: path.to_string(), source: "denied".into() });
         }
@@ -121,11 +131,12 @@ impl ObjectStore for Faulty {
     }
 
     async fn put_multipart_opts(&self, path: &Path, options: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
-        Ok(Box::new(Upload(self.clone(), self.objects.put_multipart_opts(path, options).await?)))
+        let inner = self.objects.put_multipart_opts(path, options).await?;
+        Ok(Box::new(Upload { store: self.clone(), inner }))
     }
 
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
-        self.admit(Request::Get).await?;
+        self.intercept(Request::Get).await?;
         let mut object = self.objects.get_opts(path, options).await?;
         object.meta.last_modified += self.skew;
         Ok(object)
@@ -133,52 +144,56 @@ impl ObjectStore for Faulty {
 
     fn delete_stream(&self, paths: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
         let store = self.clone();
-        let admitted = paths.and_then(move |path| {
+        let allowed = paths.and_then(move |path| {
             let store = store.clone();
-            async move { store.admit(Request::Delete).await.map(|()| path) }
+            async move { store.intercept(Request::Delete).await.map(|()| path) }
         });
-        self.objects.delete_stream(admitted.boxed())
+        self.objects.delete_stream(allowed.boxed())
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
         let store = self.clone();
         let prefix = prefix.cloned();
-        let listing = async move { store.admit(Request::List).await.map(|()| store.objects.list(prefix.as_ref())) };
+        let listing = async move { store.intercept(Request::List).await.map(|()| store.objects.list(prefix.as_ref())) };
         stream::once(listing).try_flatten().boxed()
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        self.admit(Request::List).await?;
+        self.intercept(Request::List).await?;
         self.objects.list_with_delimiter(prefix).await
     }
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
-        self.admit(Request::Put).await?;
+        self.intercept(Request::Put).await?;
         self.objects.copy_opts(from, to, options).await
     }
 }
 
+/// A multipart upload whose steps are subject to the faults of `store`.
 #[derive(Debug)]
-struct Upload(Faulty, Box<dyn MultipartUpload>);
+struct Upload {
+    store: Faulty,
+    inner: Box<dyn MultipartUpload>,
+}
 
 #[async_trait]
 impl MultipartUpload for Upload {
     fn put_part(&mut self, data: PutPayload) -> UploadPart {
-        let store = self.0.clone();
-        let part = self.1.put_part(data);
+        let store = self.store.clone();
+        let part = self.inner.put_part(data);
         Box::pin(async move {
-            store.admit(Request::Part).await?;
+            store.intercept(Request::Part).await?;
             part.await
         })
     }
 
     async fn complete(&mut self) -> Result<PutResult> {
-        self.0.admit(Request::Complete).await?;
-        self.1.complete().await
+        self.store.intercept(Request::Complete).await?;
+        self.inner.complete().await
     }
 
     async fn abort(&mut self) -> Result<()> {
-        self.0.admit(Request::Abort).await?;
-        self.1.abort().await
+        self.store.intercept(Request::Abort).await?;
+        self.inner.abort().await
     }
 }

@@ -1,4 +1,9 @@
-//! For any table, rows written to files read back in order, from the right folder, and are never skipped.
+//! Property tests with random table definitions and rows. The rows must read back unchanged, sorted, and from the right
+//! folder, and no metadata in a file may make a reader skip a value that the file has.
+//!
+//! A *leaf* is a primitive column of a Parquet file; a list, map or struct is stored as one or more leaves. A *chunk*
+//! is one leaf in one row group. *Bounds* are the minimum and the maximum that a file records for a chunk or a page.
+//! *Strays* are the rows whose hours get no file of their own.
 use super::*;
 use ::parquet::file::metadata::RowGroupMetaData;
 use ::parquet::file::page_index::column_index::ColumnIndexMetaData;
@@ -27,22 +32,26 @@ fn folder(time: &Cell) -> String {
     chrono::DateTime::from_timestamp_micros(*time).unwrap().format("dt=%Y-%m-%d/hour=%H").to_string()
 }
 
+/// The folder of the strays.
 const UNKNOWN: &str = "dt=__HIVE_DEFAULT_PARTITION__/hour=__HIVE_DEFAULT_PARTITION__";
 
-fn files(definition: &'static Definition, batches: &[RecordBatch], config: &Config) -> BTreeMap<String, Bytes> {
+/// Encodes the rows as the sink does, and returns the files by folder.
+fn encode_files(definition: &'static Definition, batches: &[RecordBatch], config: &Config) -> BTreeMap<String, Bytes> {
     let ordered = OrderedRows::defined(Table::Messages, definition, batches.to_vec()).unwrap();
     let batch = batch_of(Vec::new());
-    let file = |at| {
-        let (path, bytes) = ordered.encode(at, &batch, config, &[]).unwrap().unwrap();
-        (path.key().strip_prefix("messages/").unwrap().rsplit_once('/').unwrap().0.to_owned(), bytes)
-    };
-    let files: BTreeMap<_, _> = (0..ordered.len()).map(file).collect();
-    assert_eq!(files.len(), ordered.len(), "one file a folder");
+    let mut files = BTreeMap::new();
+    for index in 0..ordered.len() {
+        let (path, bytes) = encode_object(&ordered, index, &batch, config);
+        let key = path.key();
+        let (folder, _file_name) = key.strip_prefix("messages/").unwrap().rsplit_once('/').unwrap();
+        files.insert(folder.to_owned(), bytes);
+    }
+    assert_eq!(files.len(), ordered.len(), "each folder has one file");
     files
 }
 
-/// The expected rows per file, using the files' own split into hours and strays.
-fn expected(
+/// The rows that each folder should have, in order. `files` only tells which hours got a file of their own.
+fn expected_rows(
     definition: &Definition,
     batches: &[RecordBatch],
     files: &BTreeMap<String, Bytes>,
@@ -56,27 +65,36 @@ fn expected(
         expected.entry(if files.contains_key(&own) { own } else { UNKNOWN.to_owned() }).or_default().push(row);
     }
     for (folder, rows) in &mut expected {
-        match folder == UNKNOWN {
-            true => rows.sort_by_key(|row| row[time].clone()),
-            false => rows.sort_by_key(|row| order.iter().map(|key| row[*key].clone()).collect::<Vec<_>>()),
+        if folder == UNKNOWN {
+            rows.sort_by_key(|row| row[time].clone());
+        } else {
+            rows.sort_by_key(|row| order.iter().map(|key| row[*key].clone()).collect::<Vec<_>>());
         }
     }
     expected
 }
 
-/// The values of each leaf, depth first; nulls left out.
-fn leaves(column: &ArrayRef, found: &mut Vec<ArrayRef>) {
+/// Appends the non-null values of each of the column's leaves to `found`, depth first.
+fn collect_leaves(column: &ArrayRef, found: &mut Vec<ArrayRef>) {
     let column = filter(column, &is_not_null(column).unwrap()).unwrap();
     match column.data_type() {
-        DataType::List(_) => leaves(column.as_list::<i32>().values(), found),
-        DataType::Map(..) => column.as_map().entries().columns().iter().for_each(|part| leaves(part, found)),
-        DataType::Struct(_) => column.as_struct().columns().iter().for_each(|part| leaves(part, found)),
+        DataType::List(_) => collect_leaves(column.as_list::<i32>().values(), found),
+        DataType::Map(..) => {
+            for part in column.as_map().entries().columns() {
+                collect_leaves(part, found);
+            }
+        }
+        DataType::Struct(_) => {
+            for part in column.as_struct().columns() {
+                collect_leaves(part, found);
+            }
+        }
         _ => found.push(column),
     }
 }
 
 /// A value as Parquet stores it, which is what Bloom filters use.
-fn stored(leaf: &ArrayRef, row: usize) -> Vec<u8> {
+fn stored_bytes(leaf: &ArrayRef, row: usize) -> Vec<u8> {
     match leaf.data_type() {
         DataType::Boolean => vec![leaf.as_boolean().value(row).into()],
         DataType::Int32 => leaf.as_primitive::<Int32Type>().value(row).to_le_bytes().to_vec(),
@@ -92,7 +110,7 @@ fn stored(leaf: &ArrayRef, row: usize) -> Vec<u8> {
 
 /// True if a value lies between bounds, as any reader compares them.
 fn is_within(leaf: &ArrayRef, row: usize, min: &[u8], max: &[u8]) -> bool {
-    let value = stored(leaf, row);
+    let value = stored_bytes(leaf, row);
     let int32 = |bytes: &[u8]| i32::from_le_bytes(bytes.try_into().unwrap());
     let int64 = |bytes: &[u8]| i64::from_le_bytes(bytes.try_into().unwrap());
     let float = |bytes: &[u8]| f64::from_le_bytes(bytes.try_into().unwrap());
@@ -137,68 +155,95 @@ fn check_pages(metadata: &ParquetMetaData, group: usize, leaf: usize, column: &A
     let index = &metadata.column_index().unwrap()[group][leaf];
     let starts = metadata.offset_index().unwrap()[group][leaf].page_locations();
     let mut bounds = page_bounds(index).into_iter();
-    let pages: Vec<_> = (0..starts.len()).map(|page| (!index.is_null_page(page)).then(|| bounds.next())).collect();
+    // The bounds of each page; `None` for a page that has only nulls.
+    let mut pages = Vec::new();
+    for page in 0..starts.len() {
+        pages.push(if index.is_null_page(page) { None } else { bounds.next() });
+    }
     for row in (0..column.len()).filter(|row| column.is_valid(*row)) {
         let page = starts.partition_point(|start| start.first_row_index <= row as i64) - 1;
-        let Some(Some((min, max))) = &pages[page] else { panic!("no bounds of page {page}, which has row {row}") };
+        let Some((min, max)) = &pages[page] else { panic!("page {page} has row {row}, but no bounds") };
         assert!(is_within(column, row, min, max), "row {row} of page {page}: not in {min:?} to {max:?}");
     }
 }
 
-/// Checks that a row group's metadata is accurate and includes what the definition promises.
+fn read_row_group(bytes: &Bytes, nth: usize) -> RecordBatch {
+    let builder = ParquetRecordBatchReaderBuilder::try_new(bytes.clone()).unwrap().with_row_groups(vec![nth]);
+    let reader = builder.build().unwrap();
+    let schema = reader.schema();
+    concat_batches(&schema, &reader.map(Result::unwrap).collect::<Vec<_>>()).unwrap()
+}
+
+/// Whether the leaf has a value that bounds can describe, which is any value but NaN.
+fn has_comparable_value(leaf: &ArrayRef) -> bool {
+    let floats = leaf.as_primitive_opt::<Float64Type>();
+    (0..leaf.len()).any(|row| floats.is_none_or(|floats| !floats.value(row).is_nan()))
+}
+
+/// Checks that the metadata of row group `nth` is accurate and includes what the definition promises.
 fn check_group(definition: &Definition, bytes: &Bytes, nth: usize) {
     let options = ArrowReaderOptions::new().with_page_index_policy(PageIndexPolicy::Required);
     let reader = ParquetRecordBatchReaderBuilder::try_new_with_options(bytes.clone(), options).unwrap();
     let metadata = reader.metadata().clone();
     let group: &RowGroupMetaData = metadata.row_group(nth);
-    let of_group = ParquetRecordBatchReaderBuilder::try_new(bytes.clone()).unwrap().with_row_groups(vec![nth]);
-    let of_group = of_group.build().unwrap();
-    let schema = of_group.schema();
-    let rows = concat_batches(&schema, &of_group.map(Result::unwrap).collect::<Vec<_>>()).unwrap();
-    let mut found = Vec::new();
-    rows.columns().iter().for_each(|column| leaves(column, &mut found));
-    assert_eq!(found.len(), group.num_columns());
-    let mut leaf = 0;
+    let rows = read_row_group(bytes, nth);
+    let mut leaves = Vec::new();
+    for column in rows.columns() {
+        collect_leaves(column, &mut leaves);
+    }
+    assert_eq!(leaves.len(), group.num_columns());
+
+    // In a column that is not nested, each value can be compared with the bounds of its own page.
+    let mut first_leaf = 0;
     for (column, array) in definition.columns.iter().zip(rows.columns()) {
         // A chunk has no index if a page lacks bounds, such as an all-NaN page.
-        let has_index = metadata.column_index().is_some_and(|of| !page_bounds(&of[nth][leaf]).is_empty());
+        let has_index = metadata.column_index().is_some_and(|index| !page_bounds(&index[nth][first_leaf]).is_empty());
         if !array.data_type().is_nested() && has_index {
-            check_pages(&metadata, nth, leaf, array);
+            check_pages(&metadata, nth, first_leaf, array);
         }
-        leaf += column.lays.len();
+        // `lays` has one encoding for each of the column's leaves.
+        first_leaf += column.lays.len();
     }
-    for (at, (leaf, encoding)) in found.iter().zip(definition.encodings()).enumerate() {
+
+    for (at, (leaf, encoding)) in leaves.iter().zip(definition.encodings()).enumerate() {
         let chunk = group.column(at);
-        let name = group.column(at).column_path().string();
+        let name = chunk.column_path().string();
+        // The leaf's encoding decides whether the chunk has a Bloom filter, and whether it has bounds.
         let filter = reader.get_row_group_column_bloom_filter(nth, at).unwrap();
         assert_eq!(
             filter.is_some(),
             matches!(encoding, ColumnEncoding::Label | ColumnEncoding::Id | ColumnEncoding::Key),
             "{name}: {encoding:?}"
         );
-        let has_bounds = !matches!(encoding, ColumnEncoding::Word | ColumnEncoding::Text);
-        let bounds = chunk.statistics().and_then(|of: &Statistics| Some((of.min_bytes_opt()?, of.max_bytes_opt()?)));
+        let wants_bounds = !matches!(encoding, ColumnEncoding::Word | ColumnEncoding::Text);
+        let statistics: Option<&Statistics> = chunk.statistics();
+        let bounds = statistics.and_then(|stats| Some((stats.min_bytes_opt()?, stats.max_bytes_opt()?)));
         let pages = metadata.column_index().map(|index| page_bounds(&index[nth][at])).unwrap_or_default();
-        assert!(has_bounds || (bounds.is_none() && pages.is_empty()), "{name}: {encoding:?}");
-        let is_known =
-            (0..leaf.len()).any(|row| leaf.as_primitive_opt::<Float64Type>().is_none_or(|of| !of.value(row).is_nan()));
-        assert!(!has_bounds || !is_known || bounds.is_some(), "{name} has no bounds");
+        if !wants_bounds {
+            assert!(bounds.is_none() && pages.is_empty(), "{name} has bounds despite the encoding {encoding:?}");
+        } else if has_comparable_value(leaf) {
+            assert!(bounds.is_some(), "{name} has no bounds");
+        }
+        // Each value must pass the Bloom filter, and lie within the bounds of the chunk and of some page.
         for row in 0..leaf.len() {
-            let value = stored(leaf, row);
-            assert!(filter.as_ref().is_none_or(|filter| filter.check(value.as_slice())), "{name}: no {value:?}");
-            assert!(bounds.is_none_or(|(min, max)| is_within(leaf, row, min, max)), "{name}: {value:?} of {bounds:?}");
+            let value = stored_bytes(leaf, row);
+            let passes_filter = filter.as_ref().is_none_or(|filter| filter.check(value.as_slice()));
+            assert!(passes_filter, "{name}: the Bloom filter lacks {value:?}");
+            let is_in_chunk = bounds.is_none_or(|(min, max)| is_within(leaf, row, min, max));
+            assert!(is_in_chunk, "{name}: {value:?} is outside {bounds:?}");
             let is_in_a_page = pages.iter().any(|(min, max)| is_within(leaf, row, min, max));
             assert!(pages.is_empty() || is_in_a_page, "{name}: {value:?} in no page of {pages:?}");
         }
     }
 }
 
+/// Checks the sort order that each row group declares: by time for strays, and otherwise the table's order.
 fn check_sorting_columns(definition: &Definition, folder: &str, bytes: &Bytes) {
     let order = if folder == UNKNOWN { vec![definition.time] } else { definition.order.to_vec() };
     for group in metadata(bytes).row_groups() {
-        let said = group.sorting_columns().unwrap();
-        assert!(said.iter().all(|column| !column.descending && !column.nulls_first));
-        let names = said.iter().map(|column| group.column(column.column_idx as usize).column_path().string());
+        let declared = group.sorting_columns().unwrap();
+        assert!(declared.iter().all(|column| !column.descending && !column.nulls_first));
+        let names = declared.iter().map(|column| group.column(column.column_idx as usize).column_path().string());
         assert_eq!(names.collect::<Vec<_>>(), order);
     }
 }
@@ -210,16 +255,20 @@ fn in_order(definition: &Definition, rows: &RecordBatch) -> RecordBatch {
     take_record_batch(rows, &order).unwrap()
 }
 
+/// Encodes the batches, and checks the rows, the schema and the metadata of every file.
 fn check(definition: &'static Definition, batches: &[RecordBatch], row_group_rows: usize) -> Result<(), TestCaseError> {
-    let files = files(definition, batches, &Config { row_group_rows, ..Config::default() });
+    let files = encode_files(definition, batches, &Config { row_group_rows, ..Config::default() });
     let found: BTreeMap<_, _> =
         files.iter().map(|(folder, bytes)| (folder.clone(), cells(&read(bytes.clone())))).collect();
-    prop_assert_eq!(&found, &expected(definition, batches, &files));
+    prop_assert_eq!(&found, &expected_rows(definition, batches, &files));
     for (folder, bytes) in &files {
         prop_assert_eq!(&read(bytes.clone()).schema().fields, &definition.schema().fields);
         check_sorting_columns(definition, folder, bytes);
-        (0..metadata(bytes).num_row_groups()).for_each(|group| check_group(definition, bytes, group));
+        for group in 0..metadata(bytes).num_row_groups() {
+            check_group(definition, bytes, group);
+        }
     }
+    // There are strays only if 64 hours already have files of their own.
     prop_assert!(files.len() > 64 || !files.contains_key(UNKNOWN));
     Ok(())
 }
@@ -245,8 +294,8 @@ proptest! {
 
 proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 64, ..ProptestConfig::with_cases(12) })]
-    /// Guarantees: the same holds with enough rows to be written in chunks, with and without copying, across several
-    /// pages.
+    /// Guarantees: rows, order and metadata are also right when there are enough rows to be written in several pieces
+    /// and pages, whether the rows arrive sorted or must be copied into order.
     #[test]
     fn any_table_is_read_as_it_was_written_in_pieces(
         definition in definition(),
@@ -258,8 +307,12 @@ proptest! {
     ) {
         let all = rows(definition, counts.iter().sum(), hours, &mut Random(seed));
         let all = if is_in_order { in_order(definition, &all) } else { all };
-        let starts = counts.iter().scan(0, |end, count| Some(std::mem::replace(end, *end + count)));
-        let batches: Vec<_> = starts.zip(&counts).map(|(start, count)| all.slice(start, *count)).collect();
+        let mut batches = Vec::new();
+        let mut start = 0;
+        for count in &counts {
+            batches.push(all.slice(start, *count));
+            start += *count;
+        }
         check(definition, &batches, row_group_rows)?;
     }
 }
