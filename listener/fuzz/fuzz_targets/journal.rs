@@ -2,14 +2,20 @@
 #![no_main]
 use libfuzzer_sys::fuzz_target;
 
+/// The first bytes of a journal segment of version 1.
+const MAGIC: &[u8] = b"METLOGJ1";
+const FIRST_RECORD_OFFSET: u64 = MAGIC.len() as u64;
+
 fuzz_target!(|bytes: &[u8]| {
-    let mut end = 8;
-    let segment = [b"METLOGJ1", bytes].concat();
-    let told = metlog_listener::decode(&segment, &mut |value| {
-        let at = value["at"].as_u64().expect("each part of a segment has its place");
-        assert!(at >= end || at == 8, "places grow");
-        end = at + 1;
+    // After the magic, any bytes are a segment. `decode` describes each record or damaged range, with its offset.
+    let segment = [MAGIC, bytes].concat();
+    let mut next_offset_min = FIRST_RECORD_OFFSET;
+    let result = metlog_listener::decode(&segment, &mut |description| {
+        let offset = description["at"].as_u64().expect("each description has an offset");
+        assert!(offset >= next_offset_min || offset == FIRST_RECORD_OFFSET, "offsets must increase");
+        next_offset_min = offset + 1;
     });
-    assert!(told.is_ok(), "no segment is refused as a whole");
+    assert!(result.is_ok(), "no segment is refused as a whole");
+    // The bytes alone may be refused, but must not cause a panic.
     let _ = metlog_listener::decode(bytes, &mut |_| ());
 });

@@ -1,4 +1,7 @@
-//! Tests which log, name and settings a path gets.
+//! Tests which log a file belongs to, which name its messages get as their logger, and whose settings apply.
+//!
+//! A *rotation* is an older file of a log, such as `app.log.1`. An *input* is a configured path or pattern with its
+//! settings. A *mention* is a rule or query that relies on a rotation's own name.
 use super::*;
 use std::fs;
 
@@ -9,6 +12,7 @@ fn rotations_get_the_name_of_their_log_and_other_files_keep_theirs() {
     fs::write(directory.path().join("job"), "").unwrap();
     fs::create_dir(directory.path().join("web")).unwrap();
     let name = |file: &str| Naming::default().identify(&directory.path().join(file)).name;
+    // A log's name, and the files that get this name. Of these logs, only `shop.log` exists.
     for (log, rotations) in [
         ("app.log", "app.log app.log.1 app.log.2.gz app.log-20250304 app.log.2025-03-04_05 app.log.old app.log.zst"),
         ("syslog", "syslog.1 syslog.2.gz syslog-20250304 syslog.old"),
@@ -21,15 +25,16 @@ fn rotations_get_the_name_of_their_log_and_other_files_keep_theirs() {
             assert!(is_name_of(log, rotation), "{rotation}");
         }
     }
-    for own in
-        "worker-1.log web-1 job-1 10.0.0.1 10.0.0.1.log python3.11 trace.12345 shop-error.log shop2.log".split(' ')
-    {
+    let not_rotations =
+        "worker-1.log web-1 job-1 10.0.0.1 10.0.0.1.log python3.11 trace.12345 shop-error.log shop2.log";
+    for own in not_rotations.split(' ') {
         assert_eq!(name(own), own);
     }
 }
 
 #[test]
 fn a_rotation_that_is_mentioned_keeps_its_name() {
+    // The name that `app.log.1` gets if a rule or query has this text.
     let name = |text: &str| Naming::new(&[], &[text.to_owned()]).identify(Path::new("/nowhere/app.log.1")).name;
     let patterns = ["logger=app.log.*", r#"logger~"\.\d$""#, "logger LIKE '%.1'", "logger not like 'app.log._'"];
     for text in ["logger = 'app.log.1'", "logger=app.log.1 refused", "app.log.1"].into_iter().chain(patterns) {
@@ -46,6 +51,7 @@ fn a_rotation_gets_the_settings_of_its_log_unless_it_has_its_own() {
     let input = |path: &str| Input { paths: vec![directory.path().join(path)], ..Input::default() };
     let pattern = Input { exclude: vec![Pattern::new("debug*").unwrap()], ..input("*.log") };
     let naming = Naming::new(&[input("app.log"), pattern, input("app.log.9"), input("*.gz"), input("*")], &[]);
+    // A file, and the index of the input whose settings apply.
     for (file, expected) in [
         ("app.log", Some(0)),
         ("app.log.2", Some(0)),
@@ -73,6 +79,7 @@ fn links_and_inputs_for_rotations_do_not_hide_the_configured_log() {
     let mut accounts = input("db.log");
     accounts.parse.logger = Some("accounts".to_owned());
     let naming = Naming::new(&[input("*.gz"), input("c*/shop.log"), input("app.log"), accounts], &[]);
+    // A file, the name that it gets, and the index of the input whose settings apply.
     for (file, name, input) in [
         ("current/shop.log", "shop.log", 1),
         ("releases/12/shop.log.1", "shop.log", 1),
@@ -85,6 +92,7 @@ fn links_and_inputs_for_rotations_do_not_hide_the_configured_log() {
     }
 }
 
+/// The files of one *series* share what has been learnt about their format.
 #[test]
 fn only_a_date_makes_files_one_series() {
     let series = |name: &str| Naming::default().identify(&Path::new("/nowhere").join(name)).series();

@@ -4,8 +4,8 @@ mod allocator;
 
 use super::*;
 
-/// Counts in another process, because threads share the caches of constant regular expressions, and a concurrent test
-/// could take the cache that has grown here.
+/// Runs the test below in another process. Threads share the caches of constant regular expressions, so a concurrent
+/// test could take the cache that has already grown, and cause an allocation.
 #[test]
 fn a_line_needs_no_allocation() {
     let mut alone = std::process::Command::new(std::env::current_exe().unwrap());
@@ -17,7 +17,8 @@ fn a_line_needs_no_allocation() {
 #[test]
 #[ignore = "needs a process of its own, which `a_line_needs_no_allocation` starts"]
 fn count_in_a_process_of_its_own() {
-    let mut wrong = Vec::new();
+    let mut allocating_lines = Vec::new();
+    // A file's first line, which is empty unless the file is a table, and the line that is then repeated.
     for (header, line) in [
         ("", r#"10.0.0.1 - jo [04/Mar/2025:06:06:07 +0100] "GET /a HTTP/1.1" 200 12 "-" "curl/8" 0.2505"#),
         ("", r#"{"level":30,"time":1741064767000,"pid":7,"hostname":"a","span_id":"0123456789ABCDEF","msg":"a"}"#),
@@ -39,16 +40,21 @@ fn count_in_a_process_of_its_own() {
         let mut each =
             |parsed: Parsed<'_>| assert!(matches!(parsed, Parsed::Text(record) if record.timestamp == TIME), "{line}");
         let mut output = parser.output(&mut previous, NOW, &mut each);
+        // Each line's number serves as its end offset, which only has to increase.
         planner.push_str(header, (), 1, &mut output);
         let mut push = |end: u64| planner.push_str(line, (), end, &mut output);
-        // The first lines fill the samples for the plan, and let the buffers grow.
+        // The first lines fill the samples from which the planner learns the format, and let the buffers grow.
         for end in 2..600 {
             push(end);
         }
-        let ((), allocations) = allocator::counted(|| (600..610).for_each(&mut push));
+        let ((), allocations) = allocator::counted(|| {
+            for end in 600..610 {
+                push(end);
+            }
+        });
         if allocations > 0 {
-            wrong.push((allocations, line));
+            allocating_lines.push((allocations, line));
         }
     }
-    assert_eq!(wrong, []);
+    assert_eq!(allocating_lines, []);
 }

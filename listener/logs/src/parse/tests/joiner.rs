@@ -1,4 +1,5 @@
-//! Tests that the joiner's shortcut for JSON and access logs gives the same messages as its general way.
+//! Tests that the two ways to feed a [`Joiner`], which groups lines into messages, give the same messages.
+//! [`Joiner::push_str`] has a *shortcut* for JSON objects and access logs, and [`Joiner::push`] has none.
 use super::*;
 use crate::lines::Line;
 use rand::prelude::*;
@@ -10,7 +11,8 @@ const LONE: [&str; 3] = [
     r#"10.0.0.1 - - [04/Mar/2025:05:06:07 +0000] "GET / HTTP/1.1" 200 7 "-" "curl""#,
 ];
 
-/// Lines after which the joiner holds something, or reads the file in another way.
+/// Lines that may rule out the shortcut for the next line, because they begin or continue a stack trace, an object, a
+/// table or a container's log.
 const OTHERS: [&str; 14] = [
     "2025-03-04 05:06:07 ERROR failed",
     "    indented",
@@ -28,7 +30,14 @@ const OTHERS: [&str; 14] = [
     r#"{"log":"whole\n","stream":"stderr","time":"2025-03-04T05:06:07Z"}"#,
 ];
 
-fn joined(lines: &[&str], format: Format, takes_shortcut: bool) -> Vec<Record> {
+/// Whether the joiner may take its shortcut.
+#[derive(Clone, Copy, PartialEq)]
+enum Shortcut {
+    Allowed,
+    Avoided,
+}
+
+fn join(lines: &[&str], format: Format, shortcut: Shortcut) -> Vec<Record> {
     let mut parser = Parser::new(Options { format, ..Options::default() });
     let mut joiner = Joiner::new(Path::new("app.log"));
     let mut records = Vec::new();
@@ -39,8 +48,9 @@ fn joined(lines: &[&str], format: Format, takes_shortcut: bool) -> Vec<Record> {
     };
     let mut previous = Previous::default();
     let mut output = parser.output(&mut previous, NOW, &mut each);
+    // Each line's number serves as its end offset, which only has to increase.
     for (line, end) in lines.iter().zip(1..) {
-        if takes_shortcut {
+        if shortcut == Shortcut::Allowed {
             joiner.push_str(line, (), end, &mut output);
         } else {
             joiner.push(Line { text: (*line).to_owned(), ..Line::default() }, (), end, &mut output);
@@ -60,6 +70,7 @@ fn random_lines_give_the_same_messages_with_and_without_the_shortcut() {
             lines.push(*pool.choose(&mut random).unwrap());
         }
         let format = *[Format::Auto, Format::Auto, Format::Json, Format::Combined].choose(&mut random).unwrap();
-        assert_eq!(joined(&lines, format, true), joined(&lines, format, false), "{format:?}: {lines:#?}");
+        let expected = join(&lines, format, Shortcut::Avoided);
+        assert_eq!(join(&lines, format, Shortcut::Allowed), expected, "{format:?}: {lines:#?}");
     }
 }

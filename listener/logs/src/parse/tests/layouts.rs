@@ -1,7 +1,11 @@
-//! Tests the table of layouts, and the joining of lines, on what known programs write.
+//! Tests the parser on the logs of known programs. A *layout* is a built-in way in which a text line begins with its
+//! time and severity.
 //!
-//! In the fixture, `==` starts a file, and `@@` a message: its severity, its time (`0` for that of all samples, `now`
-//! for the time of reading, `clock` for the samples' time of day on the day before), and the name of its layout.
+//! In `fixtures/layouts.txt`, `== NAME` starts a file. A line `@@ SEVERITY TIME LAYOUT` says what is expected of the
+//! message below it, in which `␛` stands for the escape character. `LAYOUT` is empty if none matches. `TIME` is one of:
+//! - `0`: [`TIME`].
+//! - `now`: the time of reading, [`NOW`].
+//! - `clock`: the time of day of [`TIME`], on the day before [`NOW`]. The message states no date.
 use super::*;
 use crate::parse::layout::LAYOUTS;
 use metlog_model::time::DAY;
@@ -40,24 +44,23 @@ pub fn messages() -> Vec<Sample> {
     samples
 }
 
-fn auto(text: impl Into<Vec<u8>>) -> (Vec<Record>, Parser) {
+/// Parses a text as the file `app.log`, with each line's format detected.
+fn read_auto_with_parser(text: impl Into<Vec<u8>>) -> (Vec<Record>, Parser) {
     read(Options { format: Format::Auto, ..Options::default() }, "app.log", text)
-}
-
-fn fields(record: &Record) -> String {
-    Vec::from_iter(record.fields.iter().map(|(key, value)| format!("{key}={value}"))).join(" ")
 }
 
 #[test]
 fn each_layout_reads_its_samples() {
     let samples = messages();
     let times = TimeReader::new(None, Zone::default());
-    let layout = |sample: &Sample| Head::from_layouts(&sample.text, &times).map_or("", |head| head.layout.name);
-    let wrong = samples
-        .iter()
-        .filter(|sample| layout(sample) != sample.layout)
-        .map(|sample| (layout(sample), sample.text.as_str()));
-    assert_eq!(Vec::from_iter(wrong), []);
+    let mut wrong = Vec::new();
+    for sample in &samples {
+        let found = Head::from_layouts(&sample.text, &times).map_or("", |head| head.layout.name);
+        if found != sample.layout {
+            wrong.push((found, sample.text.as_str()));
+        }
+    }
+    assert_eq!(wrong, []);
     for layout in &LAYOUTS {
         assert!(samples.iter().any(|sample| sample.layout == layout.name), "{} has no sample", layout.name);
     }
@@ -73,8 +76,10 @@ fn messages_of_known_programs_stay_whole_with_their_time_and_severity() {
         let expected =
             Vec::from_iter(file.iter().zip(&plain).map(|(sample, text)| (sample.severity, sample.timestamp, &**text)));
         let undated = file.iter().filter(|sample| sample.timestamp == NOW).count() as u64;
-        let in_container = text.lines().map(|line| format!("2025-03-04T05:06:07Z stderr F {line}\n"));
-        for (records, parser) in [auto(text.as_str()), auto(text.replace('\n', "\r\n"))] {
+        // As a plain file, with either kind of line ending, each message must be as the fixture says.
+        for (records, parser) in
+            [read_auto_with_parser(text.as_str()), read_auto_with_parser(text.replace('\n', "\r\n"))]
+        {
             let found = Vec::from_iter(
                 records.iter().map(|record| (record.severity, record.timestamp, record.payload.as_str())),
             );
@@ -86,11 +91,13 @@ fn messages_of_known_programs_stay_whole_with_their_time_and_severity() {
                 break;
             }
         }
-        let records = auto(String::from_iter(in_container)).0;
+        // In a container's log, each error must stay whole, and have the time `TIME`.
+        let in_container = text.lines().map(|line| format!("2025-03-04T05:06:07Z stderr F {line}\n"));
+        let records = read_auto("app.log", String::from_iter(in_container));
         let is_whole = |sample: &&Sample| {
             records.iter().any(|record| record.payload == without_colours(&sample.text) && record.timestamp == TIME)
         };
-        let torn = file.iter().filter(|sample| sample.severity <= 3 && !is_whole(sample));
+        let torn = file.iter().filter(|sample| sample.severity <= ERROR && !is_whole(sample));
         wrong.extend(torn.map(|sample| format!("in a container: {}", sample.text)));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -98,36 +105,42 @@ fn messages_of_known_programs_stay_whole_with_their_time_and_severity() {
 
 #[test]
 fn a_wrong_guess_joins_a_bounded_number_of_lines() {
-    let (records, parser) = auto(format!("2025-03-04 05:06:07 ERROR failed\n{}", "some output\n".repeat(150)));
+    let (records, parser) =
+        read_auto_with_parser(format!("2025-03-04 05:06:07 ERROR failed\n{}", "some output\n".repeat(150)));
+    // The error takes 100 lines. Each of the other 50 is a message of its own, which inherits the time.
     assert_eq!((records.len(), parser.more.inherited), (51, 50));
 }
 
 #[test]
-fn a_level_below_that_of_the_line_before_starts_a_message() {
-    let left = [
+fn a_level_aligned_with_that_of_the_line_before_starts_a_message() {
+    let left_aligned = [
         "[03/14/25 05:06:07] INFO     saved",
         "                    WARNING  slow, and",
         "                             ERROR is only a word here",
         "                    ERROR    refused",
         "                    DEBUG    retrying",
     ];
-    let right = ["2025-03-14 05:06:07 [é]    INFO saved", "                    [é] WARNING slow", "  ERROR quoted"];
-    for (lines, expected) in [(&left[..], &[6, 4, 3, 7][..]), (&right, &[6, 4])] {
-        let records = auto(lines.join("\n")).0;
+    let right_aligned =
+        ["2025-03-14 05:06:07 [é]    INFO saved", "                    [é] WARNING slow", "  ERROR quoted"];
+    for (lines, expected) in
+        [(&left_aligned[..], &[INFO, WARNING, ERROR, DEBUG][..]), (&right_aligned, &[INFO, WARNING])]
+    {
+        let records = read_auto("app.log", lines.join("\n"));
         assert_eq!(Vec::from_iter(records.iter().map(|record| record.severity)), expected);
-        assert!(records.iter().all(|record| record.timestamp == 1_741_928_767_000_000));
+        assert!(records.iter().all(|record| record.timestamp == TIME + 10 * DAY));
     }
 }
 
 #[test]
 fn details_of_postgresql_are_joined_wherever_the_prefix_counts_lines() {
+    // Prefixes of PostgreSQL's lines. `#` stands for the line's number in its session.
     for prefix in ["[811]: [#-1] user=shop,db=shop ", "[#] [811] ", "67c68a3f.32b #: ", "[811-#] "] {
         let lines = [(9, "ERROR:  duplicate key"), (10, "DETAIL:  Key (id)=(1) exists."), (11, "STATEMENT:  insert")];
         let line = |(number, text): (u8, &str)| {
             format!("2025-03-04 05:06:07 UTC {}{text}\n", prefix.replace('#', &number.to_string()))
         };
-        let records = auto(lines.map(line).concat()).0;
-        assert_eq!(Vec::from_iter(records.iter().map(|record| record.severity)), [3], "{prefix}");
+        let records = read_auto("app.log", lines.map(line).concat());
+        assert_eq!(Vec::from_iter(records.iter().map(|record| record.severity)), [ERROR], "{prefix}");
     }
 }
 
@@ -140,12 +153,15 @@ fn other_formats_are_not_joined_with_an_error() {
         r#"web - - [04/Mar/2025:05:06:07 +0000] "GET / HTTP/1.1" 200 1"#,
     ];
     for other in others {
-        assert_eq!(auto(format!("2025-03-04 05:06:07 ERROR a\njava.io.IOException\n\tat a\n{other}")).0.len(), 2);
+        assert_eq!(
+            read_auto("app.log", format!("2025-03-04 05:06:07 ERROR a\njava.io.IOException\n\tat a\n{other}")).len(),
+            2
+        );
     }
 }
 
 #[test]
-fn a_file_that_has_shown_syslog_keeps_it() {
+fn a_file_whose_first_line_is_clearly_syslog_is_read_as_syslog_from_then_on() {
     let precise = "2025-03-04T06:06:07.000000+01:00";
     for first in [
         format!("{precise} Nas sshd[7]: a"),
@@ -154,7 +170,7 @@ fn a_file_that_has_shown_syslog_keeps_it() {
         "2025-03-04T05:06:07Z Nas sshd[7]: a".to_owned(),
         "Mar  4 05:06:07 nas nginx: 10.0.0.1 - - [04/Mar/2025:05:06:09 +0000] \"GET / HTTP/1.1\" 200 1".to_owned(),
     ] {
-        let records = auto(format!("{first}\n{precise} nas -- MARK --\n{precise} nas backup: done")).0;
+        let records = read_auto("app.log", format!("{first}\n{precise} nas -- MARK --\n{precise} nas backup: done"));
         assert!(records[0].hostname.is_some() && records[0].timestamp == TIME, "{first}");
         assert_eq!([records[2].logger.as_str(), &records[2].payload], ["backup", "done"], "{first}");
     }
@@ -162,9 +178,10 @@ fn a_file_that_has_shown_syslog_keeps_it() {
 
 #[test]
 fn one_doubtful_line_does_not_make_a_file_syslog() {
+    // The first line may or may not be syslog. Only a second line from the same host confirms the format.
     let loggers = |second: &str| {
         let text = format!("Mar  4 05:06:07 nas backup: a\nMar  4 05:06:07 {second}\nMar  4 05:06:07 vm mail: c");
-        Vec::from_iter(auto(text).0.into_iter().map(|record| record.logger))
+        Vec::from_iter(read_auto("app.log", text).into_iter().map(|record| record.logger))
     };
     assert_eq!(loggers("nas backup: b"), ["backup", "backup", "mail"]);
     assert_eq!(loggers("Connection refused: db"), ["backup", "app.log", "app.log"]);
@@ -172,6 +189,7 @@ fn one_doubtful_line_does_not_make_a_file_syslog() {
 
 #[test]
 fn access_logs_may_start_with_a_virtual_host_and_forwarded_addresses() {
+    // The part of a line before the time, and the fields that it gives.
     for (start, expected) in [
         ("10.0.0.1, 10.0.0.2 - -", "client=10.0.0.1 forwarded_for=10.0.0.1, 10.0.0.2"),
         ("10.0.0.1,::1 - jo", "client=10.0.0.1 forwarded_for=10.0.0.1,::1 user=jo"),
@@ -183,18 +201,19 @@ fn access_logs_may_start_with_a_virtual_host_and_forwarded_addresses() {
         ("10.0.0.1 shop.example -", "client=10.0.0.1 vhost=shop.example"),
         ("web id jo", "client=web ident=id user=jo"),
     ] {
-        let record = auto(format!(r#"{start} [04/Mar/2025:05:06:07 +0000] "-" 408 -"#)).0.remove(0);
-        assert_eq!((fields(&record), record.timestamp), (format!("{expected} status=408"), TIME));
+        let record = read_auto("app.log", format!(r#"{start} [04/Mar/2025:05:06:07 +0000] "-" 408 -"#)).remove(0);
+        assert_eq!((fields_text(&record), record.timestamp), (format!("{expected} status=408"), TIME));
     }
-    let flask = auto("::1 - - [04/Mar/2025 05:06:07] \"\x1b[33mGET /x HTTP/1.1\x1b[0m\" 404 -").0.remove(0);
+    let flask =
+        read_auto("app.log", "::1 - - [04/Mar/2025 05:06:07] \"\x1b[33mGET /x HTTP/1.1\x1b[0m\" 404 -").remove(0);
     assert_eq!((flask.timestamp, flask.fields.get("method")), (TIME, Some("GET")));
     let prose = r#"the proxy said - - [04/Mar/2025:05:06:07 +0000] "-" 408 -"#;
-    assert_eq!(auto(prose).0[0].payload, prose);
+    assert_eq!(read_auto("app.log", prose)[0].payload, prose);
 }
 
 #[test]
 fn json_of_known_programs_gets_its_columns() {
-    // Each line, then its severity and payload.
+    // Each case is `LINE -> SEVERITY PAYLOAD`, where 3 is error, 4 warning, 6 info and 7 debug.
     let cases = r#"
 {"@t":"2025-03-04T05:06:07Z","@l":"Error","@m":"a","type":"order","payload":"x"} -> 3 a
 {"@timestamp":"2025-03-04T05:06:07Z","log.level":"warn","@message":"a","type":"order","fields":{}} -> 4 a
@@ -217,22 +236,22 @@ fn json_of_known_programs_gets_its_columns() {
 2025-03-04T05:06:09Z stdout F time="2025-03-04 00:06:07 -0500" level=warn msg=a -> 4 a"#;
     for case in cases.trim().lines() {
         let (line, expected) = case.split_once(" -> ").unwrap();
-        let (records, parser) = auto(line);
+        let (records, parser) = read_auto_with_parser(line);
         let found = format!("{} {}", records[0].severity, records[0].payload);
         assert_eq!((found.as_str(), records[0].timestamp, parser.remarks()), (expected, TIME, vec![]), "{line}");
     }
-    let log4j = auto(r#"{"instant":{"epochSecond":1741064767,"nanoOfSecond":5000}}"#).0;
+    let log4j = read_auto("app.log", r#"{"instant":{"epochSecond":1741064767,"nanoOfSecond":5000}}"#);
     assert_eq!(log4j[0].timestamp, TIME + 5);
 }
 
 #[test]
-fn the_advice_for_lines_without_a_time_helps() {
+fn lines_with_an_unknown_time_format_get_advice_that_solves_the_problem() {
     let text = "2025#063 05:06:07 ERROR failed\n\tat a.B.c\n[2025#063 05:06:07] slow";
-    let parser = auto(text).1;
+    let (_, parser) = read_auto_with_parser(text);
     assert!(parser.undated() == 2 && parser.advice().contains("--time-format"));
     assert!(parser.remarks()[0].to_string().starts_with("2 lines have no date and time"));
     let time_format = Some("%Y#%j %H:%M:%S".to_owned());
     let (records, parser) = read(Options { format: Format::Auto, time_format, ..Options::default() }, "app", text);
     let found = Vec::from_iter(records.iter().map(|record| (record.timestamp, record.severity)));
-    assert_eq!((found, parser.undated()), (vec![(TIME, 3), (TIME, 6)], 0));
+    assert_eq!((found, parser.undated()), (vec![(TIME, ERROR), (TIME, INFO)], 0));
 }

@@ -1,4 +1,7 @@
-//! Tests CSV, TSV and W3C files.
+//! Tests *tables*: CSV, TSV and W3C files, in which a header names the columns of the rows below it.
+//!
+//! Expected rows are written as `SECONDS SEVERITY PAYLOAD FIELDS`. So `1 4 slow user=ann` is a warning one second after
+//! [`TIME`], with the payload `slow` and one field. The severity 3 is an error, and 6 is info.
 use super::*;
 
 const CSV: &str = "timestamp,level,message,user\n\
@@ -14,7 +17,8 @@ fn rows(records: &[Record]) -> Vec<String> {
     records.iter().map(row).collect()
 }
 
-fn with_remarks(path: &str, text: &str) -> (Vec<String>, String) {
+/// Parses a file. Returns its [`rows`], and the parser's remarks with one on each line.
+fn rows_and_remarks(path: &str, text: &str) -> (Vec<String>, String) {
     let (records, parser) = read(Options { format: Format::Auto, ..Options::default() }, path, text);
     (rows(&records), String::from_iter(parser.remarks().iter().map(|remark| format!("{remark}\n"))))
 }
@@ -22,6 +26,7 @@ fn with_remarks(path: &str, text: &str) -> (Vec<String>, String) {
 #[test]
 fn a_table_gives_the_same_rows_however_it_is_saved() {
     let expected = vec!["0 3 paid, \"at last\"\nsecond line user=ann".to_owned(), "1 4 slow".to_owned()];
+    // `CSV` with another separator. The comma inside the quoted message stays.
     let separated = |separator: &str| CSV.replace(',', separator).replace(&format!("paid{separator}"), "paid,");
     for text in [
         CSV.to_owned(),
@@ -36,10 +41,11 @@ fn a_table_gives_the_same_rows_however_it_is_saved() {
         CSV.replace("slow,", "slow"),
     ] {
         for path in ["export.csv", "app.log"] {
-            assert_eq!(with_remarks(path, &text), (expected.clone(), String::new()), "{text}");
+            assert_eq!(rows_and_remarks(path, &text), (expected.clone(), String::new()), "{text}");
         }
     }
-    let titled = with_remarks("export.CSV", &format!("Errors of March,,,\nExported,2025-03-05 10:00:00\n,,,\n{CSV}"));
+    let titled =
+        rows_and_remarks("export.CSV", &format!("Errors of March,,,\nExported,2025-03-05 10:00:00\n,,,\n{CSV}"));
     assert_eq!(titled, (expected, "2 lines are above the header: left out\n".to_owned()));
 }
 
@@ -47,7 +53,7 @@ fn a_table_gives_the_same_rows_however_it_is_saved() {
 fn lines_that_do_not_fit_are_kept_and_counted() {
     let text =
         "time,user,action\n2025-03-04T05:06:07Z,\"ann,in\n2025-03-04T05:06:08Z,bob,out\n2 rows\n13/14/2025 05:06,cy,in";
-    let (rows, remarks) = with_remarks("a.csv", text);
+    let (rows, remarks) = rows_and_remarks("a.csv", text);
     let expected = [
         r#"0 6 {"user":"\"ann","action":"in"} user="ann action=in"#,
         r#"1 6 {"user":"bob","action":"out"} user=bob action=out"#,
@@ -59,16 +65,16 @@ fn lines_that_do_not_fit_are_kept_and_counted() {
 }
 
 #[test]
-fn only_a_header_is_taken_for_one() {
+fn lines_that_only_resemble_a_header_stay_messages() {
     for (path, text) in [
         ("app.log", "time, and again\nHello,world,again\n# a comment"),
         ("app.log", "2025-03-04 05:06:07 INFO started\n{}\ntime,level,message"),
         ("app.csv", "one\n1,2,3\nann,bob,cy"),
     ] {
-        let payloads = Vec::from_iter(auto_at(path, text).into_iter().map(|record| record.payload));
+        let payloads = Vec::from_iter(read_auto(path, text).into_iter().map(|record| record.payload));
         assert_eq!(payloads.join("\n"), text);
     }
-    let records = auto_at("users.csv", "user,action,Date\nann,in,\nbob,time,out");
+    let records = read_auto("users.csv", "user,action,Date\nann,in,\nbob,time,out");
     assert_eq!(Vec::from_iter(records.iter().map(|record| record.fields.get("user"))), [Some("ann"), Some("bob")]);
 }
 
@@ -91,27 +97,32 @@ fn w3c_logs_are_in_utc_and_may_change_their_columns() {
 fn a_row_of_words_does_not_replace_the_header() {
     for line in [",INFO,timestamp", ",INFO,time", "slow,time", "time,out", "note,time,message", "a, time, message"] {
         let text = format!("time,level,message\n2025-03-04 05:06:07,ERROR,a\n{line}\n2025-03-04 05:06:08,ERROR,b");
-        let (rows, remarks) = with_remarks("a.csv", &text);
+        let (rows, remarks) = rows_and_remarks("a.csv", &text);
         assert_eq!((rows.len(), rows[2].as_str()), (3, "1 3 b"), "{line}");
         assert!(remarks.contains("1 line"), "{line}");
     }
-    assert_eq!(auto_at("users.csv", "user,action,note\nann,in,\nbob,time,out").len(), 2);
+    assert_eq!(read_auto("users.csv", "user,action,note\nann,in,\nbob,time,out").len(), 2);
 }
 
 #[test]
 fn the_header_of_another_table_replaces_the_header() {
+    // A second table that follows the first in one file, and its row.
     for (table, expected) in [
         ("time,message\n2025-03-04 05:06:08,b", "1 6 b"),
         ("msg;severity;ts\nb;warn;2025-03-04 05:06:08", "1 4 b"),
         ("time,user,action\n2025-03-04 05:06:08,,b", r#"1 6 {"action":"b"} action=b"#),
     ] {
-        let found = with_remarks("a.csv", &format!("time,level,message\n2025-03-04 05:06:07,ERROR,a\n{table}"));
-        assert_eq!(found.0, ["0 3 a", expected]);
-        let remarks = if table.contains("warn") { &[][..] } else { &["1 line has no level"] };
-        assert_eq!(Vec::from_iter(found.1.lines().filter_map(|remark| remark.split(',').next())), remarks);
+        let text = format!("time,level,message\n2025-03-04 05:06:07,ERROR,a\n{table}");
+        let (rows, remarks) = rows_and_remarks("a.csv", &text);
+        assert_eq!(rows, ["0 3 a", expected]);
+        let has_level = table.contains("warn");
+        let expected_starts = if has_level { &[][..] } else { &["1 line has no level"] };
+        assert_eq!(Vec::from_iter(remarks.lines().filter_map(|remark| remark.split(',').next())), expected_starts);
     }
-    assert_eq!(with_remarks("a.csv", "Saved | 2025-03-05 10:00:00\ntime | message\n1741064767 | a").0, ["0 6 a"]);
-    let titled = with_remarks("a.csv", "Errors,March,Ann\ntime,message\n2025-03-04 05:06:07,a");
+    // A title with separators gives way to the real header below it.
+    let (rows, _) = rows_and_remarks("a.csv", "Saved | 2025-03-05 10:00:00\ntime | message\n1741064767 | a");
+    assert_eq!(rows, ["0 6 a"]);
+    let titled = rows_and_remarks("a.csv", "Errors,March,Ann\ntime,message\n2025-03-04 05:06:07,a");
     assert_eq!(titled, (vec!["0 6 a".to_owned()], "1 line is above the header: left out\n".to_owned()));
 }
 
@@ -126,7 +137,8 @@ fn a_date_that_could_be_misread_is_reported() {
         ("2025030405", invalid),
     ] {
         for text in [format!("time,message\n{time},a"), format!(r#"{{"time":"{time}","msg":"a"}}"#)] {
-            assert!(with_remarks("app.log", &text).1.starts_with(remark), "{text}");
+            let (_, remarks) = rows_and_remarks("app.log", &text);
+            assert!(remarks.starts_with(remark), "{text}");
         }
     }
     let pattern = Regex::new(r"^(?<time>\S+ \S+)").ok();
@@ -138,18 +150,18 @@ fn a_date_that_could_be_misread_is_reported() {
 #[test]
 fn a_status_or_type_is_the_severity_only_if_it_names_one() {
     for (name, value, severity) in [
-        ("Status", "error", 3),
-        ("Type", "Error", 3),
-        ("Entry Type", "Warning", 4),
-        ("Status", "3", 6),
-        ("Status", "Fine", 6),
-        ("Type", "login", 6),
-        ("Topic", "error", 6),
+        ("Status", "error", ERROR),
+        ("Type", "Error", ERROR),
+        ("Entry Type", "Warning", WARNING),
+        ("Status", "3", INFO),
+        ("Status", "Fine", INFO),
+        ("Type", "login", INFO),
+        ("Topic", "error", INFO),
     ] {
-        let found = with_remarks("a.csv", &format!("time,{name},message\n2025-03-04 05:06:07,{value},a"));
+        let found = rows_and_remarks("a.csv", &format!("time,{name},message\n2025-03-04 05:06:07,{value},a"));
         assert_eq!(found, (vec![format!("0 {severity} a {name}={value}")], String::new()));
     }
-    assert_eq!(auto_at("a.csv", "time,level,Type\n2025-03-04 05:06:07,info,Error")[0].severity, 6);
+    assert_eq!(read_auto("a.csv", "time,level,Type\n2025-03-04 05:06:07,info,Error")[0].severity, INFO);
 }
 
 #[test]
@@ -166,8 +178,8 @@ fn a_pattern_adds_to_the_fields_of_a_row() {
 }
 
 #[test]
-fn event_viewer_does_not_name_its_message() {
+fn the_unnamed_last_column_of_windows_event_viewer_is_the_payload() {
     let text = "Level,Date and Time,Source,Event ID,Task Category\nError,2025-03-04 05:06:07,App,1000,None,\"a,\nb\"";
     let expected = "0 3 a,\nb Source=App Event ID=1000 Task Category=None".to_owned();
-    assert_eq!(with_remarks("events.csv", text), (vec![expected], String::new()));
+    assert_eq!(rows_and_remarks("events.csv", text), (vec![expected], String::new()));
 }

@@ -1,13 +1,18 @@
-//! Tests the reading of times.
+//! Tests [`TimeReader`]: the formats that it knows, a user's format and zone, and times that are ambiguous.
+//!
+//! The *repeated hour* is the one that occurs twice when clocks are set back. In Berlin on 2025-10-26, 02:30 is first
+//! 00:30 UTC, and then 01:30 UTC.
 use super::*;
 
-/// 2026-01-02T03:04:05Z.
+/// 2026-01-02T03:04:05Z, the time of reading.
 const NOW: i64 = 1_767_323_045_000_000;
 
 fn micros(text: &str) -> i64 {
     DateTime::parse_from_rfc3339(text).unwrap().timestamp_micros()
 }
 
+/// Reads `text` with the user's strftime `format`, if any, and default `zone`. `expected` is the time in RFC 3339, or
+/// `None` if the text must be rejected.
 #[track_caller]
 fn check(format: Option<&str>, zone: &str, text: &str, expected: Option<&str>) {
     let found = TimeReader::new(format, zone.parse().unwrap()).read(text, NOW, None);
@@ -72,8 +77,10 @@ fn digits_of_a_calendar_date_are_not_taken_for_a_number() {
         check(None, "utc", text, None);
     }
     check(Some("%Y%m%d%H%M"), "utc", "202503040506", Some("2025-03-04T05:06:00Z"));
+    // Digits are seconds since 1970 if that gives a plausible time, or if they cannot be a date.
     check(None, "utc", "1703040506", Some("2023-12-20T02:48:26Z"));
     check(None, "utc", "2025999999", Some("2034-03-15T01:46:39Z"));
+    // Digits that were rejected above are plausible as seconds when they are read in 2034.
     let in_2034 = 2_025_030_405 * SECOND_MICROSECONDS;
     let found = TimeReader::new(None, Zone::default()).read("2025030405", in_2034, None);
     assert_eq!(found.map(|time| time.micros), Some(in_2034));
@@ -82,6 +89,7 @@ fn digits_of_a_calendar_date_are_not_taken_for_a_number() {
 #[test]
 fn missing_year_is_the_latest_not_in_the_future() {
     check(None, "utc", "Jan  2 03:04:05", Some("2026-01-02T03:04:05Z"));
+    // A time may be up to a day ahead, to allow for any zone.
     check(None, "utc", "Jan 3 03:00:00", Some("2026-01-03T03:00:00Z"));
     check(None, "utc", "Dec 10 06:55:46", Some("2025-12-10T06:55:46Z"));
     check(None, "utc", "Feb 29 00:00:00", Some("2024-02-29T00:00:00Z"));
@@ -102,6 +110,7 @@ fn applies_the_given_format_and_zone() {
 #[test]
 fn zone_names_are_applied_or_rejected() {
     check(Some("%F %T %Z"), "utc", "2025-07-04 05:06:07 PDT", Some("2025-07-04T12:06:07Z"));
+    // Several zones are called CST, so the name counts only if the configured zone uses it.
     check(Some("%F %T %Z"), "utc", "2025-07-04 05:06:07 CST", None);
     check(Some("%F %T %Z"), "Asia/Shanghai", "2025-07-04 08:06:07 CST", Some("2025-07-04T00:06:07Z"));
     check(None, "Europe/Berlin", "2025-01-04 05:06:07", Some("2025-01-04T04:06:07Z"));
@@ -109,13 +118,13 @@ fn zone_names_are_applied_or_rejected() {
 }
 
 #[test]
-fn first_syslog_line_is_in_the_repeated_hour_only_if_it_is_fresh() {
+fn first_syslog_line_is_in_the_second_pass_of_the_repeated_hour_only_if_it_is_read_then() {
     let time = syslog::parse("Oct 26 02:30:00 vm app: text").time.unwrap();
     let berlin = TimeReader::new(None, "Europe/Berlin".parse().unwrap());
-    let at = |now: &str| berlin.read_syslog(time, micros(now), None).map(|time| time.micros);
-    assert_eq!(at("2025-10-26T00:30:01Z"), Some(micros("2025-10-26T00:30:00Z")));
-    assert_eq!(at("2025-10-26T01:30:01Z"), Some(micros("2025-10-26T01:30:00Z")));
-    assert_eq!(at("2026-10-20T00:00:00Z"), Some(micros("2025-10-26T00:30:00Z")));
+    let read_at = |now: &str| berlin.read_syslog(time, micros(now), None).map(|time| time.micros);
+    assert_eq!(read_at("2025-10-26T00:30:01Z"), Some(micros("2025-10-26T00:30:00Z")));
+    assert_eq!(read_at("2025-10-26T01:30:01Z"), Some(micros("2025-10-26T01:30:00Z")));
+    assert_eq!(read_at("2026-10-20T00:00:00Z"), Some(micros("2025-10-26T00:30:00Z")));
 }
 
 #[test]
