@@ -1,4 +1,5 @@
-//! Once warm, no call allocates on the calling thread: counted by the allocator itself.
+//! Tests that the client's calls do not allocate on the calling thread once they are *warm*, that is, after their first
+//! use. A global allocator counts the allocations.
 #![allow(clippy::unwrap_used)]
 #[path = "../../schemas/wire/tests/allocator/mod.rs"]
 mod allocator;
@@ -9,28 +10,38 @@ use std::time::Duration;
 
 /// How often `run` allocates on this thread.
 fn allocations(run: impl FnOnce()) -> u64 {
-    counted(run).1
+    let ((), count) = counted(run);
+    count
 }
 
 #[test]
-fn the_count_counts() {
+fn the_allocator_counts_allocations() {
     assert_eq!(allocations(|| drop(std::hint::black_box(Box::new(7)))), 1);
     assert_eq!(allocations(|| drop(std::hint::black_box(vec![1; 9]))), 1);
 }
 
+/// Warms `call` up, and checks that repeating the call allocates nothing. At least one call of each round must return
+/// `expected`, which shows that the intended path was measured.
 fn check(client: &Client, name: &str, call: impl Fn() -> Outcome, expected: Outcome) {
     call();
-    // Enough calls to fill many datagrams, few enough for the queue; then the same while the queue is full.
+    // The first round fills many datagrams, but fits in the queue. The second round can overflow the queue.
     for calls in [2_000, 100_000] {
-        let mut answered = false;
-        let counted = allocations(|| (0..calls).for_each(|_| answered |= call() == expected));
-        assert!(answered, "{name}: never {expected:?}");
-        assert_eq!(counted, 0, "{name}: allocations in {calls} calls");
+        let mut has_seen_expected = false;
+        let count = allocations(|| {
+            for _ in 0..calls {
+                if call() == expected {
+                    has_seen_expected = true;
+                }
+            }
+        });
+        assert!(has_seen_expected, "{name}: no call returned {expected:?}");
+        assert_eq!(count, 0, "{name}: allocations in {calls} calls");
     }
     assert!(client.flush_timeout(Duration::from_secs(60)));
 }
 
-/// Guarantees: no call with a message that fits a batch allocates, be it queued, dropped, filtered, oversize or sampled out.
+/// Guarantees: a call does not allocate, whether its item is queued, dropped, oversize or sampled out. A long message
+/// that gets a datagram of its own does allocate, and is not tested here.
 #[test]
 fn no_call_allocates_once_warm() {
     let noop = || Destination::noop();
@@ -57,7 +68,7 @@ fn no_call_allocates_once_warm() {
     check(&client, "timer with tags", || client.with_tags([("a", "b")]).timer("took").stop(), Outcome::Queued);
 }
 
-/// Guarantees: neither `counter!` and its like nor their handles allocate, once their names were used.
+/// Guarantees: the macros of the `metrics` crate, and the handles that they return, allocate only at their first use.
 #[cfg(feature = "metrics")]
 #[test]
 fn the_recorder_allocates_only_at_the_first_use_of_a_name() {
@@ -71,6 +82,11 @@ fn the_recorder_allocates_only_at_the_first_use_of_a_name() {
             metrics::histogram!("took", "kind" => "x").record(Duration::from_micros(1_234));
         };
         calls();
-        assert_eq!(allocations(|| (0..1_000).for_each(|_| calls())), 0);
+        let count = allocations(|| {
+            for _ in 0..1_000 {
+                calls();
+            }
+        });
+        assert_eq!(count, 0);
     });
 }

@@ -1,10 +1,11 @@
-//! What an application compiles when it links the client: a few small crates, proved by cargo itself.
+//! Runs cargo to test that the client brings only a few small crates into an application's build, and that the client
+//! can be packaged for publishing.
 #![allow(clippy::unwrap_used)]
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// Crates whose names begin so must never be linked.
-const FORBIDDEN: [&str; 12] = [
+/// The client must not depend on a crate whose name begins with one of these.
+const FORBIDDEN_PREFIXES: [&str; 12] = [
     "tokio",
     "arrow",
     "parquet",
@@ -18,12 +19,13 @@ const FORBIDDEN: [&str; 12] = [
     "async",
     "metlog-schemas",
 ];
-/// The most crates that the client's default features bring into an application's build, counting its own two.
+/// The most crates that the default features may bring into a build, including `metlog` and `metlog-wire`.
 const CRATES_MAX: usize = 24;
 /// How many more crates the feature `tracing` may bring.
 const TRACING_CRATES_MAX: usize = 3;
 
-fn linked(features: &str) -> BTreeSet<String> {
+/// The names of the crates that an application builds if it uses the client with these features.
+fn linked_crates(features: &str) -> BTreeSet<String> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["tree", "--package", "metlog", "--edges", "no-dev", "--prefix", "none", "--format", "{p}"]);
     cargo.args(["--offline", "--locked", "--features", features]);
@@ -35,29 +37,31 @@ fn linked(features: &str) -> BTreeSet<String> {
     text.lines().filter_map(|line| line.split_whitespace().next()).map(str::to_owned).collect()
 }
 
-fn check(features: &str, expected: &str, crates_max: usize) {
-    let crates = linked(features);
-    assert!(crates.contains("cadence") && crates.contains(expected), "cargo tree told something else: {crates:?}");
+/// Checks that the features bring at most `crates_max` crates, and no forbidden one. Finding `expected_crate` shows
+/// that the output of `cargo tree` was understood.
+fn check_dependencies(features: &str, expected_crate: &str, crates_max: usize) {
+    let crates = linked_crates(features);
+    assert!(crates.contains("cadence") && crates.contains(expected_crate), "an expected crate is missing: {crates:?}");
     for name in &crates {
-        assert!(!FORBIDDEN.iter().any(|forbidden| name.starts_with(forbidden)), "{name} is linked: {crates:?}");
+        assert!(!FORBIDDEN_PREFIXES.iter().any(|prefix| name.starts_with(prefix)), "{name} is linked: {crates:?}");
     }
     assert!(crates.len() <= crates_max, "{} crates are linked: {crates:?}", crates.len());
 }
 
 #[test]
-fn without_features() {
-    check("", "metlog-wire", CRATES_MAX);
-    assert!(!linked("").contains("tracing-core"), "the layer is off by default");
+fn the_default_features_bring_few_crates() {
+    check_dependencies("", "metlog-wire", CRATES_MAX);
+    assert!(!linked_crates("").contains("tracing-core"), "the layer is off by default");
 }
 
 #[test]
-fn with_the_tracing_layer() {
-    check("tracing", "tracing-core", CRATES_MAX + TRACING_CRATES_MAX);
+fn the_tracing_feature_adds_few_crates() {
+    check_dependencies("tracing", "tracing-core", CRATES_MAX + TRACING_CRATES_MAX);
 }
 
-/// Guarantees: the client and what it depends on of ours can be published: every dependency has a version.
+/// Guarantees: `metlog` and `metlog-wire` can be packaged for publishing, which needs a version for every dependency.
 #[test]
-fn packages_can_be_made() {
+fn the_client_can_be_packaged() {
     let target = tempfile::tempdir().unwrap();
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["package", "--package", "metlog-wire", "--package", "metlog", "--no-verify", "--allow-dirty"]);

@@ -1,10 +1,12 @@
-//! The client of the process: `init`, calls from anywhere, and the end. One test, since there is one process.
+//! Tests the process-wide client from before `init` until its guard is dropped, and a client that uses real sockets.
+//! Only one test may use the process-wide client, because all tests of this file share a process.
 #![allow(clippy::unwrap_used)]
 use metlog::{Config, Destination, Outcome};
 use std::time::Duration;
 
 #[test]
-fn from_init_to_the_end() {
+fn the_process_wide_client_sends_only_between_init_and_the_drop_of_its_guard() {
+    // Before `init`, every call is harmless and sends nothing.
     assert_eq!((metlog::send(["a"], "b"), metlog::incr("a")), (Outcome::Off, Outcome::Off));
     assert_eq!((metlog::message("a").send(), metlog::timer("a").stop()), (Outcome::Off, Outcome::Off));
     assert!(metlog::flush());
@@ -15,6 +17,7 @@ fn from_init_to_the_end() {
     let config = Config::default().destination(destination.clone()).statsd_destination(destination);
     let config = config.exit_timeout(Duration::from_secs(60));
     let guard = metlog::init(config.clone()).unwrap();
+    // A failed `init` leaves the client in place, and any thread can use the client.
     assert!(metlog::init(Config::default().destination("nowhere")).is_err());
     std::thread::spawn(|| {
         metlog::send(["browserid", "login"], "payload");
@@ -37,20 +40,25 @@ fn from_init_to_the_end() {
     .join()
     .unwrap();
     assert!(metlog::flush_timeout(Duration::MAX));
-    let kinds: Vec<String> = captured.messages().into_iter().map(|message| message.r#type).collect();
-    assert_eq!(kinds, ["metlog", "login"]);
+    let types: Vec<String> = captured.messages().into_iter().map(|message| message.r#type).collect();
+    assert_eq!(types, ["metlog", "login"]);
     let lines = captured.statsd_lines();
-    let fixed = ["incr:1|c", "incr:1|c", "count:2|c", "count:2|c", "gauge:3|g", "gauge:3|g", "gauge:+3|g"];
-    assert_eq!(lines[..7], fixed);
+    let counters_and_gauges =
+        ["incr:1|c", "incr:1|c", "count:2|c", "count:2|c", "gauge:3|g", "gauge:3|g", "gauge:+3|g"];
+    assert_eq!(lines[..7], counters_and_gauges);
     assert_eq!(lines[7..11], ["timing:4|ms", "timing:4|ms", "set:5|s", "set:5|s"]);
+    // The last three lines are timers, whose durations vary.
     assert_eq!(lines[11..].iter().filter(|line| line.starts_with("time") && line.ends_with("|ms")).count(), 3);
     assert_eq!((metlog::stats().queued, metlog::stats().statsd_queued), (2, 14));
 
+    // A second `init` replaces the client, and dropping the first guard does not close the new client.
     captured.clear();
     let newer = metlog::init(config).unwrap();
     metlog::send(["a"], "to the newer one");
     drop(guard);
     assert_eq!(metlog::send(["a"], "the older guard closes only its own"), Outcome::Queued);
+
+    // Dropping the second guard turns the process-wide calls off, but a clone of the client keeps working.
     let kept = newer.client().clone();
     drop(newer);
     assert_eq!(captured.messages().len(), 2, "the guard flushes while a clone lives");
@@ -60,10 +68,10 @@ fn from_init_to_the_end() {
     assert_eq!(captured.messages().len(), 3);
 }
 
-/// Scenario: real sockets of each kind, as a listener has them.
+/// Guarantees: a UDP and a Unix destination receive the same datagram, and statsd lines go to their own socket.
 #[cfg(unix)]
 #[test]
-fn over_sockets() {
+fn datagrams_arrive_at_udp_and_unix_sockets() {
     use std::net::UdpSocket;
     use std::os::unix::net::UnixDatagram;
 
@@ -84,13 +92,14 @@ fn over_sockets() {
     let client = metlog::Client::new(Config::from_toml(&toml).unwrap()).unwrap();
     client.send(["a"], "over the network");
     client.incr("logins");
-    let mut first = [0; 2_048];
-    let mut second = [0; 2_048];
+    let mut udp_bytes = [0; 2_048];
+    let mut unix_bytes = [0; 2_048];
     let mut lines = [0; 2_048];
-    let a = udp.recv(&mut first).unwrap();
-    let b = unix.recv(&mut second).unwrap();
-    assert_eq!(first[..a], second[..b]);
-    let message = metlog_wire::v1::Datagram::decode(&first[..a]).unwrap().messages().next().unwrap().unwrap();
+    let udp_length = udp.recv(&mut udp_bytes).unwrap();
+    let unix_length = unix.recv(&mut unix_bytes).unwrap();
+    assert_eq!(udp_bytes[..udp_length], unix_bytes[..unix_length]);
+    let datagram = metlog_wire::v1::Datagram::decode(&udp_bytes[..udp_length]).unwrap();
+    let message = datagram.messages().next().unwrap().unwrap();
     assert_eq!(message.payload, "over the network");
     let length = statsd.recv(&mut lines).unwrap();
     assert_eq!(&lines[..length], b"logins:1|c");

@@ -1,4 +1,8 @@
-//! Heartbeats, as a listener receives them: what makes the loss of a client's last datagrams known.
+//! Tests the heartbeats that a client sends, by receiving them on a UDP socket.
+//!
+//! A listener notices a lost datagram by a gap in the sequence numbers, so it would miss the loss of the last ones.
+//! Therefore a client that is idle, flushed or closed sends *heartbeats*. A heartbeat has `next`, the sequence number
+//! of the client's next datagram, and `dropped`, the number of messages that the client has dropped.
 #![allow(clippy::unwrap_used)]
 use metlog::{Client, Config, Outcome};
 use metlog_wire::v1::{Datagram, Heartbeat};
@@ -8,13 +12,14 @@ use std::time::{Duration, Instant};
 /// A timeout that outlasts the stalls of a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What one datagram says.
+/// A received datagram: either the header of one with messages, or a heartbeat.
 #[derive(Debug, PartialEq, Clone, Copy)]
 enum Seen {
     Messages { sender: u64, sequence: u64 },
     Heartbeat(Heartbeat),
 }
 
+/// A socket that stands in for the listener, and a configuration that sends to the socket.
 fn listener() -> (UdpSocket, Config) {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
@@ -33,22 +38,23 @@ fn receive(socket: &UdpSocket) -> Seen {
 }
 
 /// Scenario: a client sends one message and falls silent; nobody flushes.
-/// Guarantees: it repeats how many datagrams it has sent, more than once, and goes on from there.
+/// Guarantees: the client sends several heartbeats, and its next datagram continues the sequence numbers.
 #[test]
-fn a_silent_client_repeats_how_many_it_has_sent() {
+fn an_idle_client_sends_heartbeats() {
     let (socket, config) = listener();
     let client = Client::new(config).unwrap();
     client.send(["a"], "first");
     let Seen::Messages { sender, sequence: 0 } = receive(&socket) else { panic!("the message comes first") };
-    let once = Seen::Heartbeat(Heartbeat { sender, next: 1, dropped: 0 });
-    assert_eq!([receive(&socket), receive(&socket)], [once, once]);
+    let after_first = Seen::Heartbeat(Heartbeat { sender, next: 1, dropped: 0 });
+    assert_eq!([receive(&socket), receive(&socket)], [after_first, after_first]);
     assert_eq!(client.send(["a"], "x".repeat(70_000)), Outcome::Oversize);
     client.send(["a"], "second");
+    // Skip any heartbeats that were sent before the second message.
     let mut seen = receive(&socket);
-    while seen == once || seen == Seen::Heartbeat(Heartbeat { sender, next: 1, dropped: 1 }) {
+    while seen == after_first || seen == Seen::Heartbeat(Heartbeat { sender, next: 1, dropped: 1 }) {
         seen = receive(&socket);
     }
-    assert_eq!(seen, Seen::Messages { sender, sequence: 1 }, "a heartbeat has no number");
+    assert_eq!(seen, Seen::Messages { sender, sequence: 1 }, "a heartbeat uses up no sequence number");
     assert_eq!(receive(&socket), Seen::Heartbeat(Heartbeat { sender, next: 2, dropped: 1 }));
     assert_eq!(client.stats().datagrams, 2, "a heartbeat is not counted");
 }
@@ -57,7 +63,7 @@ fn a_silent_client_repeats_how_many_it_has_sent() {
 /// Guarantees: no heartbeat precedes the first datagram; one has been sent when `flush` returns, and three follow all
 /// datagrams when the client is dropped.
 #[test]
-fn flush_and_close_repeat_it() {
+fn flushing_and_closing_send_heartbeats() {
     let (socket, config) = listener();
     let client = Client::new(config.datagram_bytes(256)).unwrap();
     assert!(client.flush());
@@ -69,34 +75,34 @@ fn flush_and_close_repeat_it() {
     let Seen::Messages { sender, sequence: 0 } = receive(&socket) else { panic!("the first datagram comes first") };
     let heartbeat = |next| Seen::Heartbeat(Heartbeat { sender, next, dropped: 0 });
     for sequence in 1..datagrams {
-        // If this thread stalled between two messages, the client was silent and said so.
+        // If this thread stalled between two messages, the idle client has sent heartbeats in between.
         let seen = std::iter::repeat_with(|| receive(&socket)).find(|seen| *seen != heartbeat(sequence));
         assert_eq!(seen, Some(Seen::Messages { sender, sequence }));
     }
     socket.set_nonblocking(true).unwrap();
-    assert_eq!(receive(&socket), heartbeat(datagrams), "it was sent before `flush` returned");
+    assert_eq!(receive(&socket), heartbeat(datagrams), "a heartbeat was sent before `flush` returned");
     socket.set_nonblocking(false).unwrap();
     let begun = Instant::now();
     client.send(["a"], "last");
     drop(client);
-    // After this long, heartbeats for silence may have preceded those for closing.
+    // If closing took 100 ms, the client was idle long enough to send further heartbeats.
     let stalled = begun.elapsed() >= Duration::from_millis(100);
     let mut seen = receive(&socket);
     while seen == heartbeat(datagrams) {
         seen = receive(&socket);
     }
     assert_eq!(seen, Seen::Messages { sender, sequence: datagrams });
-    let ends = [receive(&socket), receive(&socket), receive(&socket)];
-    assert_eq!(ends, [heartbeat(datagrams + 1); 3]);
+    let closing_heartbeats = [receive(&socket), receive(&socket), receive(&socket)];
+    assert_eq!(closing_heartbeats, [heartbeat(datagrams + 1); 3]);
     socket.set_nonblocking(true).unwrap();
     while stalled && socket.peek(&mut [0; 8]).is_ok() {
         assert_eq!(receive(&socket), heartbeat(datagrams + 1));
     }
-    assert!(socket.recv(&mut [0; 8]).is_err(), "the client is gone");
+    assert!(socket.recv(&mut [0; 8]).is_err(), "a closed client sends nothing more");
 }
 
 #[test]
-fn a_heartbeat_is_signed_where_its_messages_are() {
+fn heartbeats_are_signed_like_messages() {
     let (socket, config) = listener();
     let client = Client::new(config.key("k1", "secret")).unwrap();
     client.send(["a"], "b");

@@ -1,4 +1,8 @@
-//! Syslog on its three sockets: rows, replay, privacy rules and the ledger.
+//! Tests syslog over UDP, TCP and a Unix socket: the stored rows, the rejections, replay after a kill, and privacy
+//! rules.
+//!
+//! A syslog message begins with its priority, which is 8 × facility + severity. So `<11>` is the facility `user` (1)
+//! with severity 3, and `<30>` is `daemon` (3) with severity 6.
 use super::privacy::objects;
 use super::*;
 use metlog_listener::config::Options;
@@ -9,13 +13,15 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::os::unix::net::UnixDatagram;
 
+/// Starts a listener that reads syslog timestamps without a time zone as times in `zone`.
 fn start_in_zone(config: Config, zone: &str, store: &Store) -> Listener {
     let mut options = Options::default();
     options.syslog_time_zone = Some(zone.to_owned());
     Listener::start_with(config, options, vec![Box::new(store.clone())], &tokio::runtime::Handle::current()).unwrap()
 }
 
-fn rows(store: &Store) -> Vec<Value> {
+/// The stored messages as JSON objects, sorted by payload.
+fn rows_by_payload(store: &Store) -> Vec<Value> {
     let mut rows: Vec<Value> = store.messages().iter().flat_map(objects).collect();
     rows.sort_by_key(|row| row["payload"].to_string());
     rows
@@ -32,24 +38,29 @@ async fn a_replay_with_another_zone_and_host_name_gives_the_same_rows() {
     send(&address(&listener, "syslog"), ["<11>Mar  4 14:06:07 web app[7]: a", "b", ""]);
     UnixDatagram::unbound().unwrap().send_to(b"<30>Mar  4 14:06:07 cron: c", data.with_extension("syslog")).unwrap();
     let too_long = format!("<13>{}\n", "x".repeat(200_000));
+    // Over TCP, a message either follows its length or ends with a newline. The last one is shorter than its length.
     let stream = ["7 <13>d\nd", &too_long, "<13>e\n", "99 <13>cut"].concat();
     TcpStream::connect(address(&listener, "syslog_tcp")).unwrap().write_all(stream.as_bytes()).unwrap();
-    until("all are received", || listener.ledger().received == 8).await;
+    until("all messages are received", || listener.ledger().received == 8).await;
     super::damage::killed(&data, &copy);
     store.down.store(false, Ordering::Relaxed);
     assert_eq!(stop(&listener).await, 0);
     let reasons: Vec<_> = listener.ledger().rejected_by_reason.into_keys().collect();
     assert_eq!(reasons, ["empty", "line_cut_off", "message_too_long"]);
     assert_eq!(store.payloads(), ["a", "b", "c", "d\nd", "e"]);
-    let live = rows(&store);
+    let live = rows_by_payload(&store);
+    // Tokyo is nine hours ahead of UTC.
     assert!(live[0]["timestamp"].as_str().unwrap().ends_with("-03-04T05:06:07Z"), "{}", live[0]);
     let columns = |row: &Value| json!([row["hostname"], row["logger"], row["pid"], row["severity"], row["fields"]]);
     assert_eq!(columns(&live[0]), json!(["web", "app", 7, 3, {"facility": "user"}]));
+    // The message `c` names no host, so it gets the listener's host name.
     assert_eq!(columns(&live[2]), json!(["host", "cron", 0, 6, {"facility": "daemon"}]));
 
     let replayed = Store::default();
-    stop(&start_in_zone(Config { hostname: "other".into(), ..config(&copy) }, "-05:00", &replayed)).await;
-    assert_eq!(rows(&replayed), live);
+    let restarted = start_in_zone(Config { hostname: "other".into(), ..config(&copy) }, "-05:00", &replayed);
+    stop(&restarted).await;
+    drop(restarted);
+    assert_eq!(rows_by_payload(&replayed), live);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -73,15 +84,15 @@ async fn privacy_rules_keep_secrets_out_of_the_journal() {
     ];
     send(&address(&listener, "syslog"), messages);
     TcpStream::connect(address(&listener, "syslog_tcp")).unwrap().write_all(messages.join("\n").as_bytes()).unwrap();
-    until("all are received", || listener.ledger().received == 6).await;
+    until("each message is received over UDP and TCP", || listener.ledger().received == 6).await;
     let journal: Vec<u8> = segments(&data).iter().flat_map(|segment| std::fs::read(segment).unwrap()).collect();
     let journal = String::from_utf8_lossy(&journal);
     assert!(journal.contains("a ***") && !journal.contains("secret"));
     store.down.store(false, Ordering::Relaxed);
     assert_eq!(stop(&listener).await, 0);
-    assert_eq!(listener.ledger().rejected_by_reason["privacy"], 2);
+    assert_eq!(listener.ledger().rejected_by_reason["privacy"], 2, "both messages from `sudo` are dropped");
     assert_eq!(store.payloads(), ["a ***", "a ***", "not syslog: ***", "not syslog: ***"]);
-    let row = &rows(&store)[0];
+    let row = &rows_by_payload(&store)[0];
     assert_eq!(row["fields"], json!({"facility": "user", "user@1.id": "5"}));
     assert_eq!(row["timestamp"], "2025-03-04T05:06:07Z");
 }

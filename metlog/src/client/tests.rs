@@ -1,11 +1,13 @@
-//! The client, through a capturing destination.
+//! Tests the messages that a `Client` sends, and the outcomes and statistics that it reports. Most tests send to a
+//! *capturing* destination, which keeps the datagrams in memory.
 use super::*;
 use crate::origin;
 use crate::{Captured, Destination, Filters, Message, Severity};
 use metlog_wire::v1::Datagram;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-fn client(change: impl FnOnce(Config) -> Config) -> (Client, Captured) {
+/// A client whose messages and statsd lines are captured. `change` adjusts the configuration.
+fn capturing_client(change: impl FnOnce(Config) -> Config) -> (Client, Captured) {
     let (destination, captured) = Destination::capture();
     let config = Config::for_tests().destination(destination.clone()).statsd_destination(destination);
     (Client::new(change(config)).unwrap(), captured)
@@ -13,8 +15,9 @@ fn client(change: impl FnOnce(Config) -> Config) -> (Client, Captured) {
 
 #[test]
 fn a_plain_message_has_the_configured_values() {
-    let (client, captured) =
-        client(|config| config.logger("sync").hostname("web1").severity(Severity::NOTICE).default_type("services"));
+    let (client, captured) = capturing_client(|config| {
+        config.logger("sync").hostname("web1").severity(Severity::NOTICE).default_type("services")
+    });
     let before = origin::now();
     assert_eq!(client.send(["browserid", "login"], "user 25"), Outcome::Queued);
     let none: [&str; 0] = [];
@@ -42,18 +45,20 @@ fn a_plain_message_has_the_configured_values() {
 }
 
 #[test]
-fn a_built_message_has_what_it_was_given() {
-    let (client, captured) = client(|config| config.logger("sync"));
+fn a_message_builder_sets_every_part_of_the_message() {
+    let (client, captured) = capturing_client(|config| config.logger("sync"));
     let at = UNIX_EPOCH + Duration::from_micros(1_342_646_005_000_001);
     let names: Vec<String> = (0..12).map(|i| format!("f{i}")).collect();
-    let message = client
+    let mut message = client
         .message("bad password")
         .of_type("login")
         .logger("auth")
         .severity(Severity::WARNING)
         .timestamp(at)
         .tokens(&["browserid", "refused"]);
-    let message = names.iter().enumerate().fold(message, |message, (i, name)| message.field(name, i));
+    for (i, name) in names.iter().enumerate() {
+        message = message.field(name, i);
+    }
     assert_eq!(message.send(), Outcome::Queued);
     assert!(client.flush());
     let sent = &captured.messages()[0];
@@ -65,8 +70,8 @@ fn a_built_message_has_what_it_was_given() {
 
 /// Guarantees: every call returns an outcome, whatever its arguments.
 #[test]
-fn values_at_the_edges() {
-    let (client, captured) = client(|config| config);
+fn extreme_timestamps_are_sent_and_oversize_messages_are_dropped() {
+    let (client, captured) = capturing_client(|config| config);
     assert_eq!(client.message("x").timestamp(UNIX_EPOCH - Duration::from_secs(1)).send(), Outcome::Queued);
     assert_eq!(client.message("x").timestamp(SystemTime::now() + Duration::from_secs(1 << 40)).send(), Outcome::Queued);
     assert_eq!(client.message("x").of_type(&"t".repeat(256)).send(), Outcome::Oversize);
@@ -74,13 +79,14 @@ fn values_at_the_edges() {
     assert_eq!(client.send(vec!["x"; 100_000], ""), Outcome::Oversize);
     assert!(client.flush());
     assert_eq!(captured.messages()[0].timestamp, -1_000_000);
-    assert_eq!((captured.messages().len(), client.stats().dropped, client.stats().oversize), (2, 3, 3));
+    assert_eq!(captured.messages().len(), 2);
+    assert_eq!((client.stats().dropped, client.stats().oversize), (3, 3));
 }
 
 #[test]
-fn filters_keep_messages_back_and_leave_statsd_alone() {
+fn filters_apply_to_messages_but_not_to_statsd() {
     let filters = Filters { severity_max: Some(Severity::ERROR), ..Filters::default() };
-    let (client, captured) = client(|config| config.filters(filters));
+    let (client, captured) = capturing_client(|config| config.filters(filters));
     assert_eq!(client.send(["a"], "informational"), Outcome::Filtered);
     assert_eq!(client.message("urgent").severity(Severity::ALERT).send(), Outcome::Queued);
     assert_eq!(client.incr("a"), Outcome::Queued);
@@ -91,7 +97,7 @@ fn filters_keep_messages_back_and_leave_statsd_alone() {
 
 #[test]
 fn datagrams_are_signed_where_a_key_is_configured() {
-    let (client, captured) = client(|config| config.key("web", "secret"));
+    let (client, captured) = capturing_client(|config| config.key("web", "secret"));
     client.send(["a"], "b");
     assert!(client.flush());
     let bytes = &captured.datagrams()[0];
@@ -102,20 +108,20 @@ fn datagrams_are_signed_where_a_key_is_configured() {
 
 #[test]
 fn each_datagram_goes_to_every_destination_and_fits() {
-    let (other, also) = Destination::capture();
-    let (client, captured) = client(|config| config.destination(other).datagram_bytes(512));
+    let (other, other_captured) = Destination::capture();
+    let (client, captured) = capturing_client(|config| config.destination(other).datagram_bytes(512));
     for i in 0..100 {
         client.send(["a", "b"], format!("message {i}"));
     }
     assert!(client.flush());
-    assert_eq!(captured.datagrams(), also.datagrams());
+    assert_eq!(captured.datagrams(), other_captured.datagrams());
     assert_eq!(captured.messages().len(), 100);
     assert!(captured.datagrams().iter().all(|bytes| bytes.len() <= 512) && captured.datagrams().len() > 5);
 }
 
 #[test]
-fn the_last_clone_closes() {
-    let (client, captured) = client(|config| config);
+fn only_dropping_the_last_clone_closes_the_client() {
+    let (client, captured) = capturing_client(|config| config);
     let clone = client.clone();
     client.send(["a"], "first");
     drop(client);
@@ -125,7 +131,7 @@ fn the_last_clone_closes() {
 }
 
 #[test]
-fn without_destinations_nothing_leaves() {
+fn without_destinations_nothing_is_sent() {
     let none: [Destination; 0] = [];
     let client = Client::new(Config::for_tests().destinations(none).statsd(false)).unwrap();
     assert_eq!((client.send(["a"], "b"), client.incr("a")), (Outcome::Off, Outcome::Off));
@@ -144,7 +150,7 @@ fn a_noop_destination_takes_everything() {
     assert_eq!((stats.datagrams, stats.statsd_datagrams, stats.send_errors), (1, 1, 0));
 }
 
-/// Scenario: the host's name resolves to nothing.
+/// Scenario: the destination is a Unix socket that does not exist.
 /// Guarantees: callers do not notice the failure, and the send errors are counted.
 #[test]
 fn an_unreachable_destination_is_counted() {

@@ -1,17 +1,40 @@
-//! Valid and invalid configurations, from files and from the environment.
+//! Tests valid and invalid configurations, from TOML and from environment variables. *Vectors* are the test cases in
+//! `schemas/examples`, which the clients in all languages share.
 use super::*;
 
+impl Config {
+    /// The defaults, with timeouts that outlast the stalls of a busy machine. Used by tests throughout the crate.
+    pub(crate) fn for_tests() -> Config {
+        Config::default().flush_timeout(Duration::from_secs(60)).exit_timeout(Duration::from_secs(60))
+    }
+}
+
+/// Reads and validates a configuration.
 fn settings(toml: &str) -> Settings {
     Config::from_toml(toml).unwrap().settings().unwrap()
 }
 
-/// The error of reading or of validating.
+/// The message of the error that reading or validating a configuration gives.
 fn error(toml: &str) -> String {
     Config::from_toml(toml).and_then(|config| config.validate()).unwrap_err().to_string()
 }
 
+/// Checks that a configuration is refused, with an error that contains each of `parts`.
+fn check_refused(toml: &str, parts: &[&str]) {
+    let error = error(toml);
+    for part in parts {
+        assert!(error.contains(part), "{part:?} is not in {error:?}");
+    }
+}
+
+/// Applies these environment variables to a configuration whose logger is `default`.
+fn from_variables(variables: &[(&str, &str)]) -> Result<Config, ConfigError> {
+    let get = |name: &str| variables.iter().find(|(known, _)| *known == name).map(|(_, value)| value.to_string());
+    Config::default().logger("default").with_variables(get)
+}
+
 #[test]
-fn every_key_of_the_documentation() {
+fn the_example_in_the_crate_documentation_is_read_correctly() {
     let docs = include_str!("../lib.rs");
     let from = docs.find("//! ```toml\n").unwrap() + "//! ```toml\n".len();
     let example = &docs[from..][..docs[from..].find("//! ```\n").unwrap()];
@@ -30,13 +53,6 @@ fn every_key_of_the_documentation() {
     assert!(settings.filters.passes("login", Severity::WARNING));
 }
 
-impl Config {
-    /// The defaults, with timeouts that outlast the stalls of a busy machine.
-    pub(crate) fn for_tests() -> Config {
-        Config::default().flush_timeout(Duration::from_secs(60)).exit_timeout(Duration::from_secs(60))
-    }
-}
-
 #[test]
 fn timeouts_default_to_two_seconds_and_can_be_set() {
     let timeouts = |settings: Settings| [settings.flush_timeout, settings.exit_timeout].map(|limit| limit.as_millis());
@@ -48,7 +64,7 @@ fn timeouts_default_to_two_seconds_and_can_be_set() {
 }
 
 #[test]
-fn defaults() {
+fn an_empty_section_gives_the_defaults() {
     let settings = settings("[metlog]\n[other]\nunknown = 1\n");
     assert!(
         matches!(&settings.destinations[..], [Destination(Target::Udp { host, port: 5565 })] if host == "127.0.0.1")
@@ -57,27 +73,21 @@ fn defaults() {
     assert!(matches!(&statsd.destination.0, Target::Udp { host, port: 8125 } if host == "127.0.0.1"));
     assert_eq!((settings.datagram_bytes, statsd.datagram_bytes, statsd.prefix.as_str()), (1_432, 1_432, ""));
     assert_eq!(settings.hostname, origin::hostname());
+    // Messages and statsd lines share the queue, and each share is rounded down to whole datagrams.
     let bytes = settings.message_datagrams * 1_432 + statsd.datagrams * 1_432;
     assert!((QUEUE_BYTES_DEFAULT - 2 * 1_432..=QUEUE_BYTES_DEFAULT).contains(&bytes), "{bytes}");
 }
 
 #[test]
-fn lists_may_be_a_single_text() {
+fn a_single_string_may_stand_for_a_list() {
     let settings = settings("[metlog]\ndestinations = \"[::1]:1\"\ndisabled_timers = \"*\"\nstatsd = false");
     assert!(settings.all_timers_disabled && settings.statsd.is_none());
     assert!(matches!(&settings.destinations[..], [Destination(Target::Udp { host, port: 1 })] if host == "::1"));
     assert_eq!(settings.message_datagrams, QUEUE_BYTES_DEFAULT / 1_432, "all of the queue is for messages");
 }
 
-fn check_refused(toml: &str, parts: &[&str]) {
-    let error = error(toml);
-    for part in parts {
-        assert!(error.contains(part), "{part:?} is not in {error:?}");
-    }
-}
-
 #[test]
-fn what_cannot_be_is_refused_by_name() {
+fn errors_name_the_invalid_option_or_its_line() {
     check_refused("[metlog]\nloger = \"x\"", &["line 2", "loger", "`logger`"]);
     check_refused("[metlog.filters]\nseverity = 3", &["line 2", "severity", "severity_max"]);
     check_refused("[metlog]\nstatsd = \"no\"", &["line 2", "statsd", "boolean"]);
@@ -94,12 +104,13 @@ fn what_cannot_be_is_refused_by_name() {
     check_refused("[metlog]\nkey = \"secret\"", &["metlog.key", "`key_id`"]);
     check_refused("[metlog]\nkey = \"\"\nkey_id = \"web\"", &["metlog.key", "empty"]);
     check_refused(&format!("[metlog]\nlogger = \"{}\"", "x".repeat(256)), &["metlog.logger", "256 bytes"]);
+    // The header takes 46 bytes besides the two names, and must leave 128 bytes for messages.
     let long = format!("[metlog]\nlogger = \"{0}\"\nhostname = \"{0}\"\ndatagram_bytes = 512", "x".repeat(255));
     check_refused(&long, &["metlog.datagram_bytes", "at least 684"]);
 }
 
 #[test]
-fn a_mistake_is_marked_in_its_line() {
+fn an_error_underlines_the_invalid_value() {
     let text = format!("{}metlog = {{ logger = \"größe\", statsd = \"nö\" }}\r\n", "# comment\r\n".repeat(9));
     let expected = [
         "TOML parse error at line 10, column 39",
@@ -143,15 +154,17 @@ fn numbers_may_be_written_in_any_way_that_toml_allows() {
 
 /// Guarantees: the header size that `check_sizes` assumes is the size that the encoder writes.
 #[test]
-fn the_reckoned_header_is_the_encoders() {
+fn the_calculated_header_size_matches_the_encoder() {
     let key = SigningKey { id: "key".into(), secret: b"secret".to_vec() };
-    let mut encoder = metlog_wire::v1::Encoder::new(1_432, 1, 2, "host", "logger", Some(key));
-    let reckoned = HEADER_BYTES_FIXED + "host".len() + "logger".len() + "key".len() + MAC_BYTES;
-    assert_eq!(encoder.finish(0, 0).len(), reckoned);
+    let sender = 1;
+    let pid = 2;
+    let mut encoder = metlog_wire::v1::Encoder::new(1_432, sender, pid, "host", "logger", Some(key));
+    let calculated = HEADER_BYTES_FIXED + "host".len() + "logger".len() + "key".len() + MAC_BYTES;
+    assert_eq!(encoder.finish(0, 0).len(), calculated, "a datagram without messages is only header and signature");
 }
 
 #[test]
-fn files() {
+fn a_file_is_read_and_errors_name_the_file() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("service.toml");
     let refused = Config::from_file(&path).unwrap_err();
@@ -163,15 +176,10 @@ fn files() {
     assert_eq!(Config::from_file(&path).unwrap().settings().unwrap().logger, "sync");
 }
 
-fn from_variables(variables: &[(&str, &str)]) -> Result<Config, ConfigError> {
-    let get = |name: &str| variables.iter().find(|(known, _)| *known == name).map(|(_, value)| value.to_string());
-    Config::default().logger("default").with_variables(get)
-}
-
 #[test]
-fn the_environment() {
+fn environment_variables_override_options() {
     let settings = from_variables(&[]).unwrap().settings().unwrap();
-    assert_eq!(settings.logger, "default", "what is not set does not change");
+    assert_eq!(settings.logger, "default", "an option without a variable keeps its value");
     let variables = [
         ("METLOG_DESTINATION", "127.0.0.1:1, [::1]:2"),
         ("METLOG_STATSD", "Off"),
@@ -190,12 +198,13 @@ fn the_environment() {
         ("METLOG_TYPE_SEVERITY_MAX", "login=4, sync=3"),
     ];
     let settings = from_variables(&variables).unwrap().settings().unwrap();
-    assert_eq!((settings.destinations.len(), settings.statsd.is_none()), (2, true));
+    assert_eq!(settings.destinations.len(), 2);
+    assert!(settings.statsd.is_none());
     assert_eq!((settings.logger.as_str(), settings.hostname.as_str()), ("sync", "web1"));
     assert_eq!((settings.severity.number(), settings.r#type.as_str()), (3, "wsgi"));
     assert_eq!((settings.datagram_bytes, settings.message_datagrams), (512, 100));
     let filters = &settings.filters;
-    assert_eq!(filters.severity_max.map(|most| most.number()), Some(5));
+    assert_eq!(filters.severity_max.map(|severity| severity.number()), Some(5));
     assert_eq!((filters.type_blacklist.len(), filters.type_whitelist.len()), (1, 2));
     assert_eq!(filters.type_severity_max["sync"].number(), 3);
     assert_eq!((settings.key.map(|key| key.id), settings.disabled_timers.len()), (Some("web".into()), 2));
@@ -205,7 +214,7 @@ fn the_environment() {
 }
 
 #[test]
-fn the_environment_is_refused_by_variable() {
+fn errors_name_the_invalid_variable_or_its_value() {
     for (variable, value) in
         [("METLOG_STATSD", "maybe"), ("METLOG_SEVERITY", "8"), ("METLOG_SEVERITY", "x"), ("METLOG_QUEUE_BYTES", "1M")]
     {
@@ -239,13 +248,14 @@ fn severities_may_be_words() {
 }
 
 #[test]
-fn host_moves_messages_and_statsd_as_in_the_other_clients() {
+fn host_sets_both_destinations_as_in_the_shared_vectors() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../schemas/examples/client.hosts.json");
     let vectors: serde_json::Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
     let address = |destination: &Destination| match &destination.0 {
         Target::Udp { host, port } => format!("{host} {port}"),
         other => panic!("{other:?}"),
     };
+    // Each case has the options, the expected addresses for messages and statsd, and whether the client warns.
     for case in vectors["valid"].as_array().unwrap() {
         let options = case["options"].as_object().unwrap();
         let lines: Vec<String> = options.iter().map(|(key, value)| format!("{key} = {value}")).collect();

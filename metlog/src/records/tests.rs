@@ -1,45 +1,48 @@
-//! Records, as the messages that they become.
+//! Tests `Log`, which sends the records of the `log` crate as messages, and can forward them to another logger.
 use super::*;
 use crate::{Captured, Config, Destination, Filters};
 use log::Log as _;
 use std::sync::{Arc, Mutex};
 
-fn client(config: Config) -> (Client, Captured) {
+fn capturing_client(config: Config) -> (Client, Captured) {
     let (destination, captured) = Destination::capture();
     (Client::new(config.destination(destination).statsd(false)).unwrap(), captured)
 }
 
-fn record(logger: &dyn log::Log, level: Level, target: &str, text: &str) {
+/// Logs a record that has only a level, a target and a text.
+fn log_text(logger: &dyn log::Log, level: Level, target: &str, text: &str) {
     logger.log(&Record::builder().level(level).target(target).args(format_args!("{text}")).build());
 }
 
-/// Another logger: keeps what it gets, and logs something itself meanwhile.
+/// A logger for `Log::also`, which wants every target but `secret`.
 #[derive(Clone, Default)]
-struct Other {
-    got: Arc<Mutex<Vec<String>>>,
-    again: Option<&'static Log>,
+struct OtherLogger {
+    /// The text of each record, and `flushed` for each flush.
+    received: Arc<Mutex<Vec<String>>>,
+    /// If set, handling a record logs a nested record to this logger.
+    logs_to: Option<&'static Log>,
 }
 
-impl log::Log for Other {
+impl log::Log for OtherLogger {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         metadata.target() != "secret"
     }
 
-    fn log(&self, of: &Record<'_>) {
-        self.got.lock().unwrap().push(of.args().to_string());
-        if let Some(again) = self.again {
-            record(again, Level::Error, "a", "from within");
+    fn log(&self, record: &Record<'_>) {
+        self.received.lock().unwrap().push(record.args().to_string());
+        if let Some(logger) = self.logs_to {
+            log_text(logger, Level::Error, "a", "from within");
         }
     }
 
     fn flush(&self) {
-        self.got.lock().unwrap().push("flushed".into());
+        self.received.lock().unwrap().push("flushed".into());
     }
 }
 
 #[test]
-fn a_record_keeps_what_it_says() {
-    let (client, captured) = client(Config::for_tests().logger("shop"));
+fn every_part_of_a_record_reaches_the_message() {
+    let (client, captured) = capturing_client(Config::for_tests().logger("shop"));
     let log = Log::with_client(client.clone()).level(LevelFilter::Trace).of_type("app");
     let pairs: &[(&str, kv::Value<'_>)] = &[
         ("user", 25.into()),
@@ -61,11 +64,12 @@ fn a_record_keeps_what_it_says() {
                 .build(),
         );
     }
-    record(&log, Level::Info, "plain", &"x".repeat(700));
+    // This text is too long to be formatted on the stack.
+    log_text(&log, Level::Info, "plain", &"x".repeat(700));
     log.flush();
     let messages = captured.messages();
     let severities: Vec<u8> = messages[..5].iter().map(|message| message.severity.number()).collect();
-    assert_eq!(severities, [3, 4, 6, 7, 7]);
+    assert_eq!(severities, [3, 4, 6, 7, 7], "error, warn, info, debug and trace");
     let first = &messages[0];
     assert_eq!(
         (first.r#type.as_str(), first.logger.as_str(), first.payload.as_str()),
@@ -75,16 +79,19 @@ fn a_record_keeps_what_it_says() {
     let expected =
         ["user=25", "name=ann", "ok=true", "took=0.5", "none=null", "source=src/auth.rs:7", "module=shop::auth"];
     assert_eq!(fields, [&expected[..], &["service.name=shop"]].concat());
-    assert_eq!((messages[5].payload.len(), messages[5].fields.len(), messages.len()), (700, 1, 6));
+    assert_eq!(messages.len(), 6);
+    assert_eq!(messages[5].payload.len(), 700);
+    assert_eq!(messages[5].fields.len(), 1, "the plain record has only the field `service.name`");
 }
 
 #[test]
-fn levels_by_target_and_the_configured_filters() {
+fn records_are_filtered_by_target_level_and_the_clients_filters() {
     let filters = Filters { type_blacklist: ["noise".to_owned()].into(), ..Filters::default() };
-    let (client, captured) = client(Config::for_tests().filters(filters));
+    let (client, captured) = capturing_client(Config::for_tests().filters(filters));
     let log = Log::with_client(client.clone()).level_of("hyper", LevelFilter::Warn);
     let log = log.level_of("hyper::proto", LevelFilter::Trace).level_of("off", LevelFilter::Off);
     assert_eq!(log.max_level(), LevelFilter::Trace);
+    // Each case is a record's target and level, and whether the record is sent. The default level is `Info`.
     let cases = [
         ("app", Level::Info, true),
         ("app", Level::Debug, false),
@@ -96,9 +103,9 @@ fn levels_by_target_and_the_configured_filters() {
     ];
     for (target, level, sent) in cases {
         assert_eq!(log.enabled(&Metadata::builder().target(target).level(level).build()), sent, "{target} {level}");
-        record(&log, level, target, target);
+        log_text(&log, level, target, target);
     }
-    record(&Log::with_client(client.clone()).of_type("noise"), Level::Error, "app", "filtered");
+    log_text(&Log::with_client(client.clone()).of_type("noise"), Level::Error, "app", "filtered");
     log.flush();
     let sent: Vec<String> = captured.messages().into_iter().map(|message| message.payload).collect();
     assert!(sent.iter().eq(cases.iter().filter(|(_, _, sent)| *sent).map(|(target, _, _)| target)), "{sent:?}");
@@ -107,48 +114,52 @@ fn levels_by_target_and_the_configured_filters() {
 
 #[test]
 fn another_logger_gets_the_records_that_it_wants() {
-    let (client, captured) = client(Config::for_tests());
-    let other = Other::default();
+    let (client, captured) = capturing_client(Config::for_tests());
+    let other = OtherLogger::default();
     let log = Log::with_client(client).level(LevelFilter::Error).also(other.clone(), LevelFilter::Info);
     assert_eq!(log.max_level(), LevelFilter::Info);
     assert!(log.enabled(&Metadata::builder().target("a").level(Level::Info).build()));
-    record(&log, Level::Error, "a", "both");
-    record(&log, Level::Info, "a", "the other one");
-    record(&log, Level::Error, "secret", "this one");
+    log_text(&log, Level::Error, "a", "both");
+    log_text(&log, Level::Info, "a", "the other one");
+    log_text(&log, Level::Error, "secret", "this one");
     log.flush();
-    assert_eq!(*other.got.lock().unwrap(), ["both", "the other one", "flushed"]);
+    assert_eq!(*other.received.lock().unwrap(), ["both", "the other one", "flushed"]);
     assert!(captured.messages().iter().map(|message| message.payload.as_str()).eq(["both", "this one"]));
 }
 
-/// Scenario: a value that logs while it is written, and another logger that logs while it logs.
-/// Guarantees: neither record re-enters the logger on this thread, and the dropped records are counted.
+/// Scenario: a value logs while it is formatted, and the other logger logs while it handles a record.
+/// Guarantees: the nested records are dropped and counted. Logging still works after a value's formatter has panicked.
 #[test]
-fn what_is_logged_while_logging_is_dropped_and_counted() {
-    struct Chatty(&'static Log);
+fn nested_records_are_dropped_and_counted() {
+    struct LogsWhenFormatted(&'static Log);
 
-    impl fmt::Display for Chatty {
+    impl fmt::Display for LogsWhenFormatted {
         fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            record(self.0, Level::Error, "a", "from a value");
+            log_text(self.0, Level::Error, "a", "from a value");
             f.write_str("chatty")
         }
     }
 
-    let (client, captured) = client(Config::for_tests());
+    let (client, captured) = capturing_client(Config::for_tests());
     let inner: &'static Log = Box::leak(Box::new(Log::with_client(client.clone())));
-    let other = Other { again: Some(inner), ..Other::default() };
+    let other = OtherLogger { logs_to: Some(inner), ..OtherLogger::default() };
     let log: &'static Log = Box::leak(Box::new(Log::with_client(client.clone()).also(other, LevelFilter::Error)));
-    log.log(&Record::builder().level(Level::Error).target("a").args(format_args!("{}", Chatty(log))).build());
-    let panics = || log.log(&Record::builder().level(Level::Error).args(format_args!("{}", Panics)).build());
+    log.log(
+        &Record::builder().level(Level::Error).target("a").args(format_args!("{}", LogsWhenFormatted(log))).build(),
+    );
+    let panics =
+        || log.log(&Record::builder().level(Level::Error).args(format_args!("{}", PanicsWhenFormatted)).build());
     assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(panics)).is_err());
-    record(log, Level::Error, "a", "afterwards");
+    log_text(log, Level::Error, "a", "afterwards");
     assert!(client.flush());
     assert!(captured.messages().iter().map(|message| message.payload.as_str()).eq(["chatty", "afterwards"]));
-    assert_eq!(client.stats().dropped, 4, "of the value, twice; of the other logger, twice");
+    // Both loggers format the value, which logs each time. The other logger logs for each of its two records.
+    assert_eq!(client.stats().dropped, 4);
 }
 
-struct Panics;
+struct PanicsWhenFormatted;
 
-impl fmt::Display for Panics {
+impl fmt::Display for PanicsWhenFormatted {
     fn fmt(&self, _: &mut fmt::Formatter<'_>) -> fmt::Result {
         panic!("a value that cannot be written")
     }

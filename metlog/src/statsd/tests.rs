@@ -1,17 +1,21 @@
-//! statsd calls, as the lines that they become.
+//! Tests the client's statsd calls: the lines that they send, and the outcomes that they return.
+//!
+//! A line is `name:value|kind`, optionally followed by `|@rate` and `|#key:value,…`. The kind is `c` for a counter, `g`
+//! for a gauge, `ms` for a timer, `s` for a set and `d` for a distribution. `cadence` is a statsd crate whose client
+//! can write to the same queue.
 use crate::{Captured, Client, Config, Destination, ExactDuration, Outcome};
 use serde_json::Value as Json;
 use std::time::Duration;
 
-fn client(change: impl FnOnce(Config) -> Config) -> (Client, Captured) {
+fn capturing_client(change: impl FnOnce(Config) -> Config) -> (Client, Captured) {
     let (destination, captured) = Destination::capture();
     let config = Config::for_tests().destination(destination.clone()).statsd_destination(destination);
     (Client::new(change(config)).unwrap(), captured)
 }
 
 #[test]
-fn lines() {
-    let (client, captured) = client(|config| config.statsd_prefix("sync"));
+fn each_call_sends_its_statsd_line() {
+    let (client, captured) = capturing_client(|config| config.statsd_prefix("sync"));
     client.incr("logins");
     client.count("bytes", -7);
     client.count("bytes", 2.5);
@@ -30,6 +34,7 @@ fn lines() {
         "sync.bytes:-7|c",
         "sync.bytes:2.5|c",
         "sync.queue:3|g",
+        // A number with a sign is a delta, so setting a gauge to -3 takes two lines.
         "sync.queue:0|g",
         "sync.queue:-3|g",
         "sync.load:0.25|g",
@@ -45,8 +50,8 @@ fn lines() {
 }
 
 #[test]
-fn cadences_own_calls_share_the_queue() {
-    let (client, captured) = client(|config| config.statsd_prefix("sync."));
+fn calls_through_cadence_share_the_queue() {
+    let (client, captured) = capturing_client(|config| config.statsd_prefix("sync."));
     use cadence::prelude::*;
     let cadence = client.statsd().unwrap();
     cadence.incr("logins").unwrap();
@@ -58,8 +63,8 @@ fn cadences_own_calls_share_the_queue() {
 }
 
 #[test]
-fn outcomes() {
-    let (client, captured) = client(|config| config);
+fn calls_report_oversize_invalid_and_sampled_out_values() {
+    let (client, captured) = capturing_client(|config| config);
     assert_eq!(client.incr(&"x".repeat(2_000)), Outcome::Oversize);
     assert_eq!(client.gauge("g", f64::NAN), Outcome::Dropped);
     assert_eq!(client.gauge_delta("g", f64::INFINITY), Outcome::Dropped);
@@ -72,14 +77,14 @@ fn outcomes() {
     assert_eq!((stats.dropped, stats.oversize, stats.statsd_queued), (4, 1, 1));
 }
 
-/// Guarantees: sampling is decided anew for each call, and what is sent says the rate.
+/// Guarantees: sampling is decided anew for each call, and each line that is sent carries the rate.
 #[test]
-fn rates() {
-    let (client, captured) = client(|config| config);
+fn calls_with_a_rate_are_sampled() {
+    let (client, captured) = capturing_client(|config| config);
     let outcomes: Vec<Outcome> = (0..10_000).map(|_| client.incr_with_rate("c", 0.5)).collect();
     let queued = outcomes.iter().filter(|&&outcome| outcome == Outcome::Queued).count();
     assert!(outcomes.iter().all(|outcome| matches!(outcome, Outcome::Queued | Outcome::SampledOut)));
-    assert!((4_500..5_500).contains(&queued), "{queued}: ten standard deviations from 5,000");
+    assert!((4_500..5_500).contains(&queued), "{queued} is ten or more standard deviations from 5,000");
     assert!(client.flush());
     let lines = captured.statsd_lines();
     assert!(lines.len() == queued && lines.iter().all(|line| line == "c:1|c|@0.5"));
@@ -94,8 +99,8 @@ fn rates() {
 }
 
 #[test]
-fn timers() {
-    let (client, captured) = client(|config| config.disabled_timers(["off"]));
+fn timers_are_sent_unless_cancelled_or_disabled() {
+    let (client, captured) = capturing_client(|config| config.disabled_timers(["off"]));
     drop(client.timer("dropped"));
     assert_eq!(client.timer("stopped").stop(), Outcome::Queued);
     client.timer("cancelled").cancel();
@@ -113,17 +118,17 @@ fn timers() {
 }
 
 #[test]
-fn all_timers_disabled() {
-    let (client, captured) = client(|config| config.disabled_timers(["*"]));
+fn an_asterisk_disables_all_timers_but_no_counters() {
+    let (client, captured) = capturing_client(|config| config.disabled_timers(["*"]));
     assert_eq!((client.timer("any").stop(), client.incr("counter")), (Outcome::Off, Outcome::Queued));
     assert!(client.flush());
     assert_eq!(captured.statsd_lines(), ["counter:1|c"]);
 }
 
-/// Guarantees: with `statsd = false` there is no queue, no socket and no byte.
+/// Guarantees: with `statsd = false`, every statsd call returns `Off` and sends nothing. Messages are still sent.
 #[test]
-fn statsd_off() {
-    let (client, captured) = client(|config| config.statsd(false));
+fn with_statsd_off_no_line_is_sent() {
+    let (client, captured) = capturing_client(|config| config.statsd(false));
     let outcomes = [
         client.incr("a"),
         client.count_with_rate("a", 1, 0.5),
@@ -144,7 +149,8 @@ fn statsd_off() {
     assert_eq!(client.stats().dropped, 0);
 }
 
-/// Makes the call that a vector describes.
+/// Makes the call that a test vector describes, such as `{"call": "count", "name": "n", "value": 42}`. A vector may
+/// also have `tags` and a `rate`. The value of a `timing` is in milliseconds.
 fn call_vector(client: &Client, vector: &Json) -> Outcome {
     let name = vector["name"].as_str().unwrap();
     let value = &vector["value"];
@@ -172,11 +178,12 @@ fn call_vector(client: &Client, vector: &Json) -> Outcome {
     }
 }
 
+/// Guarantees: each call sends the `line` of its test vector. The clients in all languages share these vectors.
 #[test]
-fn lines_are_those_of_the_other_clients() {
+fn lines_match_the_shared_vectors() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../schemas/examples/client.statsd.json");
     let vectors: Vec<Json> = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
-    let (client, captured) = client(|config| config);
+    let (client, captured) = capturing_client(|config| config);
     for vector in &vectors {
         assert_eq!(call_vector(&client, vector), Outcome::Queued, "{vector}");
         assert!(client.flush());
@@ -187,7 +194,7 @@ fn lines_are_those_of_the_other_clients() {
 
 #[test]
 fn tagged_timers_outlive_their_tags_and_can_be_disabled() {
-    let (client, captured) = client(|config| config.statsd_prefix("shop").disabled_timers(["off"]));
+    let (client, captured) = capturing_client(|config| config.statsd_prefix("shop").disabled_timers(["off"]));
     let long = "v".repeat(300);
     let timer = client.with_tags([("long", long.clone())]).timer("guard");
     assert_eq!(timer.stop(), Outcome::Queued);
@@ -204,7 +211,7 @@ fn tagged_timers_outlive_their_tags_and_can_be_disabled() {
 
 #[test]
 fn tags_made_before_init_use_the_later_client() {
-    let _turn = crate::global::TEST_TURN.lock();
+    let _global_client_lock = crate::global::TEST_TURN.lock();
     let tagged = crate::with_tags([("region", "eu")]);
     assert_eq!(tagged.incr("early"), Outcome::Off);
     let (destination, captured) = Destination::capture();
@@ -218,7 +225,7 @@ fn tags_made_before_init_use_the_later_client() {
 #[test]
 fn cadence_keeps_the_fractions_of_an_exact_duration() {
     use cadence::prelude::*;
-    let (client, captured) = client(|config| config);
+    let (client, captured) = capturing_client(|config| config);
     let took = ExactDuration(Duration::from_micros(250));
     client.statsd().unwrap().time_with_tags("query", took).with_tag("table", "users").send();
     assert!(client.flush());
