@@ -1,4 +1,5 @@
-//! Messages and spans that exceed a batch: they arrive whole and in order, up to the size of a UDP datagram.
+//! Tests of long messages and spans. The client batches messages into datagrams of `DATAGRAM_BYTES_DEFAULT` bytes. A
+//! longer message gets a datagram of its own, up to UDP's limit, and must still arrive whole and in order.
 #![allow(clippy::unwrap_used)]
 use metlog::{Captured, Client, Config, Destination, Outcome};
 use metlog_wire::limits::{DATAGRAM_BYTES_DEFAULT, DATAGRAM_BYTES_MAX};
@@ -8,6 +9,7 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// A client that sends to memory, and the handle that reads what the client sent.
 fn capturing(config: Config) -> (Client, Captured) {
     let (destination, captured) = Destination::capture();
     (Client::new(config.destination(destination).hostname("web1").statsd(false)).unwrap(), captured)
@@ -21,7 +23,9 @@ fn long_and_short_messages_arrive_in_order() {
         // Every size around the limit of a batch, with short messages in between.
         let sizes = (1_300..1_500).chain([10_000, 65_000]).flat_map(|size| [size, size % 3]);
         let payloads: Vec<String> = sizes.map(|size| "x".repeat(size)).collect();
-        assert!(payloads.iter().all(|payload| client.send(["a"], payload) == Outcome::Queued));
+        for payload in &payloads {
+            assert_eq!(client.send(["a"], payload), Outcome::Queued);
+        }
         assert!(client.flush_timeout(TIMEOUT));
         assert!(captured.messages().into_iter().map(|message| message.payload).eq(payloads));
         for (sequence, bytes) in (0..).zip(captured.datagrams()) {
@@ -40,6 +44,7 @@ fn the_longest_message_fills_a_udp_datagram() {
     let config = Config::default().destination(socket.local_addr().unwrap()).key("web", "secret").statsd(false);
     let client = Client::new(config).unwrap();
     let text = "x".repeat(DATAGRAM_BYTES_MAX);
+    // Try ever shorter payloads. The first that is not oversize is the only one that is sent.
     let longest = (0..text.len()).rfind(|&size| client.send(["a"], &text[..size]) != Outcome::Oversize).unwrap();
     let mut bytes = vec![0; 1 << 17];
     assert_eq!(socket.recv(&mut bytes).unwrap(), DATAGRAM_BYTES_MAX);
@@ -61,6 +66,10 @@ fn a_span_is_shortened_only_beyond_the_largest_datagram() {
         client.span("failed").attribute("exception.stacktrace", "x".repeat(size).as_str());
     }
     assert!(client.flush_timeout(TIMEOUT));
-    let kept: Vec<_> = captured.spans().iter().map(|span| (span.attributes.len(), span.dropped[0])).collect();
-    assert_eq!(kept, [(1, 0), (0, 1)]);
+    let spans = captured.spans();
+    let kept_attributes: Vec<_> = spans.iter().map(|span| span.attributes.len()).collect();
+    assert_eq!(kept_attributes, [1, 0]);
+    // `dropped` counts attributes, events and links, in that order.
+    let dropped_attributes: Vec<_> = spans.iter().map(|span| span.dropped[0]).collect();
+    assert_eq!(dropped_attributes, [0, 1]);
 }

@@ -1,4 +1,5 @@
-//! The log records, spans and request metrics of an axum application all name its service.
+//! Tests that an application's log records, spans and request metrics identify its service: by name, which is the
+//! client's logger (here `notes`), and by version. Also tests the span of a failed axum request.
 #![cfg(all(feature = "log", feature = "tower", feature = "tracing"))]
 #![allow(clippy::unwrap_used)]
 use axum::extract::MatchedPath;
@@ -11,12 +12,14 @@ use std::time::Duration;
 use tower::ServiceExt;
 use tracing_subscriber::layer::SubscriberExt;
 
+/// A client of the service `notes` that sends to memory, and the handle that reads what the client sent.
 fn client(config: Config) -> (Client, Captured) {
     let (destination, captured) = Destination::capture();
     let config = config.logger("notes").flush_timeout(Duration::from_secs(60));
     (Client::new(config.destination(destination.clone()).statsd_destination(destination)).unwrap(), captured)
 }
 
+/// Serves one request whose handler fails with status 500, and returns what the client sent.
 async fn failed_request(config: Config) -> Captured {
     let (client, captured) = client(config);
     let layer = Layer::with_client(client.clone())
@@ -42,6 +45,7 @@ async fn shared_metric_names_are_copied_under_the_service() {
     let names = |captured: Captured| {
         captured.statsd_lines().iter().map(|line| line.split(':').next().unwrap().to_owned()).collect::<Vec<_>>()
     };
+    // Every service sends the shared names. With a statsd prefix, only the prefixed names are sent.
     let shared = ["http.request", "http.response.get.500"];
     let own = shared.map(|name| format!("notes.{name}"));
     assert_eq!(names(failed_request(Config::default()).await), [shared.map(str::to_owned), own.clone()].concat());
@@ -59,6 +63,7 @@ fn log_records_keep_their_logger_and_name_the_service() {
         tracing::info!(target: "relay", { service.name = "other" }, "another service");
     });
     assert!(client.flush());
+    // Each message as its logger, followed by its fields.
     let found = captured.messages().into_iter().map(|message| {
         let fields = message.fields.iter().map(|(key, value)| format!(" {key}={value}"));
         message.logger.clone() + &fields.collect::<String>()
@@ -77,10 +82,11 @@ fn messages_and_spans_carry_the_version() {
     drop(span);
     assert!(client.flush());
     let found = captured.messages().into_iter().map(|message| {
-        let own = message.fields.iter().filter(|(key, _)| key.starts_with("service.version"));
-        (own.map(|(_, value)| value.clone()).collect::<String>(), message.fields.len())
+        let versions = message.fields.iter().filter(|(key, _)| key.starts_with("service.version"));
+        (versions.map(|(_, value)| value.clone()).collect::<String>(), message.fields.len())
     });
+    // Each message's version and number of fields. The last message also has `n`, a trace ID and a span ID.
     assert_eq!(found.collect::<Vec<_>>(), [("1.5.0".to_owned(), 1), ("0".to_owned(), 1), ("1.5.0".to_owned(), 4)]);
     let sent = String::from_utf8_lossy(&captured.datagrams().concat()).into_owned();
-    assert_eq!(sent.matches("1.5.0").count(), 3, "the span has it too");
+    assert_eq!(sent.matches("1.5.0").count(), 3, "two messages and the span carry the version");
 }

@@ -1,6 +1,8 @@
-//! Uses every public item of the first release. Add to it, but never adapt it to a change of the client.
+//! A program that uses every public item of the client's first release, and so stops compiling if a change breaks that
+//! API. Add to the program, but never adapt it to a change of the client. `main.rs` builds and runs it.
 //!
-//! Structs are built and matched exhaustively, since applications may do the same.
+//! Structs are built and matched exhaustively, since applications may do the same. Type annotations and `let _: T = …`
+//! pin the released types.
 use metlog::cadence::ext::MetricValue;
 use metlog::cadence::{Counted, StatsdClient};
 use metlog::{
@@ -13,7 +15,11 @@ use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-/// Makes every call that exists both as a function and as a method. Sends 2 messages and 15 statsd values.
+/// Makes every call that exists both as a function and as a method. Sends 2 messages and 15 statsd values, and returns
+/// the client's `Stats`.
+///
+/// `$($on)+` is the prefix of each call: `calls!(metlog::)` calls `metlog::incr("n")`, and `calls!(client.)` calls
+/// `client.incr("n")`.
 macro_rules! calls {
     ($($on:tt)+) => {{
         let elapsed = Duration::from_millis(4);
@@ -50,6 +56,7 @@ macro_rules! calls {
 }
 
 pub fn main() {
+    // The free functions, which use the global client.
     let (destination, captured): (Destination, Captured) = Destination::capture();
     let guard: Guard = metlog::init(config(destination.clone())).expect("a valid configuration");
     let Stats { queued, statsd_queued, filtered, dropped, oversize, datagrams, statsd_datagrams, send_errors } =
@@ -60,6 +67,7 @@ pub fn main() {
     let _: Client = guard.client().clone();
     let _: Option<&'static StatsdClient> = metlog::statsd();
 
+    // The same calls as methods of a `Client`.
     captured.clear();
     let client = Client::new(config(destination)).expect("a valid configuration");
     assert_eq!(calls!(client.).statsd_queued, 15);
@@ -72,6 +80,7 @@ pub fn main() {
     errors();
 }
 
+/// Calls every setter of `Config`.
 fn config(destination: Destination) -> Config {
     let filters = Filters {
         severity_max: Severity::new(7),
@@ -98,6 +107,7 @@ fn config(destination: Destination) -> Config {
         .filters(filters)
 }
 
+/// Uses the value types, their conversions, and the constants.
 fn values() {
     fn cadence_value(number: impl Number) -> MetricValue {
         number.value()
@@ -111,6 +121,7 @@ fn values() {
     let urgent = [Severity::EMERGENCY, Severity::ALERT, Severity::CRITICAL, Severity::ERROR];
     let others = [Severity::WARNING, Severity::NOTICE, Severity::INFORMATIONAL, Severity::DEBUG];
     assert!(urgent.into_iter().chain(others).map(Severity::number).eq(0..8));
+    // This pattern compiles only while `Outcome` has exactly these variants.
     let (Outcome::Queued
     | Outcome::Filtered
     | Outcome::SampledOut
@@ -120,6 +131,7 @@ fn values() {
     assert_eq!((CLOSE_WAIT, QUEUE_DATAGRAMS_MIN), (Duration::from_secs(2), 4));
 }
 
+/// Uses each way to make a destination or load a configuration, and each error that can result.
 fn errors() {
     let address = std::net::SocketAddr::from(([127, 0, 0, 1], 5565));
     let _: [Destination; 4] = [Destination::unix("/a"), "a:1".into(), String::from("a:1").into(), address.into()];

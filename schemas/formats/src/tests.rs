@@ -1,4 +1,7 @@
-//! What the format registry guarantees to its users.
+//! Tests of the registry functions, such as `decode`, `count` and `redact`, which pass a datagram to its format.
+//!
+//! A journal *record* is a batch of datagrams with one *code*. The code `METLOG` covers two formats: the binary *wire*
+//! format and Metlog JSON. `counts.facts` is the number of accepted messages and metric values.
 use super::*;
 use crate::sample::Sample;
 use metlog_model::rows::MessageRows;
@@ -8,20 +11,27 @@ use metlog_wire::v1::{Draft, Encoder, Header};
 const METLOG: u8 = 2;
 const STATSD: u8 = 3;
 
-/// Records its input; refuses names that start with `no`.
+/// The first datagram of a record.
+const FIRST: Entry = Entry { index: 0, received_at: 7 };
+
+/// Stands in for the listener's state, and records the calls that it gets. Refuses metrics whose names start with `no`,
+/// and calls a datagram a duplicate if its sequence number was seen before.
 #[derive(Default)]
-struct Order {
-    senders: Vec<u64>,
+struct Recorder {
+    /// The sequence number of each wire datagram.
+    sequences: Vec<u64>,
+    /// The next sequence number that each heartbeat announced.
     heartbeats: Vec<u64>,
+    /// Each accepted metric value, as `name#tags`.
     added: Vec<String>,
-    packets: u64,
-    bad: u64,
+    lines: u64,
+    bad_lines: u64,
 }
 
-impl InOrder for Order {
+impl InOrder for Recorder {
     fn sender(&mut self, header: &Header<'_>, _: i64) -> Verdict {
-        let again = self.senders.contains(&header.sequence);
-        self.senders.push(header.sequence);
+        let again = self.sequences.contains(&header.sequence);
+        self.sequences.push(header.sequence);
         if again { Verdict::Duplicate } else { Verdict::New }
     }
 
@@ -38,40 +48,51 @@ impl InOrder for Order {
     }
 
     fn packet(&mut self, lines: u64) {
-        self.packets += lines;
+        self.lines += lines;
     }
 
     fn bad_line(&mut self) {
-        self.bad += 1;
+        self.bad_lines += 1;
     }
 }
 
-fn wire(sequence: u64) -> Vec<u8> {
-    let mut encoder = Encoder::new(1_432, 9, 1, "h", "l", None);
+/// An encoder for unsigned wire datagrams.
+fn new_encoder() -> Encoder {
+    let capacity = 1_432;
+    let sender = 9;
+    let pid = 1;
+    Encoder::new(capacity, sender, pid, "h", "l", None)
+}
+
+/// A wire datagram with two messages, each with the field `email`.
+fn wire_datagram(sequence: u64) -> Vec<u8> {
+    let now = 5;
+    let dropped = 0;
+    let mut encoder = new_encoder();
     for n in 0..2 {
-        let draft = Draft { timestamp: 5 + n, r#type: "t", payload: "p", ..Draft::default() };
-        encoder.push(5, &draft, ["token"].into_iter(), [("email", "jo")].into_iter()).unwrap();
+        let draft = Draft { timestamp: now + n, r#type: "t", payload: "p", ..Draft::default() };
+        encoder.push(now, &draft, ["token"].into_iter(), [("email", "jo")].into_iter()).unwrap();
     }
-    encoder.finish(sequence, 0).to_vec()
+    encoder.finish(sequence, dropped).to_vec()
 }
 
-/// Runs one record through all three phases.
-fn run(code: u8, datagrams: &[&[u8]], scratch: &mut Scratch, order: &mut Order, out: &mut Decoded) {
+/// Runs one record through all three phases of decoding: `enter`, `decode` and `settle`.
+fn run(code: u8, datagrams: &[&[u8]], scratch: &mut Scratch, recorder: &mut Recorder, out: &mut Decoded) {
     scratch.begin();
     let at = |index| Entry { index, received_at: 7 };
     for (index, datagram) in datagrams.iter().enumerate() {
-        enter(code, datagram, at(index), scratch, order, out);
+        enter(code, datagram, at(index), scratch, recorder, out);
     }
     for (index, datagram) in datagrams.iter().enumerate() {
         decode(code, datagram, at(index), scratch, out);
     }
-    out.settle(order, at(0));
+    out.settle(recorder, at(0));
 }
 
 #[test]
-fn codes_are_those_on_disk_and_each_has_one_name() {
+fn journal_codes_are_stable_and_socket_keys_are_unique_and_in_bind_order() {
     assert_eq!((name(METLOG), name(STATSD)), (Some("metlog"), Some("statsd")));
-    assert_eq!((name(1), name(4)), (None, None), "the journal's own");
+    assert_eq!((name(1), name(4)), (None, None), "these codes are for the journal's own records");
     for (format, code) in all() {
         assert!(matches!(code, METLOG | STATSD) || code >= CODE_FIRST_NEW, "{format}");
     }
@@ -101,37 +122,39 @@ fn codes_are_those_on_disk_and_each_has_one_name() {
 
 #[test]
 fn formats_share_a_record_and_each_datagram_keeps_its_verdict() {
-    let first = wire(0);
-    let second = wire(1);
+    let first = wire_datagram(0);
+    let second = wire_datagram(1);
     let json = b"{\"type\":\"a\"}\n{\"type\":\"b\"}\n{bad";
-    let datagrams: [&[u8]; 7] = [json, &first, b"neither", &second, &first, b"", &[0xF5, b'M', b'L', 9]];
+    let unknown_wire_version = [0xF5, b'M', b'L', 9];
+    let datagrams: [&[u8]; 7] = [json, &first, b"neither", &second, &first, b"", &unknown_wire_version];
     let mut scratch = Scratch::default();
-    let mut order = Order::default();
+    let mut recorder = Recorder::default();
     let mut out = Decoded::default();
-    run(METLOG, &datagrams, &mut scratch, &mut order, &mut out);
-    assert_eq!(order.senders, [0, 1, 0]);
-    assert_eq!(out.rows.of::<MessageRows>().len(), 2 + 2 + 2);
+    run(METLOG, &datagrams, &mut scratch, &mut recorder, &mut out);
+    assert_eq!(recorder.sequences, [0, 1, 0]);
+    assert_eq!(out.rows.of::<MessageRows>().len(), 2 + 2 + 2, "two messages each from `json`, `first` and `second`");
     assert_eq!((out.counts.received, out.counts.facts, out.counts.datagrams), (12, 6, 7));
     let rejected = [("not_json", 1), ("not_metlog", 1), ("duplicate", 2), ("empty", 1), ("unknown_version", 1)];
     assert_eq!(out.counts.rejected, rejected);
     let indices: Vec<usize> = out.rejects.iter().map(|reject| reject.index).collect();
     assert_eq!(indices, [0, 2, 4, 5, 6]);
     assert_eq!((out.rejects[0].bytes.as_slice(), out.rejects[1].bytes.as_slice()), (&b"{bad"[..], &b"neither"[..]));
-    // The next record knows nothing of this one's verdicts.
+    // Index 4 was a duplicate in this record. That verdict must not apply to index 4 of the next record.
     scratch.begin();
     decode(METLOG, &first, Entry { index: 4, received_at: 7 }, &mut scratch, &mut out);
     assert_eq!(out.counts.facts, 8);
 }
 
 #[test]
-fn values_go_into_the_window_and_messages_beside_it() {
+fn statsd_values_are_aggregated_and_events_become_rows() {
     let mut scratch = Scratch::default();
-    let mut order = Order::default();
+    let mut recorder = Recorder::default();
     let mut out = Decoded::default();
+    // Two values, a malformed line, a value that the recorder refuses, an event, and an event with a negative time.
     let lines = b"a:1:2|c|#x:y\nbad\nno:1|c\n_e{1,1}:t|x\n_e{1,1}:t|x|d:-5";
-    run(STATSD, &[lines, b"\n"], &mut scratch, &mut order, &mut out);
-    assert_eq!(order.added, ["a#x:y", "a#x:y"]);
-    assert_eq!((order.packets, order.bad), (5, 3));
+    run(STATSD, &[lines, b"\n"], &mut scratch, &mut recorder, &mut out);
+    assert_eq!(recorder.added, ["a#x:y", "a#x:y"]);
+    assert_eq!((recorder.lines, recorder.bad_lines), (5, 3));
     assert_eq!((out.counts.received, out.counts.facts, out.counts.datagrams), (7, 3, 2));
     let rejected = [("no_value", 1), ("too_many_series", 1), ("bad_event", 1), ("empty", 1)];
     assert_eq!(out.counts.rejected, rejected);
@@ -139,22 +162,23 @@ fn values_go_into_the_window_and_messages_beside_it() {
 }
 
 #[test]
-fn counters_of_metlog_json_wait_for_their_turn() {
+fn json_counters_and_timers_are_aggregated_only_when_settled() {
     let mut scratch = Scratch::default();
-    let mut order = Order::default();
+    let mut recorder = Recorder::default();
     let mut out = Decoded::default();
     let json = br#"{"type":"counter","logger":"l","metlog_hostname":"h","payload":"2",
         "fields":{"name":"n","page":"a,b","other":"x"}}
         {"type":"timer","payload":"1","fields":{"name":"no"}}
         {"type":"timer","payload":"1"}"#;
-    decode(METLOG, json, Entry { index: 0, received_at: 7 }, &mut scratch, &mut out);
+    decode(METLOG, json, FIRST, &mut scratch, &mut out);
     assert_eq!((out.samples.len(), out.counts.facts), (2, 0));
-    out.settle(&mut order, Entry { index: 0, received_at: 7 });
-    assert_eq!((order.added.as_slice(), out.counts.facts), (&["l.n#".to_owned()][..], 1));
+    out.settle(&mut recorder, FIRST);
+    assert_eq!((recorder.added.as_slice(), out.counts.facts), (&["l.n#".to_owned()][..], 1));
     assert_eq!(out.counts.rejected, [("json_no_name", 1), ("too_many_series", 1)]);
+    // Only the fields that `json_tags` lists become tags.
     scratch.options.json_tags = vec!["page".into(), "hostname".into(), "absent".into()];
-    run(METLOG, &[json], &mut scratch, &mut order, &mut out);
-    assert_eq!(order.added[1], "l.n#page:a_b,hostname:h");
+    run(METLOG, &[json], &mut scratch, &mut recorder, &mut out);
+    assert_eq!(recorder.added[1], "l.n#page:a_b,hostname:h");
 }
 
 #[test]
@@ -162,7 +186,7 @@ fn the_sample_of_refused_input_is_bounded() {
     let mut out = Decoded::default();
     let long = [b'x'; 10 * REJECT_BYTES_MAX];
     for _ in 0..10 * REJECTS_MAX {
-        decode(METLOG, &long, Entry { index: 0, received_at: 7 }, &mut Scratch::default(), &mut out);
+        decode(METLOG, &long, FIRST, &mut Scratch::default(), &mut out);
     }
     assert_eq!(out.counts.rejected, [("not_metlog", 10 * REJECTS_MAX as u64)]);
     assert_eq!(out.rejects.len(), REJECTS_MAX);
@@ -172,7 +196,7 @@ fn the_sample_of_refused_input_is_bounded() {
 #[test]
 fn messages_are_counted_without_being_decoded() {
     for (code, datagram, expected) in [
-        (METLOG, &wire(0)[..], 2),
+        (METLOG, &wire_datagram(0)[..], 2),
         (METLOG, b"{\"type\":\"a\"}\n{}\n", 2),
         (METLOG, b"a\nb", 1),
         (METLOG, b"", 1),
@@ -183,17 +207,26 @@ fn messages_are_counted_without_being_decoded() {
     }
 }
 
+/// A wire datagram without messages, signed with this key.
+fn signed(key: SigningKey) -> Vec<u8> {
+    let capacity = 512;
+    let sender = 1;
+    let pid = 1;
+    let sequence = 0;
+    let dropped = 0;
+    Encoder::new(capacity, sender, pid, "h", "l", Some(key)).finish(sequence, dropped).to_vec()
+}
+
 #[test]
-fn only_the_wire_can_be_signed() {
+fn metlog_datagrams_need_a_valid_signature_and_statsd_needs_none() {
     let key = SigningKey { id: "k".into(), secret: b"s".to_vec() };
-    let signed = |key| Encoder::new(512, 1, 1, "h", "l", Some(key)).finish(0, 0).to_vec();
     let other = SigningKey { id: "other".into(), ..key.clone() };
     let wrong = SigningKey { secret: b"wrong".to_vec(), ..key.clone() };
     for (code, datagram, expected) in [
         (METLOG, signed(key.clone()), Ok(())),
         (METLOG, signed(other), Err("unknown_key")),
         (METLOG, signed(wrong), Err("bad_signature")),
-        (METLOG, wire(0), Err("unsigned")),
+        (METLOG, wire_datagram(0), Err("unsigned")),
         (METLOG, b"{}".to_vec(), Err("unsigned")),
         (METLOG, b"hello".to_vec(), Err("not_metlog")),
         (STATSD, b"a:1|c".to_vec(), Ok(())),
@@ -216,7 +249,9 @@ impl Redactor for Hide {
     }
 
     fn tags(&self, tags: &mut Vec<(String, String)>) {
-        tags.iter_mut().filter(|(key, _)| key == "email").for_each(|(_, value)| *value = "hidden".into());
+        for (_, value) in tags.iter_mut().filter(|(key, _)| key == "email") {
+            *value = "hidden".into();
+        }
     }
 }
 
@@ -225,20 +260,23 @@ fn every_format_hands_its_fields_to_the_rules() {
     let json = br#"{"type":"a","timestamp":"2012-07-18T22:01:01Z","fields":{"email":"jo"}}
         {"type":"secret"}"#;
     let lines = b"a:-1.5|g|@0.5|#email:jo,z:1\nbad\n_e{1,2}:t|xy|d:10";
-    for (code, datagram) in [(METLOG, &wire(3)[..]), (METLOG, json), (STATSD, lines)] {
+    // Redaction refuses the JSON message of type `secret`, and the statsd line `bad`.
+    for (code, datagram, refusals) in [(METLOG, &wire_datagram(3)[..], 0), (METLOG, json, 1), (STATSD, lines, 1)] {
         let Redacted { datagram: kept, moved, rejected } = redact(code, datagram, &Hide);
         let kept = kept.unwrap();
         let text = String::from_utf8_lossy(&kept).into_owned();
         assert!(text.contains("hidden") && !text.contains("jo"), "{text}");
-        let mut order = Order::default();
+        let mut recorder = Recorder::default();
         let mut out = Decoded::default();
-        run(code, &[&kept], &mut Scratch::default(), &mut order, &mut out);
+        run(code, &[&kept], &mut Scratch::default(), &mut recorder, &mut out);
         assert!(out.counts.rejected.is_empty());
-        assert_eq!(rejected.len(), usize::from(code == STATSD || kept.starts_with(b"{")), "{rejected:?}");
+        assert_eq!(rejected.len(), refusals, "{rejected:?}");
+        // `moved` holds what redaction converted to another format: here the statsd event, as Metlog JSON.
         for (code, message) in &moved {
-            run(*code, &[message], &mut Scratch::default(), &mut order, &mut out);
+            run(*code, &[message], &mut Scratch::default(), &mut recorder, &mut out);
         }
-        assert_eq!(out.counts.received + rejected.len() as u64, count_of(&out, &moved) + rejected.len() as u64);
+        assert!(out.counts.facts > moved.len() as u64, "the kept datagram has messages or values too");
+        assert_eq!(out.counts.received, out.counts.facts, "everything that redaction kept is accepted");
     }
     let refused =
         [(METLOG, &b"\xF5MLxxxx"[..]), (METLOG, b""), (METLOG, b"hello"), (METLOG, b"{\"type\":"), (STATSD, b"")];
@@ -248,16 +286,11 @@ fn every_format_hands_its_fields_to_the_rules() {
     }
 }
 
-/// One per remaining message.
-fn count_of(out: &Decoded, moved: &[(u8, Vec<u8>)]) -> u64 {
-    assert!(out.counts.facts > moved.len() as u64, "values and messages");
-    out.counts.facts
-}
-
 #[test]
-fn a_datagram_of_an_unknown_code_is_described_by_whoever_can() {
+fn a_datagram_without_a_code_is_described_by_the_first_format_that_can_read_it() {
+    // There is a description for each message or value, each refusal, and a wire datagram's header.
     let described = |bytes: &[u8]| describe_any(bytes).map(|values| values.len());
-    assert_eq!(described(&wire(0)), Ok(3));
+    assert_eq!(described(&wire_datagram(0)), Ok(3));
     assert_eq!(described(b"{\"type\":\"a\"}\n{bad"), Ok(2));
     assert_eq!(described(b"a:1:2|c\nbad"), Ok(3));
     for bytes in [&b"neither"[..], b"", b"\n\n"] {
@@ -271,10 +304,10 @@ fn a_datagram_of_an_unknown_code_is_described_by_whoever_can() {
 
 #[cfg(feature = "toy")]
 #[test]
-fn a_format_of_its_own_code_makes_rows_of_its_own_table() {
+fn the_toy_format_has_its_own_code_and_fills_its_own_table() {
     let code = CODE_FIRST_NEW;
     let mut out = Decoded::default();
-    run(code, &[b"a=1;x;\nb=\nbad", b"none"], &mut Scratch::default(), &mut Order::default(), &mut out);
+    run(code, &[b"a=1;x;\nb=\nbad", b"none"], &mut Scratch::default(), &mut Recorder::default(), &mut out);
     assert_eq!((out.counts.facts, out.counts.datagrams), (2, 2));
     assert_eq!(out.counts.rejected, [("toy_bad_line", 1), ("not_metlog", 1)]);
     let batch = out.rows.batches().unwrap()[metlog_model::table::Table::Toy].take().unwrap();
@@ -283,12 +316,15 @@ fn a_format_of_its_own_code_makes_rows_of_its_own_table() {
 }
 
 #[test]
-fn a_heartbeat_is_noted_and_is_no_message() {
-    let heartbeat = Encoder::new(1_432, 9, 1, "h", "l", None).heartbeat(5, 300, 2);
-    let mut scratch = Default::default();
-    let mut order = Default::default();
-    let mut out = Default::default();
-    run(METLOG, &[&heartbeat, &wire(0)], &mut scratch, &mut order, &mut out);
-    assert_eq!((order.heartbeats, order.senders), (vec![300], vec![0]));
+fn a_heartbeat_is_recorded_and_does_not_count_as_a_message() {
+    let now = 5;
+    let next_sequence = 300;
+    let dropped = 2;
+    let heartbeat = new_encoder().heartbeat(now, next_sequence, dropped);
+    let mut scratch = Scratch::default();
+    let mut recorder = Recorder::default();
+    let mut out = Decoded::default();
+    run(METLOG, &[&heartbeat, &wire_datagram(0)], &mut scratch, &mut recorder, &mut out);
+    assert_eq!((recorder.heartbeats, recorder.sequences), (vec![next_sequence], vec![0]));
     assert_eq!((out.counts.received, out.counts.facts, out.counts.rejected), (2, 2, vec![]));
 }

@@ -5,6 +5,7 @@ use metlog_schemas::metlog_json::{Decoder, objects, statistic};
 use metlog_schemas::rows::MessageRows;
 use metlog_schemas::time::{TIMESTAMP_END, TIMESTAMP_MIN};
 
+// These modules are private to their crate, so they are compiled again here.
 #[path = "../../formats/src/metlog_json/lexer.rs"]
 mod lexer;
 #[path = "../../formats/src/metlog_json/lexer_oracle.rs"]
@@ -22,7 +23,8 @@ fuzz_target!(|bytes: &[u8]| {
         if let Some(Ok(statistic)) = statistic(&row) {
             assert!(statistic.value.is_finite() && statistic.rate > 0.0);
         }
-        row.commit(1);
+        let received_at = 1;
+        row.commit(received_at);
         messages += 1;
     }
     assert_eq!(rows.finish().expect("rows make a batch").num_rows(), messages);

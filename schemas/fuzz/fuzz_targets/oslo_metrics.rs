@@ -29,11 +29,12 @@ fn decoded(bytes: &[u8]) -> Decoded {
 
 fuzz_target!(|bytes: &[u8]| {
     let out = decoded(bytes);
+    // A value waits in `samples` and is not counted yet, so `received` counts only a refusal.
     assert_eq!(out.samples.len() as u64 + out.counts.received, 1);
     let redacted = format::redact(oslo_metrics::CODE, bytes, &NoRules).datagram;
     assert_eq!(redacted.is_some(), out.samples.len() == 1);
     if let (Some(redacted), Some(sample)) = (redacted, out.samples.first()) {
-        let again = decoded(&redacted).samples.pop().expect("it was good");
+        let again = decoded(&redacted).samples.pop().expect("a valid datagram is still valid after redaction");
         assert_eq!((again.kind, again.value), (sample.kind, sample.value));
         assert_eq!(canonical(again.name.as_bytes(), b""), canonical(sample.name.as_bytes(), b""));
     }

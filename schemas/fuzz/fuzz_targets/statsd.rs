@@ -1,4 +1,5 @@
-//! Arbitrary bytes as a datagram of statsd lines.
+//! Arbitrary bytes as a datagram of statsd lines. Each parsed value must be valid for its kind of metric, and each
+//! event or service check must become one row.
 #![no_main]
 use libfuzzer_sys::fuzz_target;
 use metlog_schemas::rows::MessageRows;
@@ -17,14 +18,15 @@ impl Lines for Check {
             Value::Member(member) => assert!(!member.is_empty() && sample.kind == MetricKind::Set),
         }
         if let Ok((name, tags)) = statsd::canonical(sample.name, sample.tags) {
-            assert!(!name.is_empty() && tags.is_sorted_by(|a, b| a.0 < b.0));
+            assert!(!name.is_empty() && tags.is_sorted_by(|(key, _), (next_key, _)| key < next_key));
         }
     }
     fn message(&mut self, message: &Annotation<'_>) {
         let mut rows = MessageRows::default();
         let mut row = rows.begin();
         message.write(&mut row);
-        row.commit(1);
+        let received_at = 1;
+        row.commit(received_at);
         assert_eq!(rows.finish().expect("rows make a batch").num_rows(), 1);
     }
     fn bad(&mut self, line: &[u8], _: Reason) {

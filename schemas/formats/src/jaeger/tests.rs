@@ -1,4 +1,8 @@
-//! Batches encoded by Jaeger's own client and the resulting rows; losses; truncated input and overstated lengths.
+//! Tests of Jaeger's decoder: the rows that Thrift and protobuf batches give, the losses that a client reports, and
+//! input that is truncated or claims lengths that it does not have.
+//!
+//! A *batch* is a list of spans with the *process* that sent them. `counts.facts` is the number of accepted spans.
+use super::fields::{batch_field, call_field, process_field, span_field, stats_field, tag_field, tag_type};
 use super::*;
 use crate::thrift::write::{Writer, call, code};
 use crate::{Decoded, Entry, Format, InOrder, Verdict};
@@ -8,9 +12,28 @@ use metlog_wire::v1::{Header, Heartbeat};
 use proptest::prelude::*;
 
 /// Two spans from PyPI's jaeger-client 4.8, in the compact protocol.
-pub(crate) const COMPACT: &str = "82810009656d697442617463681c1c180473686f70192c1808686f73746e616d6515001802683100180b636c69656e742d7575696415001803752d310000192c16031602160616001809474554202f63617274191c1502161216001610001506168280f28183898506168827196c18097370616e2e6b696e64150018067365727665720018056572726f72150431001810687474702e7374617475735f636f6465150646e807001805726174696f150227000000000000e03f00180c73616d706c65722e747970651500180d70726f626162696c697374696300180d73616d706c65722e706172616d150227000000000000d03f00191c16e887f28183898506192c18056576656e741500180572657472790018016e15064604000000160316021608160018056368696c64191c150016031602160600150216c881f2818389850616c801000000";
+pub(crate) const COMPACT: &str = "\
+    82810009656d697442617463681c1c180473686f70192c1808686f73746e616d6515001802683100180b636c69656e742d75756964150018\
+    03752d310000192c16031602160616001809474554202f63617274191c1502161216001610001506168280f28183898506168827196c1809\
+    7370616e2e6b696e64150018067365727665720018056572726f72150431001810687474702e7374617475735f636f6465150646e8070018\
+    05726174696f150227000000000000e03f00180c73616d706c65722e747970651500180d70726f626162696c697374696300180d73616d70\
+    6c65722e706172616d150227000000000000d03f00191c16e887f28183898506192c18056576656e741500180572657472790018016e1506\
+    4604000000160316021608160018056368696c64191c150016031602160600150216c881f2818389850616c801000000";
 /// The spans of [`COMPACT`], in the binary protocol.
-const BINARY: &str = "8001000400000009656d69744261746368000000000c00010c00010b00010000000473686f700f00020c000000020b000100000008686f73746e616d65080002000000000b0003000000026831000b00010000000b636c69656e742d75756964080002000000000b000300000003752d3100000f00020c000000020a0001fffffffffffffffe0a000200000000000000010a000300000000000000030a000400000000000000000b000500000009474554202f636172740f00060c00000001080001000000010a000200000000000000090a000300000000000000000a0004000000000000000800080007000000030a000800060a24181e40010a000900000000000009c40f000a0c000000060b0001000000097370616e2e6b696e64080002000000000b000300000006736572766572000b0001000000056572726f720800020000000202000501000b000100000010687474702e7374617475735f636f6465080002000000030a000600000000000001f4000b000100000005726174696f080002000000010400043fe0000000000000000b00010000000c73616d706c65722e74797065080002000000000b00030000000d70726f626162696c6973746963000b00010000000d73616d706c65722e706172616d080002000000010400043fd0000000000000000f000b0c000000010a000100060a24181e41f40f00020c000000020b0001000000056576656e74080002000000000b0003000000057265747279000b0001000000016e080002000000030a000600000000000000020000000a0001fffffffffffffffe0a000200000000000000010a000300000000000000040a000400000000000000000b0005000000056368696c640f00060c00000001080001000000000a0002fffffffffffffffe0a000300000000000000010a0004000000000000000300080007000000010a000800060a24181e40640a00090000000000000064000000";
+const BINARY: &str = "\
+    8001000400000009656d69744261746368000000000c00010c00010b00010000000473686f700f00020c000000020b000100000008686f73\
+    746e616d65080002000000000b0003000000026831000b00010000000b636c69656e742d75756964080002000000000b000300000003752d\
+    3100000f00020c000000020a0001fffffffffffffffe0a000200000000000000010a000300000000000000030a000400000000000000000b\
+    000500000009474554202f636172740f00060c00000001080001000000010a000200000000000000090a000300000000000000000a000400\
+    0000000000000800080007000000030a000800060a24181e40010a000900000000000009c40f000a0c000000060b0001000000097370616e\
+    2e6b696e64080002000000000b000300000006736572766572000b0001000000056572726f720800020000000202000501000b0001000000\
+    10687474702e7374617475735f636f6465080002000000030a000600000000000001f4000b000100000005726174696f0800020000000104\
+    00043fe0000000000000000b00010000000c73616d706c65722e74797065080002000000000b00030000000d70726f626162696c69737469\
+    63000b00010000000d73616d706c65722e706172616d080002000000010400043fd0000000000000000f000b0c000000010a000100060a24\
+    181e41f40f00020c000000020b0001000000056576656e74080002000000000b0003000000057265747279000b0001000000016e08000200\
+    0000030a000600000000000000020000000a0001fffffffffffffffe0a000200000000000000010a000300000000000000040a0004000000\
+    00000000000b0005000000056368696c640f00060c00000001080001000000000a0002fffffffffffffffe0a000300000000000000010a00\
+    04000000000000000300080007000000010a000800060a24181e40640a00090000000000000064000000";
 
 const AT: Entry = Entry { index: 0, received_at: 1_700_000_001_000_000 };
 
@@ -26,15 +49,15 @@ fn spans(out: &mut Decoded) -> Spans {
 
 /// Key and text of each attribute.
 fn texts(attributes: metlog_model::span::read::Attributes<'_>) -> Vec<(String, String)> {
-    attributes.map(|of| (of.key.to_owned(), of.text.to_owned())).collect()
+    attributes.map(|attribute| (attribute.key.to_owned(), attribute.text.to_owned())).collect()
 }
 
-fn pairs(of: &[(&str, &str)]) -> Vec<(String, String)> {
-    of.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+fn pairs(borrowed: &[(&str, &str)]) -> Vec<(String, String)> {
+    borrowed.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
 #[test]
-fn a_batch_in_both_protocols() {
+fn a_real_batch_gives_the_same_rows_in_both_thrift_protocols() {
     for hex in [COMPACT, BINARY] {
         let datagram = unhex(hex).unwrap();
         assert!(Jaeger::recognises(&datagram));
@@ -57,7 +80,7 @@ fn a_batch_in_both_protocols() {
             ("sampler.type", "probabilistic"),
             ("sampler.param", "0.25"),
         ];
-        assert_eq!(texts(span.attributes()), pairs(&tags), "in their order");
+        assert_eq!(texts(span.attributes()), pairs(&tags), "tags keep their order");
         let process = [("service.name", "shop"), ("hostname", "h1"), ("client-uuid", "u-1")];
         assert_eq!(texts(span.resource_attributes()), pairs(&process));
         let event = span.events().next().unwrap();
@@ -66,32 +89,70 @@ fn a_batch_in_both_protocols() {
         let link = span.links().next().unwrap();
         assert_eq!((link.trace_id, link.span_id), ("00000000000000000000000000000009", "0000000000000008"));
         assert_eq!(link.attributes.text("opentracing.ref_type"), Some("follows_from"));
-        assert_eq!((child.parent_span_id(), child.links().len()), ("0000000000000003", 0), "by its reference");
+        // The child's `CHILD_OF` reference names its parent, and does not become a link.
+        assert_eq!((child.parent_span_id(), child.links().len()), ("0000000000000003", 0));
     }
 }
 
-/// A batch of id-only spans, followed by a sequence number and statistics.
-pub(crate) fn numbered(number: i64, spans: usize) -> Vec<u8> {
+/// Starts an `emitBatch` call in the binary protocol. The batch's fields come next.
+fn begin_batch() -> Writer {
+    let call_id = 0;
+    let is_strict = true;
     let mut writer = Writer::default();
-    writer.call(b"emitBatch", call::ONE_WAY, 0, true).field(code::STRUCT, 1).field(code::STRUCT, 1);
-    writer.field(code::BYTES, 1).string(b"shop").field(code::LIST, 2).list(code::STRUCT, 1);
-    writer.field(code::BYTES, 1).string(b"client-uuid").field(code::I32, 2).i32(0);
-    writer.field(code::BYTES, 3).string(b"u-1").stop().stop();
-    writer.field(code::LIST, 2).list(code::STRUCT, spans);
+    writer.call(b"emitBatch", call::ONE_WAY, call_id, is_strict).field(code::STRUCT, call_field::ARGUMENT);
+    writer
+}
+
+/// A batch of minimal spans with the sequence number `number`. Its client reports 5 + 6 dropped spans.
+pub(crate) fn numbered(number: i64, spans: usize) -> Vec<u8> {
+    const TOO_LARGE_DROPPED_SPANS: i16 = 2;
+    let mut writer = begin_batch();
+    writer.field(code::STRUCT, batch_field::PROCESS);
+    writer.field(code::BYTES, process_field::SERVICE_NAME).string(b"shop");
+    writer.field(code::LIST, process_field::TAGS).list(code::STRUCT, 1);
+    writer.field(code::BYTES, tag_field::KEY).string(b"client-uuid");
+    writer.field(code::I32, tag_field::TYPE).i32(tag_type::STRING);
+    writer.field(code::BYTES, tag_field::STRING).string(b"u-1");
+    // End the tag and the process.
+    writer.stop().stop();
+    writer.field(code::LIST, batch_field::SPANS).list(code::STRUCT, spans);
     for nth in 0..spans as i64 {
-        writer.field(code::I64, 1).i64(1).field(code::I64, 3).i64(nth + 1).field(code::I64, 8).i64(1_000_000).stop();
+        writer.field(code::I64, span_field::TRACE_ID_LOW).i64(1);
+        writer.field(code::I64, span_field::SPAN_ID).i64(nth + 1);
+        writer.field(code::I64, span_field::START_TIME).i64(1_000_000).stop();
     }
-    writer.field(code::I64, 3).i64(number).field(code::STRUCT, 4);
-    writer.field(code::I64, 1).i64(5).field(code::I64, 2).i64(6).stop().stop().stop();
+    writer.field(code::I64, batch_field::SEQUENCE_NUMBER).i64(number);
+    writer.field(code::STRUCT, batch_field::CLIENT_STATS);
+    writer.field(code::I64, stats_field::FULL_QUEUE_DROPPED_SPANS).i64(5);
+    writer.field(code::I64, TOO_LARGE_DROPPED_SPANS).i64(6);
+    // End the statistics, the batch and the call's arguments.
+    writer.stop().stop().stop();
     writer.bytes
 }
 
-#[derive(Default)]
-struct Noted(Vec<(u64, u64, u64, String)>);
+/// What the decoder tells the listener about the sender of one batch.
+#[derive(Debug, PartialEq)]
+pub(crate) struct SenderReport {
+    sender: u64,
+    sequence: u64,
+    dropped: u64,
+    service: String,
+}
 
-impl InOrder for Noted {
+/// Stands in for the listener: records each report, and calls every batch a duplicate.
+#[derive(Default)]
+struct Recorder {
+    reports: Vec<SenderReport>,
+}
+
+impl InOrder for Recorder {
     fn sender(&mut self, header: &Header<'_>, _: i64) -> Verdict {
-        self.0.push((header.sender, header.sequence, header.dropped, header.logger.to_owned()));
+        self.reports.push(SenderReport {
+            sender: header.sender,
+            sequence: header.sequence,
+            dropped: header.dropped,
+            service: header.logger.to_owned(),
+        });
         Verdict::Duplicate
     }
     fn heartbeat(&mut self, _: &Header<'_>, _: &Heartbeat, _: i64) {}
@@ -102,70 +163,137 @@ impl InOrder for Noted {
     fn bad_line(&mut self) {}
 }
 
-/// What is recorded about a datagram's sender.
-pub(crate) fn noted(datagram: &[u8]) -> Vec<(u64, u64, u64, String)> {
-    let mut noted = Noted::default();
-    crate::enter(CODE, datagram, AT, &mut crate::Scratch::default(), &mut noted, &mut Decoded::default());
-    noted.0
+/// The reports about a datagram's sender that the listener would get.
+pub(crate) fn noted(datagram: &[u8]) -> Vec<SenderReport> {
+    let mut recorder = Recorder::default();
+    crate::enter(CODE, datagram, AT, &mut crate::Scratch::default(), &mut recorder, &mut Decoded::default());
+    recorder.reports
 }
 
 #[test]
-fn losses_of_a_client_are_noted_and_its_spans_stored() {
-    let mut noted = Noted::default();
+fn a_clients_sequence_numbers_and_drops_are_reported_and_its_spans_stored() {
+    let mut recorder = Recorder::default();
     let mut scratch = crate::Scratch::default();
     for number in [1, 3, 3, 0, -1] {
         let datagram = numbered(number, 2);
         let mut out = Decoded::default();
-        crate::enter(CODE, &datagram, AT, &mut scratch, &mut noted, &mut out);
+        crate::enter(CODE, &datagram, AT, &mut scratch, &mut recorder, &mut out);
         crate::decode(CODE, &datagram, AT, &mut scratch, &mut out);
-        assert_eq!(out.counts.facts, 2, "whatever its number");
+        assert_eq!(out.counts.facts, 2, "spans are stored whatever the batch's number is");
     }
-    let sender = noted.0[0].0;
-    assert_eq!(noted.0, [0, 2, 2].map(|sequence| (sender, sequence, 11, "shop".to_owned())));
-    // A sender without an identity is indistinguishable from another process sending the same data.
-    crate::enter(CODE, &unhex(COMPACT).unwrap(), AT, &mut scratch, &mut noted, &mut Decoded::default());
-    assert_eq!(noted.0.len(), 3, "a client that numbers nothing");
+    // Jaeger counts batches from 1 and the listener from 0. Numbers below 1 are not reported.
+    let sender = recorder.reports[0].sender;
+    let expected = [0, 2, 2].map(|sequence| SenderReport { sender, sequence, dropped: 11, service: "shop".to_owned() });
+    assert_eq!(recorder.reports, expected);
+    crate::enter(CODE, &unhex(COMPACT).unwrap(), AT, &mut scratch, &mut recorder, &mut Decoded::default());
+    assert_eq!(recorder.reports.len(), 3, "a batch without a sequence number is not reported");
 }
 
 #[test]
-fn a_request_is_whole_or_refused() {
+fn a_batch_in_a_request_is_accepted_only_if_complete() {
     let datagram = numbered(1, 5_000);
-    // The envelope: version, name, sequence, field.
-    let batch = &datagram[4 + 4 + 9 + 4 + 3..datagram.len() - 1];
+    // A request's body is the bare batch. So cut off the call's header (version, name with its length, call id, and the
+    // argument's field header), and the byte that ends the arguments.
+    let batch = &datagram[4 + 4 + "emitBatch".len() + 4 + 3..datagram.len() - 1];
     let whole = request::batch(batch).unwrap();
     assert_eq!((decode(&whole).counts.facts, Jaeger::count(&whole)), (5_000, 5_000));
     assert!(request::batch(&batch[..batch.len() - 9]).is_err() && request::batch(&[0, 0]).is_err());
     assert_eq!(decode(&request::batch(&[0]).unwrap()).counts.received, 0, "a batch without spans");
 }
 
+/// Numbers from jaeger-idl's `collector.proto` and `model.proto`. A field is named `MESSAGE_FIELD`.
+mod idl {
+    pub const REQUEST_BATCH: u8 = 1;
+    pub const BATCH_SPANS: u8 = 1;
+    pub const BATCH_PROCESS: u8 = 2;
+    pub const PROCESS_SERVICE_NAME: u8 = 1;
+    pub const PROCESS_TAGS: u8 = 2;
+    pub const SPAN_TRACE_ID: u8 = 1;
+    pub const SPAN_ID: u8 = 2;
+    pub const SPAN_OPERATION_NAME: u8 = 3;
+    pub const SPAN_REFERENCES: u8 = 4;
+    pub const SPAN_FLAGS: u8 = 5;
+    pub const SPAN_START_TIME: u8 = 6;
+    pub const SPAN_DURATION: u8 = 7;
+    pub const SPAN_TAGS: u8 = 8;
+    pub const SPAN_LOGS: u8 = 9;
+    pub const SPAN_WARNINGS: u8 = 12;
+    pub const REFERENCE_TRACE_ID: u8 = 1;
+    pub const REFERENCE_SPAN_ID: u8 = 2;
+    pub const LOG_TIMESTAMP: u8 = 1;
+    pub const LOG_FIELDS: u8 = 2;
+    pub const TIME_SECONDS: u8 = 1;
+    pub const TAG_KEY: u8 = 1;
+    pub const TAG_TYPE: u8 = 2;
+    pub const TAG_STRING: u8 = 3;
+    pub const TAG_INT: u8 = 5;
+    /// The value of `TAG_TYPE` for an integer.
+    pub const TYPE_INT: u8 = 2;
+}
+
+/// A protobuf field whose length claims five bytes, of which none follows.
+const TRUNCATED_FIELD: &[u8] = b"\x0a\x05";
+
+/// A length-delimited protobuf field, which has the wire type 2.
+fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
+    let mut encoded = vec![number << 3 | 2];
+    crate::otlp::proto::put_varint(bytes.len() as u64, &mut encoded);
+    encoded.extend_from_slice(bytes);
+    encoded
+}
+
+/// A protobuf field with an integer below 128.
+fn integer_field(number: u8, value: u8) -> Vec<u8> {
+    vec![number << 3, value]
+}
+
+/// A protobuf `Timestamp` or `Duration`.
+fn seconds(count: u8) -> Vec<u8> {
+    integer_field(idl::TIME_SECONDS, count)
+}
+
+fn string_tag(key: &[u8], value: &[u8]) -> Vec<u8> {
+    [field(idl::TAG_KEY, key), field(idl::TAG_STRING, value)].concat()
+}
+
+fn integer_tag(key: &[u8], value: u8) -> Vec<u8> {
+    [field(idl::TAG_KEY, key), integer_field(idl::TAG_TYPE, idl::TYPE_INT), integer_field(idl::TAG_INT, value)].concat()
+}
+
+/// A protobuf `Process` of the service `shop`, with one encoded tag.
+fn process_with_tag(tag: &[u8]) -> Vec<u8> {
+    [field(idl::PROCESS_SERVICE_NAME, b"shop"), field(idl::PROCESS_TAGS, tag)].concat()
+}
+
+/// A `PostSpansRequest` whose batch has `copies` of an encoded span.
+fn post_spans(span: &[u8], copies: usize, process: &[u8]) -> Vec<u8> {
+    let batch = [field(idl::BATCH_SPANS, span).repeat(copies), field(idl::BATCH_PROCESS, process)].concat();
+    field(idl::REQUEST_BATCH, &batch)
+}
+
 #[test]
-fn post_spans_in_protobuf() {
-    // batch { spans { trace_id, span_id, operation_name, references { CHILD_OF 7 }, flags 2, start 1 s, duration 2 s,
-    // tags { "span.kind": "client" } } process { "shop", tags { "n": 3 } } }
-    let field = |number: u8, bytes: &[u8]| {
-        let mut field = vec![number << 3 | 2];
-        crate::otlp::proto::put_varint(bytes.len() as u64, &mut field);
-        [&field, bytes].concat()
-    };
-    let number = |number: u8, value: u8| vec![number << 3, value];
-    let tag = |key: &str, rest: Vec<u8>| [field(1, key.as_bytes()), rest].concat();
-    let trace = [[0; 15].as_slice(), &[9]].concat();
-    let id = |id: u8| [[0; 7].as_slice(), &[id]].concat();
+fn a_protobuf_request_gives_rows_unless_its_process_is_damaged() {
+    let trace_id = 9_u128.to_be_bytes();
+    let span_id = 8_u64.to_be_bytes();
+    let parent_id = 7_u64.to_be_bytes();
+    // A reference without a type is `CHILD_OF`.
+    let reference = [field(idl::REFERENCE_TRACE_ID, &trace_id), field(idl::REFERENCE_SPAN_ID, &parent_id)].concat();
+    let log = [field(idl::LOG_TIMESTAMP, &seconds(1)), field(idl::LOG_FIELDS, &string_tag(b"event", b"sent"))].concat();
     let span = [
-        field(1, &trace),
-        field(2, &id(8)),
-        field(3, b"pay"),
-        field(4, &[field(1, &trace), field(2, &id(7))].concat()),
-        number(5, 2),
-        field(6, &number(1, 1)),
-        field(7, &number(1, 2)),
-        field(8, &tag("span.kind", field(3, b"client"))),
-        field(9, &[field(1, &number(1, 1)), field(2, &tag("event", field(3, b"sent")))].concat()),
-        field(12, b"late"),
+        field(idl::SPAN_TRACE_ID, &trace_id),
+        field(idl::SPAN_ID, &span_id),
+        field(idl::SPAN_OPERATION_NAME, b"pay"),
+        field(idl::SPAN_REFERENCES, &reference),
+        integer_field(idl::SPAN_FLAGS, 2),
+        field(idl::SPAN_START_TIME, &seconds(1)),
+        field(idl::SPAN_DURATION, &seconds(2)),
+        field(idl::SPAN_TAGS, &string_tag(b"span.kind", b"client")),
+        field(idl::SPAN_LOGS, &log),
+        field(idl::SPAN_WARNINGS, b"late"),
     ]
     .concat();
-    let process = [field(1, b"shop"), field(2, &tag("n", [number(2, 2), number(5, 3)].concat()))].concat();
-    let request = field(1, &[field(1, &span), field(2, &process)].concat());
+    let process = process_with_tag(&integer_tag(b"n", 3));
+    let request = post_spans(&span, 1, &process);
     assert!(request::is_post_spans(&request));
     let mut out = decode(&request);
     assert_eq!((out.counts.facts, &out.counts.rejected), (1, &vec![]));
@@ -178,31 +306,30 @@ fn post_spans_in_protobuf() {
     assert_eq!(span.extra("jaeger.warning"), Some("late"));
     assert_eq!(span.resource_attributes().text("n"), Some("3"));
     assert_eq!(span.events().next().unwrap().name, "sent");
-    assert!(request::is_post_spans(b"") && !request::is_post_spans(b"\x0a\x05"));
+    assert!(request::is_post_spans(b"") && !request::is_post_spans(TRUNCATED_FIELD));
 
     // A process with a tag that is cut off must not give any of its spans half a resource.
-    let damaged = [field(1, b"shop"), field(2, b"\x0a\x05")].concat();
-    let bare = field(1, &[field(1, &trace), field(2, &id(8)), field(6, &number(1, 1))].concat());
-    let accepted = |process: &[u8]| decode(&field(1, &[&bare[..], &bare, &field(2, process)].concat())).counts.facts;
-    assert_eq!((accepted(&process), accepted(&damaged)), (2, 0));
+    let damaged = process_with_tag(TRUNCATED_FIELD);
+    let minimal_span =
+        [field(idl::SPAN_TRACE_ID, &trace_id), field(idl::SPAN_ID, &span_id), field(idl::SPAN_START_TIME, &seconds(1))]
+            .concat();
+    assert_eq!(decode(&post_spans(&minimal_span, 2, &process)).counts.facts, 2);
+    assert_eq!(decode(&post_spans(&minimal_span, 2, &damaged)).counts.facts, 0);
 }
 
 #[test]
-fn a_small_datagram_cannot_claim_much() {
-    // 60 bytes that claim two billion spans, tags or name bytes.
-    let mut claims = Vec::new();
-    for at in [0, 1, 2] {
-        let mut writer = Writer::default();
-        writer.call(b"emitBatch", call::ONE_WAY, 0, true).field(code::STRUCT, 1);
-        match at {
-            0 => writer.field(code::LIST, 2).byte(code::STRUCT).i32(i32::MAX),
-            1 => writer.field(code::STRUCT, 1).field(code::LIST, 2).byte(code::STRUCT).i32(i32::MAX),
-            _ => writer.field(code::STRUCT, 1).field(code::BYTES, 1).i32(i32::MAX),
-        };
-        writer.bytes.resize(60, 0);
-        claims.push(writer.bytes);
-    }
-    for claim in claims {
+fn overstated_lengths_do_not_inflate_the_counts() {
+    // Datagrams of 60 bytes that claim two billion spans, tags or bytes of a name.
+    let mut many_spans = begin_batch();
+    many_spans.field(code::LIST, batch_field::SPANS).byte(code::STRUCT).i32(i32::MAX);
+    let mut many_tags = begin_batch();
+    many_tags.field(code::STRUCT, batch_field::PROCESS);
+    many_tags.field(code::LIST, process_field::TAGS).byte(code::STRUCT).i32(i32::MAX);
+    let mut long_name = begin_batch();
+    long_name.field(code::STRUCT, batch_field::PROCESS);
+    long_name.field(code::BYTES, process_field::SERVICE_NAME).i32(i32::MAX);
+    for mut claim in [many_spans.bytes, many_tags.bytes, long_name.bytes] {
+        claim.resize(60, 0);
         let out = decode(&claim);
         assert_eq!(out.counts.facts, 0);
         assert!((1..=60).contains(&out.counts.received), "{:?}", out.counts);
@@ -210,27 +337,33 @@ fn a_small_datagram_cannot_claim_much() {
     }
 }
 
+/// Decodes a batch of one span with this start and name, and the longest possible duration.
+fn counts_for_span(start_micros: i64, name: &[u8]) -> crate::Counts {
+    let mut writer = begin_batch();
+    writer.field(code::LIST, batch_field::SPANS).list(code::STRUCT, 1);
+    writer.field(code::I64, span_field::TRACE_ID_LOW).i64(1);
+    writer.field(code::I64, span_field::SPAN_ID).i64(2);
+    writer.field(code::BYTES, span_field::OPERATION_NAME).string(name);
+    writer.field(code::I64, span_field::START_TIME).i64(start_micros);
+    writer.field(code::I64, span_field::DURATION).i64(i64::MAX);
+    // End the span, the batch and the call's arguments.
+    writer.stop().stop().stop();
+    decode(&writer.bytes).counts
+}
+
 #[test]
-fn clocks_of_all_ages_and_long_names() {
-    let of = |start: i64, name: &[u8]| {
-        let mut writer = Writer::default();
-        writer.call(b"emitBatch", call::ONE_WAY, 0, true).field(code::STRUCT, 1);
-        writer.field(code::LIST, 2).list(code::STRUCT, 1);
-        writer.field(code::I64, 1).i64(1).field(code::I64, 3).i64(2).field(code::BYTES, 5).string(name);
-        writer.field(code::I64, 8).i64(start).field(code::I64, 9).i64(i64::MAX).stop().stop().stop();
-        decode(&writer.bytes).counts
-    };
-    assert_eq!(of(0, b"1970").facts, 1);
-    assert_eq!(of(18_429_000_000_000_000, b"2553").facts, 1);
-    assert_eq!(of(1, &[b'n'; 65_000]).facts, 1);
-    assert_eq!(of(1, b"\xff\xfe").facts, 1);
-    for bad in [-1, i64::MIN, i64::MAX] {
-        assert_eq!(of(bad, b"x").rejected, [("timestamp_out_of_range", 1)], "{bad}");
+fn any_name_and_any_start_from_1970_to_2553_are_accepted() {
+    assert_eq!(counts_for_span(0, b"1970").facts, 1);
+    assert_eq!(counts_for_span(18_429_000_000_000_000, b"2553").facts, 1);
+    assert_eq!(counts_for_span(1, &[b'n'; 65_000]).facts, 1);
+    assert_eq!(counts_for_span(1, b"\xff\xfe").facts, 1);
+    for start in [-1, i64::MIN, i64::MAX] {
+        assert_eq!(counts_for_span(start, b"x").rejected, [("timestamp_out_of_range", 1)], "{start}");
     }
 }
 
 #[test]
-fn what_is_cut_is_counted_as_claimed() {
+fn a_truncated_batch_counts_as_at_least_one_span_and_at_most_all() {
     let datagram = numbered(1, 10);
     for len in 0..datagram.len() {
         let out = decode(&datagram[..len]);
@@ -239,21 +372,34 @@ fn what_is_cut_is_counted_as_claimed() {
     }
 }
 
+/// The bytes that lead into each decoder: `emitBatch` and `emitZipkinBatch` in the compact protocol, `emitBatch` in the
+/// binary protocol, and protobuf.
+const HEADERS: [&[u8]; 4] = [
+    b"\x82\x81\x00\x09emitBatch\x1c",
+    b"\x82\x21\x00\x0femitZipkinBatch\x19",
+    b"\x80\x01\x00\x04\0\0\0\x09emitBatch\0\0\0\0\x0c\0\x01",
+    b"\x0a",
+];
+
 proptest! {
-    /// Arbitrary bytes after a call header, and any mutation of a batch, are counted without a panic.
+    /// Arbitrary bytes after a header are counted, and a real batch with one changed byte leaves valid rows.
     #[test]
-    fn any_bytes(bytes in prop::collection::vec(any::<u8>(), 0..120), at in 0usize..1_000, to in any::<u8>()) {
-        for head in [&b"\x82\x81\x00\x09emitBatch\x1c"[..], b"\x82\x21\x00\x0femitZipkinBatch\x19", b"\x80\x01\x00\x04\0\0\0\x09emitBatch\0\0\0\0\x0c\0\x01", b"\x0a"] {
-            let datagram = [head, &bytes].concat();
+    fn arbitrary_and_damaged_datagrams_cause_no_panic(
+        bytes in prop::collection::vec(any::<u8>(), 0..120),
+        position in 0usize..1_000,
+        new_byte in any::<u8>(),
+    ) {
+        for header in HEADERS {
+            let datagram = [header, &bytes[..]].concat();
             let out = decode(&datagram);
-            prop_assert_eq!(out.counts.received, out.counts.facts + out.counts.rejected.iter().map(|of| of.1).sum::<u64>());
-            let _ = (Jaeger::count(&datagram), Jaeger::describe(&datagram));
-            crate::enter(CODE, &datagram, AT, &mut crate::Scratch::default(), &mut Noted::default(), &mut Decoded::default());
+            let rejected: u64 = out.counts.rejected.iter().map(|(_, count)| count).sum();
+            prop_assert_eq!(out.counts.received, out.counts.facts + rejected);
+            let _ = (Jaeger::count(&datagram), Jaeger::describe(&datagram), noted(&datagram));
         }
         for hex in [COMPACT, BINARY] {
             let mut datagram = unhex(hex).unwrap();
-            let at = at % datagram.len();
-            datagram[at] = to;
+            let index = position % datagram.len();
+            datagram[index] = new_byte;
             let mut out = decode(&datagram);
             prop_assert!(out.rows.of::<SpanRows>().finish().is_ok());
         }

@@ -1,12 +1,16 @@
-//! Metlog JSON: every shape is accepted, nothing is lost, and invalid messages come with a reason.
+//! Tests of the Metlog JSON decoder: how a message's keys become columns, how nested values are flattened into fields,
+//! the reason for each refusal, and how a datagram is split into messages.
 use super::*;
 use metlog_wire::{Message, Severity};
 
+/// The time of receipt, which a message without a timestamp gets.
+const RECEIVED_AT: i64 = 7;
+
 fn decode(text: &str) -> Result<Message, Refusal> {
-    Decoder::default().decode(text.as_bytes(), &mut MessageRows::default()).map(|row| row.to_message(7))
+    Decoder::default().decode(text.as_bytes(), &mut MessageRows::default()).map(|row| row.to_message(RECEIVED_AT))
 }
 
-/// The fields of a message whose object holds `members` besides its type.
+/// Checks the fields of a message whose JSON object holds `members` besides its type.
 fn check_fields(members: &str, expected: &[(&str, &str)]) {
     let message = decode(&format!(r#"{{"type":"t",{members}}}"#)).unwrap();
     let found: Vec<_> = message.fields.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
@@ -17,7 +21,12 @@ fn check_refused(text: &str, expected: Refusal) {
     assert_eq!(decode(text), Err(expected), "{text}");
 }
 
-const REAL: &str = r#"{"severity":6,"timestamp":"2012-07-18T21:13:25.687518","metlog_hostname":"aitc1.web","fields":{"headers":{"path":"/1.0/11224/apps/","host":"dev-aitc5:443","User-Agent":""},"threadlocal":{}},"metlog_pid":26482,"logger":"","type":"wsgi","payload":"","env_version":"0.8"}"#;
+/// A message from a Metlog client of 2012.
+const REAL: &str = concat!(
+    r#"{"severity":6,"timestamp":"2012-07-18T21:13:25.687518","metlog_hostname":"aitc1.web","#,
+    r#""fields":{"headers":{"path":"/1.0/11224/apps/","host":"dev-aitc5:443","User-Agent":""},"threadlocal":{}},"#,
+    r#""metlog_pid":26482,"logger":"","type":"wsgi","payload":"","env_version":"0.8"}"#,
+);
 
 #[test]
 fn a_real_message_arrives_whole() {
@@ -40,13 +49,13 @@ fn a_real_message_arrives_whole() {
 }
 
 #[test]
-fn columns_take_what_clients_write() {
+fn columns_accept_loosely_typed_values() {
     let message = decode(
         r#" { "type" : "t", "type":"u", "timestamp":null, "logger":"l\u00e9\n", "severity":"3", "metlog_pid":"-4",
         "metlog_hostname":"h", "env_version":0.8, "payload":1.50, "tokens":["a", "", 3, {"b": [1]}] } "#,
     );
     let expected = Message {
-        timestamp: 7,
+        timestamp: RECEIVED_AT,
         r#type: "u".into(),
         logger: "lé\n".into(),
         severity: Severity::ERROR,
@@ -111,19 +120,21 @@ fn fields_of_any_shape_become_flat() {
 }
 
 #[test]
-fn depth_costs_neither_the_stack_nor_the_message() {
+fn deep_nesting_is_kept_as_json_text_without_overflowing_the_stack() {
     for levels in [DEPTH_MAX - 1, DEPTH_MAX, DEPTH_MAX + 1, 200, 30_000] {
         let arrays = format!("{}1{}", "[".repeat(levels), "]".repeat(levels));
         let message = decode(&format!(r#"{{"type":"t","fields":{{"a":{arrays}}}}}"#)).unwrap();
-        // The path length limit is hit first.
-        let flat = levels.min(PATH_BYTES_MAX / 3 + 1);
-        assert_eq!(message.fields[0].0, format!("a{}", "[0]".repeat(flat)));
-        let rest = levels - flat;
-        assert_eq!(message.fields[0].1, format!("{}1{}", "[".repeat(rest), "]".repeat(rest)));
+        // Each array adds `[0]` to the key, so the key's length limit is reached before the depth limit.
+        let flattened = levels.min(PATH_BYTES_MAX / "[0]".len() + 1);
+        let (key, value) = &message.fields[0];
+        assert_eq!(*key, format!("a{}", "[0]".repeat(flattened)));
+        let rest = levels - flattened;
+        assert_eq!(*value, format!("{}1{}", "[".repeat(rest), "]".repeat(rest)));
         let objects = format!("{}[]{}", r#"{"k": "#.repeat(levels), "}".repeat(levels));
         let message = decode(&format!(r#"{{"type":"t","payload":{objects},"x":{objects}}}"#)).unwrap();
         assert_eq!(message.payload, objects);
-        assert_eq!(message.fields[0].0, format!("x{}", ".k".repeat(levels.min(DEPTH_MAX - 1))));
+        let (key, _) = &message.fields[0];
+        assert_eq!(*key, format!("x{}", ".k".repeat(levels.min(DEPTH_MAX - 1))));
     }
     check_refused(&format!(r#"{{"type":"t","fields":{}"#, "[".repeat(60_000)), Refusal::NotJson);
     check_refused(&format!(r#"{{"type":"t","fields":{}1,]"#, "[".repeat(100)), Refusal::NotJson);
@@ -132,7 +143,7 @@ fn depth_costs_neither_the_stack_nor_the_message() {
 }
 
 #[test]
-fn a_long_key_is_not_repeated() {
+fn the_value_of_an_overlong_key_is_not_flattened() {
     let key = "k".repeat(PATH_BYTES_MAX + 1);
     let short = "k".repeat(PATH_BYTES_MAX);
     let message = decode(&format!(r#"{{"type":"t","fields":{{"{key}":[1,[2]],"{short}":[3]}}}}"#)).unwrap();
@@ -140,17 +151,18 @@ fn a_long_key_is_not_repeated() {
 }
 
 #[test]
-fn white_space_is_passed_over_once() {
+fn splitting_takes_linear_time_in_white_space() {
     // Quadratic work would take minutes here.
     let spread = format!("{{{}\"type\":\"t\"}}", "\n".repeat(4_000_000));
     assert_eq!(objects(spread.as_bytes()).count(), 1);
 }
 
 #[test]
-fn what_is_no_message_says_why() {
+fn invalid_messages_are_refused_with_a_reason() {
     check_refused("", Refusal::Empty);
     check_refused(" \r\n", Refusal::Empty);
     check_refused("{", Refusal::NotJson);
+    // The `n` could begin `null`, so this text is taken for a value that is not an object.
     check_refused("nonsense", Refusal::NotAnObject);
     check_refused("hello", Refusal::NotJson);
     check_refused("[1]", Refusal::NotAnObject);
@@ -184,20 +196,21 @@ fn what_is_no_message_says_why() {
 fn a_refused_message_leaves_nothing_in_the_rows_or_the_decoder() {
     let mut decoder = Decoder::default();
     let mut rows = MessageRows::default();
-    decoder.decode(br#"{"type":"a","fields":{"k":"v"}}"#, &mut rows).unwrap().commit(1);
+    let received_at = 1;
+    decoder.decode(br#"{"type":"a","fields":{"k":"v"}}"#, &mut rows).unwrap().commit(received_at);
     let refused = br#"{"type":"b","tokens":["lost"],"fields":{"a":{"b":[{"c":"\n"#;
     assert!(decoder.decode(refused, &mut rows).is_err());
     let row = decoder.decode(br#"{"type":"c","fields":{"k":"w"}}"#, &mut rows).unwrap();
-    let message = row.to_message(1);
+    let message = row.to_message(received_at);
     assert_eq!(message.fields, [("k".to_owned(), "w".to_owned())]);
     assert!(message.tokens.is_empty());
-    row.commit(1);
+    row.commit(received_at);
     let batch = rows.finish().unwrap();
     assert_eq!(batch.num_rows(), 2);
 }
 
 #[test]
-fn objects_are_divided_by_line_ends_between_them() {
+fn a_datagram_is_split_at_line_breaks_between_objects_but_not_inside_them() {
     let check = |datagram: &str, expected: &[&str]| {
         let found: Vec<_> = objects(datagram.as_bytes()).map(|o| std::str::from_utf8(o).unwrap()).collect();
         assert_eq!(found, expected, "{datagram:?}");
@@ -213,11 +226,20 @@ fn objects_are_divided_by_line_ends_between_them() {
     assert!(is_json(b" \n{") && !is_json(b"[{") && !is_json(b""));
 }
 
+/// JSON with every kind of token.
+const ALL_TOKENS: &str = concat!(
+    r#"{"a":[0,10,-1.5e3,NaN,true,null,{},[]], "k\u00e9\n" : "größer than a word","#,
+    r#""":{"b":"\"","c":1234567890123456789}}"#,
+);
+/// A regular expression for the text that an edit inserts: up to two characters that matter to a JSON lexer.
+const INSERTION: &str = r#"[\[\]{}",:\\ \n\x00\x0c01eé.u-]{0,2}"#;
+
 proptest::proptest! {
     #![proptest_config(proptest::test_runner::Config::with_cases(10_000))]
+    /// Edits valid JSON in up to two places, and compares our lexer's reading with that of the JSON library `jiter`.
     #[test]
-    fn the_lexer_agrees_with_jiter(edits in proptest::collection::vec((0_usize..200, 0_usize..3, r#"[\[\]{}",:\\ \n\x00\x0c01eé.u-]{0,2}"#), 0..3)) {
-        let mut text = r#"{"a":[0,10,-1.5e3,NaN,true,null,{},[]], "k\u00e9\n" : "größer than a word","":{"b":"\"","c":1234567890123456789}}"#.to_owned();
+    fn the_lexer_agrees_with_jiter(edits in proptest::collection::vec((0_usize..200, 0_usize..3, INSERTION), 0..3)) {
+        let mut text = ALL_TOKENS.to_owned();
         for (at, removed, added) in edits {
             let at = at % (text.len() + 1);
             text.replace_range(text.floor_char_boundary(at)..text.floor_char_boundary(at + removed), &added);

@@ -1,64 +1,75 @@
-//! What the real client sends, and what it never would.
+//! Tests of the oslo.metrics decoder: datagrams from OpenStack's own client, unusual labels, invalid datagrams, and
+//! privacy rules. A *series* is a metric's name with its tags, written as `name;key=value`.
 use super::*;
-use crate::Scratch as All;
 
-/// As oslo.messaging 18.3.1 sends them for a call, a cast, and a call that raises.
+/// The datagrams, one on each line, that oslo.messaging 18.3.1 sends for a call, a cast, and a call that raises.
 const REAL: &str = include_str!("../../../examples/oslo_metrics.real.pass.txt");
 
 fn decoded(datagram: &str) -> Decoded {
-    let mut scratch = All::default();
+    let mut scratch = crate::Scratch::default();
     let mut out = Decoded::default();
     scratch.begin();
     crate::decode(CODE, datagram.as_bytes(), Entry { index: 0, received_at: 0 }, &mut scratch, &mut out);
     out
 }
 
-fn series(datagram: &str) -> Result<(MetricKind, String, f64), &'static str> {
+/// The metric value of a datagram.
+#[derive(Debug, PartialEq)]
+struct Parsed {
+    kind: MetricKind,
+    series: String,
+    value: f64,
+}
+
+/// Decodes a datagram into its value, or the reason for its refusal.
+fn parse(datagram: &str) -> Result<Parsed, &'static str> {
     let mut out = decoded(datagram);
     match out.samples.pop() {
-        Some(sample) => Ok((sample.kind, sample.name, sample.value)),
-        None => Err(out.counts.rejected[0].0),
+        Some(sample) => Ok(Parsed { kind: sample.kind, series: sample.name, value: sample.value }),
+        None => {
+            let (reason, _count) = out.counts.rejected[0];
+            Err(reason)
+        }
     }
 }
 
+/// A datagram for the metric `oslo_messaging.<name>`. `action` and `labels` are JSON.
 fn metric(name: &str, action: &str, labels: &str) -> String {
     format!(r#"{{"module": "oslo_messaging", "name": "{name}", "action": {action}, "labels": {labels}}}"#)
 }
 
 #[test]
-fn what_the_real_client_sends_is_read() {
-    let all: Vec<_> = REAL.lines().map(|line| series(line).unwrap()).collect();
-    let of = |name: &str| all.iter().filter(|(_, series, _)| series.starts_with(name)).collect::<Vec<_>>();
-    let starts = of("oslo_messaging.rpc_client_invocation_start_total;");
-    assert_eq!((starts.len(), starts[0].0, starts[0].2), (3, MetricKind::Counter, 1.0));
+fn reads_the_datagrams_of_the_real_client() {
+    let all: Vec<_> = REAL.lines().map(|line| parse(line).unwrap()).collect();
+    let with_prefix = |prefix: &str| all.iter().filter(|parsed| parsed.series.starts_with(prefix)).collect::<Vec<_>>();
+    let starts = with_prefix("oslo_messaging.rpc_client_invocation_start_total;");
+    assert_eq!((starts.len(), starts[0].kind, starts[0].value), (3, MetricKind::Counter, 1.0));
     assert_eq!(
-        starts[0].1,
-        "oslo_messaging.rpc_client_invocation_start_total;call_type=call;method=ping;process=nova-api;topic=t;version=1.0"
+        starts[0].series,
+        "oslo_messaging.rpc_client_invocation_start_total;\
+         call_type=call;method=ping;process=nova-api;topic=t;version=1.0"
     );
-    let seconds = of("oslo_messaging.rpc_client_processing_seconds;");
-    assert!(
-        seconds.iter().all(|(kind, _, value)| *kind == MetricKind::Timer && (0.0..5.0).contains(value)),
-        "{seconds:?}"
-    );
-    assert!(
-        of("oslo_messaging.rpc_client_exception_total;")
-            .iter()
-            .all(|(_, series, _)| series.contains(";exception=ValueError;"))
-    );
+    for timing in with_prefix("oslo_messaging.rpc_client_processing_seconds;") {
+        assert!(timing.kind == MetricKind::Timer && (0.0..5.0).contains(&timing.value), "{timing:?}");
+    }
+    for exception in with_prefix("oslo_messaging.rpc_client_exception_total;") {
+        assert!(exception.series.contains(";exception=ValueError;"), "{exception:?}");
+    }
 }
 
 #[test]
-fn labels_of_every_type_are_tags() {
+fn labels_become_sanitised_tags_unless_null_or_blank() {
     let labels = r#"{"z":"a,b|c:d","a;=b":"x;y","timeout":60,"fanout":true,"none":null,"empty":" ","ü":"~é"}"#;
-    let (kind, name, value) = series(&metric("n x", r#"{"action":"inc","value":"2.5"}"#, labels)).unwrap();
+    let Parsed { kind, series, value } = parse(&metric("n x", r#"{"action":"inc","value":"2.5"}"#, labels)).unwrap();
     assert_eq!((kind, value), (MetricKind::Counter, 2.5));
-    assert_eq!(name, "oslo_messaging.n_x;a__b=x_y;fanout=true;timeout=60;z=a,b|c:d;ü=_é");
-    let canonical = crate::statsd::canonical(name.as_bytes(), b"").unwrap();
-    assert_eq!(canonical.1.len(), 5, "{canonical:?}");
+    assert_eq!(series, "oslo_messaging.n_x;a__b=x_y;fanout=true;timeout=60;z=a,b|c:d;ü=_é");
+    // The statsd parser, which reads the series next, must find all five tags.
+    let (_, tags) = crate::statsd::canonical(series.as_bytes(), b"").unwrap();
+    assert_eq!(tags.len(), 5, "{tags:?}");
 }
 
 #[test]
-fn what_is_wrong_is_refused_with_a_reason() {
+fn invalid_datagrams_are_refused_with_a_reason() {
     let inc = r#"{"action":"inc","value":null}"#;
     for (datagram, reason) in [
         (String::new(), "empty"),
@@ -79,29 +90,35 @@ fn what_is_wrong_is_refused_with_a_reason() {
         (metric("n", inc, &format!("{}1{}", r#"{"a":"#.repeat(5_000), "}".repeat(5_000))), "not_json"),
         (format!("{}{}", metric("n", inc, "{}"), metric("n", inc, "{}")), "not_json"),
     ] {
-        assert_eq!(series(&datagram).unwrap_err(), reason, "{datagram:.80}");
+        assert_eq!(parse(&datagram).unwrap_err(), reason, "{datagram:.80}");
         let out = decoded(&datagram);
         assert_eq!((out.counts.received, out.counts.facts), (1, 0));
     }
 }
 
-#[test]
-fn rules_reach_labels_and_what_no_rule_is_about_is_equal() {
-    struct Mask;
-    impl Redactor for Mask {
-        fn message(&self, _: &mut metlog_wire::Message) -> Result<(), &'static str> {
-            Ok(())
-        }
-        fn tags(&self, tags: &mut Vec<(String, String)>) {
-            tags.iter_mut().filter(|(key, _)| key == "server").for_each(|(_, value)| *value = "***".into());
-        }
-        fn covers_tag(&self, key: &str) -> bool {
-            key == "server"
+/// Privacy rules that mask the tag `server`.
+struct MaskServer;
+
+impl Redactor for MaskServer {
+    fn message(&self, _: &mut metlog_wire::Message) -> Result<(), &'static str> {
+        Ok(())
+    }
+    fn tags(&self, tags: &mut Vec<(String, String)>) {
+        for (_, value) in tags.iter_mut().filter(|(key, _)| key == "server") {
+            *value = "***".into();
         }
     }
+    fn covers_tag(&self, key: &str) -> bool {
+        key == "server"
+    }
+}
+
+#[test]
+fn redaction_masks_a_label_and_changes_nothing_else() {
     let datagram = metric("n", r#"{"action":"observe","value":0.25}"#, r#"{"server":"host-7","topic":"a,b"}"#);
-    let redacted = OsloMetrics::redact(datagram.as_bytes(), &Mask).datagram.unwrap();
+    let redacted = OsloMetrics::redact(datagram.as_bytes(), &MaskServer).datagram.unwrap();
     let redacted = String::from_utf8(redacted).unwrap();
     assert!(!redacted.contains("host-7"), "{redacted}");
-    assert_eq!(series(&redacted), Ok((MetricKind::Timer, "oslo_messaging.n;server=***;topic=a,b".to_owned(), 0.25)));
+    let series = "oslo_messaging.n;server=***;topic=a,b".to_owned();
+    assert_eq!(parse(&redacted), Ok(Parsed { kind: MetricKind::Timer, series, value: 0.25 }));
 }

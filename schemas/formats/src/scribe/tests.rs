@@ -1,4 +1,8 @@
-//! Log entries: Milo spans from both sides, base64 Zipkin spans, and messages.
+//! Tests of Scribe's decoder. A log *entry* has a category and a message, and the category says what the message holds:
+//! Milo spans, a Zipkin span in base64, or plain text.
+//!
+//! Milo is a tracing framework. Its messages are series of *frames*, each a magic number, a length and one Thrift span.
+//! `counts.facts` is the number of accepted spans and messages.
 use super::*;
 use crate::thrift::write::{Writer, code};
 use crate::{Decoded, Entry, Format};
@@ -15,34 +19,81 @@ fn decode(entry: &[u8]) -> Decoded {
     out
 }
 
+/// A datagram with one log entry.
 fn entry(category: &[u8], message: &[u8]) -> Vec<u8> {
     entries([(category, message)].into_iter())
 }
 
-/// A frame for one side of a call: events by type and time, an annotation, a counter.
-fn frame(events: &[(i32, i64, &str)]) -> Vec<u8> {
-    frame_of("Echo.ping", 7, 3, events)
+/// The field ids of Milo's span.
+mod span_field {
+    pub const TRACE_ID: i16 = 1;
+    pub const NAME: i16 = 2;
+    pub const ID: i16 = 3;
+    pub const PARENT_ID: i16 = 4;
+    pub const CLIENT_HOST: i16 = 5;
+    pub const SERVER_HOST: i16 = 6;
+    pub const EVENTS: i16 = 7;
+    pub const ANNOTATIONS: i16 = 8;
+    pub const COUNTERS: i16 = 9;
 }
 
-fn frame_of(name: &str, id: i64, parent: i64, events: &[(i32, i64, &str)]) -> Vec<u8> {
+/// The field ids of Milo's event.
+mod event_field {
+    pub const TIMESTAMP: i16 = 1;
+    pub const TYPE: i16 = 2;
+    pub const VALUE: i16 = 3;
+}
+
+/// The types of Milo's events.
+const CLIENT_SEND: i32 = 1;
+const CLIENT_RECV: i32 = 2;
+const SERVER_SEND: i32 = 3;
+const SERVER_RECV: i32 = 4;
+const CUSTOM: i32 = 5;
+
+/// The first bytes of a frame.
+const MAGIC: &[u8] = &[0x8b, 0xad, 0xf0, 0x0d];
+
+/// The span ids of the test trace: a root, and the two calls that it makes.
+const ROOT_ID: i64 = 3;
+const PING_ID: i64 = 7;
+const TAKE_ID: i64 = 8;
+const NO_PARENT: i64 = 0;
+
+/// An event's type, its time in µs, and its text.
+type Event<'a> = (i32, i64, &'a str);
+
+/// A frame for the call `Echo.ping`.
+fn ping_frame(events: &[Event<'_>]) -> Vec<u8> {
+    frame("Echo.ping", PING_ID, ROOT_ID, events)
+}
+
+/// A frame with a span of trace -5 between the hosts `c1` and `s1`, which has one annotation and one counter.
+fn frame(name: &str, id: i64, parent_id: i64, events: &[Event<'_>]) -> Vec<u8> {
     let mut span = Writer::default();
-    span.field(code::I64, 1).i64(-5).field(code::BYTES, 2).string(name.as_bytes()).field(code::I64, 3).i64(id);
-    span.field(code::I64, 4).i64(parent).field(code::BYTES, 5).string(b"c1").field(code::BYTES, 6).string(b"s1");
-    span.field(code::LIST, 7).list(code::STRUCT, events.len());
-    for (of, at, text) in events {
-        span.field(code::I64, 1).i64(*at).field(code::I32, 2).i32(*of);
-        span.field(code::BYTES, 3).string(text.as_bytes()).stop();
+    span.field(code::I64, span_field::TRACE_ID).i64(-5);
+    span.field(code::BYTES, span_field::NAME).string(name.as_bytes());
+    span.field(code::I64, span_field::ID).i64(id);
+    span.field(code::I64, span_field::PARENT_ID).i64(parent_id);
+    span.field(code::BYTES, span_field::CLIENT_HOST).string(b"c1");
+    span.field(code::BYTES, span_field::SERVER_HOST).string(b"s1");
+    span.field(code::LIST, span_field::EVENTS).list(code::STRUCT, events.len());
+    for &(event_type, micros, text) in events {
+        span.field(code::I64, event_field::TIMESTAMP).i64(micros);
+        span.field(code::I32, event_field::TYPE).i32(event_type);
+        span.field(code::BYTES, event_field::VALUE).string(text.as_bytes()).stop();
     }
-    span.field(code::MAP, 8).map(code::BYTES, code::BYTES, 1).string(b"user").string(b"u7");
-    span.field(code::MAP, 9).map(code::BYTES, code::I64, 1).string(b"rows").i64(42).stop();
-    [&[0x8b, 0xad, 0xf0, 0x0d], &(span.bytes.len() as u32).to_be_bytes()[..], &span.bytes].concat()
+    span.field(code::MAP, span_field::ANNOTATIONS).map(code::BYTES, code::BYTES, 1).string(b"user").string(b"u7");
+    span.field(code::MAP, span_field::COUNTERS).map(code::BYTES, code::I64, 1).string(b"rows").i64(42).stop();
+    let length = (span.bytes.len() as u32).to_be_bytes();
+    [MAGIC, &length[..], &span.bytes[..]].concat()
 }
 
 #[test]
-fn both_sides_of_a_call_of_milo() {
+fn each_side_of_a_milo_call_becomes_a_row() {
     // The client's events are swapped, as in Milo's Python client.
-    let client = frame(&[(2, 1_000, ""), (5, 1_500, "cache miss"), (1, 2_000, "")]);
-    let server = frame(&[(4, 1_200, "ping"), (3, 1_700, "")]);
+    let client = ping_frame(&[(CLIENT_RECV, 1_000, ""), (CUSTOM, 1_500, "cache miss"), (CLIENT_SEND, 2_000, "")]);
+    let server = ping_frame(&[(SERVER_RECV, 1_200, "ping"), (SERVER_SEND, 1_700, "")]);
     let message = [client, server].concat();
     let entry = entry(milo::CATEGORY, &message);
     assert_eq!(Scribe::count(&entry), 2);
@@ -51,8 +102,9 @@ fn both_sides_of_a_call_of_milo() {
     let spans = Spans::new(&out.rows.of::<SpanRows>().finish().unwrap()).unwrap();
     let rows: Vec<_> = spans
         .iter()
-        .map(|of| {
-            (of.kind().word(), of.start_unix_nanos(), of.duration_nanos(), of.resource_attributes().text("host.name"))
+        .map(|span| {
+            let host = span.resource_attributes().text("host.name");
+            (span.kind().word(), span.start_unix_nanos(), span.duration_nanos(), host)
         })
         .collect();
     assert_eq!(
@@ -62,7 +114,7 @@ fn both_sides_of_a_call_of_milo() {
     for span in spans.iter() {
         assert_eq!((span.trace_id(), span.span_id()), ("0000000000000000fffffffffffffffb", "0000000000000007"));
         assert_eq!((span.parent_span_id(), span.service(), span.name()), ("0000000000000003", "Echo", "Echo.ping"));
-        let attributes: Vec<_> = span.attributes().map(|of| (of.key, of.text)).collect();
+        let attributes: Vec<_> = span.attributes().map(|attribute| (attribute.key, attribute.text)).collect();
         assert_eq!(attributes, [("user", "u7"), ("rows", "42")]);
         assert_eq!((span.source(), span.extra("milo.client_host")), ("milo", Some("c1")));
     }
@@ -71,26 +123,36 @@ fn both_sides_of_a_call_of_milo() {
     assert_eq!(spans.get(1).events().next().unwrap().attributes.text("value"), Some("ping"));
 }
 
+/// A root has no events. The servers' clocks are far ahead here, and must not affect any span with a client side.
 #[test]
-fn a_root_spans_its_calls_by_its_own_clock() {
-    let both_sides = frame_of("Stock.take", 8, 3, &[(1, 3_000, ""), (4, 90_000, ""), (3, 90_500, ""), (2, 4_000, "")]);
-    let calls = [frame(&[(1, 1_000, ""), (2, 2_000, "")]), frame(&[(4, 80_000, ""), (3, 80_500, "")]), both_sides];
-    let message = [frame_of("Checkout", 3, 0, &[]), calls.concat()].concat();
+fn a_root_takes_its_times_from_the_client_sides_of_its_calls() {
+    let root = frame("Checkout", ROOT_ID, NO_PARENT, &[]);
+    let client_side = ping_frame(&[(CLIENT_SEND, 1_000, ""), (CLIENT_RECV, 2_000, "")]);
+    let server_side = ping_frame(&[(SERVER_RECV, 80_000, ""), (SERVER_SEND, 80_500, "")]);
+    let both_sides = frame(
+        "Stock.take",
+        TAKE_ID,
+        ROOT_ID,
+        &[(CLIENT_SEND, 3_000, ""), (SERVER_RECV, 90_000, ""), (SERVER_SEND, 90_500, ""), (CLIENT_RECV, 4_000, "")],
+    );
+    let message = [root, client_side, server_side, both_sides].concat();
     let mut out = decode(&entry(milo::CATEGORY, &message));
     let spans = Spans::new(&out.rows.of::<SpanRows>().finish().unwrap()).unwrap();
     let times = |span: metlog_model::span::read::Span<'_>| (span.start_unix_nanos(), span.end_unix_nanos());
     assert_eq!((spans.get(0).service(), times(spans.get(0))), ("Checkout", (1_000_000, 4_000_000)));
-    assert_eq!(times(spans.get(3)), (3_000_000, 4_000_000));
+    assert_eq!(times(spans.get(3)), (3_000_000, 4_000_000), "a span with both sides uses the client's clock");
 }
 
 #[test]
-fn what_is_no_frame_is_refused_and_the_rest_is_not() {
-    let good = frame(&[(1, 1, "")]);
+fn a_bad_frame_is_refused_and_the_other_frames_are_kept() {
+    let good = ping_frame(&[(CLIENT_SEND, 1, "")]);
     for (message, facts, rejected) in [
         ([&good[..], b"junk"].concat(), 1, vec![("milo_bad_frame", 1)]),
         (good[..good.len() - 1].to_vec(), 0, vec![("milo_bad_frame", 1)]),
         (Vec::new(), 0, vec![("empty", 1)]),
+        // A length far beyond the message.
         (b"\x8b\xad\xf0\x0d\xff\xff\xff\xffx".to_vec(), 0, vec![("milo_bad_frame", 1)]),
+        // A complete frame whose span ends after one byte.
         ([&b"\x8b\xad\xf0\x0d\x00\x00\x00\x01\x0a"[..], &good].concat(), 1, vec![("thrift_truncated", 1)]),
     ] {
         let out = decode(&entry(milo::CATEGORY, &message));
@@ -99,9 +161,13 @@ fn what_is_no_frame_is_refused_and_the_rest_is_not() {
 }
 
 #[test]
-fn zipkin_in_base64_and_messages() {
+fn the_zipkin_category_gives_spans_and_other_categories_give_messages() {
+    // The field ids of Zipkin's span.
+    const TRACE_ID: i16 = 1;
+    const ID: i16 = 4;
+    const TIMESTAMP: i16 = 10;
     let mut span = Writer::default();
-    span.field(code::I64, 1).i64(1).field(code::I64, 4).i64(2).field(code::I64, 10).i64(5).stop();
+    span.field(code::I64, TRACE_ID).i64(1).field(code::I64, ID).i64(2).field(code::I64, TIMESTAMP).i64(5).stop();
     let mut out = decode(&entry(b"zipkin", format!("{}\n", base64(&span.bytes)).as_bytes()));
     assert_eq!((out.counts.facts, out.rows.of::<SpanRows>().len()), (1, 1));
     assert_eq!(decode(&entry(b"zipkin", b"!")).counts.rejected, [("scribe_not_base64", 1)]);
@@ -109,21 +175,29 @@ fn zipkin_in_base64_and_messages() {
     let rows = out.rows.of::<MessageRows>();
     assert_eq!(rows.len(), 1);
     let text = format!("{:?}", rows.finish().unwrap());
+    // The quote after `GET /` shows that the newline was removed.
     assert!(text.contains("web.access") && text.contains("GET /\"") && text.contains("scribe"), "{text}");
 }
 
 proptest! {
-    /// Arbitrary bytes, as an entry or as a message in each category, are counted without a panic.
+    /// Arbitrary bytes, as a datagram or as a message with spans, and a frame with one changed byte.
     #[test]
-    fn any_bytes(bytes in prop::collection::vec(any::<u8>(), 0..120), at in 0usize..1_000, to in any::<u8>()) {
-        let mut changed = frame(&[(1, 1, "x")]);
-        let place = at % changed.len();
-        changed[place] = to;
-        for item in [bytes.clone(), entry(milo::CATEGORY, &bytes), entry(milo::CATEGORY, &changed), entry(b"zipkin", &bytes)] {
-            let mut out = decode(&item);
-            prop_assert_eq!(out.counts.received, out.counts.facts + out.counts.rejected.iter().map(|of| of.1).sum::<u64>());
+    fn arbitrary_and_damaged_input_is_counted_without_a_panic(
+        bytes in prop::collection::vec(any::<u8>(), 0..120),
+        position in 0usize..1_000,
+        new_byte in any::<u8>(),
+    ) {
+        let mut damaged = ping_frame(&[(CLIENT_SEND, 1, "x")]);
+        let index = position % damaged.len();
+        damaged[index] = new_byte;
+        let datagrams =
+            [bytes.clone(), entry(milo::CATEGORY, &bytes), entry(milo::CATEGORY, &damaged), entry(b"zipkin", &bytes)];
+        for datagram in datagrams {
+            let mut out = decode(&datagram);
+            let rejected: u64 = out.counts.rejected.iter().map(|(_, count)| count).sum();
+            prop_assert_eq!(out.counts.received, out.counts.facts + rejected);
             prop_assert!(out.rows.of::<SpanRows>().finish().is_ok());
-            let _ = (Scribe::count(&item), Scribe::describe(&item));
+            let _ = (Scribe::count(&datagram), Scribe::describe(&datagram));
         }
     }
 }

@@ -1,4 +1,7 @@
-//! Privacy rules apply to every part of a span in every format, and leave everything else unchanged.
+//! Tests of privacy rules on Jaeger, Zipkin and Scribe input. The rules must reach every part of a span, and leave
+//! everything else unchanged.
+//!
+//! Redaction re-encodes what it keeps in another format, and returns those datagrams in `moved`, with their codes.
 use crate::{Decoded, Entry, Redactor};
 use crate::{jaeger, scribe, zipkin};
 use arrow::array::RecordBatch;
@@ -8,16 +11,22 @@ use metlog_wire::Message;
 
 const AT: Entry = Entry { index: 0, received_at: 1_700_000_001_000_000 };
 
-/// Masks the named fields, and `secret` in strings; drops everything from one service.
-struct Rules(&'static [&'static str], Option<&'static str>);
+/// Privacy rules that always mask the word `secret` in a payload.
+#[derive(Default)]
+struct Rules {
+    /// The keys of the fields whose values are masked.
+    masked_keys: &'static [&'static str],
+    /// The service whose spans and messages are dropped.
+    dropped_service: Option<&'static str>,
+}
 
 impl Redactor for Rules {
     fn message(&self, message: &mut Message) -> Result<(), &'static str> {
-        if Some(message.logger.as_str()) == self.1 {
+        if Some(message.logger.as_str()) == self.dropped_service {
             return Err(crate::DROPPED);
         }
         for (key, value) in &mut message.fields {
-            if self.0.contains(&key.as_str()) {
+            if self.masked_keys.contains(&key.as_str()) {
                 "XXX".clone_into(value);
             }
         }
@@ -41,36 +50,43 @@ fn rows(out: &mut Decoded) -> RecordBatch {
 }
 
 /// A datagram's rows after redaction.
-fn left(code: u8, datagram: &[u8], rules: &Rules) -> RecordBatch {
+fn redacted_rows(code: u8, datagram: &[u8], rules: &Rules) -> RecordBatch {
     let redacted = crate::redact(code, datagram, rules);
-    let (code, item) = redacted.moved.first().expect("something is left");
+    let (code, item) = redacted.moved.first().expect("redaction keeps some spans");
     rows(&mut decode(*code, item))
 }
 
-const ZIPKIN: &[u8] = br#"[{"traceId":"5982fe77008310cc80f1da5e10147517","parentId":"90394f6bcffb5d13","id":"67fae42571535f60",
+/// A span of the service `apm` that uses every part of Zipkin's model, and a minimal span of another service.
+const ZIPKIN: &[u8] = concat!(
+    r#"[{"traceId":"5982fe77008310cc80f1da5e10147517","parentId":"90394f6bcffb5d13","id":"67fae42571535f60",
     "kind":"SERVER","name":"get secret","timestamp":1516781775726000,"duration":26000,
-    "localEndpoint":{"serviceName":"apm","ipv4":"10.0.0.1","port":80},"remoteEndpoint":{"serviceName":"front","ipv4":"10.0.0.2"},
-    "annotations":[{"timestamp":1516781775727000,"value":"secret wait"}],"tags":{"user":"u7","http.path":"/a"},"shared":true},
-    {"traceId":"1","id":"2","localEndpoint":{"serviceName":"other"}}]"#;
+    "localEndpoint":{"serviceName":"apm","ipv4":"10.0.0.1","port":80},"#,
+    r#""remoteEndpoint":{"serviceName":"front","ipv4":"10.0.0.2"},
+    "annotations":[{"timestamp":1516781775727000,"value":"secret wait"}],"#,
+    r#""tags":{"user":"u7","http.path":"/a"},"shared":true},
+    {"traceId":"1","id":"2","localEndpoint":{"serviceName":"other"}}]"#,
+)
+.as_bytes();
 
 #[test]
-fn what_no_rule_is_about_is_equal() {
-    let rules = Rules(&["nothing"], None);
+fn spans_that_no_rule_matches_are_unchanged() {
+    let rules = Rules { masked_keys: &["nothing"], ..Rules::default() };
     let harmless = String::from_utf8(ZIPKIN.to_vec()).unwrap().replace("secret", "cart");
     let jaeger = metlog_model::span::unhex(jaeger::COMPACT).unwrap();
     for (code, datagram) in [(zipkin::CODE, harmless.as_bytes()), (jaeger::CODE, &jaeger)] {
-        let left = left(code, datagram, &rules);
-        let right = rows(&mut decode(code, datagram));
-        for (at, field) in left.schema().fields().iter().enumerate() {
-            assert_eq!(left.column(at), right.column(at), "{} of {code}", field.name());
+        let redacted = redacted_rows(code, datagram, &rules);
+        let original = rows(&mut decode(code, datagram));
+        for (at, field) in redacted.schema().fields().iter().enumerate() {
+            assert_eq!(redacted.column(at), original.column(at), "column {} of format {code}", field.name());
         }
     }
 }
 
+/// An *extra* is data that OTLP has no field for. The extra `zipkin.remote` has a copy of the attribute `net.peer.ip`.
 #[test]
-fn rules_reach_names_attributes_events_and_what_repeats_them() {
-    let rules = Rules(&["user", "net.peer.ip", "host.ip"], None);
-    let batch = left(zipkin::CODE, ZIPKIN, &rules);
+fn rules_mask_names_attributes_and_events_and_remove_extras_with_copies() {
+    let rules = Rules { masked_keys: &["user", "net.peer.ip", "host.ip"], ..Rules::default() };
+    let batch = redacted_rows(zipkin::CODE, ZIPKIN, &rules);
     let text = format!("{batch:?}");
     for gone in ["secret", "u7", "10.0.0.1", "10.0.0.2"] {
         assert!(!text.contains(gone), "{gone} is left: {text}");
@@ -83,9 +99,10 @@ fn rules_reach_names_attributes_events_and_what_repeats_them() {
 
 #[test]
 fn spans_and_messages_that_a_rule_drops_are_counted() {
-    let rules = Rules(&[], Some("apm"));
+    let rules = Rules { dropped_service: Some("apm"), ..Rules::default() };
     let redacted = crate::redact(zipkin::CODE, ZIPKIN, &rules);
     assert_eq!((redacted.rejected.as_slice(), redacted.moved.len()), (&[(crate::DROPPED, 1)][..], 1));
+    // Three Scribe entries, as category and message: one is masked, one is dropped, and one is unreadable.
     let entries =
         scribe::entries([(&b"web"[..], &b"the secret"[..]), (b"apm", b"x"), (b"Milo-Trace", b"junk")].into_iter());
     let redacted = crate::redact(scribe::CODE, &entries, &rules);
@@ -98,17 +115,19 @@ fn spans_and_messages_that_a_rule_drops_are_counted() {
 }
 
 #[test]
-fn losses_of_a_client_are_noted_also_where_there_are_rules() {
-    let datagram = jaeger::numbered_batch(3, 2);
-    let redacted = crate::redact(jaeger::CODE, &datagram, &Rules(&[], None));
-    let stub = redacted.datagram.expect("its number is left");
+fn redaction_keeps_a_jaeger_batchs_sequence_number_in_a_stub() {
+    let sequence_number = 3;
+    let span_count = 2;
+    let datagram = jaeger::numbered_batch(sequence_number, span_count);
+    let redacted = crate::redact(jaeger::CODE, &datagram, &Rules::default());
+    let stub = redacted.datagram.expect("a numbered batch leaves a stub");
     let mut out = decode(jaeger::CODE, &stub);
-    assert_eq!((out.counts.received, rows(&mut out).num_rows()), (0, 0), "and no span");
-    assert_eq!(decode(redacted.moved[0].0, &redacted.moved[0].1).counts.facts, 2);
-    assert_eq!(jaeger::noted(&stub), jaeger::noted(&datagram));
-    assert!(
-        crate::redact(jaeger::CODE, &metlog_model::span::unhex(jaeger::COMPACT).unwrap(), &Rules(&[], None))
-            .datagram
-            .is_none()
-    );
+    assert_eq!((out.counts.received, rows(&mut out).num_rows()), (0, 0), "the stub has no spans");
+    let (code, moved_spans) = &redacted.moved[0];
+    assert_eq!(decode(*code, moved_spans).counts.facts, 2);
+    assert_eq!(jaeger::noted(&stub), jaeger::noted(&datagram), "the stub reports the same sender, number and drops");
+
+    let unnumbered = metlog_model::span::unhex(jaeger::COMPACT).unwrap();
+    let redacted = crate::redact(jaeger::CODE, &unnumbered, &Rules::default());
+    assert!(redacted.datagram.is_none(), "a batch without a number leaves no stub");
 }

@@ -1,14 +1,33 @@
-//! statsd lines as clients send them, good and bad, in one notation.
+//! Tests of the statsd line parser, on the lines of etsy's original statsd and of DogStatsD, valid and invalid.
+//!
+//! The expected results are strings, one for each callback of the parser:
+//!
+//! ```text
+//! name c 1@0.5#tags   a value: name, kind (counter, gauge, timer or set), value, and any rate and tags
+//! name g +4           a gauge's delta, which always has a sign
+//! name s 'x'          a set's member
+//! name c 1 at 5       a value with its own time, in µs
+//! event title         an event
+//! check name 2        a service check, with its status
+//! bad_value           the reason for refusing a line
+//! ```
 use super::*;
 
-/// Records its callbacks in a notation that tests can compare.
+/// Records the parser's callbacks, in the notation above.
 #[derive(Default)]
-struct Told(Vec<String>);
+struct Recorder {
+    results: Vec<String>,
+}
 
-impl Lines for Told {
+impl Lines for Recorder {
     fn sample(&mut self, sample: Sample<'_>) {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let kind = ["c", "g", "t", "s"][sample.kind as usize];
+        let kind = match sample.kind {
+            MetricKind::Counter => "c",
+            MetricKind::Gauge => "g",
+            MetricKind::Timer => "t",
+            MetricKind::Set => "s",
+        };
         let value = match sample.value {
             Value::Number(number) => format!("{number}"),
             Value::Delta(number) => format!("{number:+}"),
@@ -16,40 +35,40 @@ impl Lines for Told {
         };
         let rate = if sample.rate == 1.0 { String::new() } else { format!("@{}", sample.rate) };
         let tags = if sample.tags.is_empty() { String::new() } else { format!("#{}", text(sample.tags)) };
-        self.0.push(format!("{} {kind} {value}{rate}{tags}", text(sample.name)));
+        self.results.push(format!("{} {kind} {value}{rate}{tags}", text(sample.name)));
     }
     fn sample_at(&mut self, sample: Sample<'_>, timestamp: i64) {
         self.sample(sample);
-        self.0.last_mut().unwrap().push_str(&format!(" at {timestamp}"));
+        self.results.last_mut().unwrap().push_str(&format!(" at {timestamp}"));
     }
     fn message(&mut self, message: &Annotation<'_>) {
-        self.0.push(match message {
+        self.results.push(match message {
             Annotation::Event(event) => format!("event {}", event.title),
             Annotation::Check(check) => format!("check {} {}", check.name, check.status),
         });
     }
     fn bad(&mut self, line: &[u8], reason: Reason) {
         assert!(!line.is_empty() && !line.contains(&b'\n'));
-        self.0.push(reason.reason().to_owned());
+        self.results.push(reason.reason().to_owned());
     }
 }
 
+/// Checks that parsing the datagram gives the `expected` results.
 fn check(datagram: &str, expected: &[&str]) {
-    let mut told = Told::default();
-    parse(datagram.as_bytes(), &mut told);
-    assert_eq!(told.0, expected, "{datagram:?}");
-    // Nothing may depend on the fast path; an ignored section forces the slow path.
+    let mut recorder = Recorder::default();
+    parse(datagram.as_bytes(), &mut recorder);
+    assert_eq!(recorder.results, expected, "{datagram:?}");
+    // Parse a single line again, twice in one datagram. The `\r` forces the first copy off the parser's fast path.
     if !datagram.contains('\n') && !datagram.is_empty() {
-        let mut told = Told::default();
-        parse(format!("{datagram}\r\n\n{datagram}").as_bytes(), &mut told);
-        assert_eq!(told.0, [expected, expected].concat(), "{datagram:?} twice");
+        let mut recorder = Recorder::default();
+        parse(format!("{datagram}\r\n\n{datagram}").as_bytes(), &mut recorder);
+        assert_eq!(recorder.results, [expected, expected].concat(), "{datagram:?} twice");
     }
 }
 
-/// Scenario: lines that etsy's server accepts, including those from its tests and manual.
-/// Guarantees: they mean the same here.
+/// Lines that etsy's server accepts, including those from its tests and manual.
 #[test]
-fn what_etsy_accepts() {
+fn accepts_the_lines_that_etsy_accepts() {
     check("gorets:1|c", &["gorets c 1"]);
     check("gorets:1|c|@0.1", &["gorets c 1@0.1"]);
     check("glork:320|ms|@0.1", &["glork t 320@0.1"]);
@@ -81,7 +100,7 @@ fn what_etsy_accepts() {
 }
 
 #[test]
-fn what_etsy_refuses() {
+fn refuses_malformed_lines_with_a_reason() {
     check("nonsense", &["no_value"]);
     check("a|#b:1|c", &["no_value"]);
     check("a:", &["no_type"]);
@@ -106,7 +125,7 @@ fn what_etsy_refuses() {
 }
 
 #[test]
-fn what_dogstatsd_adds() {
+fn reads_dogstatsds_packed_values_sections_events_and_service_checks() {
     check("page.views:1:2:32|d", &["page.views t 1", "page.views t 2", "page.views t 32"]);
     check("a:1:2:3|ms|@0.5|#t", &["a t 1@0.5#t", "a t 2@0.5#t", "a t 3@0.5#t"]);
     check("a:1:x:-3|ms", &["bad_value"]);
@@ -126,8 +145,9 @@ fn what_dogstatsd_adds() {
     check("_sc|redis|7", &["bad_service_check"]);
 }
 
+/// DogStatsD's section `|c:ID` names a container, and resembles the end of etsy's `key:1|c:2|c`.
 #[test]
-fn a_container_is_not_a_second_value() {
+fn a_container_id_is_not_a_second_value() {
     check("key:1|c|c:2f4a", &["key c 1"]);
     check("key:1|c|c:2", &["key c 1"]);
     check("key:1|c|@0.5|c:2", &["key c 1@0.5"]);
@@ -136,7 +156,7 @@ fn a_container_is_not_a_second_value() {
 }
 
 #[test]
-fn lines_end_with_either_mark() {
+fn lines_end_with_lf_or_crlf() {
     check("a:1|c\r\nb:2|c|#t\r\n\r\n_sc|n|0\r\nc:3|ms\r", &["a c 1", "b c 2#t", "check n 0", "c t 3"]);
     check("b:1|c\r\na:1|c|#t\r", &["b c 1", "a c 1#t"]);
     check("", &[]);
@@ -144,12 +164,13 @@ fn lines_end_with_either_mark() {
 }
 
 #[test]
-fn bytes_that_are_no_text_pass_or_fail_but_never_panic() {
-    let mut told = Told::default();
-    parse(b"\xff\xfe:1|c\n\x00\xff\n:\n|\n||\n::\n_e{\n_sc|\xff|0\n@:|#:|@:", &mut told);
-    assert_eq!(told.0[0], "\u{fffd}\u{fffd} c 1");
+fn invalid_utf8_and_stray_punctuation_cause_no_panic() {
+    let mut recorder = Recorder::default();
+    parse(b"\xff\xfe:1|c\n\x00\xff\n:\n|\n||\n::\n_e{\n_sc|\xff|0\n@:|#:|@:", &mut recorder);
+    assert_eq!(recorder.results[0], "\u{fffd}\u{fffd} c 1");
     assert_eq!(canonical(b"\xff\xfe", b""), Err(Reason::NotUtf8));
-    assert!(told.0[1..].iter().all(|told| !told.contains(' ')), "{:?}", told.0);
+    // All other lines are refused. Only a refusal's result has no space.
+    assert!(recorder.results[1..].iter().all(|result| !result.contains(' ')), "{:?}", recorder.results);
 }
 
 #[test]
@@ -167,6 +188,7 @@ fn rejects_a_line_whole_if_a_colon_may_belong_to_its_name() {
         let reason = if line.contains("::") { "no_value" } else { "bad_value" };
         check(line, &[reason]);
     }
+    // Lines with several colons that are accepted.
     check("a,k=v:2001:db8::1|s\na,k=v:user:7|s", &["a,k=v s '2001:db8::1'", "a,k=v s 'user:7'"]);
     check("a:1:2|ms", &["a t 1", "a t 2"]);
     check("a,k=v:1|ms:2:3|ms", &["a,k=v t 1", "a,k=v t 2", "a,k=v t 3"]);
@@ -204,15 +226,17 @@ fn only_counters_and_gauges_have_their_own_time() {
     check("a:1|g|T1700000000.25|#t", &["a g 1#t at 1700000000250000"]);
     check("a:1:2|ms|T1700000000", &["a t 1", "a t 2"]);
     check("a:1:2|c|T1700000000", &["bad_value"]);
+    // An invalid time is passed on as `i64::MIN`, which is out of range and so is refused later.
     for invalid in ["0", "-5", "12x"] {
         check(&format!("a:1|c|T{invalid}"), &[&format!("a c 1 at {}", i64::MIN)]);
     }
 }
 
+/// Old journals are replayed under `Revision::First`, which accepts or refuses each value of a line separately.
 #[test]
 fn first_revision_reads_each_value_alone() {
-    let mut told = Told::default();
-    parse_in(Revision::First, b"a,r=x:80:1|c\nb:x:4|g\nc:1|g\0\nd:1|c|T5\ne:1:2|c|@x", &mut told);
+    let mut recorder = Recorder::default();
+    parse_in(Revision::First, b"a,r=x:80:1|c\nb:x:4|g\nc:1|g\0\nd:1|c|T5\ne:1:2|c|@x", &mut recorder);
     let expected = ["a,r=x c 80", "a,r=x c 1", "bad_value", "b g 4", "c c 1", "d c 1", "bad_rate", "bad_rate"];
-    assert_eq!(told.0, expected);
+    assert_eq!(recorder.results, expected);
 }

@@ -1,16 +1,24 @@
-//! A datagram with streams means the same as the wire datagram in which each message has all its fields.
+//! Tests of datagrams with *streams*: fields that several messages share, such as a pod's labels, stored only once.
+//!
+//! *Flattening* gives a plain wire datagram, in which each message has a copy of its stream's fields. Both forms must
+//! decode and redact to the same rows. `counts.facts` is the number of accepted messages.
 use super::*;
 use crate::Scratch;
 use arrow::array::RecordBatch;
 use metlog_wire::v1::{Draft, Encoder};
 use std::cell::Cell;
 
-/// Messages 0 to 29, in turn without a stream and with those of two pods.
+/// No shared fields, and the labels of two pods.
+const STREAMS: [&[(&str, &str)]; 3] = [&[], &[("pod", "a"), ("zone", "z")], &[("pod", "b"), ("zone", "z")]];
+
+/// A datagram with the messages 0 to 29, which take turns through [`STREAMS`].
 fn datagram() -> Vec<u8> {
-    let mut writer = Writer::new(Encoder::new(4_096, 0, 0, "host", "", None));
-    for n in 0..30 {
-        let labels = [("pod", ["", "a", "b"][n % 3]), ("zone", "z")];
-        let stream = writer.stream(labels.into_iter().filter(|_| n % 3 > 0));
+    let capacity = 4_096;
+    let sender = 0;
+    let pid = 0;
+    let mut writer = Writer::new(Encoder::new(capacity, sender, pid, "host", "", None));
+    for n in 0..30_usize {
+        let stream = writer.stream(STREAMS[n % 3].iter().copied());
         let payload = n.to_string();
         let draft = Draft { timestamp: 5, r#type: "line", logger: Some("l"), payload: &payload, ..Draft::default() };
         writer.push(&draft, ["token"].into_iter(), [("n", payload.as_str())].into_iter(), stream).unwrap();
@@ -29,18 +37,19 @@ fn rows(code: u8, datagram: &[u8]) -> RecordBatch {
 }
 
 #[test]
-fn it_has_each_stream_once_and_flattens_to_the_same_rows() {
+fn a_datagram_holds_each_stream_once_and_flattens_to_the_same_rows() {
     let datagram = datagram();
     assert_eq!(datagram.windows(4).filter(|bytes| bytes == b"zone").count(), 2);
     let flat = Reader::new(&datagram).unwrap().flatten().unwrap();
     assert_eq!(rows(CODE, &datagram), rows(Wire::CODE, &flat));
+    // A wire datagram's first description is that of its header.
     assert_eq!(Streams::describe(&datagram).unwrap(), Wire::describe(&flat).unwrap()[1..]);
     assert_eq!(Streams::count(&datagram), 30);
-    assert_eq!(decoded(Wire::CODE, &datagram).counts.facts, 0, "no socket takes it");
+    assert_eq!(decoded(Wire::CODE, &datagram).counts.facts, 0, "streams are refused under the code that sockets use");
 }
 
 #[test]
-fn damage_is_counted() {
+fn a_truncated_datagram_is_refused_and_a_damaged_one_is_still_counted() {
     let datagram = datagram();
     for at in 0..datagram.len() {
         assert_eq!(decoded(CODE, &datagram[..at]).counts.facts, 0);
@@ -50,14 +59,19 @@ fn damage_is_counted() {
     }
 }
 
-/// Masks the pod `b` and drops message 4. Counts how often it is shown the pod `a`.
+/// Privacy rules that mask the pod `b`, and drop message 4, which belongs to the pod `a`.
 #[derive(Default)]
-struct Rules(Cell<usize>);
+struct Rules {
+    /// How often the rules were shown the label of the pod `a`.
+    pod_a_visits: Cell<usize>,
+}
 
 impl Redactor for Rules {
     fn message(&self, message: &mut Message) -> Result<(), &'static str> {
         for (_, value) in &mut message.fields {
-            self.0.set(self.0.get() + usize::from(value == "a"));
+            if value == "a" {
+                self.pod_a_visits.set(self.pod_a_visits.get() + 1);
+            }
             *value = value.replace('b', "*");
         }
         if message.payload == "4" { Err(crate::DROPPED) } else { Ok(()) }
@@ -75,15 +89,15 @@ impl Redactor for Rules {
 }
 
 #[test]
-fn rules_apply_to_streams_and_see_an_untouched_one_once() {
+fn rules_apply_to_streams_and_check_an_unchanged_stream_only_once() {
     let datagram = datagram();
     let rules = Rules::default();
     let redacted = Streams::redact(&datagram, &rules);
-    assert_eq!(rules.0.get(), 2, "once alone, and once with the message that is dropped");
+    assert_eq!(rules.pod_a_visits.get(), 2, "the stream is checked once alone, and once with the dropped message");
     let expected = Wire::redact(&Reader::new(&datagram).unwrap().flatten().unwrap(), &rules);
     assert_eq!(redacted.rejected, expected.rejected);
-    let left = redacted.datagram.unwrap();
-    assert_eq!(rows(CODE, &left), rows(Wire::CODE, &expected.datagram.unwrap()));
-    let streams = Reader::new(&left).unwrap().streams;
+    let kept = redacted.datagram.unwrap();
+    assert_eq!(rows(CODE, &kept), rows(Wire::CODE, &expected.datagram.unwrap()));
+    let streams = Reader::new(&kept).unwrap().streams;
     assert_eq!(streams[1..], [[("pod", "a"), ("zone", "z")], [("pod", "*"), ("zone", "z")]]);
 }

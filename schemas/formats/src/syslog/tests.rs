@@ -1,23 +1,28 @@
-//! Syslog as real senders write it, and arbitrary changes of that.
+//! Tests of the syslog parser, on messages as real senders write them and with random damage, and of the *framer*,
+//! which splits a connection's bytes into messages (*frames*). A message ends with a newline or NUL, or begins with its
+//! length. `<13>` at the start of a message is its *priority*, which encodes a facility and a severity.
 use super::*;
 use metlog_model::time::rfc3339;
 use proptest::prelude::*;
 
 /// 2026-01-01T00:00:30Z.
 const NOW: i64 = 1_767_225_630_000_000;
+/// [`NOW`] as text: the timestamp of a message that has no usable time of its own.
 const RECEIPT: &str = "2026-01-01T00:00:30.000000Z";
 
+/// A message as it is journaled: after its time of arrival, the listener's time zone, and the sender's address `peer`.
 fn datagram(time: i64, zone: &str, message: &[u8]) -> Vec<u8> {
     let mut datagram = Vec::new();
     Arrival { time, zone, host: "peer" }.write(message, &mut datagram);
     datagram
 }
 
+/// Parses a message that arrives at [`NOW`], in the zone +01:00.
 fn parsed(text: &str) -> Message {
     message(&datagram(NOW, "+01:00", text.as_bytes())).unwrap()
 }
 
-/// Input; then severity, host, logger, pid and payload; then the time.
+/// Each example is a message, its expected `severity|hostname|logger|pid|payload`, and its expected time in UTC.
 const EXAMPLES: &[(&str, &str, &str)] = &[
     ("<34>Dec 31 22:14:15 web su: 'su root' failed", "2|web|su|0|'su root' failed", "2025-12-31T21:14:15.000000Z"),
     ("<30>Jan  1 01:00:29 cron[12]: started\n", "6|peer|cron|12|started", "2026-01-01T00:00:29.000000Z"),
@@ -73,6 +78,7 @@ fn reads_the_header_and_keeps_the_rest_as_text() {
     assert_eq!(message(&datagram(NOW, "UTC", b"\r\n")), Err("empty"));
 }
 
+/// An RFC 5424 message whose structured data has escapes, a repeated name, and an element without parameters.
 const STRUCTURED: &str = r#"<165>1 - h a web.1 ID47 [x@1 a="\"q\" \] \\ \n" ip="1" ip="é]"][bare] [text]"#;
 
 #[test]
@@ -103,15 +109,26 @@ fn year_and_zone_come_from_the_arrival() {
     }
 }
 
-/// The frames of a stream that arrives in pieces of this size, and the bytes left at its end.
-fn frames(stream: &[u8], piece: usize) -> (Vec<String>, usize) {
-    frames_of(stream.chunks(piece))
+/// The outcome of framing a whole connection.
+#[derive(Debug, PartialEq)]
+struct Framed {
+    /// Each message, or `too long` in place of one that exceeds the limit.
+    messages: Vec<String>,
+    /// The bytes that were still no complete message when the connection closed.
+    leftover_bytes: usize,
 }
 
-fn frames_of<'p>(pieces: impl Iterator<Item = &'p [u8]>) -> (Vec<String>, usize) {
+/// Frames a stream that arrives in pieces of `piece_bytes` bytes.
+fn frames(stream: &[u8], piece_bytes: usize) -> Framed {
+    frame_pieces(stream.chunks(piece_bytes))
+}
+
+/// Frames a stream that arrives in these pieces, after which the connection closes.
+fn frame_pieces<'p>(pieces: impl Iterator<Item = &'p [u8]>) -> Framed {
     let mut framer = Framer::default();
     let mut held = Vec::new();
     let mut found = Vec::new();
+    // As with a socket, an empty read means that the connection has closed.
     for piece in pieces.chain([&[][..]]) {
         held.extend_from_slice(piece);
         let mut rest = &held[..];
@@ -124,7 +141,7 @@ fn frames_of<'p>(pieces: impl Iterator<Item = &'p [u8]>) -> (Vec<String>, usize)
         }
         held = rest.to_vec();
     }
-    (found, held.len())
+    Framed { messages: found, leftover_bytes: held.len() }
 }
 
 #[test]
@@ -132,32 +149,34 @@ fn frames_do_not_depend_on_how_the_stream_is_cut() {
     let stream = b"404 not found\n<1>a\r\n\n6 <2>b\nc\n2 no<3>d\0<4>last";
     let expected = ["404 not found", "<1>a\r", "<2>b\nc", "no", "<3>d", "<4>last"].map(String::from).to_vec();
     for piece in 1..=stream.len() {
-        assert_eq!(frames(stream, piece), (expected.clone(), 0), "{piece}");
+        assert_eq!(frames(stream, piece), Framed { messages: expected.clone(), leftover_bytes: 0 }, "{piece}");
     }
-    assert_eq!(frames(b"9 <1>cut", 3), (vec![], 8));
+    assert_eq!(frames(b"9 <1>cut", 3), Framed { messages: vec![], leftover_bytes: 8 });
 }
 
 #[test]
 fn a_message_that_ends_with_nul_keeps_its_lines() {
-    assert_eq!(frames(b"<1>a\n  b\n<c>\0<2>d\ne\n<3>f\0", 100).0, ["<1>a\n  b\n<c>", "<2>d", "e", "<3>f"]);
+    assert_eq!(frames(b"<1>a\n  b\n<c>\0<2>d\ne\n<3>f\0", 100).messages, ["<1>a\n  b\n<c>", "<2>d", "e", "<3>f"]);
 }
 
 #[test]
 fn text_that_starts_with_a_number_has_no_length() {
-    assert_eq!(frames(b"54 <1 minute\n<2>a\n", 100).0, ["54 <1 minute", "<2>a"]);
+    assert_eq!(frames(b"54 <1 minute\n<2>a\n", 100).messages, ["54 <1 minute", "<2>a"]);
 }
 
+/// `Framer::pause` is how long a sender must be silent before a newline counts as the end of a message.
 #[test]
-fn a_pause_ends_the_last_line_and_is_longest_for_senders_of_nul() {
+fn a_pause_ends_the_last_line_and_is_longest_for_senders_that_end_messages_with_nul() {
     let mut framer = Framer::default();
     let mut rest = &b"<1>a\n"[..];
-    let unknown = framer.pause();
+    let initial_pause = framer.pause();
     assert_eq!(framer.take(&mut rest, Flow::Running), None);
     assert_eq!(framer.take(&mut rest, Flow::Paused), Some(Frame::Message(b"<1>a")));
-    assert!(framer.pause() < unknown);
+    assert!(framer.pause() < initial_pause);
     rest = b"<1>b\0<1>c\nd\n";
-    assert_eq!(framer.next(&mut rest, false), Some(Frame::Message(b"<1>b")));
-    assert!(framer.next(&mut rest, false).is_none() && framer.pause() > unknown);
+    let is_closed = false;
+    assert_eq!(framer.next(&mut rest, is_closed), Some(Frame::Message(b"<1>b")));
+    assert!(framer.next(&mut rest, is_closed).is_none() && framer.pause() > initial_pause);
     assert_eq!(framer.take(&mut rest, Flow::Paused), Some(Frame::Message(b"<1>c\nd")));
 }
 
@@ -165,24 +184,26 @@ fn a_pause_ends_the_last_line_and_is_longest_for_senders_of_nul() {
 fn skips_all_lines_of_a_traceback_that_is_too_long() {
     let stream = format!("<1>a\0<1>b{}\0<1>c\0", "\n  frame".repeat(MESSAGE_BYTES_MAX / 4));
     for piece in [1_000, 1_400, 1 << 20] {
-        assert_eq!(frames(stream.as_bytes(), piece).0, ["<1>a", "too long", "<1>c"]);
+        assert_eq!(frames(stream.as_bytes(), piece).messages, ["<1>a", "too long", "<1>c"]);
     }
 }
 
 #[test]
 fn skips_only_the_message_that_is_too_long() {
-    let text = |bytes: usize| format!("<1>{}", "x".repeat(bytes - 3));
-    let longest = text(MESSAGE_BYTES_MAX);
-    let over = text(MESSAGE_BYTES_MAX + 1);
-    let far = text(3 * MESSAGE_BYTES_MAX);
-    let texts = [&over, &longest, &far, "<2>a"];
+    let with_size = |bytes: usize| format!("<1>{}", "x".repeat(bytes - "<1>".len()));
+    let longest = with_size(MESSAGE_BYTES_MAX);
+    let just_over = with_size(MESSAGE_BYTES_MAX + 1);
+    let far_over = with_size(3 * MESSAGE_BYTES_MAX);
+    let texts = [&just_over, &longest, &far_over, "<2>a"];
     let lines = texts.join("\n");
-    let counted = texts.map(|text| format!("{} {text}", text.len())).concat();
-    for (stream, piece) in [(&lines, 5_000), (&lines, 1 << 20), (&counted, 5_000), (&counted, 1 << 20)] {
-        assert!(frames(stream.as_bytes(), piece).0 == ["too long", &longest, "too long", "<2>a"], "{piece}");
+    let with_lengths = texts.map(|text| format!("{} {text}", text.len())).concat();
+    for (stream, piece) in [(&lines, 5_000), (&lines, 1 << 20), (&with_lengths, 5_000), (&with_lengths, 1 << 20)] {
+        // `assert_eq!` would print 64 KiB on failure.
+        assert!(frames(stream.as_bytes(), piece).messages == ["too long", &longest, "too long", "<2>a"], "{piece}");
     }
 }
 
+/// A redactor that changes nothing.
 struct NoRules;
 
 impl Redactor for NoRules {
@@ -195,6 +216,10 @@ impl Redactor for NoRules {
     }
 }
 
+/// Two of the three framings that the next test draws. The third is a length before the message.
+const ENDS_WITH_NEWLINE: usize = 0;
+const ENDS_WITH_NUL: usize = 1;
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
@@ -206,22 +231,22 @@ proptest! {
         let mut stream = String::new();
         let mut expected = Vec::new();
         for (framing, lines) in messages {
-            let message = format!("<13>{}", lines.join(if framing == 0 { " " } else { "\n" }));
+            let message = format!("<13>{}", lines.join(if framing == ENDS_WITH_NEWLINE { " " } else { "\n" }));
             stream += &match framing {
-                0 => format!("{message}\n"),
-                1 => format!("{message}\0"),
+                ENDS_WITH_NEWLINE => format!("{message}\n"),
+                ENDS_WITH_NUL => format!("{message}\0"),
                 _ => format!("{} {message}", message.len()),
             };
             expected.push(message);
         }
-        prop_assert_eq!(frames(stream.as_bytes(), piece), (expected, 0));
+        prop_assert_eq!(frames(stream.as_bytes(), piece), Framed { messages: expected, leftover_bytes: 0 });
     }
 
     #[test]
     fn any_split_of_any_stream_gives_the_same_frames(
         pieces in prop::collection::vec("(<1>|<|>|1|4 | |a|\n|\x00){1,4}", 1..12),
     ) {
-        prop_assert_eq!(frames_of(pieces.iter().map(String::as_bytes)), frames(pieces.concat().as_bytes(), 1_000));
+        prop_assert_eq!(frame_pieces(pieces.iter().map(String::as_bytes)), frames(pieces.concat().as_bytes(), 1_000));
     }
 
     #[test]
@@ -229,13 +254,16 @@ proptest! {
         example in 0..=EXAMPLES.len(),
         edits in prop::collection::vec((0..100usize, 0..3usize, "[<>\\[\\]\\\\\" :=.09é\n\\-]{0,2}"), 1..4),
     ) {
-        let mut bytes = EXAMPLES.get(example).map_or(STRUCTURED, |example| example.0).as_bytes().to_vec();
+        // The index after the last example selects `STRUCTURED`.
+        let mut bytes = EXAMPLES.get(example).map_or(STRUCTURED, |&(text, _, _)| text).as_bytes().to_vec();
         for (at, removed, inserted) in edits {
             let at = at % bytes.len().max(1);
             bytes.splice(at..bytes.len().min(at + removed), inserted.bytes());
         }
+        // The framer must not panic.
         frames(&bytes, 7);
         let datagram = datagram(NOW, "Europe/Berlin", &bytes);
+        // Redaction converts the message to Metlog JSON, which must describe the same row.
         let (code, json) = &crate::redact(CODE, &datagram, &NoRules).moved[0];
         prop_assert_eq!(crate::describe(*code, json).unwrap(), crate::describe(CODE, &datagram).unwrap());
     }

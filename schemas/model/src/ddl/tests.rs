@@ -1,11 +1,12 @@
-//! The statements name every column, and a URL cannot escape its quotes.
+//! Tests of the SQL statements that declare the warehouse's tables to other query engines, such as Hive and DuckDB. The
+//! statements must name every column with the right type, and no warehouse URL may break out of its string literal.
 use super::*;
 use crate::table::{list_type, map_type, timestamp_type};
 use arrow::datatypes::Fields;
 use std::sync::Arc;
 
 #[test]
-fn names_go_there_and_back() {
+fn each_dialect_is_found_by_its_exact_name() {
     for dialect in Dialect::ALL {
         assert_eq!(Dialect::from_name(dialect.name()), Some(dialect));
     }
@@ -14,24 +15,26 @@ fn names_go_there_and_back() {
 
 #[test]
 fn every_column_is_named_in_every_dialect() {
-    for dialect in Engine::ALL {
-        let sql = dialect.statements("file:///warehouse/").unwrap();
+    for engine in Engine::ALL {
+        let sql = engine.statements("file:///warehouse/").unwrap();
         for table in Table::ALL {
+            // Blank lines separate the statements of different tables.
             let part = sql.split("\n\n").find(|part| part.contains(&format!("/warehouse/{}", table.name()))).unwrap();
             let schema = table.schema();
             let own = schema.fields().iter().map(|field| field.name().as_str());
             for column in own.chain(PARTITION_COLUMNS.iter().map(|(name, _)| *name)) {
                 let quoted = part.contains(&format!("`{column}`")) || part.contains(&format!("\"{column}\""));
-                assert!(quoted, "{dialect:?} lacks {}.{column}:\n{part}", table.name());
+                assert!(quoted, "{engine:?} lacks {}.{column}:\n{part}", table.name());
             }
         }
         assert!(!sql.contains("warehouse//"), "{sql}");
         assert!(sql.starts_with("-- ") && sql.ends_with(";\n"), "{sql}");
+        // A tool that splits the script at semicolons must not find one in a comment.
         assert!(!sql.lines().any(|line| line.starts_with("--") && line.contains(';')), "{sql}");
     }
 }
 
-/// Every kind of type, nested.
+/// A list of structs, each with a timestamp, a list and a map.
 fn nested() -> DataType {
     let mark = Fields::from(vec![
         Field::new("at", timestamp_type(), false),
@@ -57,7 +60,7 @@ fn nested_types_keep_their_shape_and_names() {
 }
 
 #[test]
-fn a_type_without_a_name_is_an_error_that_says_where() {
+fn an_unsupported_type_is_an_error_with_the_path_of_its_column() {
     for r#type in [DataType::UInt64, DataType::FixedSizeBinary(16), DataType::Timestamp(TimeUnit::Nanosecond, None)] {
         let item = Field::new("element", DataType::Struct(vec![Field::new("id", r#type.clone(), false)].into()), true);
         let list = DataType::List(Arc::new(item));
@@ -98,7 +101,7 @@ fn hive_4_gets_the_settings_for_empty_maps_and_times() {
 }
 
 #[test]
-fn an_address_cannot_leave_its_quotes() {
+fn a_url_cannot_break_out_of_its_string_literal() {
     let evil = "s3://b/x'; DROP TABLE messages; --\\'\n${system:x}%27\"`%0a%";
     for dialect in Dialect::ALL {
         let sql = statements(dialect, evil).unwrap();
@@ -121,11 +124,11 @@ fn an_address_cannot_leave_its_quotes() {
 }
 
 #[test]
-fn a_local_path_is_one_for_duckdb() {
+fn file_urls_are_percent_decoded_and_duckdb_gets_a_path_with_escaped_wildcards() {
     let sql = statements(Dialect::Duckdb, "file:///a%20b/[c]*").unwrap();
     assert!(sql.contains("read_parquet('/a b/[[]c][*]/messages/*/*/*.parquet',"), "{sql}");
     assert!(statements(Dialect::Spark, "file:///a%20b").unwrap().contains("LOCATION 'file:///a b/messages';"));
-    assert_eq!(decoded("%ff%zz%4"), "%ff%zz%4");
+    assert_eq!(decoded("%ff%zz%4"), "%ff%zz%4", "invalid escapes stay as they are");
 }
 
 #[test]

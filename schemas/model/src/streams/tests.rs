@@ -1,4 +1,5 @@
-//! Rows that share fields equal rows that each have their own.
+//! Tests of *streams*: fields that many rows share, such as a pod's labels or a span's resource. A *compact* batch
+//! holds each stream once. It must save memory, and must expand to the same rows as if each row had its own copy.
 use super::*;
 use crate::rows::MessageRows;
 use crate::span::{SpanRows, Value};
@@ -6,14 +7,25 @@ use crate::table::{RowBuilder, Table};
 
 type Pairs<'p> = &'p [(&'p str, &'p str)];
 
+const RECEIVED_AT: i64 = 1;
+
+/// The memory of one copy of the field `label` with a value of 1,000 bytes: the key, the value and two offsets.
+const LABEL_COPY_BYTES: usize = "label".len() + 1_000 + 2 * size_of::<i32>();
+
+/// Appends a message with its `own` fields and, if given, the fields of a `stream`.
 fn add(rows: &mut MessageRows, own: Pairs<'_>, stream: Option<Pairs<'_>>) {
     let stream = stream.map(|fields| rows.stream(fields.iter().copied()));
     let mut row = rows.begin();
-    own.iter().for_each(|(key, value)| row.field(key, value));
-    stream.into_iter().for_each(|stream| row.share(stream));
-    row.commit(1);
+    for (key, value) in own {
+        row.field(key, value);
+    }
+    if let Some(stream) = stream {
+        row.share(stream);
+    }
+    row.commit(RECEIVED_AT);
 }
 
+/// The fields of each row of an expanded batch.
 fn fields(batch: &RecordBatch) -> Vec<Vec<(&str, &str)>> {
     let entries = Entries::new(batch["fields"].as_map());
     (0..batch.num_rows()).map(|row| entries.pairs(row)).collect()
@@ -31,9 +43,11 @@ fn a_compact_batch_expands_to_the_rows_that_copies_give() {
     ];
     let mut shared = MessageRows::default();
     let mut copied = MessageRows::default();
-    for (own, stream) in lists.iter().flat_map(|own| lists.iter().map(move |stream| (own, stream))) {
-        add(&mut shared, own, Some(stream));
-        add(&mut copied, &[*own, *stream].concat(), None);
+    for own in lists {
+        for stream in lists {
+            add(&mut shared, own, Some(stream));
+            add(&mut copied, &[own, stream].concat(), None);
+        }
     }
     let compact = shared.finish_compact().unwrap();
     let copied = copied.finish_compact().unwrap();
@@ -41,19 +55,24 @@ fn a_compact_batch_expands_to_the_rows_that_copies_give() {
     assert_ne!(compact.schema(), copied.schema());
     assert_eq!(expand(&compact).unwrap(), copied);
     assert_eq!(expand(&compact.slice(7, 25)).unwrap(), copied.slice(7, 25));
-    assert_eq!(expand(&compact.project(&[9, 0]).unwrap()).unwrap(), copied.project(&[9, 0]).unwrap());
+    let fields_and_timestamp = [9, 0];
+    let projected = compact.project(&fields_and_timestamp).unwrap();
+    assert_eq!(expand(&projected).unwrap(), copied.project(&fields_and_timestamp).unwrap());
 }
 
 #[test]
 fn a_stream_is_held_once() {
     let label = "x".repeat(1_000);
     let mut rows = MessageRows::default();
-    (0..1_000).for_each(|_| add(&mut rows, &[("n", "1")], Some(&[("label", &label)])));
+    for _ in 0..1_000 {
+        add(&mut rows, &[("n", "1")], Some(&[("label", &label)]));
+    }
     let batch = rows.finish_compact().unwrap();
     assert!(batch["fields"].get_array_memory_size() < 30_000);
-    assert_eq!(shared_bytes(&batch), 1_000 * (5 + 1_000 + 8));
+    assert_eq!(shared_bytes(&batch), 1_000 * LABEL_COPY_BYTES);
 }
 
+/// Appends a span whose resource has these attributes.
 fn add_span(rows: &mut SpanRows, resource: Pairs<'_>) {
     let mut set = rows.resource("otlp");
     for (key, value) in resource {
@@ -61,20 +80,22 @@ fn add_span(rows: &mut SpanRows, resource: Pairs<'_>) {
     }
     let mut row = rows.begin();
     row.trace_id([1; 16]).span_id([1; 8]);
-    row.commit(1).unwrap();
+    row.commit(RECEIVED_AT).unwrap();
 }
 
 #[test]
 fn spans_get_their_own_resources_back() {
     let lists: [Pairs<'_>; 5] =
         [&[], &[("pod", "a")], &[("pod", "ä")], &[("zone", "a")], &[("pod", "a"), ("zone", "")]];
+    // Each resource follows each other one, and the empty resource comes last.
     let pairs = lists.iter().flat_map(|first| lists.iter().flat_map(move |second| [*first, *second]));
     let resources = Vec::from_iter(pairs.chain([lists[0]]));
     let mut rows = SpanRows::default();
+    // The second round reuses the builder after `finish`.
     for _ in 0..2 {
         for resource in &resources {
             add_span(&mut rows, resource);
-            assert!(rows.begin().commit(1).is_err());
+            assert!(rows.begin().commit(RECEIVED_AT).is_err(), "a span without ids is refused");
         }
         let batch = rows.finish().unwrap();
         assert_eq!(batch.schema(), Table::Spans.schema());
@@ -87,15 +108,19 @@ fn spans_get_their_own_resources_back() {
 fn a_resource_is_held_once() {
     let labels = ["x", "y"].map(|letter| letter.repeat(1_000));
     let mut rows = SpanRows::default();
-    (0..1_000).for_each(|nth| add_span(&mut rows, &[("label", &labels[nth / 3 % 2])]));
+    // The two resources alternate, in runs of three spans.
+    for nth in 0..1_000 {
+        add_span(&mut rows, &[("label", &labels[nth / 3 % 2])]);
+    }
     assert!(rows.text_bytes() > 1_000_000);
     let batch = rows.finish_compact().unwrap();
     assert!(batch["resource_attributes"].get_array_memory_size() < 30_000);
-    assert_eq!(shared_bytes(&batch), 1_000 * (5 + 1_000 + 8));
+    assert_eq!(shared_bytes(&batch), 1_000 * LABEL_COPY_BYTES);
 }
 
+/// *Constants* are fields that the listener adds to all rows of a journal record.
 #[test]
-fn constants_go_to_the_rows_of_a_record_that_lack_them() {
+fn a_constant_is_added_unless_the_row_or_its_stream_has_the_key() {
     let mut rows = MessageRows::default();
     rows.set_constants(&[("env".to_owned(), "prod".to_owned())]);
     add(&mut rows, &[], None);
@@ -115,37 +140,55 @@ fn constants_go_to_the_rows_of_a_record_that_lack_them() {
     assert_eq!(fields(&rows.finish().unwrap()), expected);
 }
 
+/// A compact batch with one row for each pod, whose name is the row's stream. An empty name gives no stream.
+fn batch_with_pods(pods: &[&str]) -> RecordBatch {
+    let mut rows = MessageRows::default();
+    for &pod in pods {
+        if pod.is_empty() {
+            add(&mut rows, &[], None);
+        } else {
+            add(&mut rows, &[], Some(&[("pod", pod)]));
+        }
+    }
+    rows.finish_compact().unwrap()
+}
+
 #[test]
 fn streams_are_numbered_across_batches_by_their_fields() {
-    let batch = |pods: &[&str]| {
-        let mut rows = MessageRows::default();
-        pods.iter().for_each(|pod| add(&mut rows, &[], Some(&[("pod", *pod)][..]).filter(|_| !pod.is_empty())));
-        rows.finish_compact().unwrap()
-    };
-    let batches = [batch(&["c", "", "a"]), batch(&[""]), batch(&["b", "c"])];
+    let batches = [batch_with_pods(&["c", "", "a"]), batch_with_pods(&[""]), batch_with_pods(&["b", "c"])];
     let streams = Streams::new(&batches);
     let numbers = [(0, 0), (0, 1), (0, 2), (1, 0), (2, 0), (2, 1)].map(|(batch, row)| streams.row_stream(batch, row));
+    // 0 is no stream, and the pods `a`, `b` and `c` are 1, 2 and 3.
     assert_eq!(numbers, [3, 0, 1, 0, 2, 3]);
     assert_eq!((streams.count(), streams.fields(0), streams.fields(2)), (4, &[][..], &[("pod", "b")][..]));
 }
 
+/// A compact batch with one sample for each of `series_count` series, whose labels take 1,000 bytes each. All batches
+/// from one builder share a dictionary of the series' texts.
+#[cfg(feature = "samples")]
+fn scrape(rows: &mut crate::table::samples::Rows, series_count: usize) -> RecordBatch {
+    let labels = "x".repeat(1_000);
+    let timestamp = 1;
+    for key in (0..series_count).map(usize::to_le_bytes) {
+        // A series' texts are its name, job, instance and labels.
+        let series = rows.find_series(&key).unwrap_or_else(|| rows.add_series(&key, ["m", "", "", &labels]));
+        rows.push_sample(series, timestamp, None);
+    }
+    rows.finish_compact().unwrap()
+}
+
 #[cfg(feature = "samples")]
 #[test]
-fn the_texts_of_series_count_once_and_for_no_more_than_their_copies() {
+fn a_shared_dictionary_counts_once_and_for_no_more_than_copies_would() {
     let mut rows = crate::table::samples::Rows::default();
-    let labels = "x".repeat(1_000);
-    let mut scrape = |series: usize| {
-        for key in (0..series).map(usize::to_le_bytes) {
-            let series = rows.find_series(&key).unwrap_or_else(|| rows.add_series(&key, ["m", "", "", &labels]));
-            rows.push_sample(series, 1, None);
-        }
-        rows.finish_compact().unwrap()
-    };
-    let batches = [scrape(1_000), scrape(1_000), scrape(1_000)];
+    // Three batches share about 1 MB of labels, which count once.
+    let batches = [scrape(&mut rows, 1_000), scrape(&mut rows, 1_000), scrape(&mut rows, 1_000)];
     assert!((1_060_000..1_120_000).contains(&memory_bytes(&batches)), "{}", memory_bytes(&batches));
-    let few = scrape(10);
+    // Ten rows count for about ten copies of the labels, although their dictionary holds all series.
+    let few = scrape(&mut rows, 10);
     assert!((10_000..30_000).contains(&memory_bytes([&few])), "{}", memory_bytes([&few]));
     assert!(rows.cache_bytes() > 1_000_000);
+    // With a copy in each row, every batch would take about 1 MB.
     let mut meter = Meter::default();
     for batch in &batches {
         let Measured { held, shared } = meter.add(batch);

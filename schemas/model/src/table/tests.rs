@@ -1,9 +1,13 @@
-//! What the table registry guarantees to its users.
+//! Tests that every table's definition is consistent, that the row builders follow the definitions, and that a timer
+//! becomes the right row of `metrics`.
 use super::*;
-use arrow::datatypes::DataType;
+use crate::window::{Metric, MetricData, Percentile, Timer, Window};
+use arrow::array::AsArray;
+use arrow::datatypes::{DataType, Float64Type};
 
-fn leaves(of: &DataType) -> usize {
-    match of {
+/// The number of primitive columns (*leaves*) in which Parquet stores a type.
+fn leaves(data_type: &DataType) -> usize {
+    match data_type {
         DataType::List(item) | DataType::Map(item, _) => leaves(item.data_type()),
         DataType::Struct(parts) => parts.iter().map(|part| leaves(part.data_type())).sum(),
         _ => 1,
@@ -11,16 +15,17 @@ fn leaves(of: &DataType) -> usize {
 }
 
 #[test]
-fn each_leaf_says_how_it_lies() {
+fn each_parquet_leaf_has_an_encoding() {
     for table in Table::ALL {
         for column in &table.definition().columns {
-            assert_eq!(column.lays.len(), leaves(column.field.data_type()), "{}.{}", table.name(), column.field.name());
+            let encodings = column.lays;
+            assert_eq!(encodings.len(), leaves(column.field.data_type()), "{}.{}", table.name(), column.field.name());
         }
     }
 }
 
 #[test]
-fn order_and_time_are_columns() {
+fn sort_columns_are_primitive_and_the_time_column_is_a_required_timestamp() {
     for table in Table::ALL {
         let definition = table.definition();
         assert!(!definition.order.is_empty(), "{}", table.name());
@@ -51,7 +56,9 @@ fn each_table_builds_rows_of_its_schema() {
         assert_eq!((empty.schema(), empty.num_rows()), (table.schema(), 0), "{}", table.name());
         assert_eq!(Table::from_name(table.name()), Some(table));
     }
-    builders.of::<messages::Rows>().push_message(&crate::wire::Message::default(), 1);
+    let received_at = 1;
+    builders.of::<messages::Rows>().push_message(&crate::wire::Message::default(), received_at);
+    // A builder that is looked up but gets no rows must yield no batch.
     builders.of::<metrics::Rows>();
     assert_eq!(builders.len(), 1);
     let batches = builders.batches().unwrap();
@@ -61,21 +68,18 @@ fn each_table_builds_rows_of_its_schema() {
 }
 
 #[test]
-fn a_map_has_a_value_for_each_table() {
+fn a_table_map_has_a_value_for_each_table() {
     let mut map = TableMap::of(Table::name);
     assert!(map.iter().all(|(table, name)| table.name() == *name));
     map[Table::Metrics] = "other";
-    assert_eq!(map.map(|table, name| (table, name.len()))[Table::Metrics], (Table::Metrics, 5));
+    assert_eq!(map.map(|table, name| (table, name.len()))[Table::Metrics], (Table::Metrics, "other".len()));
 }
 
-/// Guarantees: a timer's row holds exactly the statistics that Graphite gets, under Graphite's names; they are null for
-/// other kinds.
+/// A timer's row holds exactly the statistics that Graphite gets, under Graphite's names. Those columns are null in the
+/// row of a counter.
 #[test]
-fn a_row_of_a_timer_has_what_graphite_gets() {
-    use crate::window::{Metric, MetricData, Percentile, Timer, Window};
-    use arrow::array::AsArray;
-    use arrow::datatypes::Float64Type;
-    let part =
+fn a_timers_row_has_graphites_statistics() {
+    let percentile =
         Percentile { percent: 99.9, count: 7, mean: 496.0, bound: 844.0, sum: 3_472.0, sum_squares: 2_048_242.0 };
     let timer = Timer {
         count: 80.0,
@@ -87,7 +91,7 @@ fn a_row_of_a_timer_has_what_graphite_gets() {
         mean: 558.25,
         median: 524.5,
         std: 260.5,
-        percentiles: vec![part],
+        percentiles: vec![percentile],
         sketch: vec![1],
     };
     let row = |data| Metric { name: "n".into(), tags: std::sync::Arc::new([]), fresh: true, data };

@@ -1,4 +1,7 @@
-//! Random traces as OTLP, and how they are written into rows.
+//! Helpers for property tests of spans: `traces` generates random OTLP traces, `write` turns traces into rows of
+//! `spans`, and `flat` gives traces a form in which they can be compared.
+//!
+//! OTLP groups spans by *resource* (the process that sent them) and then by *scope* (the library that made them).
 #![allow(dead_code)]
 use metlog_schemas::span::proto::{
     AnyValue, ArrayValue, Event, InstrumentationScope, KeyValue, KeyValueList, Link, Resource, ResourceSpans,
@@ -8,7 +11,9 @@ use metlog_schemas::span::{Refusal, Set, SpanRow, SpanRows, Value, presence};
 use proptest::prelude::*;
 use prost::Message;
 
-/// Writes an attribute value according to its type.
+const RECEIVED_AT: i64 = 7;
+
+/// Calls `write` with an attribute's value, in the form that the row builder takes.
 fn with_value(value: Option<&AnyValue>, write: &mut dyn FnMut(Value<'_>)) {
     match value.map(|value| value.value.as_ref()) {
         None => write(Value::Missing),
@@ -22,7 +27,8 @@ fn with_value(value: Option<&AnyValue>, write: &mut dyn FnMut(Value<'_>)) {
     }
 }
 
-fn set(mut set: Set<'_>, attributes: &[KeyValue], dropped: u32, schema_url: &str) {
+/// Writes the parts that a resource and a scope have in common.
+fn fill_set(mut set: Set<'_>, attributes: &[KeyValue], dropped: u32, schema_url: &str) {
     for pair in attributes {
         with_value(pair.value.as_ref(), &mut |value| {
             set.attribute(&pair.key, value);
@@ -34,38 +40,42 @@ fn set(mut set: Set<'_>, attributes: &[KeyValue], dropped: u32, schema_url: &str
 /// Writes traces into rows and returns the refusals.
 pub fn write(data: &TracesData, rows: &mut SpanRows) -> Vec<Refusal> {
     let mut refused = Vec::new();
-    for of_resource in &data.resource_spans {
+    for resource_group in &data.resource_spans {
         let mut shared = rows.resource("otlp");
-        match &of_resource.resource {
+        match &resource_group.resource {
             Some(resource) => {
-                set(shared, &resource.attributes, resource.dropped_attributes_count, &of_resource.schema_url);
+                fill_set(shared, &resource.attributes, resource.dropped_attributes_count, &resource_group.schema_url);
             }
             None => {
-                shared.schema_url(&of_resource.schema_url).absent();
+                shared.schema_url(&resource_group.schema_url).absent();
             }
         }
-        for of_scope in &of_resource.scope_spans {
+        for scope_group in &resource_group.scope_spans {
             let mut shared = rows.scope();
-            match &of_scope.scope {
+            match &scope_group.scope {
                 Some(scope) => {
                     shared.name(&scope.name).version(&scope.version);
-                    set(shared, &scope.attributes, scope.dropped_attributes_count, &of_scope.schema_url);
+                    fill_set(shared, &scope.attributes, scope.dropped_attributes_count, &scope_group.schema_url);
                 }
                 None => {
-                    shared.schema_url(&of_scope.schema_url).absent();
+                    shared.schema_url(&scope_group.schema_url).absent();
                 }
             }
-            for span in &of_scope.spans {
+            for span in &scope_group.spans {
                 let mut row = rows.begin();
-                fill(span, &mut row);
-                refused.extend(row.commit(7).err());
+                fill_row(span, &mut row);
+                if let Err(refusal) = row.commit(RECEIVED_AT) {
+                    refused.push(refusal);
+                }
             }
         }
     }
     refused
 }
 
-fn fill(span: &Span, row: &mut SpanRow<'_>) {
+/// Copies a span into its row. `present` records what OTLP can distinguish and the columns cannot, such as a parent id
+/// of zeros from no parent id.
+fn fill_row(span: &Span, row: &mut SpanRow<'_>) {
     row.trace_id(span.trace_id[..].try_into().unwrap_or_default());
     row.span_id(span.span_id[..].try_into().unwrap_or_default());
     if let Ok(parent) = span.parent_span_id[..].try_into() {
@@ -100,6 +110,7 @@ fn fill(span: &Span, row: &mut SpanRow<'_>) {
     }
 }
 
+/// An attribute value of any type, including nested lists and maps.
 fn any_value() -> impl Strategy<Value = AnyValue> {
     let leaf = prop_oneof![
         Just(None),
@@ -111,7 +122,10 @@ fn any_value() -> impl Strategy<Value = AnyValue> {
         prop::collection::vec(any::<u8>(), 0..6).prop_map(|bytes| Some(Any::BytesValue(bytes))),
     ];
     let leaf = leaf.prop_map(|value| AnyValue { value });
-    leaf.prop_recursive(4, 16, 4, |inner| {
+    let depth_max = 4;
+    let desired_nodes = 16;
+    let items_per_level = 4;
+    leaf.prop_recursive(depth_max, desired_nodes, items_per_level, |inner| {
         prop_oneof![
             prop::collection::vec(inner.clone(), 0..4)
                 .prop_map(|values| AnyValue { value: Some(Any::ArrayValue(ArrayValue { values })) }),
@@ -121,19 +135,26 @@ fn any_value() -> impl Strategy<Value = AnyValue> {
     })
 }
 
+/// An attribute, sometimes without a value. The few possible keys often repeat, and may look like a key with the suffix
+/// `#2`, which rows give to a repeated key.
 fn pair(value: impl Strategy<Value = AnyValue>) -> impl Strategy<Value = KeyValue> {
     ("[ab#2]{0,3}|service.name", prop::option::weighted(0.9, value)).prop_map(|(key, value)| KeyValue { key, value })
 }
 
+/// A list of attributes, which is short nine times out of ten.
 fn attributes() -> impl Strategy<Value = Vec<KeyValue>> {
-    prop_oneof![9 => prop::collection::vec(pair(any_value()), 0..6), 1 => prop::collection::vec(pair(any_value()), 0..50)]
+    prop_oneof![
+        9 => prop::collection::vec(pair(any_value()), 0..6),
+        1 => prop::collection::vec(pair(any_value()), 0..50),
+    ]
 }
 
-/// Mostly 0.
+/// A count of dropped items, or a set of flags: 0 half of the time.
 fn count() -> impl Strategy<Value = u32> {
     prop_oneof![Just(0), any::<u32>()]
 }
 
+/// A time in ns since 1970: unset, arbitrary, or from a fixed range of one second.
 fn nanos() -> impl Strategy<Value = u64> {
     prop_oneof![Just(0), any::<u64>(), 1_700_000_000_000_000_000..1_700_000_001_000_000_000_u64]
 }
@@ -150,8 +171,9 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
 }
 
 fn links() -> impl Strategy<Value = Vec<Link>> {
-    let bytes = |most: usize| prop::collection::vec(any::<u8>(), 0..most);
-    let link = (bytes(17), bytes(9), "[a-z=]{0,4}", attributes(), count(), count());
+    let bytes_fewer_than = |limit: usize| prop::collection::vec(any::<u8>(), 0..limit);
+    // A link's ids may be shorter than the proper 16 and 8 bytes.
+    let link = (bytes_fewer_than(17), bytes_fewer_than(9), "[a-z=]{0,4}", attributes(), count(), count());
     let link = link.prop_map(|(trace_id, span_id, trace_state, attributes, dropped, flags)| Link {
         trace_id,
         span_id,
@@ -164,6 +186,7 @@ fn links() -> impl Strategy<Value = Vec<Link>> {
 }
 
 prop_compose! {
+    /// A span whose kind and status code may be numbers that OTLP does not define.
     fn span()(
         trace_id in any::<[u8; 16]>(), span_id in any::<[u8; 8]>(), trace_state in "(ot=th:[0-9a-f]{1,3})?",
         parent in prop_oneof![Just(vec![]), Just(vec![0; 8]), any::<[u8; 8]>().prop_map(Vec::from)],
@@ -171,7 +194,9 @@ prop_compose! {
         events in events(), links in links(), dropped in (count(), count(), count()), flags in count(),
         status in prop::option::of(("\\PC{0,4}", -1..5_i32)),
     ) -> Span {
+        let (dropped_attributes_count, dropped_events_count, dropped_links_count) = dropped;
         Span {
+            // An id of all zeros would be refused, so a bit is set in each byte.
             trace_id: trace_id.map(|byte| byte | 1).to_vec(),
             span_id: span_id.map(|byte| byte | 1).to_vec(),
             trace_state,
@@ -181,11 +206,11 @@ prop_compose! {
             start_time_unix_nano: start,
             end_time_unix_nano: end,
             attributes,
-            dropped_attributes_count: dropped.0,
+            dropped_attributes_count,
             events,
-            dropped_events_count: dropped.1,
+            dropped_events_count,
             links,
-            dropped_links_count: dropped.2,
+            dropped_links_count,
             status: status.map(|(message, code)| Status { message, code }),
             flags,
         }
@@ -210,19 +235,20 @@ pub fn traces() -> impl Strategy<Value = TracesData> {
     let resource =
         resource.prop_map(|(attributes, dropped_attributes_count)| Resource { attributes, dropped_attributes_count });
     let parts = (prop::option::of(resource), prop::collection::vec(scope_spans(), 0..3), "[a-z:]{0,4}");
-    let of_resource =
+    let resource_group =
         parts.prop_map(|(resource, scope_spans, schema_url)| ResourceSpans { resource, scope_spans, schema_url });
-    prop::collection::vec(of_resource, 0..4).prop_map(|resource_spans| TracesData { resource_spans })
+    prop::collection::vec(resource_group, 0..4).prop_map(|resource_spans| TracesData { resource_spans })
 }
 
-/// Each span encoded with its resource and scope, in canonical order; traces are equal if these are.
+/// Encodes each span together with its resource and scope, and sorts the results. Traces with the same spans give the
+/// same list, however their spans are grouped and ordered.
 pub fn flat(data: &TracesData) -> Vec<Vec<u8>> {
     let mut spans = Vec::new();
-    for of_resource in &data.resource_spans {
-        for of_scope in &of_resource.scope_spans {
-            for span in &of_scope.spans {
-                let scope = ScopeSpans { spans: vec![span.clone()], ..of_scope.clone() };
-                spans.push(ResourceSpans { scope_spans: vec![scope], ..of_resource.clone() }.encode_to_vec());
+    for resource_group in &data.resource_spans {
+        for scope_group in &resource_group.scope_spans {
+            for span in &scope_group.spans {
+                let scope = ScopeSpans { spans: vec![span.clone()], ..scope_group.clone() };
+                spans.push(ResourceSpans { scope_spans: vec![scope], ..resource_group.clone() }.encode_to_vec());
             }
         }
     }
