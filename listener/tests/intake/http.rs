@@ -1,4 +1,6 @@
-//! HTTP intake: validated item by item, acknowledged once on disk, and present exactly once after a kill.
+//! Tests `POST /api/messages`. Each *item* (message) of a request is accepted or rejected by itself, and an
+//! acknowledged item is stored exactly once, even after a kill. With the parameter `format`, the body holds log lines
+//! instead of metlog's own JSON.
 use super::damage::answered_over_kills;
 use super::*;
 use metlog_listener::privacy::{Action, Rule, Target};
@@ -10,11 +12,18 @@ fn with_http(data: &Path) -> Config {
     Config { http: vec!["127.0.0.1:0".parse().unwrap()], ..config(data) }
 }
 
+/// Posts a body to `/api/messages`; returns the response's status, lower-cased headers and JSON.
 fn post(to: &str, body: &str) -> (u16, String, Value) {
     request(to, "/api/messages", "", body.as_bytes())
 }
 
-/// Sends a whole body before reading, as most clients do; returns the response's status, headers and JSON.
+/// Posts a body to `/api/messages`; returns only the response's status.
+fn post_status(to: &str, body: &str) -> u16 {
+    let (status, _, _) = post(to, body);
+    status
+}
+
+/// Sends a whole body before reading, as most clients do; returns the response's status, lower-cased headers and JSON.
 fn request(to: &str, target: &str, headers: &str, body: &[u8]) -> (u16, String, Value) {
     let mut stream = TcpStream::connect(to).unwrap();
     let length = body.len();
@@ -29,41 +38,44 @@ fn request(to: &str, target: &str, headers: &str, body: &[u8]) -> (u16, String, 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn items_are_judged_one_by_one() {
+async fn each_item_of_a_request_is_accepted_or_rejected_by_itself() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();
     let data = folder.path().join("data");
     let listener = start(with_http(&data), &store);
     let to = address(&listener, "http");
-    let all = json!({"accepted": 1, "rejected": 0, "errors": []});
+    let one_accepted = json!({"accepted": 1, "rejected": 0, "errors": []});
     for n in 0..2 {
         let (status, _, answer) = post(&to, &super::json(n));
-        assert_eq!((status, &answer), (200, &all));
+        assert_eq!((status, &answer), (200, &one_accepted));
     }
     let (status, _, answer) = post(&to, r#"[{"type":"a","payload":"x"}, {"no":"type"}, 7, {"type":"b"}]"#);
     let errors = json!([{"index": 1, "reason": "json_no_type"}, {"index": 2, "reason": "not_metlog"}]);
     assert_eq!((status, answer), (200, json!({"accepted": 2, "rejected": 2, "errors": errors})));
     let (status, _, answer) = post(&to, "{\"type\":\"l1\"}\n{\"type\":\"l2\"}\n{broken\n");
     assert_eq!((status, &answer["accepted"], &answer["rejected"]), (200, &json!(2), &json!(1)));
-    for (body, expected) in [("", 400), ("[1", 400), ("text", 400), (r#"{"no":"type"}"#, 400)] {
-        assert_eq!(post(&to, body).0, expected, "{body}");
+    for body in ["", "[1", "text", r#"{"no":"type"}"#] {
+        assert_eq!(post_status(&to, body), 400, "{body}");
     }
-    let (status, _, _) = post(&to, &format!("[{}]", " ".repeat(20 << 20)));
-    assert_eq!(status, 413);
+    // A body may have at most 20 MiB.
+    assert_eq!(post_status(&to, &format!("[{}]", " ".repeat(20 << 20))), 413);
     let ledger = listener.ledger();
     assert!(ledger.is_balanced(), "{ledger:?}");
+    // Two single messages, an array of four, three lines, and the message without a type. The other refused bodies have
+    // no items to count.
     assert_eq!((ledger.received, ledger.rejected), (2 + 4 + 3 + 1, 4));
     assert_eq!(stop(&listener).await, 0);
     assert_eq!(store.payloads().len(), 6);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_has_no_room_is_refused_and_not_counted() {
+async fn a_full_journal_refuses_a_request_and_does_not_count_it() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();
     let data = folder.path().join("data");
     store.down.store(true, Ordering::Relaxed);
     let mut small = with_http(&data);
+    // Requests are refused if the journal has less than 256 KiB of room, so this journal is full from the start.
     small.journal.budget_bytes = 260_000;
     let listener = start(small, &store);
     let (status, head, _) = post(&address(&listener, "http"), &json(1));
@@ -74,25 +86,28 @@ async fn what_has_no_room_is_refused_and_not_counted() {
     stop(&listener).await;
 }
 
-/// Many concurrent requests, interrupted by a kill: everything acknowledged is stored once.
+/// Concurrent senders post 25 messages each, and every round of them ends with a kill.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_answered_is_there_once() {
+async fn acknowledged_messages_are_stored_once_despite_kills() {
     let store = Store::default();
     let send = |to: &str, round: usize, sender: usize| {
         let ids = (0..25).map(|n| format!("r{round}s{sender}n{n}"));
-        ids.filter(|id| post(to, &format!(r#"{{"type":"t","payload":"{id}"}}"#)).0 == 200).collect()
+        ids.filter(|id| post_status(to, &format!(r#"{{"type":"t","payload":"{id}"}}"#)) == 200).collect()
     };
-    let acknowledged = answered_over_kills(&store, with_http, "http", 4, 4, send).await;
-    assert_eq!(acknowledged.len(), 400);
+    let (rounds, senders) = (4, 4);
+    let acknowledged = answered_over_kills(&store, with_http, "http", rounds, senders, send).await;
+    assert_eq!(acknowledged.len(), rounds * senders * 25);
     assert_eq!(store.payloads(), acknowledged);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stores_a_body_of_20_mib_and_a_long_message_in_every_compression() {
+    // The bytes of a line besides its payload.
+    const OVERHEAD_BYTES: usize = 26;
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();
     let listener = start(with_http(&folder.path().join("data")), &store);
-    let line = |bytes: usize| format!("{{\"type\":\"t\",\"payload\":\"{}\"}}\n", "x".repeat(bytes - 26));
+    let line = |bytes: usize| format!("{{\"type\":\"t\",\"payload\":\"{}\"}}\n", "x".repeat(bytes - OVERHEAD_BYTES));
     let body = [line(4 << 20), line(8 << 10).repeat(2_048)].concat().into_bytes();
     assert_eq!(body.len(), 20 << 20);
     let zstd = zstd::encode_all(&body[..], 1).unwrap();
@@ -102,7 +117,7 @@ async fn stores_a_body_of_20_mib_and_a_long_message_in_every_compression() {
         assert_eq!((status, &response["accepted"]), (200, &json!(2_049)), "{encoding}: {response}");
     }
     assert_eq!(stop(&listener).await, 0);
-    let lengths: Vec<usize> = store.payloads().iter().map(|payload| payload.len() + 26).collect();
+    let lengths: Vec<usize> = store.payloads().iter().map(|payload| payload.len() + OVERHEAD_BYTES).collect();
     assert_eq!(lengths, [vec![8 << 10; 3 * 2_048], vec![4 << 20; 3]].concat());
 }
 
@@ -120,8 +135,9 @@ async fn early_responses_reach_a_client_that_is_still_sending() {
         assert_eq!(status, expected);
         assert!(response["error"]["message"].is_string(), "{response}");
     }
-    // Without a length, the limit is found while reading. A client that waits for permission need send nothing.
+    // A chunked body has no length, so the listener reaches the limit while reading. The one chunk has 0x2800000 bytes.
     let chunked = [&b"Transfer-Encoding: chunked\r\n\r\n2800000\r\n"[..], &body, b"\r\n0\r\n\r\n"].concat();
+    // A client that waits for `100 Continue` is refused before it sends any body.
     for rest in [&chunked[..], b"Expect: 100-continue\r\nContent-Length: 30000000\r\n\r\n"] {
         let mut stream = TcpStream::connect(&to).unwrap();
         stream.write_all(&[b"POST /api/messages HTTP/1.1\r\nHost: x\r\n", rest].concat()).unwrap();
@@ -133,7 +149,8 @@ async fn early_responses_reach_a_client_that_is_still_sending() {
     stop(&listener).await;
 }
 
-/// Privacy rules reject items before the journal, and the decoder after it.
+/// Privacy rules reject items before the journal, and the decoder rejects items after the journal. Either way, an
+/// error's index is the item's position in the request.
 #[tokio::test(flavor = "multi_thread")]
 async fn reports_the_index_of_every_rejected_item() {
     let drop_secrets =
@@ -141,8 +158,9 @@ async fn reports_the_index_of_every_rejected_item() {
     for privacy in [vec![], vec![drop_secrets]] {
         let folder = tempfile::tempdir().unwrap();
         let store = Store::default();
+        // Each kind of item, and the reason why it is rejected, if it is.
         let kinds = [
-            (r#"{"type":"secret"}"#, (!privacy.is_empty()).then_some("privacy")),
+            (r#"{"type":"secret"}"#, if privacy.is_empty() { None } else { Some("privacy") }),
             (r#"{"type":"t"}"#, None),
             ("{}", Some("json_no_type")),
             (r#"{"type":"counter","payload":"1","fields":{"name":"n"}}"#, None),
@@ -151,9 +169,12 @@ async fn reports_the_index_of_every_rejected_item() {
         let listener = start(Config { privacy, ..with_http(&folder.path().join("data")) }, &store);
         let items = kinds.repeat(20);
         let body: Vec<&str> = items.iter().map(|(item, _)| *item).collect();
-        let error =
-            |(index, (_, reason)): (usize, &(&str, Option<&str>))| Some(json!({"index": index, "reason": (*reason)?}));
-        let errors: Vec<Value> = items.iter().enumerate().filter_map(error).collect();
+        let mut errors = Vec::new();
+        for (index, (_, reason)) in items.iter().enumerate() {
+            if let Some(reason) = reason {
+                errors.push(json!({"index": index, "reason": reason}));
+            }
+        }
         let accepted = items.len() - errors.len();
         let rejected = errors.len();
         let (_, _, response) = post(&address(&listener, "http"), &body.join("\n"));
@@ -164,13 +185,14 @@ async fn reports_the_index_of_every_rejected_item() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn format_reads_what_log_shippers_send() {
+async fn the_format_parameter_reads_the_bodies_of_log_shippers() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();
     let listener = start(with_http(&folder.path().join("data")), &store);
     let to = address(&listener, "http");
     let fluent_bit = r#"{"date":1700000000.5,"log":"text"}"#;
     let vector = r#"{"host":"web","message":"text","source_type":"file","timestamp":"2023-11-14T22:13:20.5Z"}"#;
+    // The value of `format`, and a body with two lines. All lines have the same time and text.
     let bodies = [
         ("json", format!("[{fluent_bit},{vector}]")),
         ("auto", format!("\u{feff}[\n{fluent_bit},\n{}\n]", vector.replace(',', ",\n"))),
@@ -183,6 +205,7 @@ async fn format_reads_what_log_shippers_send() {
             request(&to, &format!("/api/messages?logger=app&format={format}"), "", body.as_bytes());
         assert_eq!((status, &response["accepted"]), (200, &json!(2)), "{body}");
     }
+    // Refused requests, each with its status and with words that the error must contain.
     for (format, header, body, expected, cause) in [
         ("xml", "", b"a".to_vec(), 400, "logfmt"),
         ("auto", "", super::otlp::gzip(b"a"), 400, "Content-Encoding"),
@@ -199,17 +222,21 @@ async fn format_reads_what_log_shippers_send() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn format_keeps_repeated_keys_and_warns_of_what_it_cannot_read() {
+async fn logfmt_keeps_repeated_keys_and_warns_of_invalid_times_and_long_lines() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();
     let listener = start(with_http(&folder.path().join("data")), &store);
     let to = address(&listener, "http");
-    let send = |body: &str| request(&to, "/api/messages?format=logfmt", "", body.as_bytes()).2;
+    let send = |body: &str| {
+        let (_, _, response) = request(&to, "/api/messages?format=logfmt", "", body.as_bytes());
+        response
+    };
     assert_eq!(send("msg=twice tag=a tag=b"), json!({"accepted": 1, "rejected": 0, "errors": []}));
     let warnings =
         ["1 line has an invalid time: the current time was used", "1 line is longer than 2 MiB: the rest was not sent"];
     let response = send(&format!("time=noon msg=late\nmsg={}\n", "x".repeat(3 << 20)));
     assert_eq!(response, json!({"accepted": 2, "rejected": 0, "errors": [], "warnings": warnings}));
+    // None of the three lines had a readable time, which the status reports for their sender.
     let undated = listener.files().undated.remove(0);
     assert_eq!((undated.source.as_str(), undated.lines), ("/api/messages from 127.0.0.1", 3));
     assert_eq!(stop(&listener).await, 0);
@@ -219,7 +246,7 @@ async fn format_keeps_repeated_keys_and_warns_of_what_it_cannot_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn format_counts_statistics_and_names_what_a_rule_drops() {
+async fn json_log_lines_may_hold_counters_and_lines_that_a_privacy_rule_drops_are_reported() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();
     let rule = Rule { r#type: None, logger: Some("noise".into()), target: Target::Message, action: Action::Drop };
@@ -230,7 +257,11 @@ async fn format_counts_statistics_and_names_what_a_rule_drops() {
     let (status, _, response) = send(&[r#"{"msg":"kept"}"#, counter, noise].join("\n"));
     let errors = json!([{"index": 2, "reason": "privacy"}]);
     assert_eq!((status, response), (200, json!({"accepted": 2, "rejected": 1, "errors": errors})));
-    assert_eq!((send(noise).0, send("").0), (400, 200));
+    // A request fails if all its lines are rejected, but not if it has no lines.
+    for (body, expected) in [(noise, 400), ("", 200)] {
+        let (status, _, _) = send(body);
+        assert_eq!(status, expected, "{body}");
+    }
     assert_eq!(stop(&listener).await, 0);
     assert_eq!((store.payloads(), store.count_of("shop.hits")), (vec!["kept".to_owned()], 2.0));
     assert_eq!((listener.ledger().received, listener.ledger().rejected), (4, 2));

@@ -1,4 +1,4 @@
-//! Tests that the history of clients' losses reaches the store.
+//! Tests that datagrams lost on the way from a client are stored as the metric `metlog_lost_datagrams`.
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -6,9 +6,12 @@ async fn a_clean_stop_stores_the_losses_of_the_last_window() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();
     let mut config = config(&folder.path().join("data"));
+    // The window is long, so that it is still open when the listener stops.
     config.statsd_windows.flush_interval = Duration::from_secs(3);
     let listener = start(config, &store);
-    send(&address(&listener, "metlog"), [wire(1, 3, "p", None)]);
+    // The sender's first datagram to arrive has the number 3, so the datagrams 0 to 2 are lost.
+    let (sender, sequence) = (1, 3);
+    send(&address(&listener, "metlog"), [wire(sender, sequence, "p", None)]);
     until("the gap is seen", || listener.ledger().lost == 3).await;
     assert_eq!(stop(&listener).await, 0);
     assert_eq!(store.count_of("metlog_lost_datagrams"), 3.0);

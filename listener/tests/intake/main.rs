@@ -1,5 +1,12 @@
-//! A complete listener with an in-memory store: input from real sockets is stored once, whatever happens to the process
-//! in between. A kill is simulated by copying a running listener's data folder.
+//! Tests a complete listener, with real sockets and an in-memory store. This file has the shared helpers, and the basic
+//! tests of datagrams. The words that all modules use:
+//!
+//! - The *journal* keeps accepted input on disk, in files called *segments*. A segment is *sealed* when it is large or
+//!   old enough, and is then delivered to the *sinks*. The *store* is the sink that stands for the warehouse.
+//! - The *ledger* counts what became of each message. A message is *held* while it is in the journal but not in the
+//!   store, and *set aside* if it cannot be stored. The ledger is *balanced* if its counts add up to `received`.
+//! - A *window* is the aggregate of the statsd values of one interval.
+//! - A *kill* is simulated by copying a running listener's data folder, and starting a new listener on the copy.
 #![allow(clippy::unwrap_used)]
 mod compression;
 mod damage;
@@ -44,10 +51,15 @@ use std::time::{Duration, Instant};
 const FILE_HEAD_BYTES: u64 = 16;
 /// How long to wait for what must happen. It may take dozens of syncs, after a sink's backoff of up to 30 s.
 const PATIENCE: Duration = Duration::from_secs(90);
+/// The number of messages that every datagram from `wire` says its client has dropped so far.
+const DROPPED_BY_CLIENT: u64 = 5;
 
+/// A store that keeps its batches in memory. Clones share their state.
 #[derive(Clone, Default)]
 struct Store {
+    /// The batches, by segment number. A batch that is delivered again replaces the earlier one.
     segments: Arc<Mutex<BTreeMap<u64, Batch>>>,
+    /// While true, every write fails, and the listener retries.
     down: Arc<AtomicBool>,
 }
 
@@ -76,9 +88,11 @@ impl Store {
     fn rows(&self, table: Table) -> Vec<RecordBatch> {
         self.segments.lock().values().flat_map(|batch| batch.rows[table].clone()).collect()
     }
+    /// The payloads of all stored messages, sorted.
     fn payloads(&self) -> Vec<String> {
         texts(&self.messages(), "payload")
     }
+    /// The total count of a metric over all stored windows.
     fn count_of(&self, name: &str) -> f64 {
         let segments = self.segments.lock();
         let windows = segments.values().flat_map(|batch| batch.windows.iter().map(|window| &**window));
@@ -86,21 +100,26 @@ impl Store {
     }
 }
 
+/// All values of a text column, sorted.
 fn texts(batches: &[RecordBatch], column: &str) -> Vec<String> {
-    let column = |batch: &RecordBatch| batch.column_by_name(column).unwrap().as_string::<i32>().clone();
-    let mut found: Vec<String> =
-        batches.iter().map(column).flat_map(|c| c.iter().map(|t| t.unwrap().to_owned()).collect::<Vec<_>>()).collect();
+    let mut found = Vec::new();
+    for batch in batches {
+        let values = batch.column_by_name(column).unwrap().as_string::<i32>();
+        found.extend(values.iter().map(|text| text.unwrap().to_owned()));
+    }
     found.sort();
     found
 }
 
+/// The sum of the column `count` over the rows of one metric.
 fn count_of(metrics: &RecordBatch, name: &str) -> f64 {
     let names = metrics.column_by_name("name").unwrap().as_string::<i32>();
     let counts = metrics.column_by_name("count").unwrap().as_primitive::<Float64Type>();
     (0..names.len()).filter(|at| names.value(*at) == name).map(|at| counts.value(at)).sum()
 }
 
-/// Every socket in the registry: UDP (two addresses for line formats), TCP and Unix.
+/// Every socket of every format: UDP and TCP on free ports, and Unix sockets beside the data folder. The UDP socket for
+/// statsd gets two addresses.
 fn sockets(data: &Path) -> Vec<Listen> {
     // Some machines have no IPv6.
     let second = if UdpSocket::bind("[::1]:0").is_ok() { "[::1]:0" } else { "127.0.0.2:0" };
@@ -113,6 +132,7 @@ fn sockets(data: &Path) -> Vec<Listen> {
     metlog_formats::sockets().into_iter().map(|socket| Listen { socket, at: at(socket), is_default: false }).collect()
 }
 
+/// A configuration with every socket but no HTTP server, in which segments and windows end within a second.
 fn config(data: &Path) -> Config {
     Config {
         name: "test".into(),
@@ -154,10 +174,13 @@ fn start(config: Config, store: &Store) -> Listener {
     Listener::start(config, vec![Box::new(store.clone())], &tokio::runtime::Handle::current()).unwrap()
 }
 
+/// The first address to which the socket or server with this name is bound.
 fn address(listener: &Listener, name: &str) -> String {
-    listener.addresses().into_iter().find(|(found, _)| found == name).unwrap().1
+    let (_, address) = listener.addresses().into_iter().find(|(found, _)| found == name).unwrap();
+    address
 }
 
+/// Sends datagrams over UDP.
 fn send(to: &str, datagrams: impl IntoIterator<Item = impl AsRef<[u8]>>) {
     let socket = UdpSocket::bind(if to.starts_with('[') { "[::1]:0" } else { "127.0.0.1:0" }).unwrap();
     for datagram in datagrams {
@@ -165,6 +188,7 @@ fn send(to: &str, datagrams: impl IntoIterator<Item = impl AsRef<[u8]>>) {
     }
 }
 
+/// Waits until a condition holds. Panics with the description `what` if that takes longer than `PATIENCE`.
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !holds() {
@@ -173,6 +197,7 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
+/// A JSON message with a numbered payload: `p00007` for 7.
 fn json(n: usize) -> String {
     format!(r#"{{"type":"t","payload":"p{n:05}","fields":{{"n":{n}}}}}"#)
 }
@@ -181,31 +206,40 @@ fn json(n: usize) -> String {
 fn segments(data: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(data.join("journal")).unwrap().map(|entry| entry.unwrap().path());
     let is_begun = |path: &PathBuf| path.metadata().is_ok_and(|file| file.len() > FILE_HEAD_BYTES);
-    let mlj = entries.filter(|path| path.extension().is_some_and(|mlj| mlj == "mlj"));
-    // The next segment's file is created in advance.
-    let mut found: Vec<PathBuf> = mlj.filter(is_begun).collect();
+    let segment_files = entries.filter(|path| path.extension().is_some_and(|extension| extension == "mlj"));
+    // The next segment's file is created in advance, and does not count until it has a record.
+    let mut found: Vec<PathBuf> = segment_files.filter(is_begun).collect();
     found.sort();
     found
 }
 
+/// The time in µs since 1970 UTC.
 fn now() -> i64 {
     std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_micros() as i64
 }
 
+/// A datagram with one message in the clients' binary *wire* format, signed if there is a key. Each sender numbers its
+/// datagrams from 0, and `sequence` is that number.
 fn wire(sender: u64, sequence: u64, payload: &str, key: Option<SigningKey>) -> Vec<u8> {
     let mut encoder = Encoder::new(1_432, sender, 1, "h", "l", key);
     let now = now();
     let draft = Draft { timestamp: now, r#type: "t", payload, ..Draft::default() };
     encoder.push(now, &draft, [].into_iter(), [].into_iter()).unwrap();
-    encoder.finish(sequence, 5).to_vec()
+    encoder.finish(sequence, DROPPED_BY_CLIENT).to_vec()
 }
 
+/// Stops a listener once its sinks have everything. Returns the number of messages that are still held.
 async fn stop(listener: &Listener) -> u64 {
     listener.stop(std::future::pending()).await.held
 }
 
-/// The type of each metric, and what the kernel granted to each datagram socket.
-fn every_metric_is_told(listener: &Listener) {
+/// Stops a listener without waiting for its sinks. Returns the number of messages that are still held.
+async fn stop_at_once(listener: &Listener) -> u64 {
+    listener.stop(std::future::ready(())).await.held
+}
+
+/// Asserts that the listener reports every one of its own metrics, and a receive buffer for each datagram socket.
+fn assert_every_metric_is_reported(listener: &Listener) {
     let text = listener.metrics_text();
     for metric in Metric::ALL {
         assert!(text.contains(&format!("# TYPE {} ", metric.name())), "{metric:?} is not in {text}");
@@ -221,22 +255,34 @@ fn every_metric_is_told(listener: &Listener) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_that_comes_in_is_stored() {
+async fn valid_input_from_udp_tcp_and_unix_sockets_is_stored_and_the_rest_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();
     let data = folder.path().join("data");
     let listener = start(config(&data), &store);
+
+    // Messages over UDP.
     let metlog = address(&listener, "metlog");
     send(&metlog, (0..100).map(json));
+    // Datagram 2 comes twice, and datagram 1 comes late.
     send(&metlog, [wire(1, 0, "w0", None), wire(1, 2, "w2", None), wire(1, 2, "w2", None), wire(1, 1, "w1", None)]);
     send(&metlog, ["", "{", "nonsense"]);
+    // A count of 4 at a sample rate of 0.5 stands for 8.
     send(&metlog, [r#"{"type":"counter","logger":"app","payload":"4","fields":{"name":"hits","rate":0.5}}"#]);
+
+    // A message and a statsd value in Unix datagrams.
     let unix = std::os::unix::net::UnixDatagram::unbound().unwrap();
     unix.send_to(json(100).as_bytes(), data.with_extension("metlog")).unwrap();
     unix.send_to(b"a:5|c", data.with_extension("statsd")).unwrap();
-    let udp = |(name, _): &(String, String)| name == "statsd";
-    let statsd: Vec<String> = listener.addresses().into_iter().filter(udp).map(|(_, address)| address).collect();
-    statsd.iter().for_each(|to| send(to, ["a:1|c\nbad\na:2|c", "_e{1,2}:t|xy"]));
+
+    // Two values, a bad line and an event to each UDP address of statsd. An event is stored as a message.
+    let is_statsd = |(name, _): &(String, String)| name == "statsd";
+    let statsd: Vec<String> = listener.addresses().into_iter().filter(is_statsd).map(|(_, address)| address).collect();
+    for to in &statsd {
+        send(to, ["a:1|c\nbad\na:2|c", "_e{1,2}:t|xy"]);
+    }
+
+    // Statsd over TCP and over a Unix stream, each with a line that is split between two writes.
     let mut tcp = std::net::TcpStream::connect(address(&listener, "statsd_tcp")).unwrap();
     std::io::Write::write_all(&mut tcp, b"a:10|c\na:2").unwrap();
     std::io::Write::write_all(&mut tcp, b"0|c").unwrap();
@@ -245,58 +291,75 @@ async fn everything_that_comes_in_is_stored() {
     std::io::Write::write_all(&mut stream, b"b:1|c\nb:").unwrap();
     std::io::Write::write_all(&mut stream, b"2|c\nbad\n").unwrap();
     drop(stream);
-    let expected = 3 + 101 + 4 + 3 + 1 + 1 + statsd.len() as u64 * 4 + 2;
-    until("all of it is received", || listener.ledger().received == expected).await;
+
+    // JSON messages, wire datagrams, invalid datagrams and the JSON counter.
+    let metlog_messages = 101 + 4 + 3 + 1;
+    // In the Unix datagram, over UDP, over TCP and in the Unix stream.
+    let statsd_lines = 1 + statsd.len() as u64 * 4 + 2 + 3;
+    let expected = metlog_messages + statsd_lines;
+    until("all input is received", || listener.ledger().received == expected).await;
     let ledger = listener.ledger();
     assert!(ledger.is_balanced(), "{ledger:?}");
     assert_eq!(ledger.rejected_by_reason.get("duplicate"), Some(&1));
+    // The duplicate, the Unix stream's bad line, the invalid datagrams, and a bad line for each UDP address.
     assert_eq!(ledger.rejected, 1 + 1 + 3 + statsd.len() as u64);
-    assert_eq!((ledger.lost, ledger.dropped_by_clients), (0, 5));
-    every_metric_is_told(&listener);
+    assert_eq!((ledger.lost, ledger.dropped_by_clients), (0, DROPPED_BY_CLIENT));
+    assert_every_metric_is_reported(&listener);
+
     assert_eq!(stop(&listener).await, 0);
     let ledger = listener.ledger();
     assert!(ledger.is_balanced() && ledger.held == 0, "{ledger:?}");
     let payloads = store.payloads();
+    // JSON messages, wire messages and events.
     assert_eq!(payloads.len(), 101 + 3 + statsd.len(), "{payloads:?}");
+    // 5 in the Unix datagram, 10 and 20 over TCP, and 1 and 2 for each UDP address.
     assert_eq!(store.count_of("a"), 35.0 + 3.0 * statsd.len() as f64);
     assert_eq!((store.count_of("app.hits"), store.count_of("b")), (8.0, 3.0));
-    let row = &listener.senders()[0];
-    assert_eq!((row.datagrams, row.late, row.duplicates, row.lost, row.dropped), (3, 1, 1, 0, 5));
+    let sender = &listener.senders()[0];
+    assert_eq!((sender.datagrams, sender.late, sender.duplicates), (3, 1, 1));
+    assert_eq!((sender.lost, sender.dropped), (0, DROPPED_BY_CLIENT));
+}
+
+/// The number of messages in a *cold* segment, whose rows must be read back from the journal.
+fn messages_in_cold_segment(segment: &dyn ColdSegment) -> usize {
+    let mut bytes = vec![0; segment.bytes().unwrap() as usize];
+    let mut read = 0;
+    while read < bytes.len() {
+        read += segment.read_at(&mut bytes[read..], read as u64).unwrap();
+    }
+    let rows = metlog_listener::decode_segment(&segment.description(), &bytes).unwrap();
+    rows[Table::Messages].iter().map(RecordBatch::num_rows).sum()
+}
+
+/// The number of messages that a query would see: the listener's *hot* rows, which it still holds in memory or in cold
+/// segments, and the stored rows of all earlier segments.
+fn visible_messages(listener: &Listener, store: &Store) -> usize {
+    let hot = listener.hot();
+    let stored: usize = {
+        let segments = store.segments.lock();
+        let before = segments.range(..hot.first_segment);
+        before.flat_map(|(_, batch)| &batch.rows[Table::Messages]).map(RecordBatch::num_rows).sum()
+    };
+    let cold: usize = hot.cold.iter().map(|segment| messages_in_cold_segment(&**segment)).sum();
+    let in_memory: usize = hot.batches[Table::Messages].iter().map(RecordBatch::num_rows).sum();
+    stored + cold + in_memory
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hot_rows_are_there_at_once_and_once() {
+async fn a_query_sees_each_message_exactly_once_on_its_way_to_the_store() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();
     let data = folder.path().join("data");
     let listener = start(config(&data), &store);
-    let seen = || {
-        let hot = listener.hot();
-        let stored: usize = {
-            let segments = store.segments.lock();
-            let before = segments.range(..hot.first_segment);
-            before.flat_map(|(_, batch)| &batch.rows[Table::Messages]).map(RecordBatch::num_rows).sum()
-        };
-        let cold = |segment: &dyn ColdSegment| -> usize {
-            let mut bytes = vec![0; segment.bytes().unwrap() as usize];
-            let mut read = 0;
-            while read < bytes.len() {
-                read += segment.read_at(&mut bytes[read..], read as u64).unwrap();
-            }
-            let rows = metlog_listener::decode_segment(&segment.description(), &bytes).unwrap();
-            rows[Table::Messages].iter().map(RecordBatch::num_rows).sum()
-        };
-        let cold: usize = hot.cold.iter().map(|segment| cold(&**segment)).sum();
-        stored + cold + hot.batches[Table::Messages].iter().map(RecordBatch::num_rows).sum::<usize>()
-    };
-    let mut last = 0;
+    let mut previous = 0;
     for round in 1..=50 {
         send(&address(&listener, "metlog"), (0..20).map(json));
-        until("a round is visible", || {
-            let now = seen();
-            assert!(now >= last && now <= round * 20, "{now} of {}", round * 20);
-            last = now;
-            now == round * 20
+        let sent = round * 20;
+        until("the round's messages are visible", || {
+            let visible = visible_messages(&listener, &store);
+            assert!((previous..=sent).contains(&visible), "{visible} of {sent} are visible, after {previous}");
+            previous = visible;
+            visible == sent
         })
         .await;
     }
@@ -304,24 +367,25 @@ async fn hot_rows_are_there_at_once_and_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_signed_datagrams_are_taken_and_each_once() {
+async fn with_keys_only_signed_datagrams_are_accepted_and_no_replay_even_after_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();
     let data = folder.path().join("data");
     let key = |secret: &[u8]| SigningKey { id: "k".into(), secret: secret.to_vec() };
-    let mut guarded = config(&data);
-    guarded.keys = vec![key(b"secret")];
-    let listener = start(guarded.clone(), &store);
+    let mut with_key = config(&data);
+    with_key.keys = vec![key(b"secret")];
+    let listener = start(with_key.clone(), &store);
     let good = wire(1, 0, "good", Some(key(b"secret")));
     let to = address(&listener, "metlog");
     send(&to, [good.clone(), wire(1, 1, "unsigned", None), wire(1, 2, "wrong", Some(key(b"other"))), good.clone()]);
+    // A JSON message counts as unsigned too.
     send(&to, [json(1)]);
-    until("all are received", || listener.ledger().received == 5).await;
+    until("all datagrams are received", || listener.ledger().received == 5).await;
     let reasons = listener.ledger().rejected_by_reason;
     assert_eq!((reasons["unsigned"], reasons["bad_signature"], reasons["duplicate"]), (2, 1, 1));
     stop(&listener).await;
     drop(listener);
-    let listener = start(guarded, &store);
+    let listener = start(with_key, &store);
     send(&address(&listener, "metlog"), [good]);
     until("the replay is received", || listener.ledger().received == 6).await;
     assert_eq!(listener.ledger().rejected_by_reason["duplicate"], 2);
@@ -330,7 +394,7 @@ async fn only_signed_datagrams_are_taken_and_each_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_kernel_drops_is_told() {
+async fn datagrams_that_the_kernel_drops_are_counted() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();
     let mut tight = config(&folder.path().join("data"));
@@ -339,13 +403,13 @@ async fn what_the_kernel_drops_is_told() {
     let listener = start(tight, &store);
     let to = address(&listener, "metlog");
     let mut sent = 0;
-    until("the kernel drops one", || {
+    until("the kernel drops a datagram", || {
         send(&to, (0..500).map(json));
         sent += 500;
         listener.ledger().dropped_by_kernel > 0
     })
     .await;
-    until("each is received or dropped", || {
+    until("each datagram is received or dropped", || {
         let ledger = listener.ledger();
         ledger.received + ledger.dropped_by_kernel == sent
     })

@@ -1,12 +1,13 @@
-//! Privacy in a complete listener: what a rule removes appears in no file under the data folder, however it arrived.
+//! Tests privacy rules in a complete listener. A secret arrives as JSON, in the wire format and in statsd lines, and
+//! must appear neither in a file under the data folder nor in the store.
 use super::*;
 use metlog_listener::privacy::{Action, Rule, Target};
 use regex::Regex;
 use serde_json::{Value, json};
 
-/// What must not reach a disk.
+/// The text that must not reach the disk.
 const SECRET: &str = "hunter2-4711";
-/// The first 16 bytes of its HMAC-SHA256 with the key `key`, computed with Python's `hmac`.
+/// The first 16 bytes of the secret's HMAC-SHA256 with the key `key`, computed with Python's `hmac`.
 const HASHED: &str = "287919c50f32cf9ea02bf08f13a6e217";
 
 fn rules() -> Vec<Rule> {
@@ -20,6 +21,7 @@ fn rules() -> Vec<Rule> {
     ]
 }
 
+/// A JSON message with the secret in its payload, in a token and in a field.
 fn secret_json(r#type: &str) -> String {
     json!({
         "type": r#type, "payload": format!("json {SECRET}"), "tokens": ["login", format!("session-{SECRET}")],
@@ -28,6 +30,7 @@ fn secret_json(r#type: &str) -> String {
     .to_string()
 }
 
+/// A wire datagram with the secret in the same three places as in `secret_json`.
 fn secret_wire() -> Vec<u8> {
     let now = now();
     let payload = format!("wire {SECRET}");
@@ -39,6 +42,7 @@ fn secret_wire() -> Vec<u8> {
     encoder.finish(0, 0).to_vec()
 }
 
+/// A DogStatsD event with the secret in its text and in a tag.
 fn secret_event() -> String {
     let text = format!("event {SECRET}");
     format!("_e{{5,{}}}:title|{text}|#user:{SECRET}", text.len())
@@ -58,10 +62,12 @@ pub(super) fn files_below(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     found
 }
 
+/// Whether `bytes` contains `text`.
 pub(super) fn holds(bytes: &[u8], text: &str) -> bool {
     bytes.windows(text.len()).any(|window| window == text.as_bytes())
 }
 
+/// The rows of a batch as JSON objects.
 pub(super) fn objects(batch: &RecordBatch) -> Vec<Value> {
     let mut writer = arrow::json::LineDelimitedWriter::new(Vec::new());
     writer.write(batch).unwrap();
@@ -70,15 +76,16 @@ pub(super) fn objects(batch: &RecordBatch) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
+/// Asserts that the three stored messages and the one metric have the secret masked, hashed or dropped.
 fn check_rows(store: &Store) {
     let messages: Vec<Value> = store.messages().iter().flat_map(objects).collect();
-    let of = |payload: &str| messages.iter().find(|row| row["payload"] == payload).unwrap();
+    let row_with_payload = |payload: &str| messages.iter().find(|row| row["payload"] == payload).unwrap();
     for payload in ["json ****", "wire ****"] {
-        let row = of(payload);
+        let row = row_with_payload(payload);
         assert_eq!((&row["type"], &row["tokens"]), (&json!("t"), &json!(["login"])));
         assert_eq!(row["fields"], json!({"user": HASHED, "n": "1"}));
     }
-    assert_eq!(of("event ****")["fields"], json!({"title": "title", "tag.user": HASHED}));
+    assert_eq!(row_with_payload("event ****")["fields"], json!({"title": "title", "tag.user": HASHED}));
     assert_eq!(messages.len(), 3, "{messages:?}");
     let segments = store.segments.lock();
     let windows = segments.values().flat_map(|batch| batch.windows.iter().map(|window| &**window));
@@ -88,7 +95,7 @@ fn check_rows(store: &Store) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_rule_takes_out_reaches_no_disk() {
+async fn a_secret_reaches_neither_the_disk_nor_the_store() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();
     let data = folder.path().join("data");
@@ -100,15 +107,16 @@ async fn what_a_rule_takes_out_reaches_no_disk() {
     // Rules apply only to the tags of a statsd value; an event is a message like any other.
     let line = format!("logins:1|c|#user:{SECRET},region:eu");
     send(&address(&listener, "statsd"), [line, secret_event(), format!("{SECRET} is no line")]);
-    until("all is received", || listener.ledger().received == 7).await;
+    until("all input is received", || listener.ledger().received == 7).await;
     let ledger = listener.ledger();
+    // The private message, the broken JSON and the invalid statsd line are rejected.
     assert!(ledger.is_balanced() && ledger.held == 4 && ledger.rejected == 3, "{ledger:?}");
     assert_eq!(ledger.rejected_by_reason.get("privacy"), Some(&1));
     // A second segment starts with a checkpoint, which lists the known series.
     until("a segment is sealed", || segments(&data).len() > 1).await;
     let files = files_below(&data);
     for masked in ["json ****", "wire ****", "event ****", HASHED] {
-        assert!(files.iter().any(|(_, bytes)| holds(bytes, masked)), "{masked} is in the journal");
+        assert!(files.iter().any(|(_, bytes)| holds(bytes, masked)), "{masked} is missing from the journal");
     }
     for (path, bytes) in &files {
         assert!(!holds(bytes, SECRET), "{} holds the secret", path.display());

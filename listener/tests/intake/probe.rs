@@ -1,11 +1,18 @@
-//! The start-up check of sinks: it is reported, and holds up neither intake nor the other sinks.
+//! Tests the *probe*: the check that a listener makes of each sink at start-up. A failed probe is reported as a problem
+//! of health, and no probe holds up the intake or the other sinks.
 use super::*;
 
-/// A healthy store whose check returns a preset result, or never finishes.
-#[derive(Clone)]
+/// How a sink's probe behaves.
+enum Probe {
+    Succeeds,
+    Fails(SinkError),
+    NeverEnds,
+}
+
+/// A copy sink that accepts every write, and whose probe behaves as given.
 struct Checked {
     store: Store,
-    found: Option<Result<(), SinkError>>,
+    probe: Probe,
 }
 
 impl Sink for Checked {
@@ -19,47 +26,48 @@ impl Sink for Checked {
         self.store.write(batch)
     }
     fn probe(&mut self) -> BoxFuture<'_, Result<(), SinkError>> {
-        match self.found.clone() {
-            Some(found) => Box::pin(std::future::ready(found)),
-            None => Box::pin(std::future::pending()),
+        match &self.probe {
+            Probe::Succeeds => Box::pin(std::future::ready(Ok(()))),
+            Probe::Fails(error) => Box::pin(std::future::ready(Err(error.clone()))),
+            Probe::NeverEnds => Box::pin(std::future::pending()),
         }
     }
 }
 
-async fn check(found: Option<Result<(), SinkError>>, problems: &[&str], is_delivered: bool) {
+/// Sends messages to a listener with a store and a `Checked` sink. Asserts that health lists exactly these problems,
+/// that the store gets the messages, and that the `Checked` sink gets the messages too if its probe ends.
+async fn check(probe: Probe, problems: &[&str]) {
+    let probe_ends = !matches!(probe, Probe::NeverEnds);
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();
     let copies = Store::default();
-    let checked = Checked { store: copies.clone(), found };
+    let checked = Checked { store: copies.clone(), probe };
     let sinks: Vec<Box<dyn Sink>> = vec![Box::new(store.clone()), Box::new(checked)];
     let listener =
         Listener::start(config(&folder.path().join("data")), sinks, &tokio::runtime::Handle::current()).unwrap();
-    until("the check is told", || listener.health().problems == problems).await;
+    until("health lists the expected problems", || listener.health().problems == problems).await;
     send(&address(&listener, "metlog"), (0..50).map(json));
-    until("it is stored", || listener.ledger().stored == 50).await;
-    if is_delivered {
-        until("it is copied", || copies.payloads().len() == 50).await;
+    until("the messages are stored", || listener.ledger().stored == 50).await;
+    if probe_ends {
+        until("the messages are copied", || copies.payloads().len() == 50).await;
     }
     let health = listener.health();
     assert!(health.ok && health.problems == problems, "{health:?}");
-    let hurry = async {
-        if is_delivered {
-            std::future::pending::<()>().await;
-        }
-    };
-    assert_eq!(listener.stop(hurry).await.held, 0);
+    // An ordinary stop would wait for the sink whose probe never ends.
+    let held = if probe_ends { stop(&listener).await } else { stop_at_once(&listener).await };
+    assert_eq!(held, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_check_of_a_sink_finds_is_a_problem_of_health() {
-    check(Some(Ok(())), &[], true).await;
-    let refused = Err(SinkError::retry("objects cannot be listed: 403"));
+async fn a_failed_probe_is_reported_and_the_sink_still_gets_its_batches() {
+    check(Probe::Succeeds, &[]).await;
+    let error = SinkError::retry("objects cannot be listed: 403");
     let problem = "checked: start-up check failed: objects cannot be listed: 403";
     // A store that cannot be listed may still be writable.
-    check(Some(refused), &[problem], true).await;
+    check(Probe::Fails(error), &[problem]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_check_that_never_ends_holds_up_nobody_else() {
-    check(None, &[], false).await;
+async fn a_probe_that_never_ends_does_not_hold_up_the_store() {
+    check(Probe::NeverEnds, &[]).await;
 }

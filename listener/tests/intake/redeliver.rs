@@ -1,10 +1,19 @@
-//! What was set aside can be recovered: segments that the store refused, and records from a newer program.
+//! Tests the redelivery of data from the folder `set_aside`: segments that a sink has refused, and journal records that
+//! a newer version of metlog has written.
+//!
+//! `offer_again` redelivers to the store, and `redeliver_all` to every sink. Both return an outcome for each file,
+//! whose field `left` says why the file is still set aside, or is `None` if the file was delivered.
 use super::*;
 use metlog_listener::journal::record::{Builder, Framing};
 use metlog_listener::{Offered, offer_again, redeliver_all};
 use std::io::Write;
 
-/// A store that returns permanent refusals until told otherwise.
+/// A record code that this version does not know.
+const UNKNOWN_CODE: u8 = 250;
+/// The record code of JSON datagrams.
+const JSON_CODE: u8 = 2;
+
+/// A store that refuses every batch for good, so that the batch is set aside, until `takes` is set.
 #[derive(Clone, Default)]
 pub struct Fussy {
     pub store: Store,
@@ -35,7 +44,7 @@ async fn a_refused_segment_is_offered_again() {
     let listener = Listener::start(config(&data), vec![Box::new(fussy.clone())], &runtime).unwrap();
     send(&address(&listener, "metlog"), (0..30).map(json));
     send(&address(&listener, "statsd"), ["hits:3|c"]);
-    until("all is set aside", || listener.ledger().set_aside == 31).await;
+    until("all input is set aside", || listener.ledger().set_aside == 31).await;
     assert!(listener.ledger().is_balanced());
     stop(&listener).await;
     drop(listener);
@@ -54,21 +63,22 @@ async fn a_refused_segment_is_offered_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_of_a_newer_program_is_kept_and_said() {
+async fn records_of_a_newer_version_are_set_aside_until_they_can_be_read() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();
     let data = folder.path().join("data");
     store.down.store(true, Ordering::Relaxed);
     let listener = start(config(&data), &store);
     send(&address(&listener, "metlog"), (0..3).map(json));
-    until("all is received", || listener.ledger().received == 3).await;
-    listener.stop(std::future::ready(())).await;
+    until("all messages are received", || listener.ledger().received == 3).await;
+    stop_at_once(&listener).await;
     drop(listener);
+    // Append two records to the journal, as a newer version would.
     let segment = segments(&data).pop().unwrap();
     let (framing, _) = Framing::of(&std::fs::read(&segment).unwrap()).unwrap();
     let mut file = std::fs::File::options().append(true).open(&segment).unwrap();
     for _ in 0..2 {
-        file.write_all(Builder::of(250, b"what is this").finish(framing, now())).unwrap();
+        file.write_all(Builder::of(UNKNOWN_CODE, b"what is this").finish(framing, now())).unwrap();
     }
     drop(file);
     store.down.store(false, Ordering::Relaxed);
@@ -83,15 +93,15 @@ async fn a_record_of_a_newer_program_is_kept_and_said() {
         left[0].left.as_ref().unwrap().contains("2 of its records still need a newer version of metlog"),
         "{left:?}"
     );
-    // Simulate a program that knows the code, by using one that we know.
+    // Simulate an upgrade: replace the two records in the set-aside file with records that this version can read.
     let kept = left[0].file.clone();
     let bytes = std::fs::read(&kept).unwrap();
     let (framing, _) = Framing::of(&bytes).unwrap();
-    let at = bytes.len() - 2 * Builder::of(250, b"what is this").len();
-    let mut known = bytes[..at].to_vec();
+    let records_start = bytes.len() - 2 * Builder::of(UNKNOWN_CODE, b"what is this").len();
+    let mut known = bytes[..records_start].to_vec();
     for n in 7..9 {
         let mut record = Builder::default();
-        record.begin(2);
+        record.begin(JSON_CODE);
         record.datagram(json(n).as_bytes());
         known.extend_from_slice(record.finish(framing, now()));
     }
@@ -105,14 +115,17 @@ async fn a_record_of_a_newer_program_is_kept_and_said() {
 }
 
 /// A [`Fussy`] sink that is not the store.
-struct Copying(&'static str, Fussy);
+struct FussyCopy {
+    name: &'static str,
+    sink: Fussy,
+}
 
-impl Sink for Copying {
+impl Sink for FussyCopy {
     fn name(&self) -> &'static str {
-        self.0
+        self.name
     }
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Receipt, SinkError>> {
-        self.1.write(batch)
+        self.sink.write(batch)
     }
 }
 
@@ -123,34 +136,54 @@ async fn refused_segment_is_redelivered_to_every_sink_that_lacks_it() {
         let data = folder.path().join("data");
         let [store, a, b] = std::array::from_fn(|_| Fussy::default());
         store.takes.store(!store_refuses, Ordering::Relaxed);
-        let copies =
-            || -> Vec<Box<dyn Sink>> { vec![Box::new(Copying("a", a.clone())), Box::new(Copying("b", b.clone()))] };
+        // The copy sinks `a` and `b` both refuse at first.
+        let copies = || -> Vec<Box<dyn Sink>> {
+            vec![Box::new(FussyCopy { name: "a", sink: a.clone() }), Box::new(FussyCopy { name: "b", sink: b.clone() })]
+        };
         let mut sinks = copies();
         sinks.push(Box::new(store.clone()));
         let listener = Listener::start(config(&data), sinks, &tokio::runtime::Handle::current()).unwrap();
         send(&address(&listener, "metlog"), (0..30).map(json));
-        until("all is received", || listener.ledger().received == 30).await;
+        until("all messages are received", || listener.ledger().received == 30).await;
         stop(&listener).await;
         drop(listener);
-        let left = async || {
+        // Returns a reason for each file that is still set aside afterwards.
+        let redeliver = async || {
             let outcomes = redeliver_all(&config(&data), "unused", &mut store.clone(), &mut copies()).await.unwrap();
             outcomes.into_iter().filter_map(|outcome| outcome.left).collect::<Vec<_>>()
         };
         store.takes.store(true, Ordering::Relaxed);
         a.takes.store(true, Ordering::Relaxed);
-        let reasons = left().await;
+        let reasons = redeliver().await;
         assert!(!reasons.is_empty() && reasons.iter().all(|why| why.contains("the sink `b`")), "{reasons:?}");
         b.takes.store(true, Ordering::Relaxed);
-        assert_eq!(left().await, [""; 0]);
+        assert_eq!(redeliver().await, [""; 0]);
         assert_eq!([&store, &a, &b].map(|sink| sink.store.payloads().len()), [30; 3]);
+        // A sink named `removed`, which is no longer configured, has left a document.
         std::fs::create_dir(data.join("set_aside/removed")).unwrap();
         std::fs::write(data.join("set_aside/removed/document.json"), "[]").unwrap();
-        assert_eq!(left().await, ["no configured sink can deliver it"]);
+        assert_eq!(redeliver().await, ["no configured sink can deliver it"]);
     }
 }
 
+/// Reduces the *note* (a JSON file) of each set-aside segment to the keys that older versions wrote.
+fn make_notes_old(data: &Path) {
+    const OLD_KEYS: [&str; 5] = ["sink", "messages", "stored", "sealed", "why"];
+    for entry in std::fs::read_dir(data.join("set_aside")).unwrap() {
+        let path = entry.unwrap().path();
+        if path.extension().unwrap() == "json" {
+            let mut note: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+            note.as_object_mut().unwrap().retain(|key, _| OLD_KEYS.contains(&key.as_str()));
+            std::fs::write(path, note.to_string()).unwrap();
+        }
+    }
+}
+
+/// Scenario: a listener is renamed after it has set a segment aside.
+/// Guarantees: the segment is stored under the listener's earlier name. An old note lacks that name, so the configured
+/// name is used then.
 #[tokio::test(flavor = "multi_thread")]
-async fn segment_is_redelivered_under_the_name_that_it_had() {
+async fn a_segment_is_redelivered_under_the_earlier_name_of_its_listener() {
     for has_old_note in [false, true] {
         let folder = tempfile::tempdir().unwrap();
         let mut fussy = Fussy::default();
@@ -159,17 +192,11 @@ async fn segment_is_redelivered_under_the_name_that_it_had() {
         let runtime = tokio::runtime::Handle::current();
         let listener = Listener::start(config.clone(), vec![Box::new(fussy.clone())], &runtime).unwrap();
         send(&address(&listener, "metlog"), (0..1).map(json));
-        until("it is set aside", || listener.ledger().set_aside == 1).await;
+        until("the message is set aside", || listener.ledger().set_aside == 1).await;
         stop(&listener).await;
         drop(listener);
-        for path in std::fs::read_dir(config.data.join("set_aside")).unwrap().map(|entry| entry.unwrap().path()) {
-            if has_old_note && path.extension().unwrap() == "json" {
-                let mut note: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
-                note.as_object_mut()
-                    .unwrap()
-                    .retain(|key, _| ["sink", "messages", "stored", "sealed", "why"].contains(&&**key));
-                std::fs::write(path, note.to_string()).unwrap();
-            }
+        if has_old_note {
+            make_notes_old(&config.data);
         }
         config.name = "after".to_owned();
         fussy.takes.store(true, Ordering::Relaxed);
