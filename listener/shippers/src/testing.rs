@@ -1,4 +1,4 @@
-//! Helpers for the tests of both protocols: running a decoder, and damaging its input.
+//! Helpers for the tests of Loki's and Elasticsearch's protocols: running a decoder, and damaging its input.
 use crate::{Batch, Error};
 use metlog_formats::streams::Reader;
 use metlog_model::wire::Message;
@@ -6,7 +6,7 @@ use metlog_model::wire::v1::{Datagram, Frame};
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-/// 2025-03-04T05:06:07Z.
+/// The time at which every request is received: 2025-03-04T05:06:07Z, in µs since 1970 UTC.
 pub const NOW: i64 = 1_741_064_767_000_000;
 /// The start of the year 10000, in µs since 1970 UTC. No message may be as late.
 const YEAR_10000: i64 = 253_402_300_800_000_000;
@@ -15,6 +15,7 @@ const YEAR_10000: i64 = 253_402_300_800_000_000;
 #[derive(Debug, PartialEq)]
 pub struct DecodedRequest<T> {
     pub messages: Vec<Message>,
+    /// Each reason for a rejection, with the number of items that were rejected for that reason.
     pub rejected: Vec<(&'static str, u64)>,
     pub response: T,
 }
@@ -38,6 +39,7 @@ pub fn decode<T>(read: impl FnOnce(&mut Batch<'_>) -> Result<T, Error>) -> Resul
     Ok(DecodedRequest { messages, rejected, response })
 }
 
+/// The key and value of each of a message's fields.
 pub fn fields(message: &Message) -> Vec<(&str, &str)> {
     message.fields.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect()
 }

@@ -1,4 +1,8 @@
-//! Checks windows against Etsy's statsd and a naive model.
+//! Tests the aggregation of statsd lines: the rows that Etsy's statsd would give, the limits on series and memory, and
+//! a comparison with a naive model.
+//!
+//! A *window* is one flush interval, and a *series* is a metric's kind, name and tags. A series' row is *fresh* if the
+//! series had a value in the window. A *spelling* is a name and tags as they were sent, before they are sanitised.
 use super::*;
 use crate::journal::state_file::{self, StateAt};
 use metlog_formats::statsd::{Annotation, Lines, canonical, parse};
@@ -21,13 +25,14 @@ fn config() -> WindowConfig {
     }
 }
 
-fn aggregator(state: State, now: i64) -> Windows {
+fn new_windows(state: State, now: i64) -> Windows {
     Windows::new(config(), "host".into(), state, now)
 }
 
-struct Into<'a>(&'a mut Aggregator);
+/// Passes parsed lines to an aggregator. Refusals are ignored, because some tests exceed the limits on purpose.
+struct Intake<'a>(&'a mut Aggregator);
 
-impl Lines for Into<'_> {
+impl Lines for Intake<'_> {
     fn sample(&mut self, sample: Sample<'_>) {
         let _ = self.0.add(&sample);
     }
@@ -37,17 +42,19 @@ impl Lines for Into<'_> {
     }
 }
 
+/// Adds statsd lines to the open window.
 fn add(windows: &mut Windows, lines: &str) {
-    parse(lines.as_bytes(), &mut Into(&mut windows.aggregator));
+    parse(lines.as_bytes(), &mut Intake(&mut windows.aggregator));
 }
 
+/// The data of the window's row with this name.
 fn find<'a>(window: &'a Window, name: &str) -> &'a MetricData {
     &window.rows.iter().find(|row| &*row.name == name).unwrap().data
 }
 
 #[test]
-fn one_window_as_graphite_has_always_received_it() {
-    let mut windows = aggregator(State::default(), 25 * SECOND);
+fn counters_gauges_and_sets_are_aggregated_as_by_etsys_statsd() {
+    let mut windows = new_windows(State::default(), 25 * SECOND);
     assert_eq!(windows.aggregator.window_end(), 30 * SECOND);
     add(&mut windows, "hits:3|c\nhits:1|c|@0.1\ndepth:7|g\ndepth:+3|g\ndepth:-4|g\nwho:a|s\nwho:b|s\nwho:a|s\nbad");
     let window = windows.close(30 * SECOND).unwrap();
@@ -63,29 +70,36 @@ fn one_window_as_graphite_has_always_received_it() {
 
 #[test]
 fn idle_series_are_forgotten() {
-    let mut windows = aggregator(State::default(), 0);
+    let mut windows = new_windows(State::default(), 0);
     add(&mut windows, "hits:3|c");
-    let closed = (1..20).filter(|window| windows.close(window * 10 * SECOND).is_some()).count();
-    assert_eq!((closed, windows.aggregator.series()), (6, 0));
-}
-
-#[test]
-fn a_window_survives_in_its_state() {
-    let mut whole = aggregator(State::default(), 0);
-    let lines = ["a:1|c|@0.3", "t:5.5|ms", "g:+4|g", "s:x|s", "t:-2|h", "a:2|c"];
-    lines.iter().for_each(|line| add(&mut whole, line));
-    let mut parts = aggregator(State::default(), 0);
-    for line in lines {
-        add(&mut parts, line);
-        let bytes = postcard::to_allocvec(&parts.state()).unwrap();
-        parts = aggregator(postcard::from_bytes(&bytes).unwrap(), 3 * SECOND);
+    let mut windows_with_rows = 0;
+    for window in 1..20 {
+        if windows.close(window * 10 * SECOND).is_some() {
+            windows_with_rows += 1;
+        }
     }
-    assert_eq!(parts.close(10 * SECOND), whole.close(10 * SECOND));
+    assert_eq!(windows_with_rows, 6, "`idle_after` is six windows");
+    assert_eq!(windows.aggregator.series(), 0);
 }
 
 #[test]
-fn what_exceeds_the_bound_is_counted_by_name() {
-    let mut windows = aggregator(State::default(), 0);
+fn a_window_has_the_same_rows_if_it_is_restored_after_each_line() {
+    let mut uninterrupted = new_windows(State::default(), 0);
+    let lines = ["a:1|c|@0.3", "t:5.5|ms", "g:+4|g", "s:x|s", "t:-2|h", "a:2|c"];
+    let mut restored = new_windows(State::default(), 0);
+    for line in lines {
+        add(&mut uninterrupted, line);
+        add(&mut restored, line);
+        let bytes = postcard::to_allocvec(&restored.state()).unwrap();
+        restored = new_windows(postcard::from_bytes(&bytes).unwrap(), 3 * SECOND);
+    }
+    assert_eq!(restored.close(10 * SECOND), uninterrupted.close(10 * SECOND));
+}
+
+#[test]
+fn values_beyond_the_limits_on_series_and_tags_are_counted_by_name() {
+    // `config` allows 100 series and 4 tags.
+    let mut windows = new_windows(State::default(), 0);
     for n in 0..105 {
         add(&mut windows, &format!("n{n}:1|c"));
     }
@@ -97,8 +111,8 @@ fn what_exceeds_the_bound_is_counted_by_name() {
 }
 
 #[test]
-fn spellings_of_one_series_are_one() {
-    let mut windows = aggregator(State::default(), 0);
+fn different_spellings_of_a_series_share_one_row() {
+    let mut windows = new_windows(State::default(), 0);
     add(&mut windows, "a b:1|c|#x:1,y:2\na_b:1|c|#y:2,x:1\na_b;x=1;y=2:1|c");
     let window = windows.close(10 * SECOND).unwrap();
     assert_eq!(window.rows.len(), 1);
@@ -108,13 +122,13 @@ fn spellings_of_one_series_are_one() {
 /// Number of windows after which a series of [`Model`] ends.
 const IDLE_WINDOWS: usize = 2;
 
-/// Name, kind and tags.
+/// A series' name, kind and tags.
 type Identity = (String, &'static str, Vec<(String, String)>);
 
 /// The naive model: keeps all values in lists and aggregates them when the window closes.
 #[derive(Default)]
 struct Model {
-    series: BTreeMap<Identity, Naive>,
+    series: BTreeMap<Identity, ModelSeries>,
     /// The values of gauges, which outlast their series.
     gauges: BTreeMap<Identity, f64>,
     /// Number of closed windows.
@@ -123,12 +137,13 @@ struct Model {
     bad_lines: u64,
 }
 
-/// A series, with its values in the open window.
+/// A series of the model, with its values in the open window.
 #[derive(Default)]
-struct Naive {
+struct ModelSeries {
+    /// The number of the last window in which the series had a value.
     last_window: usize,
     gauge: f64,
-    /// Each with its rate.
+    /// A counter's or timer's values, each with its sample rate.
     numbers: Vec<(f64, f64)>,
     members: BTreeSet<Vec<u8>>,
 }
@@ -182,7 +197,8 @@ impl Model {
     }
 }
 
-impl Naive {
+impl ModelSeries {
+    /// Compares the aggregator's row with this series' values.
     fn check(&self, row: &Metric) -> Result<(), TestCaseError> {
         let numbers = self.numbers.iter().map(|(number, _)| *number);
         match &row.data {
@@ -203,7 +219,7 @@ impl Naive {
     }
 }
 
-/// The order of summation may differ.
+/// True if two sums are equal but for rounding, which depends on the order of summation.
 fn near(a: f64, b: f64) -> bool {
     (a - b).abs() <= 1e-9 * a.abs().max(b.abs()).max(1.0)
 }
@@ -213,9 +229,9 @@ fn near(a: f64, b: f64) -> bool {
 enum Step {
     Line(String),
     Close,
-    /// Its state is saved and restored.
+    /// The aggregator's state is saved and restored.
     Restart,
-    /// A segment is sealed: what comes next goes into a new part.
+    /// A segment of the journal is sealed, so later values go into a new part of the open window.
     Cut,
 }
 
@@ -233,13 +249,18 @@ fn line() -> impl Strategy<Value = String> {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    prop_oneof![12 => line().prop_map(Step::Line), 3 => Just(Step::Close), 1 => Just(Step::Restart), 1 => Just(Step::Cut)]
+    prop_oneof![
+        12 => line().prop_map(Step::Line),
+        3 => Just(Step::Close),
+        1 => Just(Step::Restart),
+        1 => Just(Step::Cut),
+    ]
 }
 
 proptest! {
     /// Everything together: lines of every kind over several windows, expiring series, and mid-window restarts.
     #[test]
-    fn as_a_naive_model(steps in prop::collection::vec(step(), 1..200)) {
+    fn windows_equal_those_of_a_naive_model(steps in prop::collection::vec(step(), 1..200)) {
         let idle_after = config().flush_interval * IDLE_WINDOWS as u32;
         let begin = |state, now| Windows::new(WindowConfig { idle_after, ..config() }, "host".into(), state, now);
         let mut found = begin(State::default(), 0);
@@ -272,10 +293,11 @@ fn memory_limits_are_the_same_after_a_restart() {
     const MEMORY: usize = 1 << 20;
     let config = WindowConfig { series_max: 100_000, memory_bytes: Some(MEMORY), ..config() };
     let mut live = Windows::new(config.clone(), "host".into(), State::default(), 0);
-    let mut accepted = Vec::new();
+    let mut accepted_counters = Vec::new();
     for window in 0..9 {
         let now = live.aggregator.window_end() - 1;
         let mut restarted = Windows::new(config.clone(), "host".into(), live.state(), now);
+        // Offer 1,000 new counters with names of about 500 bytes, and 1,000 set members of 1,000 bytes.
         let names = (0..1_000).map(|n| format!("w{window}.{n:0500}:1|c\n"));
         let members = (0..1_000).map(|n| format!("members:{n:01000}|s\n"));
         let lines = format!("members:0|s\n{}", names.chain(members).collect::<String>());
@@ -283,14 +305,18 @@ fn memory_limits_are_the_same_after_a_restart() {
         add(&mut restarted, &lines);
         assert!(live.aggregator.memory_bytes() < MEMORY + 2_000);
         assert_eq!(live.aggregator.open_values(), restarted.aggregator.open_values(), "window {window}");
-        accepted.push(live.close(now + 1).unwrap().rows.iter().filter(|row| row.fresh).count() - 1);
+        let fresh_rows = live.close(now + 1).unwrap().rows.iter().filter(|row| row.fresh).count();
+        // One of the rows is the set's.
+        accepted_counters.push(fresh_rows - 1);
     }
-    assert_eq!(accepted, [337, 0, 0, 0, 0, 0, 0, 337, 0], "series expire after six idle windows");
+    // The memory for series has room for 337 of the counters.
+    assert_eq!(accepted_counters, [337, 0, 0, 0, 0, 0, 0, 337, 0], "series expire after six idle windows");
 }
 
 #[test]
 fn long_spellings_of_a_short_name_are_not_all_remembered() {
-    let mut windows = aggregator(State::default(), 0);
+    let mut windows = new_windows(State::default(), 0);
+    // Sanitising removes `!`, so these 10 MB of spellings all name the series `a`.
     for n in 0..200 {
         add(&mut windows, &format!("a{}:1|c", "!".repeat(50_000 + n)));
     }
@@ -302,8 +328,10 @@ fn long_spellings_of_a_short_name_are_not_all_remembered() {
 fn a_huge_set_leaves_room_for_other_kinds() {
     let mut windows =
         Windows::new(WindowConfig { memory_bytes: Some(1 << 20), ..config() }, "host".into(), State::default(), 0);
-    (0..1_000).for_each(|n| add(&mut windows, &format!("members:{n:01000}|s")));
+    for n in 0..1_000 {
+        add(&mut windows, &format!("members:{n:01000}|s"));
+    }
     let members = windows.aggregator.open_values();
     add(&mut windows, "members:more|s\nhits:1|c\ndepth:2|g\ntime:3|ms");
-    assert_eq!(windows.aggregator.open_values(), members + 3);
+    assert_eq!(windows.aggregator.open_values(), members + 3, "only the set's value is refused");
 }

@@ -1,8 +1,13 @@
-//! Tests that nothing journaled stays unsynced.
+//! Tests the pipeline on real files: syncs and their failures, the limits on memory, and reading segments back.
+//!
+//! The journal is a series of *segments*. The active segment takes new records until it is *sealed*, and then waits for
+//! the *store*, the sink that keeps the rows. A *position* says how far the journal has been appended to. A *fact* is
+//! an accepted message. Most tests start no threads, and do the background threads' work themselves.
 use super::*;
 use crate::Listener;
 use crate::clock::{Clock, Now, SystemClock};
 use crate::config::{JournalConfig, WindowConfig};
+use crate::journal::replay;
 use futures::future::BoxFuture;
 use metlog_model::table::samples;
 use metlog_model::time::SECOND;
@@ -12,6 +17,15 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
+
+/// The index of the only worker.
+const WORKER: usize = 0;
+/// The record code of Metlog's JSON format.
+pub(super) const METLOG_JSON: u8 = metlog_formats::metlog_json::RECORD_CODE;
+/// The smallest valid message.
+const MESSAGE: &[u8] = br#"{"type":"t"}"#;
+/// For the argument `in_order` of [`Outbox::batch`]: the rows come from memory, unless they were evicted.
+pub(super) const ANY_ORDER: bool = false;
 
 pub(super) fn config(data: &Path) -> Config {
     Config {
@@ -59,89 +73,117 @@ fn pipeline_with(config: Config) -> Pipeline {
 }
 
 fn pipeline_with_clock(config: Config, clock: Arc<dyn Clock>) -> Pipeline {
-    // This also creates the folders.
+    // Taking the lock creates the data directory's folders.
     drop(crate::recovery::lock(&config.data).unwrap());
     let (found, _) =
         crate::recovery::open(&config, &Default::default(), &["store"], "store", crate::clock::wall()).unwrap();
     Pipeline::new(config, 1, found, clock)
 }
 
-/// Where a batch ends in the journal, and how many facts it added.
-fn journaled(outcome: IngestOutcome) -> (u64, u64) {
-    let IngestOutcome::Journaled { position, contents } = outcome else { panic!("{outcome:?}") };
-    (position, contents.counts.facts)
+/// A batch that is in the journal.
+#[derive(Debug, PartialEq)]
+struct JournaledBatch {
+    /// The position at which the batch ends.
+    position: u64,
+    /// How many facts the batch added.
+    facts: u64,
 }
 
-fn take(pipeline: &Pipeline) -> u64 {
-    let datagram: &[u8] = br#"{"type":"t"}"#;
-    journaled(pipeline.ingest.take(0, 2, std::iter::once((datagram, None)))).0
+/// Panics unless the batch was journaled.
+fn expect_journaled(outcome: IngestOutcome) -> JournaledBatch {
+    let IngestOutcome::Journaled { position, contents } = outcome else { panic!("{outcome:?}") };
+    JournaledBatch { position, facts: contents.counts.facts }
+}
+
+/// Journals one message, and returns the position after the message.
+fn accept_message(pipeline: &Pipeline) -> u64 {
+    expect_journaled(pipeline.ingest.take(WORKER, METLOG_JSON, std::iter::once((MESSAGE, None)))).position
+}
+
+/// Does all pending jobs of the background threads.
+pub(super) fn finish_background_work(pipeline: &Pipeline) {
+    while pipeline.background.make_once() || pipeline.background.write_once().unwrap() {}
 }
 
 fn seal(pipeline: &Pipeline) {
-    while pipeline.background.make_once() || pipeline.background.write_once().unwrap() {}
+    finish_background_work(pipeline);
     pipeline.sealer.seal().unwrap();
 }
 
+/// Writes the receipt which says that the store has all rows of a segment.
+pub(super) fn record_stored(pipeline: &Pipeline, number: u64) {
+    let is_set_aside = false;
+    let unreadable = 0;
+    pipeline.outbox.acknowledge("store", number, is_set_aside, unreadable).unwrap();
+}
+
 /// Counts and clears the files awaiting a sync.
-fn unsynced(pipeline: &Pipeline) -> usize {
-    pipeline.writer.journal.lock().take_unsynced().0.len()
+fn take_unsynced_count(pipeline: &Pipeline) -> usize {
+    let (files, _) = pipeline.writer.journal.lock().take_unsynced();
+    files.len()
+}
+
+/// A pretended size of the active segment's rows, for [`Memory::measure`], which returns true if a seal is due.
+fn row_bytes(bytes: u64) -> super::active::RowBytes {
+    super::active::RowBytes { held: bytes, expanded: bytes }
 }
 
 /// Adds a file that the kernel refuses to sync, which reveals whether a sync was attempted.
-fn owe_what_cannot_be_synced(pipeline: &Pipeline) {
+fn add_unsyncable_file(pipeline: &Pipeline) {
     let file = File::options().write(true).open("/dev/null").unwrap();
     pipeline.writer.journal.lock().sync_failed(Arc::new(file));
 }
 
 #[test]
-fn what_is_appended_is_owed_until_it_is_synced() {
+fn a_file_that_was_appended_to_awaits_a_sync() {
     let folder = tempfile::tempdir().unwrap();
     let pipeline = pipeline(folder.path());
-    assert_eq!(unsynced(&pipeline), 0, "a segment begins synced");
-    take(&pipeline);
-    assert_eq!(unsynced(&pipeline), 1);
-    take(&pipeline);
+    assert_eq!(take_unsynced_count(&pipeline), 0, "a segment begins synced");
+    accept_message(&pipeline);
+    assert_eq!(take_unsynced_count(&pipeline), 1);
+    accept_message(&pipeline);
     seal(&pipeline);
-    take(&pipeline);
-    assert_eq!(unsynced(&pipeline), 2, "the sealed one and the one that is written");
+    accept_message(&pipeline);
+    assert_eq!(take_unsynced_count(&pipeline), 2, "both the sealed and the active segment await a sync");
     seal(&pipeline);
-    let position = take(&pipeline);
+    let position = accept_message(&pipeline);
     assert!(!pipeline.syncer.synced(position).is_done());
     pipeline.syncer.sync();
     assert!(pipeline.syncer.synced(position).is_done());
-    assert_eq!((unsynced(&pipeline), pipeline.problems()), (0, Vec::new()));
+    assert_eq!((take_unsynced_count(&pipeline), pipeline.problems()), (0, Vec::new()));
 }
 
 #[test]
-fn a_sync_that_fails_is_owed_again_and_wakes_nobody() {
+fn after_a_failed_sync_the_file_awaits_another_and_the_append_is_not_durable() {
     let folder = tempfile::tempdir().unwrap();
     let pipeline = pipeline(folder.path());
-    let position = take(&pipeline);
-    owe_what_cannot_be_synced(&pipeline);
+    let position = accept_message(&pipeline);
+    add_unsyncable_file(&pipeline);
     pipeline.syncer.sync();
     assert!(pipeline.problems()[0].contains("cannot be synced"), "{:?}", pipeline.problems());
     assert!(!pipeline.syncer.synced(position).is_done());
-    assert_eq!(unsynced(&pipeline), 1);
+    assert_eq!(take_unsynced_count(&pipeline), 1);
 }
 
 #[test]
 fn a_request_that_syncs_for_itself_learns_the_outcome() {
     let folder = tempfile::tempdir().unwrap();
     let pipeline = pipeline(folder.path());
-    let position = take(&pipeline);
+    let position = accept_message(&pipeline);
     pipeline.syncer.sync_if_idle(position);
     assert!(pipeline.syncer.synced(position).is_done());
-    let next = take(&pipeline);
-    owe_what_cannot_be_synced(&pipeline);
+    let next = accept_message(&pipeline);
+    add_unsyncable_file(&pipeline);
     pipeline.syncer.sync_if_idle(position);
-    assert!(!pipeline.syncer.has_failed(next), "what is on disk needs no sync");
+    assert!(!pipeline.syncer.has_failed(next), "no sync is attempted for a position that is already on disk");
     pipeline.syncer.sync_if_idle(next);
     assert!(pipeline.syncer.has_failed(next));
 }
 
-struct Nowhere;
+/// A store that accepts every batch, and keeps nothing.
+struct DiscardingStore;
 
-impl Sink for Nowhere {
+impl Sink for DiscardingStore {
     fn name(&self) -> &'static str {
         "store"
     }
@@ -157,13 +199,13 @@ impl Sink for Nowhere {
 async fn a_running_listener_syncs_by_itself() {
     let folder = tempfile::tempdir().unwrap();
     let runtime = tokio::runtime::Handle::current();
-    let listener = Listener::start(config(folder.path()), vec![Box::new(Nowhere)], &runtime).unwrap();
+    let listener = Listener::start(config(folder.path()), vec![Box::new(DiscardingStore)], &runtime).unwrap();
     let pipeline = &listener.inner.pipeline;
-    owe_what_cannot_be_synced(pipeline);
-    // The problem is cleared by the next successful append, and reported again by the next sync.
+    add_unsyncable_file(pipeline);
+    // The listener's next sync fails on that file, and reports a problem.
     let begun = Instant::now();
     while pipeline.problems().is_empty() {
-        assert!(begun.elapsed() < Duration::from_secs(20), "nobody syncs");
+        assert!(begun.elapsed() < Duration::from_secs(20), "the listener has attempted no sync");
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     listener.stop(std::future::ready(())).await;
@@ -173,16 +215,22 @@ async fn a_running_listener_syncs_by_itself() {
 fn messages_are_dropped_and_counted_while_unsealed_rows_take_too_much_memory() {
     let folder = tempfile::tempdir().unwrap();
     let pipeline = pipeline(folder.path());
-    assert!(pipeline.memory.measure(rows_of(1 << 40)), "a seal is due");
-    let batch = || std::iter::once((&br#"{"type":"t"}"#[..], None));
-    assert_eq!(pipeline.ingest.offer(0, 2, batch(), Trust::Signature), IngestOutcome::TryAgain);
+    assert!(pipeline.memory.measure(row_bytes(1 << 40)), "a seal is due");
+    let batch = || std::iter::once((MESSAGE, None));
+    // `offer` is for a source that can wait, so nothing is dropped.
+    assert_eq!(pipeline.ingest.offer(WORKER, METLOG_JSON, batch(), Trust::Signature), IngestOutcome::TryAgain);
     assert_eq!(pipeline.counters.totals().dropped, 0);
-    assert!(matches!(pipeline.ingest.take(0, 2, std::iter::empty()), IngestOutcome::NothingToJournal(_)));
-    assert_eq!(pipeline.ingest.take(0, 2, batch()), IngestOutcome::Dropped);
+    // `take` is for a socket, which cannot wait.
+    assert!(matches!(
+        pipeline.ingest.take(WORKER, METLOG_JSON, std::iter::empty()),
+        IngestOutcome::NothingToJournal(_)
+    ));
+    assert_eq!(pipeline.ingest.take(WORKER, METLOG_JSON, batch()), IngestOutcome::Dropped);
     assert_eq!(pipeline.counters.totals().dropped, 1);
     assert!(!pipeline.problems().is_empty());
-    assert!(!pipeline.memory.measure(rows_of(0)));
-    take(&pipeline);
+    // Intake resumes once the memory is free.
+    assert!(!pipeline.memory.measure(row_bytes(0)));
+    accept_message(&pipeline);
 }
 
 /// A clock whose monotonic time is set by the test.
@@ -197,25 +245,30 @@ impl Clock for ManualClock {
     }
 }
 
+/// A worker caches the series of Prometheus's samples, and forgets them every 20 minutes. One series has 1 MiB of
+/// labels, so the memory in use shows whether that series is cached.
 #[test]
 fn cached_series_expire_in_idle_and_in_busy_workers() {
     let folder = tempfile::tempdir().unwrap();
     let clock = Arc::new(ManualClock::default());
     let pipeline = pipeline_with_clock(config(folder.path()), clock.clone());
     let add_sample = |labels: &[u8]| {
-        pipeline.active.slots[0].lock().decoded.rows.of::<samples::Rows>().push(1, [b"m", b"", b"", labels], None);
+        let mut slot = pipeline.active.slots[WORKER].lock();
+        // The texts are the name, the job, the instance and the labels.
+        slot.decoded.rows.of::<samples::Rows>().push(1, [b"m", b"", b"", labels], None);
     };
     let flush = || pipeline.active.flush_slots(&mut pipeline.outbox.segments.lock());
     let long_labels = vec![b'x'; 1 << 20];
     let has_long_series_at = |minutes| {
         clock.minutes.store(minutes, Ordering::Relaxed);
-        pipeline.memory.measure(rows_of(0));
+        pipeline.memory.measure(row_bytes(0));
         pipeline.memory.budget().used_by(Use::Series) >= 1 << 20
     };
     assert!(!has_long_series_at(0));
     add_sample(&long_labels);
     flush();
-    assert_eq!([19, 20].map(has_long_series_at), [true, false]);
+    assert!(has_long_series_at(19));
+    assert!(!has_long_series_at(20));
 
     add_sample(&long_labels);
     assert!(has_long_series_at(40), "a row still needs the series");
@@ -231,30 +284,32 @@ fn rows_are_sealed_at_roll_bytes() {
     config.journal.roll_bytes = 80 << 20;
     config.budget = metlog_runtime::budget::Budget::new(4 << 30);
     let pipeline = pipeline_with(config);
-    assert!(!pipeline.memory.measure(rows_of(79 << 20)));
-    assert!(pipeline.memory.measure(rows_of(80 << 20)));
+    assert!(!pipeline.memory.measure(row_bytes(79 << 20)));
+    assert!(pipeline.memory.measure(row_bytes(80 << 20)));
 }
 
 /// Scenario: the store is many segments behind, and memory has room for two of them.
-/// Guarantees: the rows that it writes, read back or not, and those that wait stay within the limit together.
+/// Guarantees: the rows that the store is writing, whether read back from the journal or not, and the rows of the
+/// waiting segments stay within the limit together.
 #[test]
 fn the_segment_in_the_store_counts_against_the_memory_for_waiting_rows() {
     let folder = tempfile::tempdir().unwrap();
     let pipeline = pipeline(folder.path());
+    // Six segments of seven messages. Each segment takes more than a third of the limit of 1 MiB.
     let datagram = format!(r#"{{"type":"t","payload":"{}"}}"#, "x".repeat(55_000));
     let mut numbers = Vec::new();
     for _ in 0..6 {
         numbers.push(pipeline.writer.journal.lock().segment());
         for _ in 0..7 {
-            journaled(pipeline.ingest.take(0, 2, std::iter::once((datagram.as_bytes(), None))));
+            expect_journaled(pipeline.ingest.take(WORKER, METLOG_JSON, std::iter::once((datagram.as_bytes(), None))));
         }
         seal(&pipeline);
     }
-    // A window may have closed at the last seal, and the segment is not whole without it.
+    // A window may have closed at the last seal, and the segment is incomplete until the window's rows are built.
     seal(&pipeline);
-    assert_eq!(pipeline.hot().cold.len(), 4, "the first and the newest stay in memory");
+    assert_eq!(pipeline.hot().cold.len(), 4, "all segments but the first and the newest are evicted");
     for number in numbers {
-        let batch = pipeline.outbox.batch(number, false).unwrap();
+        let batch = pipeline.outbox.batch(number, ANY_ORDER).unwrap();
         assert_eq!(batch.fact_rows(), 7);
         let writing: usize =
             batch.rows.iter().flat_map(|(_, rows)| rows).map(|rows| rows.get_array_memory_size()).sum();
@@ -263,11 +318,12 @@ fn the_segment_in_the_store_counts_against_the_memory_for_waiting_rows() {
         let waiting: usize = later.map(|segment| segment.content.memory_bytes).sum();
         drop(segments);
         assert!(writing + waiting <= pipeline.config.memory_bytes, "{writing} + {waiting} at segment {number}");
-        pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
+        record_stored(&pipeline, number);
     }
-    assert_eq!(pipeline.ledger().stored, 42);
+    assert_eq!(pipeline.ledger().stored, 6 * 7);
 }
 
+/// After `drop_rows`, a pipeline keeps no rows in memory, but still feeds them to live subscribers.
 #[test]
 fn a_pipeline_that_drops_its_rows_counts_and_journals_them() {
     let folder = tempfile::tempdir().unwrap();
@@ -277,7 +333,7 @@ fn a_pipeline_that_drops_its_rows_counts_and_journals_them() {
     for messages in [3, 0, 5] {
         let number = pipeline.writer.journal.lock().segment();
         for _ in 0..messages {
-            take(&pipeline);
+            accept_message(&pipeline);
         }
         pipeline.active.feed_subscribers();
         assert_eq!(pipeline.active.has_content(), messages > 0);
@@ -292,7 +348,7 @@ fn a_pipeline_that_drops_its_rows_counts_and_journals_them() {
         assert_eq!(pipeline.outbox.segments.lock().resident_bytes(), 0);
         assert_eq!(pipeline.outbox.has_no_rows(number), messages == 0);
         assert_eq!(pipeline.outbox.recount(number).unwrap(), messages as u64);
-        pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
+        record_stored(&pipeline, number);
     }
     assert_eq!(pipeline.ledger().stored, 8);
 }
@@ -302,12 +358,12 @@ fn a_segment_that_is_set_aside_without_its_state_file_can_be_read_back() {
     let folder = tempfile::tempdir().unwrap();
     let pipeline = pipeline(folder.path());
     seal(&pipeline);
-    take(&pipeline);
+    accept_message(&pipeline);
     let number = pipeline.writer.journal.lock().segment();
     seal(&pipeline);
     std::fs::remove_file(crate::journal::state_file::path(&pipeline.writer.folder, number)).unwrap();
     let sealed = pipeline.outbox.sealed(number).unwrap();
-    let kept = crate::journal::set_aside::Note {
+    let note = crate::journal::set_aside::Note {
         sink: "store".into(),
         messages: 1,
         stored: 0,
@@ -316,28 +372,20 @@ fn a_segment_that_is_set_aside_without_its_state_file_can_be_read_back() {
         other_sinks: Vec::new(),
         listener: None,
     };
-    kept.keep(folder.path(), number).unwrap();
+    note.keep(folder.path(), number).unwrap();
     let aside = folder.path().join("set_aside");
-    assert_eq!(
-        crate::journal::replay::segment(&aside, number, Some(sealed), &mut crate::journal::replay::Discard)
-            .unwrap()
-            .facts,
-        1
-    );
+    let replayed = replay::segment(&aside, number, Some(sealed), &mut replay::Discard).unwrap();
+    assert_eq!(replayed.facts, 1);
 }
 
 #[test]
 fn retry_is_journaled_again_if_the_first_attempt_failed_to_sync() {
     let folder = tempfile::tempdir().unwrap();
     let pipeline = pipeline(folder.path());
-    let offer = || journaled(pipeline.ingest.offer_unique(0, 2, br#"{"type":"t"}"#, None));
-    let (position, _) = offer();
-    assert_eq!(offer(), (position, 0), "it waits for the first one's sync");
-    owe_what_cannot_be_synced(&pipeline);
+    let offer = || expect_journaled(pipeline.ingest.offer_unique(WORKER, METLOG_JSON, MESSAGE, None));
+    let position = offer().position;
+    assert_eq!(offer(), JournaledBatch { position, facts: 0 }, "a retry only waits for the first attempt's sync");
+    add_unsyncable_file(&pipeline);
     assert!(!pipeline.syncer.sync());
-    assert_eq!(offer().1, 1);
-}
-
-fn rows_of(bytes: u64) -> super::active::RowBytes {
-    super::active::RowBytes { held: bytes, expanded: bytes }
+    assert_eq!(offer().facts, 1);
 }

@@ -1,4 +1,8 @@
-//! Tests rules on datagrams of every form: the output contains nothing that a rule removed.
+//! Tests privacy rules on datagrams of the wire format, Metlog JSON and statsd: the redacted datagram, which goes into
+//! the journal, has nothing that a rule removed, and keeps everything else.
+//!
+//! A *rotation* is a renamed log file, such as `app.log.1` for the log `app.log`. A *stream* is a set of fields that
+//! several messages of a datagram share.
 mod copies;
 mod damaged;
 mod forms;
@@ -11,6 +15,23 @@ use metlog_formats::streams;
 use metlog_model::rows::{MessageRows, Text};
 use metlog_model::wire::v1::{Datagram, Draft, Encoder};
 
+/// The record code of Metlog JSON and of the wire format.
+const METLOG: u8 = metlog_formats::metlog_json::RECORD_CODE;
+/// The record code of statsd lines.
+const STATSD: u8 = 3;
+/// The sender's ID in the datagrams of [`new_encoder`].
+const SENDER_ID: u64 = 9;
+/// When a datagram of the wire format got its first message, in µs since 1970 UTC.
+const OPENED_AT: i64 = 5;
+
+/// An encoder of unsigned datagrams in the wire format.
+fn new_encoder(logger: &str) -> Encoder {
+    let capacity = 1_432;
+    let pid = 1;
+    Encoder::new(capacity, SENDER_ID, pid, "h", logger, None)
+}
+
+/// A rule for the messages of every type and logger.
 fn rule(target: Target, action: Action) -> Rule {
     Rule { r#type: None, logger: None, target, action }
 }
@@ -19,6 +40,7 @@ fn pattern(text: &str) -> Regex {
     Regex::new(text).unwrap()
 }
 
+/// One rule for each kind of target.
 fn rules() -> Rules {
     Rules::new(vec![
         rule(Target::Fields(pattern("email|user")), Action::Hash(b"k".to_vec())),
@@ -28,6 +50,7 @@ fn rules() -> Rules {
     ])
 }
 
+/// A message whose payload, tokens and fields each have a part that [`rules`] covers, and a part that must stay.
 fn message(r#type: &str) -> Message {
     Message {
         timestamp: 1_000_000,
@@ -39,6 +62,7 @@ fn message(r#type: &str) -> Message {
     }
 }
 
+/// The message in Metlog JSON. The text has a time only if `timestamp` is given.
 fn as_json(message: &Message, timestamp: Option<&str>) -> Vec<u8> {
     let fields: serde_json::Map<_, _> = message.fields.iter().map(|(k, v)| (k.clone(), v.as_str().into())).collect();
     let mut object = serde_json::json!({
@@ -50,11 +74,13 @@ fn as_json(message: &Message, timestamp: Option<&str>) -> Vec<u8> {
     object.to_string().into_bytes()
 }
 
-fn check(found: &Message) {
+/// Checks that `found` is a [`message()`] after [`rules`] were applied.
+fn assert_redacted(found: &Message) {
     assert_eq!(found.payload, "card **** and ****");
     assert_eq!(found.tokens, ["login"]);
-    assert_eq!(found.fields[0].1.len(), 32);
-    assert_ne!(found.fields[0].1, "jo@example.org");
+    let (_, email) = &found.fields[0];
+    assert_eq!(email.len(), 32, "a hash has 32 hex digits");
+    assert_ne!(email.as_str(), "jo@example.org");
     assert_eq!(found.fields[1], ("emails".into(), "kept".into()));
     assert_eq!(found.timestamp, 1_000_000);
 }
@@ -67,8 +93,10 @@ fn field_rule_covers_a_payload_of_json() {
     assert_eq!(message.payload, r#"{"n":1}"#);
 }
 
+/// `selects_by` is true if these fields affect which rules apply to a message. Otherwise a stream's fields can be
+/// redacted once, apart from the stream's messages.
 #[test]
-fn a_stream_is_checked_alone_unless_its_file_is_a_rotation_that_a_rule_covers() {
+fn a_path_selects_rules_only_if_its_file_is_a_rotation_that_a_rule_covers() {
     let for_logger = |logger: &str| Rule { logger: Some(logger.into()), ..rule(Target::Message, Action::Drop) };
     let rules = Rules::new(vec![for_logger("app.log"), for_logger("db.log.1")]);
     assert!(rules.is_by_field() && !rules.selects_by(&[]));
@@ -84,18 +112,18 @@ fn a_rule_for_a_rotation_applies_whether_the_path_or_the_secret_is_in_the_stream
     let path = (PATH_FIELD, "/var/log/app.log.1");
     let secret = ("email", "ann@example.org");
     for (own, shared) in [(path, secret), (secret, path)] {
-        let mut writer = streams::Writer::new(Encoder::new(1_432, 9, 1, "h", "app.log", None));
+        let mut writer = streams::Writer::new(new_encoder("app.log"));
         let stream = writer.stream([shared].into_iter());
         writer.push(&Draft { r#type: "line", ..Draft::default() }, [].into_iter(), [own].into_iter(), stream).unwrap();
-        let kept = metlog_formats::redact(streams::CODE, &writer.finish().unwrap(), &rules).datagram.unwrap();
-        let text = String::from_utf8_lossy(&kept);
+        let bytes = metlog_formats::redact(streams::CODE, &writer.finish().unwrap(), &rules).datagram.unwrap();
+        let text = String::from_utf8_lossy(&bytes);
         assert!(text.contains("***") && !text.contains("ann@"), "{own:?}");
     }
 }
 
 #[test]
-fn wire_is_rewritten_under_its_own_number() {
-    let mut encoder = Encoder::new(1_432, 9, 1, "h", "l", None);
+fn a_redacted_wire_datagram_keeps_the_numbers_in_its_header() {
+    let mut encoder = new_encoder("l");
     for message in [message("a"), message("secret")] {
         let draft = Draft {
             timestamp: message.timestamp,
@@ -104,56 +132,64 @@ fn wire_is_rewritten_under_its_own_number() {
             ..Draft::default()
         };
         let fields: Vec<_> = message.fields.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
-        encoder.push(5, &draft, message.tokens.iter().map(String::as_str), fields.into_iter()).unwrap();
+        encoder.push(OPENED_AT, &draft, message.tokens.iter().map(String::as_str), fields.into_iter()).unwrap();
     }
-    let kept = metlog_formats::redact(2, encoder.finish(77, 3), &rules());
-    assert_eq!(kept.rejected, [("privacy", 1)]);
-    let bytes = kept.datagram.unwrap();
+    let sequence = 77;
+    let dropped = 3;
+    let redacted = metlog_formats::redact(METLOG, encoder.finish(sequence, dropped), &rules());
+    assert_eq!(redacted.rejected, [("privacy", 1)]);
+    let bytes = redacted.datagram.unwrap();
     let datagram = Datagram::decode(&bytes).unwrap();
-    assert_eq!((datagram.header.sender, datagram.header.sequence, datagram.header.dropped), (9, 77, 3));
+    let header = &datagram.header;
+    assert_eq!((header.sender, header.sequence, header.dropped), (SENDER_ID, sequence, dropped));
     let messages: Vec<Message> = datagram.messages().map(|m| m.unwrap().to_message()).collect();
     assert_eq!(messages.len(), 1);
-    check(&messages[0]);
+    assert_redacted(&messages[0]);
 }
 
 #[test]
-fn json_is_rewritten_with_its_time() {
+fn a_redacted_json_message_keeps_its_time() {
     let good = as_json(&message("a"), Some("1970-01-01T00:00:01Z"));
     let secret = as_json(&message("secret"), None);
-    let kept = metlog_formats::redact(2, &[good, b"\n{bad\n".to_vec(), secret].concat(), &rules());
-    assert_eq!(kept.rejected.iter().map(|(_, n)| n).sum::<u64>(), 2);
+    let redacted = metlog_formats::redact(METLOG, &[good, b"\n{bad\n".to_vec(), secret].concat(), &rules());
+    // The invalid line and the message of the type `secret` are rejected.
+    assert_eq!(redacted.rejected.iter().map(|(_, n)| n).sum::<u64>(), 2);
     let mut decoder = Decoder::default();
     let mut rows = MessageRows::default();
-    let line = kept.datagram.unwrap();
+    let line = redacted.datagram.unwrap();
     let row = decoder.decode(line.trim_ascii_end(), &mut rows).unwrap();
     assert_eq!(row.get(Text::Type), "a");
-    check(&row.to_message(0));
+    assert_redacted(&row.to_message(0));
 }
 
 #[test]
 fn statsd_tags_are_rewritten_and_values_stay() {
-    let kept =
-        metlog_formats::redact(3, b"a:1.5|ms|@0.5|#user:jo,z:1\ng:-3|g\ns:x|s\nbad\n_e{1,9}:t|card 1234", &rules());
-    assert_eq!(kept.rejected.len(), 1);
-    let text = String::from_utf8(kept.datagram.unwrap()).unwrap();
+    let sent = b"a:1.5|ms|@0.5|#user:jo,z:1\ng:-3|g\ns:x|s\nbad\n_e{1,9}:t|card 1234";
+    let redacted = metlog_formats::redact(STATSD, sent, &rules());
+    assert_eq!(redacted.rejected.len(), 1);
+    let text = String::from_utf8(redacted.datagram.unwrap()).unwrap();
     let lines: Vec<&str> = text.lines().collect();
     assert!(lines[0].starts_with("a:1.5|ms|@0.5|#user:") && lines[0].ends_with(",z:1"), "{lines:?}");
     assert!(!text.contains("jo"));
     assert_eq!(&lines[1..], ["g:-3|g", "s:x|s"]);
-    assert!(String::from_utf8(kept.moved[0].1.clone()).unwrap().contains("card ****"));
+    // The DogStatsD event is converted into a message in another format.
+    let (_, event) = &redacted.moved[0];
+    assert!(String::from_utf8(event.clone()).unwrap().contains("card ****"));
 }
 
 #[test]
-fn what_cannot_be_read_reaches_no_disk() {
+fn an_unreadable_datagram_is_rejected_and_not_journaled() {
     for bytes in [&b"\xF5MLxxxx"[..], b"", b"hello", b"{\"type\":"] {
-        let kept = metlog_formats::redact(2, bytes, &rules());
-        assert!(kept.datagram.is_none() && kept.rejected.len() == 1, "{bytes:?}");
+        let redacted = metlog_formats::redact(METLOG, bytes, &rules());
+        assert!(redacted.datagram.is_none() && redacted.rejected.len() == 1, "{bytes:?}");
     }
 }
 
 #[test]
 fn a_heartbeat_stays_as_it_is() {
-    let heartbeat = Encoder::new(1_432, 9, 1, "h", "l", None).heartbeat(5, 300, 2);
-    let kept = metlog_formats::redact(2, &heartbeat, &rules());
-    assert_eq!((kept.datagram, kept.rejected), (Some(heartbeat), vec![]));
+    let next_sequence = 300;
+    let dropped = 2;
+    let heartbeat = new_encoder("l").heartbeat(OPENED_AT, next_sequence, dropped);
+    let redacted = metlog_formats::redact(METLOG, &heartbeat, &rules());
+    assert_eq!((redacted.datagram, redacted.rejected), (Some(heartbeat), vec![]));
 }

@@ -1,14 +1,18 @@
-//! Tests that each item has its own result, also in invalid and damaged requests.
+//! Tests Elasticsearch's `_bulk` request, the loggers that are derived from index names, and unsupported calls.
+//!
+//! An *item* of a request is an action line, such as `{"create":{}}`, and the document on the next line. The response
+//! has a *result* for each item: the status 201 if the document became a message, or 400 if the item was rejected.
 use super::*;
 use crate::Error;
 use crate::testing::{DecodedRequest, NOW, damaged, decode};
 use proptest::prelude::*;
 
+/// Decodes a `_bulk` request whose default index is `shop`. The response lists every item.
 fn bulk(body: impl AsRef<[u8]>) -> Result<DecodedRequest<Value>, Error> {
-    listed(body.as_ref(), Listing::Whole)
+    bulk_with_listing(body.as_ref(), Listing::Whole)
 }
 
-fn listed(body: &[u8], listing: Listing) -> Result<DecodedRequest<Value>, Error> {
+fn bulk_with_listing(body: &[u8], listing: Listing) -> Result<DecodedRequest<Value>, Error> {
     decode(|batch| read_bulk(body, "shop", listing, batch).map(|response| serde_json::from_str(&response).unwrap()))
 }
 
@@ -18,6 +22,8 @@ fn results(response: &Value) -> Vec<(&str, u64)> {
     items.map(|(action, result)| (action.as_str(), result["status"].as_u64().unwrap())).collect()
 }
 
+/// Six items: a valid `create`, two unsupported actions, a valid `index`, a document that is not an object, and an
+/// action without a document.
 const SAMPLE: &str = r#"{"create":{}}
 {"@timestamp":"2025-03-04T05:06:06Z","message":"one","log":{"level":"warn"}}
 {"delete":{"_id":"7"}}
@@ -32,13 +38,15 @@ const SAMPLE: &str = r#"{"create":{}}
 
 #[test]
 fn each_item_has_its_result() {
-    for body in [SAMPLE.to_owned(), format!("\u{feff}{}\r\n", SAMPLE.replace('\n', "\r\n"))] {
+    let with_byte_order_mark_and_crlf = format!("\u{feff}{}\r\n", SAMPLE.replace('\n', "\r\n"));
+    for body in [SAMPLE.to_owned(), with_byte_order_mark_and_crlf] {
         let DecodedRequest { messages, rejected, response } = bulk(body).unwrap();
         let rows = Vec::from_iter(
             messages
                 .iter()
                 .map(|message| (message.timestamp, &*message.logger, message.severity.number(), &*message.payload)),
         );
+        // Severity 4 is a warning, and 6 is info. A document without a time gets `NOW`, plus 1 µs per earlier item.
         assert_eq!(rows, [(NOW - 1_000_000, "shop", 4, "one"), (NOW + 3, "a\"é", 6, "two")]);
         assert_eq!(rejected, [("bulk_unsupported_action", 2), ("not_json", 2)]);
         let expected =
@@ -66,8 +74,10 @@ fn keys_after_an_action_are_ignored() {
     assert_eq!((results(&outcome.response), &*outcome.messages[0].logger), (vec![("index", 201)], "shop"));
 }
 
+/// The sender winston-elasticsearch, which is recognised by the key `attempts`, resends the whole request if `errors`
+/// is true. That would store the accepted documents twice. The document `7` is invalid, because it is not an object.
 #[test]
-fn winston_is_told_of_errors_only_if_sending_again_doubles_nothing() {
+fn winston_is_told_of_errors_only_if_no_document_was_accepted() {
     let item = |document: &str| format!("{{\"index\":{{}},\"attempts\":0}}\n{document}\n");
     let DecodedRequest { response, rejected, .. } = bulk(item("{}") + &item("7")).unwrap();
     assert_eq!((&response["errors"], results(&response)), (&json!(false), vec![("index", 201), ("index", 400)]));
@@ -76,7 +86,7 @@ fn winston_is_told_of_errors_only_if_sending_again_doubles_nothing() {
 }
 
 #[test]
-fn brief_response_is_short_and_has_a_success_if_there_is_any() {
+fn brief_response_is_short_and_lists_a_success_if_any_item_was_accepted() {
     let good = "{\"create\":{}}\n{}\n";
     let bad = "{\"create\":{}}\n7\n";
     let long_id = format!("{}\n{{}}\n", json!({"create": {"_id": "7".repeat(600_000)}}));
@@ -87,16 +97,18 @@ fn brief_response_is_short_and_has_a_success_if_there_is_any() {
         (bad.repeat(20_000), 0, true),
         (long_id, 1, false),
     ] {
-        let DecodedRequest { messages, response, .. } = listed(body.as_bytes(), Listing::Brief).unwrap();
+        let DecodedRequest { messages, response, .. } = bulk_with_listing(body.as_bytes(), Listing::Brief).unwrap();
         assert_eq!((messages.len(), &response["errors"]), (accepted, &json!(has_errors)));
         assert_eq!(results(&response).contains(&("create", 201)), accepted > 0);
         assert!(response.to_string().len() < 100_000);
     }
-    assert_eq!(results(&bulk(good.repeat(20_000)).unwrap().response).len(), 20_000);
+    let whole_response = bulk(good.repeat(20_000)).unwrap().response;
+    assert_eq!(results(&whole_response).len(), 20_000);
 }
 
 #[test]
 fn time_of_a_document_may_be_in_any_unit() {
+    // Each is one second before `NOW`.
     for time in ["1741064766", "1741064766.0", "\"1741064766000\"", "1741064766000000", "1.741064766e18"] {
         let outcome = bulk(format!("{{\"create\":{{}}}}\n{{\"@timestamp\":{time}}}\n")).unwrap();
         assert_eq!(outcome.messages[0].timestamp, NOW - 1_000_000, "{time}");
@@ -105,6 +117,7 @@ fn time_of_a_document_may_be_in_any_unit() {
 
 #[test]
 fn items_past_a_limit_are_rejected() {
+    // The limits are 255 bytes for an index name, and 6 MiB for a whole document.
     let index = json!({"index": {"_index": "x".repeat(256)}});
     let document = "x".repeat(6 << 20);
     let outcome = bulk(format!("{index}\n{{}}\n{{\"index\":{{}}}}\n{{\"message\":\"{document}\"}}\n")).unwrap();
@@ -127,21 +140,22 @@ fn logger_is_the_index_without_its_date_or_version() {
         assert_eq!(index::logger_of(index), logger);
     }
     let dated = "shop.2025.03.04 shop_2025_03_04 shop.20250304 shop2025.03.04 shop-2025.03.04.23 shop-2025030423 \
-        shop-2024-02-29-1 shop-04.03.2025 shop-03-31-2025 shop.2025.03 shop-2025-03-000002 shop-2025.53 2025.03.04-shop \
-        shop-2025.3.4 shop-2025.10.4 shop-2025-3-14 shop-2025.3";
+        shop-2024-02-29-1 shop-04.03.2025 shop-03-31-2025 shop.2025.03 shop-2025-03-000002 shop-2025.53 \
+        2025.03.04-shop shop-2025.3.4 shop-2025.10.4 shop-2025-3-14 shop-2025.3";
     for index in dated.split(' ') {
         assert_eq!(index::logger_of(index), "shop", "{index}");
     }
-    let others = " shop web-1 port-2049 2025.03.04 logs-generic-default é- 2é25-03-04 shop-201234 shop-209876 \
+    // The leading space adds the empty name to the list.
+    let kept_whole = " shop web-1 port-2049 2025.03.04 logs-generic-default é- 2é25-03-04 shop-201234 shop-209876 \
         shop-301212 shop-20251304 shop-20250229 shop-2025.04.31 shop-2025.13.45 shop-2025-34 shop-120250304 \
         shop-000001 api-1.2 host-10.0.0.1 shop-202503-eu shop-2025.2.30 shop-2025.0.4";
-    for index in others.split(' ') {
+    for index in kept_whole.split(' ') {
         assert_eq!(index::logger_of(index), index);
     }
 }
 
 #[test]
-fn nothing_that_reads_or_deletes_seems_to_succeed() {
+fn calls_that_read_update_or_delete_are_unsupported() {
     for (method, path) in [
         ("GET", "shop/_search"),
         ("POST", "_search"),

@@ -1,4 +1,9 @@
-//! Tests both encodings against each other, and with invalid and damaged requests.
+//! Tests Loki's push request in JSON and in protobuf: both encodings give the same messages, and invalid or damaged
+//! input is refused or counted.
+//!
+//! A request has *streams*. A stream has labels and *entries*, and an entry is one log line with its time. An invalid
+//! entry is *rejected* alone, while an unreadable request is *refused* as a whole. The structs below are Loki's
+//! protobuf messages, so that prost can serve as an independent encoder and decoder.
 use super::*;
 use crate::testing::{DecodedRequest, NOW, damaged, decode, fields};
 use proptest::prelude::*;
@@ -41,12 +46,14 @@ struct Timestamp {
     nanos: i32,
 }
 
+/// An entry without metadata, whose time is in ns since 1970 UTC.
 fn entry(nanoseconds: i64, line: &str) -> Entry {
     let time = Timestamp { seconds: nanoseconds / 1_000_000_000, nanos: (nanoseconds % 1_000_000_000) as i32 };
     Entry { time: Some(time), line: line.to_owned(), metadata: BTreeMap::new() }
 }
 
-fn encoded(labels: &str, entries: Vec<Entry>) -> Vec<u8> {
+/// Encodes a request with one stream. The stream's `hash` is a field that the decoder must skip.
+fn protobuf_request(labels: &str, entries: Vec<Entry>) -> Vec<u8> {
     Request { streams: vec![Stream { labels: labels.to_owned(), entries, hash: 7 }] }.encode_to_vec()
 }
 
@@ -60,9 +67,13 @@ fn decode_protobuf(body: &[u8]) -> Result<DecodedRequest<()>, Error> {
 
 #[test]
 fn reads_json_as_senders_write_it() {
-    let body = b"\xef\xbb\xbf{\"streams\": [{\"values\": [[1741064767000005999, \"a\xff\\ud83d\", {\"n\": 1.50, \"o\": {}}]],
-        \"stream\": {\"job\": \"cart\", \"gone\": null, \"empty\": \"\"}}, {\"stream\": {}, \"values\": null}], \"x\": 1}";
-    let [message] = &decode_json(body).unwrap().messages[..] else { panic!() };
+    // The body has a byte order mark, values before their labels, a time that is a number, invalid UTF-8, half a
+    // surrogate pair, metadata that is not text, labels without a value, a stream without entries, and an unknown key.
+    let body = b"\xef\xbb\xbf{\"streams\": [{\"values\": \
+        [[1741064767000005999, \"a\xff\\ud83d\", {\"n\": 1.50, \"o\": {}}]],\n        \
+        \"stream\": {\"job\": \"cart\", \"gone\": null, \"empty\": \"\"}}, \
+        {\"stream\": {}, \"values\": null}], \"x\": 1}";
+    let [message] = &decode_json(body).unwrap().messages[..] else { panic!("expected exactly one message") };
     assert_eq!((message.timestamp, &*message.logger, &*message.payload), (NOW + 5, "cart", "a\u{fffd}\u{fffd}"));
     assert_eq!(fields(message), [("n", "1.50"), ("o", "{}")]);
 }
@@ -92,29 +103,35 @@ fn invalid_entries_are_rejected_and_the_others_accepted() {
 
     let too_many = format!("{{{}}}", "a=\"b\",".repeat(LABELS_MAX + 1));
     let streams = [
-        encoded("{job=cart}", vec![entry(NOW * 1_000, "a")]),
-        encoded(&too_many, vec![entry(NOW * 1_000, "b")]),
-        encoded("", vec![entry(-1, "c"), Entry { time: None, ..entry(0, "good") }]),
+        protobuf_request("{job=cart}", vec![entry(NOW * 1_000, "a")]),
+        protobuf_request(&too_many, vec![entry(NOW * 1_000, "b")]),
+        protobuf_request("", vec![entry(-1, "c"), Entry { time: None, ..entry(0, "good") }]),
     ];
+    // Concatenated protobuf requests are one request with all their streams.
     let outcome = decode_protobuf(&streams.concat()).unwrap();
     assert_eq!(outcome.rejected, [(BAD_LABELS, 2), (BAD_TIMESTAMP, 1)]);
+    // An entry without a time gets `NOW`, plus 1 µs per earlier entry.
     assert_eq!((outcome.messages[0].timestamp, &*outcome.messages[0].payload), (NOW + 3, "good"));
+}
+
+/// The timestamp that a request's only entry was given, or `None` if the entry was rejected for its time.
+fn accepted_time(outcome: Result<DecodedRequest<()>, Error>) -> Option<i64> {
+    let DecodedRequest { messages, rejected, .. } = outcome.unwrap();
+    assert_eq!(rejected == [(BAD_TIMESTAMP, 1)], messages.is_empty());
+    messages.first().map(|message| message.timestamp)
 }
 
 #[test]
 fn time_in_another_unit_is_converted_or_rejected() {
-    let time_of = |outcome: Result<DecodedRequest<()>, Error>| {
-        let DecodedRequest { messages, rejected, .. } = outcome.unwrap();
-        assert_eq!(rejected == [(BAD_TIMESTAMP, 1)], messages.is_empty());
-        messages.first().map(|message| message.timestamp)
-    };
-    let in_json = |time: Value| time_of(decode_json(json!({"streams": [{"values": [[time, "a"]]}]}).to_string()));
-    let in_protobuf = |entry: Entry| time_of(decode_protobuf(&encoded("", vec![entry])));
+    let in_json = |time: Value| accepted_time(decode_json(json!({"streams": [{"values": [[time, "a"]]}]}).to_string()));
+    let in_protobuf = |entry: Entry| accepted_time(decode_protobuf(&protobuf_request("", vec![entry])));
     for (number, expected) in [
+        // Seconds, milliseconds, microseconds and nanoseconds.
         (1_741_064_767, Some(NOW)),
         (1_741_064_767_123, Some(NOW + 123_000)),
         (1_741_064_767_123_456, Some(NOW + 123_456)),
         (1_741_064_767_123_456_789, Some(NOW + 123_456)),
+        // Numbers that are not a plausible time in any unit.
         (0, None),
         (86_400, None),
         (17_410_647_671, None),
@@ -132,17 +149,20 @@ fn time_in_another_unit_is_converted_or_rejected() {
 #[test]
 fn reads_the_escapes_of_labels() {
     let labels = r#" { a = "\"b\", c=\\d\n", "e.f"="\xc3\xa9\u00e9\U0001F600\101", g="C:\logs "x" y", } "#;
-    let outcome = decode_protobuf(&encoded(labels, vec![entry(NOW * 1_000, "a")])).unwrap();
+    let outcome = decode_protobuf(&protobuf_request(labels, vec![entry(NOW * 1_000, "a")])).unwrap();
     assert_eq!(fields(&outcome.messages[0]), [("a", "\"b\", c=\\d\n"), ("e.f", "éé😀A"), ("g", r#"C:\logs "x" y"#)]);
 }
 
+/// A stream's labels count once for each entry, so 65 entries with a label of 1 MiB exceed the limit of 64 MiB.
 #[test]
-fn labels_cannot_multiply_a_request_beyond_its_limit() {
-    let body = encoded(&format!("{{path=\"{}\"}}", "x".repeat(1 << 20)), vec![entry(NOW * 1_000, ""); 65]);
+fn labels_count_towards_the_size_limit_for_each_entry() {
+    let body = protobuf_request(&format!("{{path=\"{}\"}}", "x".repeat(1 << 20)), vec![entry(NOW * 1_000, ""); 65]);
     assert_eq!(decode_protobuf(&body), Err(Error::TooLarge));
-    assert_eq!(read_protobuf(&body, &mut Batch::new(NOW, &mut |bytes| bytes < 3 << 20)), Err(Error::Busy));
+    let mut reserve_below_3_mib = |bytes: usize| bytes < 3 << 20;
+    assert_eq!(read_protobuf(&body, &mut Batch::new(NOW, &mut reserve_below_3_mib)), Err(Error::Busy));
 }
 
+/// Up to three labels. The names and values include some that have a special meaning, such as `level` and `warn`.
 fn labels() -> impl Strategy<Value = BTreeMap<String, String>> {
     prop::collection::btree_map("job|level|host|pid|[a-c]", "warn|7|(?s:.{0,6})", 0..4)
 }
@@ -156,7 +176,7 @@ fn sample_json() -> Vec<u8> {
 fn sample_protobuf() -> Vec<u8> {
     let metadata = [("user".to_owned(), "u1".to_owned())].into();
     let entries = vec![Entry { metadata, ..entry(NOW * 1_000, r#"{"log":"é"}"#) }, entry(NOW * 1_000 + 5, "WARN: a")];
-    encoded(r#"{job="cart", "é"="\"\xc3\u00e9\101"}"#, entries)
+    protobuf_request(r#"{job="cart", "é"="\"\xc3\u00e9\101"}"#, entries)
 }
 
 proptest! {
@@ -167,15 +187,17 @@ proptest! {
         labels in labels(),
         entries in prop::collection::vec((10_i64.pow(17)..i64::MAX, "(?s:.{0,20})", labels()), 0..4),
     ) {
-        let values = Vec::from_iter(entries.iter().map(|(time, line, metadata)| json!([time.to_string(), line, metadata])));
+        let values = entries.iter().map(|(time, line, metadata)| json!([time.to_string(), line, metadata]));
+        let values = Vec::from_iter(values);
         let json = decode_json(json!({"streams": [{"stream": labels, "values": values}]}).to_string()).unwrap();
         let times = Vec::from_iter(json.messages.iter().map(|message| message.timestamp));
         prop_assert_eq!(times, Vec::from_iter(entries.iter().map(|(time, ..)| time / 1_000)));
 
-        // Go's strings have all the escapes that this JSON has.
+        // In protobuf, a label's value is a string in Go's syntax, which has every escape that `json!` writes.
         let selector = Vec::from_iter(labels.iter().map(|(name, value)| format!("{name}={}", json!(value)))).join(", ");
         let entries = entries.into_iter().map(|(time, line, metadata)| Entry { metadata, ..entry(time, &line) });
-        prop_assert_eq!(decode_protobuf(&encoded(&format!("{{{selector}}}"), entries.collect())).unwrap(), json);
+        let request = protobuf_request(&format!("{{{selector}}}"), entries.collect());
+        prop_assert_eq!(decode_protobuf(&request).unwrap(), json);
     }
 }
 
@@ -184,9 +206,9 @@ proptest! {
 
     #[test]
     fn damaged_json_is_refused_or_all_its_entries_are_counted(body in damaged(sample_json())) {
-        let other = serde_json::from_str::<Value>(&String::from_utf8_lossy(&body));
-        if let (Ok(outcome), Ok(other)) = (decode_json(&body), other) {
-            let streams = other["streams"].as_array().into_iter().flatten();
+        let reference = serde_json::from_str::<Value>(&String::from_utf8_lossy(&body));
+        if let (Ok(outcome), Ok(reference)) = (decode_json(&body), reference) {
+            let streams = reference["streams"].as_array().into_iter().flatten();
             let entries: usize = streams.map(|stream| stream["values"].as_array().map_or(0, Vec::len)).sum();
             let rejected: u64 = outcome.rejected.iter().map(|(_, count)| count).sum();
             prop_assert_eq!(outcome.messages.len() + rejected as usize, entries);
@@ -195,8 +217,8 @@ proptest! {
 
     #[test]
     fn damaged_protobuf_is_refused_or_all_its_entries_are_counted(body in damaged(sample_protobuf())) {
-        if let (Ok(outcome), Ok(other)) = (decode_protobuf(&body), Request::decode(&body[..])) {
-            let entries: usize = other.streams.iter().map(|stream| stream.entries.len()).sum();
+        if let (Ok(outcome), Ok(reference)) = (decode_protobuf(&body), Request::decode(&body[..])) {
+            let entries: usize = reference.streams.iter().map(|stream| stream.entries.len()).sum();
             let rejected: u64 = outcome.rejected.iter().map(|(_, count)| count).sum();
             prop_assert_eq!(outcome.messages.len() + rejected as usize, entries);
         }

@@ -1,4 +1,8 @@
-//! Gauges across quiet spells, restarts and changes of the constant fields, on a clock of the test's own.
+//! Tests that a statsd gauge keeps its value across idle periods, restarts and changes of the constant fields.
+//!
+//! A *window* is one flush interval; time passes only when a test closes a window. A *change* is a relative value, such
+//! as `pool:-1|g`. An idle gauge either *expires*, and has its value saved, or is *repeated* in later windows.
+//! *Constant fields* are the tags that are configured for an *input*, which is a source of statsd lines.
 use crate::aggregate::{State, Windows};
 use crate::config::WindowConfig;
 use crate::journal::state_file::{self, StateAt};
@@ -10,17 +14,21 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+/// The length of a window, in µs.
 const WINDOW: i64 = 10_000_000;
+/// A series gets a row in this many windows, counted from its last value, and then expires.
 const IDLE_WINDOWS: i64 = 3;
+const INPUT: u16 = 1;
+const OTHER_INPUT: u16 = 2;
 
 /// An aggregator with its settings, so that it can be restarted.
-struct Bench {
+struct Fixture {
     windows: Windows,
     config: WindowConfig,
 }
 
-impl Bench {
-    fn new(series_max: usize, repeats: bool) -> Bench {
+impl Fixture {
+    fn new(series_max: usize, repeats: bool) -> Fixture {
         let flush_interval = Duration::from_micros(WINDOW as u64);
         let config = WindowConfig {
             flush_interval,
@@ -32,25 +40,42 @@ impl Bench {
         };
         let mut state = State::default();
         state.gauges.repeats = repeats;
-        Bench { windows: Windows::new(config.clone(), "host".into(), state, 100 * WINDOW), config }
+        Fixture { windows: Windows::new(config.clone(), "host".into(), state, 100 * WINDOW), config }
     }
 
-    /// Sends a value through an input whose constant field `release` has this value, or none if it is empty.
+    /// An aggregator in which idle gauges expire.
+    fn expiring(series_max: usize) -> Fixture {
+        Fixture::new(series_max, false)
+    }
+
+    /// An aggregator in which idle gauges are repeated.
+    fn repeating(series_max: usize) -> Fixture {
+        Fixture::new(series_max, true)
+    }
+
+    /// Sends a gauge's value through an input. Unless `release` is empty, the input has the constant field `release`.
     fn send_as(&mut self, input: u16, release: &str, name: &str, value: Value<'_>) {
         let aggregator = &mut self.windows.aggregator;
-        aggregator.set_constants(&Vec::from_iter((!release.is_empty()).then_some(("release", release))));
+        let constants = if release.is_empty() { Vec::new() } else { vec![("release", release)] };
+        aggregator.set_constants(&constants);
         aggregator.set_input(input);
         let name = name.as_bytes();
         let sample = Sample { name, tags: b"", kind: MetricKind::Gauge, value, rate: 1.0, is_dogstatsd: false };
         aggregator.add(&sample).unwrap();
     }
 
+    /// Sends a relative change through an input without constant fields.
     fn change(&mut self, name: &str, by: f64) {
-        self.send_as(1, "", name, Value::Delta(by));
+        self.send_as(INPUT, "", name, Value::Delta(by));
     }
 
-    /// Closes the window, and skips some. Returns what Graphite gets, by name and release.
-    fn close(&mut self, skipped: i64) -> BTreeMap<String, f64> {
+    /// Closes the open window. Returns each gauge's value by name and release, such as `pool` or `queue r42`.
+    fn close(&mut self) -> BTreeMap<String, f64> {
+        self.close_and_skip(0)
+    }
+
+    /// Closes the open window as [`Fixture::close`] does, and lets `skipped` windows pass before the next one opens.
+    fn close_and_skip(&mut self, skipped: i64) -> BTreeMap<String, f64> {
         let window = self.windows.close(self.windows.aggregator.window_end() + skipped * WINDOW);
         let rows = window.iter().flat_map(|window| &window.rows).map(|row| {
             let MetricData::Gauge { value } = row.data else { panic!("{row:?} is no gauge") };
@@ -59,6 +84,7 @@ impl Bench {
         rows.collect()
     }
 
+    /// Replaces the aggregator with one that is restored from its state file, within the open window.
     fn restart(&mut self) {
         let now = self.windows.aggregator.window_end() - 1;
         let file = state_file::encode(&StateAt { aggregate: self.windows.state(), ..StateAt::default() }).unwrap();
@@ -69,82 +95,98 @@ impl Bench {
 
 #[test]
 fn a_change_after_a_pause_applies_to_the_last_value() {
-    let mut bench = Bench::new(10, false);
-    bench.change("pool", 5.0);
-    let sent = (0..36).filter(|_| !bench.close(0).is_empty()).count();
-    assert_eq!((sent as i64, bench.windows.aggregator.series()), (IDLE_WINDOWS, 0));
-    bench.restart();
-    bench.change("pool", -1.0);
-    assert_eq!(bench.close(0)["pool"], 4.0);
+    let mut fixture = Fixture::expiring(10);
+    fixture.change("pool", 5.0);
+    let mut windows_with_rows = 0;
+    for _ in 0..36 {
+        if !fixture.close().is_empty() {
+            windows_with_rows += 1;
+        }
+    }
+    assert_eq!(windows_with_rows, IDLE_WINDOWS);
+    assert_eq!(fixture.windows.aggregator.series(), 0, "the series has expired");
+    fixture.restart();
+    fixture.change("pool", -1.0);
+    assert_eq!(fixture.close()["pool"], 4.0);
 }
 
 #[test]
 fn the_oldest_values_are_forgotten_and_counted_once() {
-    let mut bench = Bench::new(2, false);
+    let mut fixture = Fixture::expiring(2);
     for name in ["a", "b", "c"] {
-        bench.change(name, 5.0);
-        bench.close(10);
-        bench.restart();
+        fixture.change(name, 5.0);
+        fixture.close_and_skip(10);
+        fixture.restart();
     }
-    assert_eq!(bench.windows.aggregator.forgotten_gauges(), 1);
-    bench.change("a", 1.0);
-    bench.change("b", 1.0);
-    assert_eq!(bench.close(0), [("a".to_owned(), 1.0), ("b".to_owned(), 6.0)].into());
+    // Only two values can be saved, so `a` starts again from zero.
+    assert_eq!(fixture.windows.aggregator.forgotten_gauges(), 1);
+    fixture.change("a", 1.0);
+    fixture.change("b", 1.0);
+    assert_eq!(fixture.close(), [("a".to_owned(), 1.0), ("b".to_owned(), 6.0)].into());
 }
 
 #[test]
 fn idle_gauges_are_repeated_until_new_series_need_their_room() {
-    let mut bench = Bench::new(10, true);
-    bench.change("pool", 5.0);
+    let mut fixture = Fixture::repeating(10);
+    fixture.change("pool", 5.0);
     for window in 0..20 {
-        assert_eq!(bench.close(if window == 9 { 100 } else { 0 })["pool"], 5.0, "window {window}");
-        assert!(!bench.windows.aggregator.has_open_data(), "a stop does not wait for a repetition");
+        let skipped = if window == 9 { 100 } else { 0 };
+        assert_eq!(fixture.close_and_skip(skipped)["pool"], 5.0, "window {window}");
+        assert!(!fixture.windows.aggregator.has_open_data(), "a repeated gauge must not delay a shutdown");
     }
-    (0..9).for_each(|nth| bench.change(&format!("other{nth}"), 1.0));
-    bench.close(10);
-    assert_eq!(bench.windows.aggregator.series(), 0);
-    bench.change("pool", 1.0);
-    assert_eq!(bench.close(0)["pool"], 6.0);
+    // Nine more gauges reach the limit of ten series, so gauges are no longer repeated.
+    for nth in 0..9 {
+        fixture.change(&format!("other{nth}"), 1.0);
+    }
+    fixture.close_and_skip(10);
+    assert_eq!(fixture.windows.aggregator.series(), 0);
+    fixture.change("pool", 1.0);
+    assert_eq!(fixture.close()["pool"], 6.0);
 }
 
 #[test]
-fn new_constants_take_the_value_and_end_the_former_series() {
-    let mut bench = Bench::new(10, false);
-    bench.send_as(1, "r41", "queue", Value::Number(100.0));
-    bench.send_as(2, "other", "queue", Value::Delta(7.0));
-    bench.send_as(1, "r42", "queue", Value::Delta(1.0));
-    let Windows { aggregator, closer } = &mut bench.windows;
+fn a_gauge_moves_to_a_new_series_when_the_constant_fields_change() {
+    let mut fixture = Fixture::expiring(10);
+    fixture.send_as(INPUT, "r41", "queue", Value::Number(100.0));
+    fixture.send_as(OTHER_INPUT, "other", "queue", Value::Delta(7.0));
+    fixture.send_as(INPUT, "r42", "queue", Value::Delta(1.0));
+    let Windows { aggregator, closer } = &mut fixture.windows;
     let closing = aggregator.close(aggregator.window_end());
     let rows = closer.close_with_ends(closing, &[]).unwrap().rows().unwrap();
     let values = rows.column_by_name("value").unwrap().as_primitive::<Float64Type>();
+    // The rows are those of the releases `other`, `r42` and `r41`. A row without a value ends its series.
     assert_eq!(Vec::from_iter(values), [Some(7.0), Some(101.0), None]);
-    assert_eq!(bench.close(0), [("queue other".to_owned(), 7.0), ("queue r42".to_owned(), 101.0)].into());
+    assert_eq!(fixture.close(), [("queue other".to_owned(), 7.0), ("queue r42".to_owned(), 101.0)].into());
 }
 
 proptest! {
-    /// Each step is a kind, and the choices that it needs.
+    /// A step is `(kind, choice, by)`. `kind` selects the action. `choice` selects the number of skipped windows, the
+    /// release or the gauge, and `by` is the size of a change.
     #[test]
     fn a_gauge_is_the_sum_of_its_changes_in_one_series(
         steps in prop::collection::vec((0..8, 0..3usize, -3..4i8), 1..60),
         repeats: bool,
     ) {
-        let mut bench = Bench::new(100, repeats);
+        let mut fixture = Fixture::new(100, repeats);
         let mut release = "";
         let mut sums = BTreeMap::<&str, f64>::new();
-        for (kind, choice, by) in steps.into_iter().chain([(0, 0, 0)]) {
+        let final_close = (0, 0, 0);
+        for (kind, choice, by) in steps.into_iter().chain([final_close]) {
             match kind {
                 0 | 1 => {
-                    let sent = bench.close([0, 0, IDLE_WINDOWS][choice]);
+                    let sent = fixture.close_and_skip([0, 0, IDLE_WINDOWS][choice]);
                     for (name, sum) in &sums {
-                        let values = Vec::from_iter(sent.iter().filter(|it| it.0.starts_with(name)).map(|it| *it.1));
+                        let rows = sent.iter().filter(|(series, _)| series.starts_with(name));
+                        let values = Vec::from_iter(rows.map(|(_, value)| *value));
+                        // A gauge has exactly one row, whatever its releases were, unless the gauge has expired.
                         prop_assert!(values == [*sum] || (values.is_empty() && !repeats), "{name}: {sent:?}");
                     }
                 }
-                2 => bench.restart(),
+                2 => fixture.restart(),
                 3 => release = ["", "r1", "r2"][choice],
                 _ => {
                     let name = ["a", "b", "c"][choice];
-                    bench.send_as(1, release, name, Value::Delta(by.into()));
+                    fixture.send_as(INPUT, release, name, Value::Delta(by.into()));
                     *sums.entry(name).or_default() += f64::from(by);
                 }
             }

@@ -1,31 +1,37 @@
-//! Tests `/submit` URLs and messages.
+//! Tests `POST /submit/{logger}/{id}`: how the path is parsed, and how its logger and id are added to each message.
+//!
+//! An *item* is the JSON text of one message. The *ending* is the text that replaces an item's closing brace, such as
+//! `"logger":"shop","submit_id":"7"}`.
 use super::*;
 use metlog_model::rows::MessageRows;
 use proptest::prelude::*;
 
 #[test]
 fn addresses_are_validated() {
-    let some = |logger: &str, id: Option<&str>| Ok((logger.to_owned(), id.map(str::to_owned)));
-    assert_eq!(address("/submit/sync"), some("sync", None));
-    assert_eq!(address("/submit/sync/"), some("sync", None));
-    assert_eq!(address("/submit/a%20b%2Fc/1-2_3.x"), some("a b/c", Some("1-2_3.x")));
-    let long = "x".repeat(256);
+    let valid = |logger: &str, id: Option<&str>| Ok((logger.to_owned(), id.map(str::to_owned)));
+    assert_eq!(address("/submit/sync"), valid("sync", None));
+    assert_eq!(address("/submit/sync/"), valid("sync", None));
+    assert_eq!(address("/submit/a%20b%2Fc/1-2_3.x"), valid("a b/c", Some("1-2_3.x")));
+    // A logger may have 255 bytes, and an id 64.
+    let long_logger = "x".repeat(256);
     let long_id = format!("/submit/a/{}", "1".repeat(65));
     for wrong in ["/submit/", "/submit/%ff", "/submit/%0a", "/submit/a/b/c", "/submit/a/b%20", &long_id] {
         assert!(address(wrong).is_err(), "{wrong}");
     }
-    assert!(address(&format!("/submit/{long}")).is_err());
+    assert!(address(&format!("/submit/{long_logger}")).is_err());
 }
 
 #[test]
 fn ids_are_uuids() {
     let id = new_id();
+    // The form is `xxxxxxxx-xxxx-4xxx-Nxxx-xxxxxxxxxxxx`, where 4 is the version and N has the variant.
     assert_eq!(id.len(), 36);
     assert_eq!((&id[14..15], id.matches('-').count()), ("4", 4));
     assert!(matches!(id.as_bytes()[19], b'8' | b'9' | b'a' | b'b'), "{id}");
     assert_ne!(id, new_id());
 }
 
+/// The logger and the field `submit_id` of an item's message, or `None` if the item is rejected.
 fn decoded(item: &[u8]) -> Option<(String, Option<String>)> {
     let mut rows = MessageRows::default();
     let row = metlog_json::Decoder::default().decode(item, &mut rows).ok()?;
@@ -33,7 +39,7 @@ fn decoded(item: &[u8]) -> Option<(String, Option<String>)> {
 }
 
 #[test]
-fn the_logger_of_the_address_is_that_of_the_message() {
+fn the_logger_in_the_path_overrides_the_logger_in_the_message() {
     let ending = ending("a\"b", Some("7"));
     for item in [
         r#"{"type":"t"}"#,
@@ -50,9 +56,9 @@ fn the_logger_of_the_address_is_that_of_the_message() {
 }
 
 proptest! {
-    /// Any message accepted without the suffix is also accepted with it, and then has the suffix's logger.
+    /// The ending neither breaks a valid item nor repairs an invalid one, and a valid item gets the ending's logger.
     #[test]
-    fn nothing_escapes_its_logger(item in r#"\{("type":"t")?[{}\[\],:"\\a1 \n]{0,24}\}?"#) {
+    fn every_accepted_item_has_the_logger_in_the_path(item in r#"\{("type":"t")?[{}\[\],:"\\a1 \n]{0,24}\}?"#) {
         let before = decoded(item.as_bytes());
         let after = decoded(&with_ending(item.clone().into_bytes(), &ending("wanted", None)));
         prop_assert_eq!(before.is_some(), after.is_some(), "{}", item);

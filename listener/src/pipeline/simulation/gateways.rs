@@ -1,15 +1,16 @@
 //! The simulation with gateways as the store: real envelopes, gateways with different settings, and one real warehouse.
 //!
 //! Requests are lost, damaged or delayed until after their retry, responses are lost, and gateways die with part of a
-//! segment stored. In the end, each segment's objects must hold exactly what the host had when it was acknowledged.
+//! segment stored. In the end, each segment's objects must hold exactly the rows that a gateway acknowledged.
 //!
 //! The *host* is the simulated listener (`World`). The host sends each sealed segment's files in an *envelope* to any
 //! gateway, which decodes the files and writes their rows to the warehouse. `Stored` holds each segment's payloads and
 //! its sum of the counter `hits`. A `Fault` is a deliberate mistake, which the audit must find.
-use super::{Fault, Stored, World, contents, run_with, seeds};
+use super::{Delivery, Fault, Stored, World, contents, run_with, seeds};
 use crate::delivery::pack;
 use crate::gateway::Gateway;
 use crate::journal::envelope;
+use crate::pipeline::tests::{ANY_ORDER, record_stored};
 use arrow::array::RecordBatch;
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::TableMap;
@@ -32,6 +33,7 @@ pub(super) struct Gateways {
     runtime: Runtime,
     warehouse: PathBuf,
     host: Host,
+    /// One gateway for each entry of [`SETTINGS`].
     all: Vec<Arc<Gateway>>,
     /// Requests that the host has given up on, and that will still arrive.
     delayed: Vec<Vec<u8>>,
@@ -47,6 +49,7 @@ impl Gateways {
             let config = Config { compression_level, row_group_rows, ..Config::default() };
             Parquet::new(config, store.clone()).relay().unwrap()
         };
+        // The host claims its name in the warehouse before it sends any segment.
         runtime.block_on(relay(SETTINGS[0]).claim(&host, sink::Stored::Nothing)).unwrap();
         let all = SETTINGS.map(|settings| Gateway::new(relay(settings), Vec::new(), &Budget::default())).into();
         Gateways { runtime, warehouse, host, all, delayed: Vec::new() }
@@ -89,10 +92,11 @@ impl Gateways {
             segments.entry(path.segment).or_default()[path.table].extend(rows);
         }
         let found = comparable(segments.iter().map(|(number, rows)| (*number, contents(rows))).collect());
-        match comparable(acknowledged.clone()) {
-            expected if expected == found => Ok(()),
-            expected => Err(format!("the warehouse has {found:?} instead of {expected:?}")),
+        let expected = comparable(acknowledged.clone());
+        if found != expected {
+            return Err(format!("the warehouse has {found:?} instead of {expected:?}"));
         }
+        Ok(())
     }
 }
 
@@ -126,15 +130,14 @@ impl World {
         }
     }
 
-    /// Sends a segment through a random gateway, and returns the name of the outcome. Only with `may_fail` can the
-    /// attempt fail.
-    pub(super) fn forward(&mut self, number: u64, may_fail: bool) -> &'static str {
+    /// Sends a segment through a random gateway, and returns the name of the outcome.
+    pub(super) fn forward(&mut self, number: u64, delivery: Delivery) -> &'static str {
         let mut envelope = self.envelope(number);
         let random = &mut self.random;
         let gateways = self.gateways.as_mut().unwrap();
         let at = random.random_range(0..SETTINGS.len());
         // The outcomes 0 to 4 are failures, and 5 to 7 are plain successes.
-        let outcome = if may_fail { random.random_range(0..8) } else { 7 };
+        let outcome = if delivery == Delivery::MayFail { random.random_range(0..8) } else { 7 };
         match outcome {
             0 => {
                 gateways.delayed.push(envelope);
@@ -148,7 +151,7 @@ impl World {
             2 => {
                 let byte = random.random_range(0..envelope.len());
                 envelope[byte] ^= 1 << random.random_range(0..8);
-                // A few bits of a frame do not affect its content.
+                // A few bits of the envelope do not affect its content, so the gateway may still accept the envelope.
                 if !gateways.post(at, envelope) {
                     return "request damaged";
                 }
@@ -173,18 +176,19 @@ impl World {
             _ => assert!(gateways.post(at, envelope)),
         }
         // The host has got an acknowledgement. Record what the warehouse must now hold, and write the host's receipt.
-        self.store.insert(number, self.rows(number, false));
-        self.pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
+        self.store.insert(number, self.rows(number, ANY_ORDER));
+        record_stored(&self.pipeline, number);
         "forwarded"
     }
 }
 
+/// Takes random steps in a new world with gateways, and then audits the world.
 fn run(seed: u64, fault: Fault) -> Result<(), String> {
     run_with(seed, fault, |world| {
         world.gateways = Some(Gateways::new(&world.data));
         for _ in 0..super::STEPS {
             world.step();
-            // Most segments should meet a failure before the end.
+            // Deliver more often than `step` does, so that most segments are sent while deliveries can still fail.
             if world.random.random_range(0..4) == 0 {
                 let name = world.deliver();
                 world.log.push(name.to_owned());
@@ -202,28 +206,30 @@ fn each_row_is_stored_once_through_any_gateway() {
 }
 
 #[test]
-fn a_response_before_the_last_object_is_found() {
+fn the_audit_finds_a_gateway_that_responds_before_it_has_stored_every_object() {
     assert!((0..100).any(|seed| run(seed, Fault::EarlyReceipt).is_err()));
 }
 
 #[test]
-fn keys_that_depend_on_the_gateway_are_found() {
+fn the_audit_finds_object_keys_that_depend_on_the_gateway() {
     assert!((0..100).any(|seed| run(seed, Fault::GatewaysName).is_err()));
 }
 
+/// The host seals a segment and sends its envelope, and then loses power while the request is still on its way.
+fn cut_power_during_a_request(world: &mut World) {
+    while world.pipeline.background.write_once().unwrap() {}
+    world.sync();
+    world.accept_messages();
+    world.pipeline.sealer.seal().unwrap();
+    let envelope = world.envelope(world.pipeline.outbox.next_segment("store").unwrap());
+    world.gateways = Some(Gateways { delayed: vec![envelope], ..Gateways::new(&world.data) });
+    world.cut_power();
+}
+
+/// The delayed request and the host's retry have the same rows only if the segment was synced before it was packed.
 #[test]
 fn a_request_that_outlives_a_power_cut_has_the_same_rows() {
-    let run = |fault| {
-        run_with(0, fault, |world| {
-            while world.pipeline.background.write_once().unwrap() {}
-            world.sync();
-            world.messages();
-            world.pipeline.sealer.seal().unwrap();
-            let envelope = world.envelope(world.pipeline.outbox.next_segment("store").unwrap());
-            world.gateways = Some(Gateways { delayed: vec![envelope], ..Gateways::new(&world.data) });
-            world.kill(true);
-        })
-    };
-    run(Fault::None).unwrap();
-    assert!(run(Fault::UnsyncedEnvelope).is_err());
+    let seed = 0;
+    run_with(seed, Fault::None, cut_power_during_a_request).unwrap();
+    assert!(run_with(seed, Fault::UnsyncedEnvelope, cut_power_during_a_request).is_err());
 }

@@ -1,20 +1,43 @@
-//! Tests the history of clients' losses: by logger and window, the same after a replay, and outside the ledger.
+//! Tests the two counters in which a listener stores its clients' losses, by logger and statsd window.
+//!
+//! `metlog_lost_datagrams` counts the gaps in each sender's sequence numbers. `metlog_dropped_by_clients` counts the
+//! messages that senders report as dropped. The counters' rows must be the same after a replay, and must not count as
+//! messages in the *ledger*, the listener's account of all its input.
+//!
+//! A *heartbeat* is a datagram in which a sender only reports its numbers. The clock starts at 1,000 seconds. A window
+//! lasts one second, and a segment is sealed after three.
 use super::{SimulatedClock, open};
+use crate::pipeline::tests::{finish_background_work, record_stored};
 use crate::pipeline::{IngestOutcome, Pipeline};
 use metlog_formats::metlog_json::RECORD_CODE;
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;
 use metlog_model::window::MetricData;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-/// A wire v1 datagram without messages. The array has the sender's ID, the datagram's sequence number, and how many
-/// messages the client has dropped. The numbers in `more` are appended to the header.
-///
-/// A heartbeat has zeros in the array. Its `more` has the ID of the sender that it reports on, how many datagrams that
-/// sender has sent, and how many messages that sender has dropped.
-fn datagram([sender, sequence, dropped]: [u64; 3], logger: &str, more: &[u64]) -> Vec<u8> {
-    let mut header: Vec<u8> = [sender, sequence, 0, dropped].into_iter().flat_map(u64::to_le_bytes).collect();
+/// The numbers that a sender reports about itself.
+struct Report {
+    sender: u64,
+    /// The datagram's sequence number, from 0. In a heartbeat, the number of the sender's next datagram.
+    sequence: u64,
+    /// How many messages the sender has dropped since it started.
+    dropped: u64,
+}
+
+/// An ordinary datagram without messages.
+fn datagram(logger: &str, report: Report) -> Vec<u8> {
+    encode(logger, report, &[])
+}
+
+/// A heartbeat, which has zeros in place of the usual numbers, and the sender's numbers at the end of the header.
+fn heartbeat(logger: &str, report: Report) -> Vec<u8> {
+    encode(logger, Report { sender: 0, sequence: 0, dropped: 0 }, &[report.sender, report.sequence, report.dropped])
+}
+
+/// Encodes a datagram of wire v1 that has only a header. The numbers in `more` are appended to the header.
+fn encode(logger: &str, report: Report, more: &[u64]) -> Vec<u8> {
+    let Report { sender, sequence, dropped } = report;
+    let opened_at = 0;
+    let mut header: Vec<u8> = [sender, sequence, opened_at, dropped].into_iter().flat_map(u64::to_le_bytes).collect();
     let pid = 7_u32;
     header.extend(pid.to_le_bytes());
     for name in ["host", logger] {
@@ -29,39 +52,35 @@ fn datagram([sender, sequence, dropped]: [u64; 3], logger: &str, more: &[u64]) -
     bytes
 }
 
+/// Passes datagrams to the first worker, and checks that they are journaled.
 fn take(pipeline: &Pipeline, datagrams: &[Vec<u8>]) {
     let outcome = pipeline.ingest.take(0, RECORD_CODE, datagrams.iter().map(|bytes| (bytes.as_slice(), None)));
     assert!(matches!(outcome, IngestOutcome::Journaled { .. }), "{outcome:?}");
 }
 
-/// Finishes all background work.
-fn work(pipeline: &Pipeline) {
-    while pipeline.background.make_once() || pipeline.background.write_once().unwrap() {}
-}
-
 /// Lets time pass, and does the periodic and background work.
-fn pass(seconds: i64, clock: &SimulatedClock, pipeline: &Pipeline) {
-    clock.wall.fetch_add(seconds * SECOND, Ordering::Relaxed);
-    clock.steady.fetch_add(seconds * SECOND, Ordering::Relaxed);
-    work(pipeline);
+fn pass_seconds(seconds: i64, clock: &SimulatedClock, pipeline: &Pipeline) {
+    clock.advance(seconds * SECOND);
+    finish_background_work(pipeline);
     pipeline.tick();
-    work(pipeline);
+    finish_background_work(pipeline);
 }
 
-/// Stores the sealed segments. Returns the window's end, the name, the logger and the count of each row.
+/// Stores the sealed segments. Returns each row as "WINDOW_END NAME LOGGER COUNT", with the window's end in seconds.
 fn store(pipeline: &Pipeline) -> Vec<String> {
     let mut found = Vec::new();
     while let Some(number) = pipeline.outbox.next_segment("store") {
         let [kept, replayed] = [false, true].map(|in_order| pipeline.outbox.batch(number, in_order).unwrap());
         assert_eq!(kept.rows[Table::Metrics], replayed.rows[Table::Metrics]);
-        assert_eq!(kept.fact_rows() + kept.value_count(), 0);
+        assert_eq!(kept.fact_rows() + kept.value_count(), 0, "losses count neither as messages nor as values");
         for window in &kept.windows {
             for row in window.rows.iter().filter(|row| row.fresh) {
                 let MetricData::Counter { count } = row.data else { panic!("{row:?}") };
-                found.push(format!("{} {} {} {count}", window.end / SECOND, row.name, row.tags[0].1));
+                let (_, logger) = &row.tags[0];
+                found.push(format!("{} {} {logger} {count}", window.end / SECOND, row.name));
             }
         }
-        pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
+        record_stored(pipeline, number);
     }
     found
 }
@@ -69,23 +88,32 @@ fn store(pipeline: &Pipeline) -> Vec<String> {
 #[test]
 fn losses_are_counted_by_logger_and_window_across_a_kill() {
     let folder = tempfile::tempdir().unwrap();
-    let clock = Arc::new(SimulatedClock::default());
-    clock.wall.store(1_000 * SECOND, Ordering::Relaxed);
+    let clock = SimulatedClock::start();
     let pipeline = open(folder.path(), &clock);
-    let first = [([1, 0, 0], "a"), ([1, 4, 5], "a"), ([2, 2, 0], "a"), ([3, 1, 0], "b,c:d"), ([4, 0, 0], "fine")];
-    take(&pipeline, &first.map(|(numbers, logger)| datagram(numbers, logger, &[])));
-    pass(1, &clock, &pipeline);
-    // One arrives late, and then again.
-    take(&pipeline, &[datagram([1, 2, 0], "a", &[]), datagram([1, 2, 0], "a", &[])]);
+    take(
+        &pipeline,
+        &[
+            // The logger `a` loses three datagrams of sender 1, and two of sender 2.
+            datagram("a", Report { sender: 1, sequence: 0, dropped: 0 }),
+            datagram("a", Report { sender: 1, sequence: 4, dropped: 5 }),
+            datagram("a", Report { sender: 2, sequence: 2, dropped: 0 }),
+            datagram("b,c:d", Report { sender: 3, sequence: 1, dropped: 0 }),
+            datagram("fine", Report { sender: 4, sequence: 0, dropped: 0 }),
+        ],
+    );
+    pass_seconds(1, &clock, &pipeline);
+    // One of the missing datagrams arrives late, and twice. That takes back one loss.
+    let late = datagram("a", Report { sender: 1, sequence: 2, dropped: 0 });
+    take(&pipeline, &[late.clone(), late]);
     drop(pipeline);
 
     let pipeline = open(folder.path(), &clock);
-    pass(1, &clock, &pipeline);
-    // A heartbeat of sender 1, which has sent two more and dropped one more.
-    take(&pipeline, &[datagram([0, 0, 0], "a", &[1, 7, 6])]);
-    pass(1, &clock, &pipeline);
+    pass_seconds(1, &clock, &pipeline);
+    // Sender 1 has sent two more datagrams, which were lost, and has dropped one more message.
+    take(&pipeline, &[heartbeat("a", Report { sender: 1, sequence: 7, dropped: 6 })]);
+    pass_seconds(1, &clock, &pipeline);
     // The segment is sealed by its age, although it has no message.
-    pass(1, &clock, &pipeline);
+    pass_seconds(1, &clock, &pipeline);
     assert_eq!(
         store(&pipeline),
         [
@@ -99,43 +127,47 @@ fn losses_are_counted_by_logger_and_window_across_a_kill() {
     );
     let ledger = pipeline.ledger();
     assert!(ledger.is_balanced(), "{ledger:?}");
-    assert_eq!((ledger.lost, ledger.dropped_by_clients, ledger.stored, ledger.held), (7, 6, 0, 0));
+    assert_eq!((ledger.lost, ledger.dropped_by_clients), (7, 6));
+    assert_eq!((ledger.stored, ledger.held), (0, 0), "the counters' rows are not messages");
 }
 
 #[test]
 fn a_window_with_only_losses_keeps_its_time_across_restarts() {
     let folder = tempfile::tempdir().unwrap();
-    let clock = Arc::new(SimulatedClock::default());
-    clock.wall.store(1_000 * SECOND, Ordering::Relaxed);
+    let clock = SimulatedClock::start();
     let pipeline = open(folder.path(), &clock);
-    take(&pipeline, &[datagram([1, 3, 0], "a", &[])]);
+    take(&pipeline, &[datagram("a", Report { sender: 1, sequence: 3, dropped: 0 })]);
     drop(pipeline);
-    clock.wall.store(1_010 * SECOND, Ordering::Relaxed);
+    clock.set_wall(1_010 * SECOND);
     drop(open(folder.path(), &clock));
 
     let pipeline = open(folder.path(), &clock);
-    (0..4).for_each(|_| pass(1, &clock, &pipeline));
+    for _ in 0..4 {
+        pass_seconds(1, &clock, &pipeline);
+    }
     assert_eq!(store(&pipeline), ["1001 metlog_lost_datagrams a 3"]);
 }
 
 #[test]
 fn drops_that_predate_the_listener_are_only_in_the_ledger() {
     let folder = tempfile::tempdir().unwrap();
-    let clock = Arc::new(SimulatedClock::default());
-    clock.wall.store(1_000 * SECOND, Ordering::Relaxed);
+    let clock = SimulatedClock::start();
     let pipeline = open(folder.path(), &clock);
     take(
         &pipeline,
         &[
-            datagram([0, 0, 0], "old", &[1, 5_000, 700]),
-            datagram([1, 5_000, 700], "old", &[]),
-            datagram([1, 5_001, 702], "old", &[]),
-            // The first datagram of each of these two is lost.
-            datagram([2, 1, 4], "new", &[]),
-            datagram([0, 0, 0], "quiet", &[3, 1, 9]),
+            // Sender 1 has run for long before the listener hears of it, so only its last two drops get a row.
+            heartbeat("old", Report { sender: 1, sequence: 5_000, dropped: 700 }),
+            datagram("old", Report { sender: 1, sequence: 5_000, dropped: 700 }),
+            datagram("old", Report { sender: 1, sequence: 5_001, dropped: 702 }),
+            // Senders 2 and 3 have just started, and the first datagram of each is lost.
+            datagram("new", Report { sender: 2, sequence: 1, dropped: 4 }),
+            heartbeat("quiet", Report { sender: 3, sequence: 1, dropped: 9 }),
         ],
     );
-    (0..4).for_each(|_| pass(1, &clock, &pipeline));
+    for _ in 0..4 {
+        pass_seconds(1, &clock, &pipeline);
+    }
     assert_eq!(
         store(&pipeline),
         [
@@ -146,5 +178,5 @@ fn drops_that_predate_the_listener_are_only_in_the_ledger() {
             "1001 metlog_lost_datagrams quiet 1",
         ]
     );
-    assert_eq!(pipeline.ledger().dropped_by_clients, 715);
+    assert_eq!(pipeline.ledger().dropped_by_clients, 702 + 4 + 9);
 }

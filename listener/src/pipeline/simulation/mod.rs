@@ -14,6 +14,7 @@ mod gateways;
 mod losses;
 mod restores;
 
+use super::tests::{ANY_ORDER, METLOG_JSON, finish_background_work, record_stored};
 use super::*;
 use crate::clock::Now;
 use crate::config::{JournalConfig, WindowConfig};
@@ -30,17 +31,35 @@ use std::time::Duration;
 const WORKERS: usize = 3;
 const STEPS: usize = 120;
 const SECOND: i64 = 1_000_000;
-/// The record codes of the two formats that the workers receive.
-const METLOG_JSON: u8 = 2;
+/// The record code of statsd lines.
 const STATSD: u8 = 3;
 /// The size of a segment file's header, which is synced when the file is created.
 const FILE_HEAD_BYTES: u64 = 16;
 
-/// Both clocks; the wall clock may be set.
+/// A wall clock and a monotonic clock, in µs, that only the simulation moves.
 #[derive(Debug, Default)]
 struct SimulatedClock {
     wall: AtomicI64,
     steady: AtomicI64,
+}
+
+impl SimulatedClock {
+    /// A clock whose wall time is 1,000 seconds after 1970.
+    fn start() -> Arc<SimulatedClock> {
+        let clock = Arc::new(SimulatedClock::default());
+        clock.set_wall(1_000 * SECOND);
+        clock
+    }
+
+    fn set_wall(&self, micros: i64) {
+        self.wall.store(micros, Ordering::Relaxed);
+    }
+
+    /// Lets time pass on both clocks.
+    fn advance(&self, micros: i64) {
+        self.steady.fetch_add(micros, Ordering::Relaxed);
+        self.wall.fetch_add(micros, Ordering::Relaxed);
+    }
 }
 
 impl Clock for SimulatedClock {
@@ -63,6 +82,14 @@ enum Fault {
     UnsyncedEnvelope,
 }
 
+/// Whether the simulation may let the delivery of a segment fail.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Delivery {
+    MayFail,
+    Reliable,
+}
+
+/// Small limits and short intervals, so that a short run seals many segments and evicts their rows.
 fn config(data: &Path) -> Config {
     let usual = super::tests::config(data);
     Config {
@@ -86,7 +113,7 @@ fn config(data: &Path) -> Config {
     }
 }
 
-/// What the store has, by segment: payloads and the sum of the counter.
+/// The store's content by segment number: the segment's payloads, and its sum of the counter `hits`.
 type Stored = BTreeMap<u64, (Vec<String>, f64)>;
 
 /// One simulated listener with its store, and the facts against which the audit checks the store.
@@ -102,9 +129,10 @@ struct World {
     /// The number of messages so far, which makes each payload unique.
     sent: u64,
     /// The sum of the accepted values of the counter `hits`; NaN if a power cut has made the sum unknown.
-    values: f64,
-    /// Messages waiting for a sync, by end position.
+    accepted_hits: f64,
+    /// The payloads that wait for a sync, each after the journal position at which its batch ends.
     waiting: Vec<(u64, String)>,
+    /// The payloads whose senders have been acknowledged.
     acknowledged: Vec<String>,
     /// The durable length of each journal file.
     durable: BTreeMap<std::path::PathBuf, u64>,
@@ -122,8 +150,7 @@ fn open(data: &Path, clock: &Arc<SimulatedClock>) -> Pipeline {
 
 impl World {
     fn new(seed: u64, data: &Path, fault: Fault) -> World {
-        let clock = Arc::new(SimulatedClock::default());
-        clock.wall.store(1_000 * SECOND, Ordering::Relaxed);
+        let clock = SimulatedClock::start();
         let pipeline = open(data, &clock);
         let random = StdRng::seed_from_u64(seed);
         World {
@@ -135,7 +162,7 @@ impl World {
             gateways: None,
             fault,
             sent: 0,
-            values: 0.0,
+            accepted_hits: 0.0,
             waiting: Vec::new(),
             acknowledged: Vec::new(),
             durable: BTreeMap::new(),
@@ -147,15 +174,15 @@ impl World {
     fn step(&mut self) {
         let step = self.random.random_range(0..100);
         let name = match step {
-            0..35 => self.messages(),
-            35..50 => self.lines(),
-            50..65 => self.time(),
+            0..35 => self.accept_messages(),
+            35..50 => self.accept_statsd(),
+            50..65 => self.pass_time(),
             65..75 => self.tick(),
             75..83 => self.work(),
             83..90 => self.sync(),
             90..95 => self.deliver(),
-            95..98 => self.kill(false),
-            _ => self.kill(true),
+            95..98 => self.kill(),
+            _ => self.cut_power(),
         };
         self.log.push(name.to_owned());
         let ledger = self.pipeline.ledger();
@@ -163,7 +190,7 @@ impl World {
     }
 
     /// One worker accepts some messages; their sender waits until they are durable.
-    fn messages(&mut self) -> &'static str {
+    fn accept_messages(&mut self) -> &'static str {
         let worker = self.random.random_range(0..WORKERS);
         let payloads: Vec<String> =
             (0..self.random.random_range(1..4)).map(|n| format!("p{}", self.sent + n)).collect();
@@ -180,27 +207,27 @@ impl World {
     }
 
     /// One worker accepts statsd lines: a counter, a timer and a gauge.
-    fn lines(&mut self) -> &'static str {
+    fn accept_statsd(&mut self) -> &'static str {
         let worker = self.random.random_range(0..WORKERS);
         let n = self.random.random_range(1..5);
         let line = format!("hits:{n}|c\nt:{n}|ms\ndepth:+1|g");
         let outcome = self.pipeline.ingest.take(worker, STATSD, std::iter::once((line.as_bytes(), None)));
         if outcome != IngestOutcome::Dropped {
-            self.values += f64::from(n);
+            self.accepted_hits += f64::from(n);
         }
         "lines"
     }
 
-    /// Time passes; occasionally the wall clock is set.
-    fn time(&mut self) -> &'static str {
+    /// Time passes; occasionally the wall clock jumps forwards or backwards.
+    fn pass_time(&mut self) -> &'static str {
         let passed = self.random.random_range(0..SECOND * 3 / 2);
         let jump = match self.random.random_range(0..20) {
             0 => 3_600 * SECOND,
             1 => -1_800 * SECOND,
             _ => 0,
         };
-        self.clock.steady.fetch_add(passed, Ordering::Relaxed);
-        self.clock.wall.fetch_add(passed + jump, Ordering::Relaxed);
+        self.clock.advance(passed);
+        self.clock.wall.fetch_add(jump, Ordering::Relaxed);
         "time"
     }
 
@@ -242,10 +269,10 @@ impl World {
     fn deliver(&mut self) -> &'static str {
         let Some(number) = self.pipeline.outbox.next_segment("store") else { return "nothing to deliver" };
         if self.gateways.is_some() {
-            return self.forward(number, true);
+            return self.forward(number, Delivery::MayFail);
         }
         if self.fault == Fault::EarlyReceipt && self.random.random_range(0..4) == 0 {
-            self.pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
+            record_stored(&self.pipeline, number);
             return "early receipt";
         }
         let in_order = self.random.random_range(0..2) == 0;
@@ -256,7 +283,7 @@ impl World {
         self.store.insert(number, rows);
         // One receipt in four is lost, so that the segment is delivered again.
         if self.random.random_range(0..4) > 0 {
-            self.pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
+            record_stored(&self.pipeline, number);
         }
         "deliver"
     }
@@ -266,51 +293,57 @@ impl World {
         contents(&self.pipeline.outbox.content_of(number, in_order).unwrap().rows)
     }
 
-    /// Kills and restarts the process. A power cut discards unsynced data.
-    fn kill(&mut self, power_cut: bool) -> &'static str {
-        if power_cut {
-            for entry in std::fs::read_dir(self.data.join("journal")).unwrap().flatten() {
-                let is_segment = entry.path().extension().is_some_and(|extension| extension == "mlj");
-                let durable = self.durable.get(&entry.path()).copied().unwrap_or(FILE_HEAD_BYTES);
-                if is_segment && entry.metadata().is_ok_and(|file| file.len() > durable) {
-                    let file = std::fs::File::options().write(true).open(entry.path()).unwrap();
-                    file.set_len(durable).unwrap();
-                    // Discarded values are not expected: they were never acknowledged.
-                    self.values = f64::NAN;
-                }
+    /// Discards the unsynced bytes of the segment files, and restarts the process.
+    fn cut_power(&mut self) -> &'static str {
+        for entry in std::fs::read_dir(self.data.join("journal")).unwrap().flatten() {
+            let is_segment = entry.path().extension().is_some_and(|extension| extension == "mlj");
+            let durable = self.durable.get(&entry.path()).copied().unwrap_or(FILE_HEAD_BYTES);
+            if is_segment && entry.metadata().is_ok_and(|file| file.len() > durable) {
+                let file = std::fs::File::options().write(true).open(entry.path()).unwrap();
+                file.set_len(durable).unwrap();
+                // The discarded bytes may have held statsd values, which may be lost: they are never acknowledged.
+                self.accepted_hits = f64::NAN;
             }
         }
+        self.kill();
+        "power cut"
+    }
+
+    /// Kills and restarts the process. The files keep everything that was written.
+    fn kill(&mut self) -> &'static str {
         self.waiting.clear();
         self.pipeline = open(&self.data, &self.clock);
         self.durable.clear();
         self.note_durable();
-        if power_cut { "power cut" } else { "kill" }
+        "kill"
     }
 
-    /// Seals and stores everything, then audits the counts.
-    fn end(mut self) -> Result<(), String> {
-        // Drain the pipeline: let the open window close, seal the active segment, and store every sealed segment.
+    /// Lets the open window close, seals the active segment, and stores every sealed segment.
+    fn drain(&mut self) {
         for _ in 0..3 {
-            self.clock.steady.fetch_add(3 * SECOND, Ordering::Relaxed);
-            self.clock.wall.fetch_add(3 * SECOND, Ordering::Relaxed);
+            self.clock.advance(3 * SECOND);
             self.pipeline.tick();
-            while self.pipeline.background.make_once() || self.pipeline.background.write_once().unwrap() {}
+            finish_background_work(&self.pipeline);
             let _ = self.pipeline.sealer.seal();
-            while self.pipeline.background.make_once() || self.pipeline.background.write_once().unwrap() {}
+            finish_background_work(&self.pipeline);
             while let Some(number) = self.pipeline.outbox.next_segment("store") {
                 if self.gateways.is_some() {
-                    self.forward(number, false);
+                    self.forward(number, Delivery::Reliable);
                     continue;
                 }
-                let rows = self.rows(number, false);
+                let rows = self.rows(number, ANY_ORDER);
                 self.store.insert(number, rows);
-                self.pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
+                record_stored(&self.pipeline, number);
             }
         }
+    }
+
+    /// Checks that no message is stored twice, that no acknowledged message is lost, and that the counter and the
+    /// ledger add up.
+    fn audit(mut self) -> Result<(), String> {
         if let Some(gateways) = self.gateways.take() {
             gateways.audit(&self.store).map_err(|what| format!("{what}: {:?}", self.log))?;
         }
-        // Audit: no message is stored twice, none that was acknowledged is lost, and the counter and the ledger add up.
         let mut payloads: Vec<&String> = self.store.values().flat_map(|(payloads, _)| payloads).collect();
         payloads.sort();
         let all = payloads.len();
@@ -322,8 +355,8 @@ impl World {
             return Err(format!("{lost} was acknowledged and is not stored: {:?}", self.log));
         }
         let hits: f64 = self.store.values().map(|(_, hits)| hits).sum();
-        if !self.values.is_nan() && (hits - self.values).abs() > 1e-9 {
-            return Err(format!("{hits} of {} hits are stored: {:?}", self.values, self.log));
+        if !self.accepted_hits.is_nan() && (hits - self.accepted_hits).abs() > 1e-9 {
+            return Err(format!("{hits} of {} hits are stored: {:?}", self.accepted_hits, self.log));
         }
         let ledger = self.pipeline.ledger();
         if !ledger.is_balanced() || ledger.held > 0 || ledger.missing > 0 {
@@ -333,7 +366,7 @@ impl World {
     }
 }
 
-/// The payloads, and the sum of the counter.
+/// The payloads of the messages among the rows, and the sum of the counter `hits`.
 fn contents(rows: &TableMap<Vec<arrow::array::RecordBatch>>) -> (Vec<String>, f64) {
     let mut payloads = Vec::new();
     for messages in &rows[Table::Messages] {
@@ -349,8 +382,13 @@ fn contents(rows: &TableMap<Vec<arrow::array::RecordBatch>>) -> (Vec<String>, f6
     (payloads, hits)
 }
 
+/// Takes random steps in a new world, and then audits the world.
 fn run(seed: u64, fault: Fault) -> Result<(), String> {
-    run_with(seed, fault, |world| (0..STEPS).for_each(|_| world.step()))
+    run_with(seed, fault, |world| {
+        for _ in 0..STEPS {
+            world.step();
+        }
+    })
 }
 
 /// Runs `steps` in a new world, and then audits the world. An error describes what the audit has found.
@@ -360,26 +398,28 @@ fn run_with(seed: u64, fault: Fault, steps: impl FnOnce(&mut World)) -> Result<(
     let folder = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }.unwrap();
     let mut world = World::new(seed, folder.path(), fault);
     steps(&mut world);
-    world.end().map_err(|what| format!("seed {seed}: {what}"))
+    world.drain();
+    world.audit().map_err(|what| format!("seed {seed}: {what}"))
 }
 
+/// How many seeds a test runs.
 fn seeds() -> u64 {
     metlog_test_libraries::simulation_seeds(100, 1_000)
 }
 
 #[test]
-fn whatever_happens_in_whatever_order() {
+fn each_row_is_stored_once_through_kills_and_power_cuts() {
     for seed in 0..seeds() {
         run(seed, Fault::None).unwrap();
     }
 }
 
 #[test]
-fn an_early_acknowledgement_is_found() {
+fn the_audit_finds_an_early_acknowledgement() {
     assert!((0..100).any(|seed| run(seed, Fault::EarlyAcknowledgement).is_err()));
 }
 
 #[test]
-fn an_early_receipt_is_found() {
+fn the_audit_finds_an_early_receipt() {
     assert!((0..100).any(|seed| run(seed, Fault::EarlyReceipt).is_err()));
 }

@@ -1,5 +1,5 @@
-//! The simulation with backups, restores and clones of the data directory, the real store, and passes that replace
-//! originals. In the end each row must be there once, if it was ever stored or is in a journal that still exists.
+//! Simulates backups, restores and clones of a listener's data directory, with the real store and a simple compactor.
+//! In the end, the warehouse must have each row once, if the row was ever stored or is in a journal that still exists.
 //!
 //! - An *original* is an object as a listener stored it. A *pass* of the compactor merges originals into new objects.
 //! - A *twin* is another copy of a data directory, with the same listener name and segment numbers.
@@ -10,9 +10,10 @@
 //!   the listener's name, from the number of the first hot segment on.
 //!
 //! Each machine is a `World`, the simulated listener of the parent module, and `at` is a machine's index.
-use super::{Fault, SECOND, World, contents, seeds};
+use super::{Delivery, Fault, SECOND, World, contents, seeds};
 use crate::clock::Clock;
 use crate::delivery::store::{attempt, look_for_twin, origin};
+use crate::pipeline::tests::{ANY_ORDER, finish_background_work, record_stored};
 use crate::recovery::last_segment;
 use arrow::array::RecordBatch;
 use metlog_model::object_path::ObjectPath;
@@ -28,7 +29,6 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering;
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
@@ -60,7 +60,7 @@ struct Machine {
     store: Parquet,
 }
 
-/// A copy of a running data directory, and the payloads in its past.
+/// A copy of a running data directory, and the payloads that had been acknowledged when the copy was made.
 struct Backup {
     data: PathBuf,
     acknowledged: Vec<String>,
@@ -76,10 +76,11 @@ struct Site {
     backups: Vec<Backup>,
     /// The originals that merged objects have replaced. Readers skip these originals, and passes delete them.
     replaced: BTreeSet<ObjectPath>,
-    /// The payloads that had a receipt.
+    /// The payloads that the warehouse must have in the end: so far, those whose segment has had a receipt.
     stored: BTreeSet<String>,
-    /// Numbers directories and merged objects.
+    /// The last number that was given to a directory or a merged object.
     serial: u64,
+    /// The steps so far, for the message of a failure.
     log: Vec<String>,
     folder: TempDir,
 }
@@ -90,6 +91,7 @@ fn files(directory: &Path) -> BTreeSet<PathBuf> {
     paths.flat_map(|path| if path.is_dir() { files(&path) } else { [path].into() }).collect()
 }
 
+/// Copies a data directory, except for the file `reserve`, which only holds disk space.
 fn copy(from: &Path, to: &Path) {
     for file in files(from).into_iter().filter(|file| !file.ends_with("reserve")) {
         let target = to.join(file.strip_prefix(from).unwrap());
@@ -126,6 +128,7 @@ impl Site {
         self.folder.path().join(self.serial.to_string())
     }
 
+    /// The warehouse's directory.
     fn root(&self) -> PathBuf {
         self.warehouse.folder.clone().unwrap()
     }
@@ -147,26 +150,26 @@ impl Site {
         Machine { world, store: Parquet::new(Config::default(), self.warehouse.clone()).owned_by(owner) }
     }
 
+    /// Kills the machine's listener, and starts it again on the same data directory.
     fn restart(&mut self, at: usize) {
         let owner = self.settle(&self.machines[at].world.data);
         let machine = &mut self.machines[at];
-        machine.world.kill(false);
+        machine.world.kill();
         machine.world.pipeline.outbox.rename(owner.name());
         machine.store = Parquet::new(Config::default(), self.warehouse.clone()).owned_by(owner);
     }
 
     /// The machine accepts some messages, and acknowledges them.
     fn receive(&mut self, at: usize) {
-        self.machines[at].world.messages();
+        self.machines[at].world.accept_messages();
         self.machines[at].world.sync();
     }
 
     fn seal(&mut self, at: usize) {
         let pipeline = &self.machines[at].world.pipeline;
-        let finish = || while pipeline.background.make_once() || pipeline.background.write_once().unwrap() {};
-        finish();
+        finish_background_work(pipeline);
         pipeline.sealer.seal().unwrap();
-        finish();
+        finish_background_work(pipeline);
     }
 
     fn back_up(&mut self, at: usize) {
@@ -190,13 +193,13 @@ impl Site {
         machine
     }
 
-    /// Stores the sealed segments. With `may_fail`, a segment's receipt and some of its objects may be lost.
-    fn deliver(&mut self, at: usize, may_fail: bool) {
+    /// Stores the sealed segments. A delivery that fails loses the segment's receipt and some of its objects.
+    fn deliver(&mut self, at: usize, delivery: Delivery) {
         while let Some(number) = self.machines[at].world.pipeline.outbox.next_segment("store") {
-            let batch = self.machines[at].world.pipeline.outbox.batch(number, false).unwrap();
+            let batch = self.machines[at].world.pipeline.outbox.batch(number, ANY_ORDER).unwrap();
             let before = files(&self.root().join("messages"));
             self.store(at, &batch);
-            if may_fail && self.random.random_range(0..4) == 0 {
+            if delivery == Delivery::MayFail && self.random.random_range(0..4) == 0 {
                 for file in files(&self.root().join("messages")).difference(&before) {
                     if self.random.random() {
                         fs::remove_file(file).unwrap();
@@ -206,7 +209,7 @@ impl Site {
             }
             let (payloads, _) = contents(&batch.rows);
             self.stored.extend(payloads);
-            self.machines[at].world.pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
+            record_stored(&self.machines[at].world.pipeline, number);
         }
     }
 
@@ -249,6 +252,7 @@ impl Site {
         }
     }
 
+    /// The paths of a table's objects in the warehouse.
     fn objects(&self, table: Table) -> Vec<ObjectPath> {
         let root = self.root();
         let parse = |file: &PathBuf| ObjectPath::parse(file.strip_prefix(&root).ok()?.to_str()?);
@@ -279,14 +283,16 @@ impl Site {
             let path = ObjectPath { table: Table::Messages, partition, listener: MERGED.into(), segment: self.serial };
             let file = File::create(self.root().join(path.key())).unwrap();
             let mut writer = ArrowWriter::try_new(file, Table::Messages.schema().clone(), None).unwrap();
-            batches.iter().for_each(|rows| writer.write(rows).unwrap());
+            for rows in &batches {
+                writer.write(rows).unwrap();
+            }
             writer.close().unwrap();
         }
     }
 
     /// Lets a listener catch up, and checks that its hot rows make queries skip no stored object.
     fn query(&mut self, at: usize) -> Result<(), String> {
-        self.deliver(at, false);
+        self.deliver(at, Delivery::Reliable);
         let Machine { world, store } = &mut self.machines[at];
         if self.bug != Some(Bug::NeverLooks) {
             self.runtime.block_on(look_for_twin(&world.pipeline.outbox, store));
@@ -310,12 +316,12 @@ impl Site {
             30..45 => self.seal(at),
             45..65 => {
                 self.seal(at);
-                self.deliver(at, true);
+                self.deliver(at, Delivery::MayFail);
             }
             65..70 => self.restart(at),
             70..75 => self.pass(),
             75..80 => self.query(at)?,
-            80..83 => drop(self.machines[at].world.time()),
+            80..83 => drop(self.machines[at].world.pass_time()),
             83..92 => self.back_up(at),
             _ if self.backups.is_empty() => (),
             _ => {
@@ -333,7 +339,7 @@ impl Site {
         Ok(())
     }
 
-    /// The payloads and the sum of the counter, as a reader sees them.
+    /// The warehouse's payloads and its sum of the counter `hits`, as a query sees them.
     fn contents(&self) -> (Vec<String>, f64) {
         let mut rows = TableMap::<Vec<RecordBatch>>::default();
         for table in [Table::Messages, Table::Metrics] {
@@ -344,11 +350,19 @@ impl Site {
         contents(&rows)
     }
 
+    /// Takes random steps, and then audits the warehouse.
+    fn simulate(&mut self) -> Result<(), String> {
+        for _ in 0..STEPS {
+            self.step()?;
+        }
+        self.end()
+    }
+
     /// Stores everything, and checks that each payload is in the warehouse exactly once.
     fn end(&mut self) -> Result<(), String> {
         for at in 0..self.machines.len() {
             self.seal(at);
-            self.deliver(at, false);
+            self.deliver(at, Delivery::Reliable);
             self.stored.extend(self.machines[at].world.acknowledged.iter().cloned());
         }
         self.pass();
@@ -367,9 +381,10 @@ impl Site {
     }
 }
 
+/// Simulates a new site. An error describes what the audit has found.
 fn run(seed: u64, bug: Option<Bug>) -> Result<(), String> {
     let mut site = Site::new(seed, bug);
-    let outcome = (0..STEPS).try_for_each(|_| site.step()).and_then(|()| site.end());
+    let outcome = site.simulate();
     outcome.map_err(|what| format!("seed {seed}: {what} after {:?}", site.log))
 }
 
@@ -395,29 +410,28 @@ fn each_planted_bug_is_found() {
     }
 }
 
+/// Scenario: a backup is made while a statsd window is open. The listener goes on, closes the window and stores its
+/// rows. Then the backup, which has the first half of the window, is restored.
+/// Guarantees: the restored directory takes a new name, and adds nothing to the warehouse.
 #[test]
-fn a_window_that_a_backup_cuts_is_counted_once() {
+fn a_window_that_is_open_during_a_backup_is_counted_once() {
     for is_sealed_in_window in [false, true] {
         let mut site = Site::new(0, None);
-        let close_window = |site: &Site| {
-            let world = &site.machines[0].world;
-            world.clock.steady.fetch_add(2 * SECOND, Ordering::Relaxed);
-            world.clock.wall.fetch_add(2 * SECOND, Ordering::Relaxed);
-            world.pipeline.active.close_window_if_due();
-        };
-        site.machines[0].world.lines();
+        site.machines[0].world.accept_statsd();
         site.receive(0);
         site.back_up(0);
-        site.machines[0].world.lines();
+        site.machines[0].world.accept_statsd();
         if is_sealed_in_window {
             site.seal(0);
         }
-        close_window(&site);
+        site.machines[0].world.clock.advance(2 * SECOND);
+        site.machines[0].world.pipeline.active.close_window_if_due();
         site.seal(0);
-        site.deliver(0, false);
-        let expected = site.contents();
-        assert_eq!(expected.1, site.machines[0].world.values);
-        // The window is over when the backup starts.
+        site.deliver(0, Delivery::Reliable);
+        let (payloads, hits) = site.contents();
+        assert_eq!(hits, site.machines[0].world.accepted_hits);
+
+        // Restore the backup after the end of its open window, which is at 1,001 seconds.
         let data = site.new_directory();
         copy(&site.backups[0].data, &data);
         let world = &mut site.machines[0].world;
@@ -426,6 +440,6 @@ fn a_window_that_a_backup_cuts_is_counted_once() {
         site.restart(0);
         site.end().unwrap();
         assert_ne!(&*site.machines[0].world.pipeline.outbox.stored_name(), "test");
-        assert_eq!(site.contents(), expected);
+        assert_eq!(site.contents(), (payloads, hits));
     }
 }

@@ -1,15 +1,19 @@
-//! Rules cover JSON that no parser accepts as they cover the intact text.
+//! Tests privacy rules on *damaged* JSON, which is cut off or otherwise invalid, and so is stored as a payload of text.
+//!
+//! A rule must still find each *member*, which is a key with its value, that it would cover in the intact JSON.
 use super::*;
 use proptest::prelude::*;
 
 const SECRET: &str = "hunter22";
 
+/// The payload after the rule was applied.
 fn masked(rule: Rule, payload: &str) -> String {
     let mut message = Message { r#type: "any".into(), payload: payload.into(), ..Message::default() };
     Rules::new(vec![rule]).message(&mut message).unwrap();
     message.payload
 }
 
+/// A rule that replaces the value of each field whose key matches with `*`.
 fn masking(key: &str) -> Rule {
     rule(Target::Fields(pattern(key)), Action::Mask("*".into()))
 }
@@ -40,13 +44,14 @@ fn members_are_masked_and_the_rest_stays() {
     ] {
         assert_eq!(masked(masking(r"email|headers\.cookie"), sent), expected);
     }
+    // These texts mention the key, but have no member with that key.
     for text in [r#"invalid "email": too long"#, "[a] email: sent", r#"{"emails":"a","msg":"email: sent","#] {
         assert_eq!(masked(masking("email"), text), text);
     }
 }
 
 #[test]
-fn a_member_gets_the_hash_of_its_field() {
+fn a_member_gets_the_same_hash_as_a_field_with_its_value() {
     let hashing = rule(Target::Fields(pattern("email")), Action::Hash(b"k".to_vec()));
     let hash = hashing.action.replacement("a\"b").unwrap();
     for sent in [r#"{"email":"a\"b","#, r#"{"email":"a\"b","n":NaN}"#, r#"{"log":"{\"email\":\"a\\\"b\","#] {
@@ -55,26 +60,30 @@ fn a_member_gets_the_hash_of_its_field() {
 }
 
 #[test]
-fn a_damaged_message_keeps_the_rules_of_its_type_and_its_tokens() {
-    let of_logins = Rule { r#type: Some("login".into()), ..masking("email") };
+fn rules_for_a_type_and_for_tokens_apply_to_a_damaged_message() {
+    let login_rule = Rule { r#type: Some("login".into()), ..masking("email") };
     for (sent, is_masked) in [
         (r#"{"type":"login","fields":{"email":"x"},"pay"#, true),
+        // The type is cut off, and may have been `login`.
         (r#"{"fields":{"email":"x"},"ty"#, true),
         (r#"{"type":"other","fields":{"email":"x"},"pay"#, false),
     ] {
-        assert_eq!(masked(of_logins.clone(), sent) != sent, is_masked, "{sent}");
+        assert_eq!(masked(login_rule.clone(), sent) != sent, is_masked, "{sent}");
     }
     let sessions = rule(Target::Tokens(pattern("session-.*")), Action::Mask("*".into()));
     assert_eq!(masked(sessions, r#"{"tokens":["a","session-7"],"pay"#), r#"{"tokens":["a","*"],"pay"#);
 }
 
 #[test]
-fn no_cut_and_no_lost_character_lets_a_secret_through() {
+fn a_secret_is_masked_wherever_the_json_is_cut_off_or_loses_punctuation() {
     let line = serde_json::json!({"a": "{\"", "b": [{"email": SECRET}], "email": {"to": [SECRET]}, "z": 1}).to_string();
-    for line in [serde_json::json!({"log": line}).to_string(), line] {
-        let cuts = (0..line.len()).map(|end| line[..end].to_owned());
+    let wrapped_in_a_string = serde_json::json!({"log": line}).to_string();
+    for line in [wrapped_in_a_string, line] {
+        let cut_off = (0..line.len()).map(|end| line[..end].to_owned());
         let marks = line.match_indices(['"', ',', '}', ']']);
-        for sent in cuts.chain(marks.map(|(at, _)| [&line[..at], &line[at + 1..]].concat())) {
+        let without_one_mark = marks.map(|(at, _)| [&line[..at], &line[at + 1..]].concat());
+        for sent in cut_off.chain(without_one_mark) {
+            // Look for the start of the secret, because the rest may have been cut off.
             assert!(!masked(masking("email"), &sent).contains(&SECRET[..3]), "{sent}");
         }
     }
@@ -82,7 +91,7 @@ fn no_cut_and_no_lost_character_lets_a_secret_through() {
 
 proptest! {
     #[test]
-    fn any_text_before_a_member_leaves_it_covered(before in r#"[\\"'{}\[\]:, aé]{0,24}"#) {
+    fn a_member_is_masked_whatever_text_precedes_it(before in r#"[\\"'{}\[\]:, aé]{0,24}"#) {
         let sent = format!(r#"{before},"email":"{SECRET}""#);
         prop_assert!(!masked(masking("email"), &sent).contains(SECRET));
     }

@@ -1,8 +1,11 @@
-//! Every known form of a field, token or payload, each with a matching rule: the secret appears nowhere in the
-//! journaled bytes, and refusals are counted.
+//! Tests privacy rules against every known *form* of a field, token or payload: nested, repeated, escaped, or in
+//! another dialect of statsd.
+//!
+//! Most inputs have the secret `hunter2` in a place that the rule covers, and the word `bystander` in another place.
+//! The journaled bytes must never have the secret. They must have the bystander, unless the input is refused.
 use super::*;
 use metlog_formats::{Entry, Redacted, metlog_json, statsd};
-use metlog_model::wire::v1::Encoder;
+use metlog_model::wire::v1::{Header, Heartbeat};
 use serde_json::json;
 
 const SECRET: &str = "hunter2";
@@ -11,62 +14,64 @@ const KEPT: &str = "bystander";
 
 /// The expected outcome for a form.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Becomes {
-    /// It is journaled without the secret.
+enum Outcome {
+    /// The input is journaled without the secret.
     Clean,
-    /// It cannot be inspected.
+    /// The input cannot be searched, and is counted as unreadable.
     Refused,
 }
-use Becomes::{Clean, Refused};
+use Outcome::{Clean, Refused};
 
-const METLOG: u8 = metlog_json::RECORD_CODE;
-const STATSD: u8 = 3;
-
-fn check_left(what: &str, left: &Redacted, becomes: Becomes) {
-    let journaled: Vec<&[u8]> =
-        left.datagram.iter().map(Vec::as_slice).chain(left.moved.iter().map(|(_, moved)| moved.as_slice())).collect();
+/// Checks the result of a redaction. `case` describes the input in the message of a failure.
+fn check_redacted(case: &str, redacted: &Redacted, expected: Outcome) {
+    let moved = redacted.moved.iter().map(|(_, bytes)| bytes.as_slice());
+    let journaled: Vec<&[u8]> = redacted.datagram.iter().map(Vec::as_slice).chain(moved).collect();
     let holds = |bytes: &[u8], text: &str| bytes.windows(text.len()).any(|window| window == text.as_bytes());
     let shown =
         journaled.iter().map(|bytes| String::from_utf8_lossy(&bytes[..bytes.len().min(300)])).collect::<Vec<_>>();
-    assert!(!journaled.iter().any(|bytes| holds(bytes, SECRET)), "{what}: {shown:?}");
-    match becomes {
+    assert!(!journaled.iter().any(|bytes| holds(bytes, SECRET)), "{case}: {shown:?}");
+    match expected {
         Clean => {
-            assert_eq!(left.rejected, [], "{what}");
-            assert!(journaled.iter().any(|bytes| holds(bytes, KEPT)), "{what}: {shown:?}");
+            assert_eq!(redacted.rejected, [], "{case}");
+            assert!(journaled.iter().any(|bytes| holds(bytes, KEPT)), "{case}: {shown:?}");
         }
-        Refused => assert_eq!(left.rejected, [(UNREADABLE, 1)], "{what}"),
+        Refused => assert_eq!(redacted.rejected, [(UNREADABLE, 1)], "{case}"),
     }
 }
 
-/// Checks all three actions. The output must be accepted when it is read back.
-fn check(target: &Target, code: u8, datagram: &str, becomes: Becomes) {
+/// Checks a rule for `target` with each of the three actions. The mask has statsd's separators, and the output must
+/// still be accepted when it is read back.
+fn check(target: &Target, code: u8, datagram: &str, expected: Outcome) {
     for action in [Action::Drop, Action::Hash(b"k".to_vec()), Action::Mask("*,|:;\n*".into())] {
         let rules = Rules::new(vec![rule(target.clone(), action.clone())]);
         let shown: String = datagram.chars().take(300).collect();
-        let what = format!("{target:?} {action:?} {shown}");
-        let left = metlog_formats::redact(code, datagram.as_bytes(), &rules);
-        check_left(&what, &left, becomes);
-        let again = left.datagram.map(|kept| (code, kept)).into_iter().chain(left.moved);
-        for (code, kept) in again {
-            assert_eq!(crate::dry_run::rejections(code, &kept), None, "{what}");
+        let case = format!("{target:?} {action:?} {shown}");
+        let redacted = metlog_formats::redact(code, datagram.as_bytes(), &rules);
+        check_redacted(&case, &redacted, expected);
+        let journaled = redacted.datagram.map(|kept| (code, kept)).into_iter().chain(redacted.moved);
+        for (code, kept) in journaled {
+            assert_eq!(crate::dry_run::rejections(code, &kept), None, "{case}");
         }
     }
 }
 
-fn fields(rule: &str, members: &str) {
-    check(&Target::Fields(pattern(rule)), METLOG, &json_of(members), Clean);
+/// Checks that a rule for the keys that match `key_pattern` removes the secret from a message with these members.
+fn check_field_rule(key_pattern: &str, members: &str) {
+    check(&Target::Fields(pattern(key_pattern)), METLOG, &message_with(members), Clean);
 }
 
-fn json_of(members: &str) -> String {
+/// A message in Metlog JSON with a type, a payload, and these further members.
+fn message_with(members: &str) -> String {
     format!(r#"{{"type":"t","payload":"bystander",{members}}}"#)
 }
 
-fn deep(levels: usize, inner: &str) -> String {
+/// Wraps the JSON `inner` in `levels` objects: `{"a":{"a":…}}`.
+fn nested_in_objects(levels: usize, inner: &str) -> String {
     format!("{}{inner}{}", r#"{"a":"#.repeat(levels), "}".repeat(levels))
 }
 
 #[test]
-fn fields_of_metlog_json() {
+fn a_field_rule_covers_every_form_of_a_json_field() {
     for (rule, members) in [
         ("email", r#""fields":{"email":"hunter2"}"#),
         ("email", r#""fields":{"email":"hunter2","email":"hunter2"}"#),
@@ -113,50 +118,53 @@ fn fields_of_metlog_json() {
         ("email", r#""fields":{"data":"{\"em\\u0061il\":\"hunter2\",\"n\":NaN}"}"#),
         ("email", r#""fields":{"email":12,"email":"hunter2"}"#),
     ] {
-        fields(rule, members);
+        check_field_rule(rule, members);
     }
 }
 
-/// Fields under a long path or deep nesting remain JSON text.
+/// The decoder flattens JSON into fields, up to a path of 128 bytes, a depth of 64, and `FIELDS_MAX` fields. Whatever
+/// exceeds a limit remains JSON text.
 #[test]
-fn fields_that_stay_text() {
+fn a_field_rule_covers_json_that_is_not_flattened() {
     let long = "k".repeat(129);
     for members in [
         format!(r#""fields":{{"{long}":{{"email":"hunter2"}}}}"#),
         format!(r#""fields":{{"{long}":[{{"a":{{"email":"hunter2"}}}}]}}"#),
         format!(r#""fields":{{"{long}":{{"em\u0061il":"\u0068unter2","email":"hunter2"}}}}"#),
         format!(r#""fields":{{"{long}":{{"email":{{"a":["hunter2"]}}}}}}"#),
-        format!(r#""fields":{{"x":{}}}"#, deep(63, r#"{"email":"hunter2"}"#)),
-        format!(r#""fields":{{"x":{}}}"#, deep(100, r#"{"email":["hunter2"]}"#)),
+        format!(r#""fields":{{"x":{}}}"#, nested_in_objects(63, r#"{"email":"hunter2"}"#)),
+        format!(r#""fields":{{"x":{}}}"#, nested_in_objects(100, r#"{"email":["hunter2"]}"#)),
         format!(r#""{long}":{{"email":"hunter2"}}"#),
         format!(r#""fields":{{"list":[{}{{"email":"hunter2"}}]}}"#, "0,".repeat(12_000)),
         format!(r#""fields":{{{}"email":"hunter2"}}"#, r#""n":1,"#.repeat(metlog_json::FIELDS_MAX)),
         format!(r#""fields":{{{}"a":{{"email":"hunter2"}}}}"#, r#""n":1,"#.repeat(metlog_json::FIELDS_MAX)),
     ] {
-        fields("email", &members);
-        fields(r"(.*\.)?email", &members);
+        check_field_rule("email", &members);
+        check_field_rule(r"(.*\.)?email", &members);
     }
     let cookie = r#"{"headers":{"cookie":"hunter2"}}"#;
-    fields(
+    check_field_rule(
         r"headers\.cookie",
         &format!(r#""fields":{{{}{}"#, r#""n":1,"#.repeat(metlog_json::FIELDS_MAX), &cookie[1..]),
     );
-    fields(&format!(r"{long}\.headers\.cookie"), &format!(r#""fields":{{"{long}":{cookie}}}"#));
-    fields(r"headers\.cookie", &format!(r#""fields":{{"{long}":{cookie}}}"#));
+    check_field_rule(&format!(r"{long}\.headers\.cookie"), &format!(r#""fields":{{"{long}":{cookie}}}"#));
+    check_field_rule(r"headers\.cookie", &format!(r#""fields":{{"{long}":{cookie}}}"#));
 }
 
 #[test]
-fn what_cannot_be_looked_through_is_refused() {
+fn input_that_cannot_be_searched_is_refused() {
     let target = Target::Fields(pattern("email"));
+    // JSON text is searched up to a depth of 128, and a path of 4,096 bytes.
     for members in [
-        format!(r#""fields":{{"x":{}}}"#, deep(300, r#"{"email":"hunter2"}"#)),
+        format!(r#""fields":{{"x":{}}}"#, nested_in_objects(300, r#"{"email":"hunter2"}"#)),
         format!(r#""fields":{{"x":{}"hunter2"{}}}"#, "[".repeat(10_000), "]".repeat(10_000)),
         format!(r#""fields":{{"{}":{{"a":{{"email":"hunter2"}}}}}}"#, "k".repeat(5_000)),
     ] {
-        check(&target, METLOG, &json_of(&members), Refused);
+        check(&target, METLOG, &message_with(&members), Refused);
     }
-    let payload = format!(r#"{{"type":"t","payload":{}}}"#, deep(300, r#""\u0068unter2""#));
+    let payload = format!(r#"{{"type":"t","payload":{}}}"#, nested_in_objects(300, r#""\u0068unter2""#));
     check(&Target::Payload(pattern("hunter2")), METLOG, &payload, Refused);
+    // These lines have malformed tags, or mix dialects, so the secret would end up in the name or in another tag.
     for line in [
         "hits,email=hunter2,flag:1|c",
         "hits#email=hunter2,flag:1|c",
@@ -173,7 +181,7 @@ fn what_cannot_be_looked_through_is_refused() {
 }
 
 #[test]
-fn tags_of_statsd() {
+fn a_field_rule_covers_every_form_of_a_statsd_tag() {
     for (rule, line) in [
         ("email", "bystander;email=hunter2:1|c"),
         ("email", "bystander,email=hunter2:1|c"),
@@ -211,7 +219,7 @@ fn tags_of_statsd() {
 }
 
 #[test]
-fn counters_and_timers_of_metlog_json() {
+fn a_field_rule_covers_counters_and_timers_in_json() {
     for members in [
         r#""fields":{"name":"bystander","email":"hunter2"}"#,
         r#""fields":{"name":"bystander","email":"hunter2","email":"hunter2"}"#,
@@ -225,7 +233,7 @@ fn counters_and_timers_of_metlog_json() {
 }
 
 #[test]
-fn tokens_and_payloads() {
+fn token_and_payload_rules_cover_every_form() {
     for (rule, tokens) in [
         ("session-.*", r#"["session-hunter2"]"#),
         ("session-.*", r#"["session-\nhunter2"]"#),
@@ -243,7 +251,7 @@ fn tokens_and_payloads() {
         (r#".*hunter2.*"#, r#"[["\u0068unter2"]]"#),
         (r#".*hunter2.*"#, r#"[{"a":"\u0068unter2"}]"#),
     ] {
-        check(&Target::Tokens(pattern(rule)), METLOG, &json_of(&format!(r#""tokens":{tokens}"#)), Clean);
+        check(&Target::Tokens(pattern(rule)), METLOG, &message_with(&format!(r#""tokens":{tokens}"#)), Clean);
     }
     for payload in [
         r#""a hunter2 b hunter2""#,
@@ -263,7 +271,7 @@ fn tokens_and_payloads() {
 }
 
 #[test]
-fn fields_of_the_wire() {
+fn a_field_rule_covers_every_form_of_a_wire_field() {
     let rules = Rules::new(vec![rule(Target::Fields(pattern("email")), Action::Drop)]);
     for sent in [
         &[("email", "hunter2")][..],
@@ -271,10 +279,10 @@ fn fields_of_the_wire() {
         &[("email[0]", "hunter2"), ("email.addr", "hunter2"), ("tag.email", "hunter2")],
         &[("data", r#"{"email":"hunter2"}"#)],
     ] {
-        let mut encoder = Encoder::new(1_432, 9, 1, "h", "l", None);
+        let mut encoder = new_encoder("l");
         let draft = Draft { timestamp: 1, r#type: "t", payload: KEPT, ..Draft::default() };
-        encoder.push(5, &draft, [].into_iter(), sent.iter().copied()).unwrap();
-        check_left(&format!("{sent:?}"), &metlog_formats::redact(METLOG, encoder.finish(0, 0), &rules), Clean);
+        encoder.push(OPENED_AT, &draft, [].into_iter(), sent.iter().copied()).unwrap();
+        check_redacted(&format!("{sent:?}"), &metlog_formats::redact(METLOG, encoder.finish(0, 0), &rules), Clean);
     }
 }
 
@@ -282,21 +290,25 @@ fn fields_of_the_wire() {
 #[test]
 fn other_fields_stay() {
     let rules = Rules::new(vec![rule(Target::Fields(pattern("email")), Action::Drop)]);
-    let members = r#""metlog_hostname":"email","fields":{"emails":"a","my.email":"b","my_email":"c","data":"{\"a\":\"email\", \"b\":1}","EMAIL":"d","deep":{"x":[1]}}"#;
-    let left = metlog_formats::redact(METLOG, json_of(members).as_bytes(), &rules);
-    let kept: serde_json::Value = serde_json::from_slice(&left.datagram.unwrap()).unwrap();
+    let members = concat!(
+        r#""metlog_hostname":"email","fields":{"emails":"a","my.email":"b","my_email":"c","#,
+        r#""data":"{\"a\":\"email\", \"b\":1}","EMAIL":"d","deep":{"x":[1]}}"#,
+    );
+    let redacted = metlog_formats::redact(METLOG, message_with(members).as_bytes(), &rules);
+    let kept: serde_json::Value = serde_json::from_slice(&redacted.datagram.unwrap()).unwrap();
     let expected = json!({
-        "emails": "a", "my.email": "b", "my_email": "c", "data": r#"{"a":"email", "b":1}"#, "EMAIL": "d", "deep.x[0]": "1",
+        "emails": "a", "my.email": "b", "my_email": "c", "data": r#"{"a":"email", "b":1}"#, "EMAIL": "d",
+        "deep.x[0]": "1",
     });
     assert_eq!((&kept["fields"], &kept["metlog_hostname"]), (&expected, &json!("email")));
     let lines = "a;b=c,d:1|c\na:1|c|#url:http://x/?email=b\nnumber,of#email:1|c\na:x,email=b|s";
-    let left = metlog_formats::redact(STATSD, lines.as_bytes(), &rules);
-    assert_eq!(left.rejected, []);
+    let redacted = metlog_formats::redact(STATSD, lines.as_bytes(), &rules);
+    assert_eq!(redacted.rejected, []);
 }
 
 /// Rewritten values keep their meaning: a gauge's sign, and tags in every syntax.
 #[test]
-fn lines_that_are_written_again_mean_the_same() {
+fn rewritten_statsd_lines_mean_the_same() {
     let rules = Rules::new(vec![rule(Target::Fields(pattern("email")), Action::Drop)]);
     for lines in [
         "g:-5|g",
@@ -321,40 +333,45 @@ fn lines_that_are_written_again_mean_the_same() {
         "g:1|g|T0",
         "a b/c:1e3|c",
     ] {
-        let left = metlog_formats::redact(STATSD, lines.as_bytes(), &rules);
-        let again = left.datagram.unwrap();
+        let redacted = metlog_formats::redact(STATSD, lines.as_bytes(), &rules);
+        let rewritten = redacted.datagram.unwrap();
+        let shown = String::from_utf8_lossy(&rewritten);
         for deltas in [statsd::GaugeDeltas::Etsy, statsd::GaugeDeltas::Auto] {
-            assert_eq!(played(&again, deltas), played(lines.as_bytes(), deltas), "{}", String::from_utf8_lossy(&again));
+            assert_eq!(interpret(&rewritten, deltas), interpret(lines.as_bytes(), deltas), "{shown}");
         }
     }
 }
 
-/// How a listener interprets these lines.
-fn played(lines: &[u8], deltas: statsd::GaugeDeltas) -> Vec<String> {
-    #[derive(Default)]
-    struct Played(Vec<String>);
-    impl metlog_formats::InOrder for Played {
-        fn sender(&mut self, _: &metlog_model::wire::v1::Header<'_>, _: i64) -> metlog_formats::Verdict {
-            metlog_formats::Verdict::New
-        }
-        fn heartbeat(&mut self, _: &metlog_model::wire::v1::Header<'_>, _: &metlog_model::wire::v1::Heartbeat, _: i64) {
-        }
-        fn add(&mut self, sample: &statsd::Sample<'_>) -> Result<(), &'static str> {
-            let identity = statsd::canonical(sample.name, sample.tags);
-            self.0.push(format!("{identity:?} {:?} {:?} {}", sample.kind, sample.value, sample.rate));
-            Ok(())
-        }
-        fn packet(&mut self, _: u64) {}
-        fn bad_line(&mut self) {
-            self.0.push("bad".into());
-        }
+/// Takes the place of a listener's aggregator, and describes each value and each bad line that it is given.
+#[derive(Default)]
+struct Recorder {
+    descriptions: Vec<String>,
+}
+
+impl metlog_formats::InOrder for Recorder {
+    fn sender(&mut self, _: &Header<'_>, _: i64) -> metlog_formats::Verdict {
+        metlog_formats::Verdict::New
     }
+    fn heartbeat(&mut self, _: &Header<'_>, _: &Heartbeat, _: i64) {}
+    fn add(&mut self, sample: &statsd::Sample<'_>) -> Result<(), &'static str> {
+        let identity = statsd::canonical(sample.name, sample.tags);
+        self.descriptions.push(format!("{identity:?} {:?} {:?} {}", sample.kind, sample.value, sample.rate));
+        Ok(())
+    }
+    fn packet(&mut self, _: u64) {}
+    fn bad_line(&mut self) {
+        self.descriptions.push("bad".into());
+    }
+}
+
+/// Describes how a listener interprets statsd lines: the values that it aggregates, and then the rows that it builds.
+fn interpret(lines: &[u8], deltas: statsd::GaugeDeltas) -> Vec<String> {
     let mut scratch = metlog_formats::Scratch::default();
-    let mut played = Played::default();
+    let mut recorder = Recorder::default();
     scratch.options.gauge_deltas = deltas;
-    let at = Entry { index: 0, received_at: 0 };
-    let mut out = metlog_formats::Decoded::default();
-    metlog_formats::enter(STATSD, lines, at, &mut scratch, &mut played, &mut out);
-    played.0.push(format!("{:?}", out.rows.batches().unwrap()));
-    played.0
+    let entry = Entry { index: 0, received_at: 0 };
+    let mut decoded = metlog_formats::Decoded::default();
+    metlog_formats::enter(STATSD, lines, entry, &mut scratch, &mut recorder, &mut decoded);
+    recorder.descriptions.push(format!("{:?}", decoded.rows.batches().unwrap()));
+    recorder.descriptions
 }
