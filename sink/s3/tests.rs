@@ -1,5 +1,5 @@
-//! Against an S3 server that checks signatures (s3s-fs, in this process): what we put is read back from the
-//! server's own folder.
+//! Tests the Parquet sink against an S3 server that checks signatures. The server (s3s-fs) runs in the test's process,
+//! and keeps its objects in a temporary folder. A test can make the server fail uploads or deny a permission.
 #![allow(clippy::unwrap_used)]
 
 use arrow::array::RecordBatch;
@@ -30,7 +30,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::net::{TcpListener, TcpStream};
 
-/// A server with one bucket, `bucket`.
+/// An S3 server with one bucket, `bucket`, and one account, whose access key is `key` and whose secret is `secret`.
 struct Server {
     address: SocketAddr,
     root: TempDir,
@@ -38,12 +38,14 @@ struct Server {
     task: tokio::task::JoinHandle<()>,
 }
 
+/// The state that a test shares with the server's connections.
 #[derive(Default)]
 struct State {
+    /// The number of PUT requests so far.
     puts: AtomicUsize,
-    /// From the second object on, uploads get 503.
+    /// If true, every PUT request but the first gets the status 503.
     failing: AtomicBool,
-    /// Requests that the account is not permitted to make get 403.
+    /// A permission that the account lacks. Requests that need the permission get the status 403.
     denied: Mutex<Option<Right>>,
 }
 
@@ -56,7 +58,7 @@ enum Right {
     Delete,
 }
 
-/// The permission that a request needs.
+/// The permission that a request needs. S3 deletes objects in bulk with a POST.
 fn right_for(method: &Method, query: &str) -> Right {
     match *method {
         Method::DELETE | Method::POST => Right::Delete,
@@ -93,35 +95,46 @@ impl Server {
         Server { address, root, state, task }
     }
 
+    /// A client of this server that signs its requests with `secret`.
     fn store(&self, secret: &str) -> Store {
         store_at(self.address, secret)
     }
 }
 
 async fn serve(stream: TcpStream, service: S3Service, state: Arc<State>) {
-    let answer = service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
-        let service = service.clone();
-        let state = state.clone();
-        async move {
-            let is_late_put = request.method() == Method::PUT && state.puts.fetch_add(1, Ordering::SeqCst) > 0;
-            if is_late_put && state.failing.load(Ordering::SeqCst) {
-                let mut response: HttpResponse = Response::new(Body::empty());
-                *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-                return Ok::<_, Infallible>(response);
-            }
-            let right = right_for(request.method(), request.uri().query().unwrap_or_default());
-            if *state.denied.lock() == Some(right) {
-                let mut response: HttpResponse = Response::new(Body::empty());
-                *response.status_mut() = StatusCode::FORBIDDEN;
-                return Ok(response);
-            }
-            let answered = service.call(request.map(Body::from)).await;
-            Ok(answered.unwrap_or_else(|_| Response::new(Body::empty())))
-        }
+    let handler = service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
+        answer(request, service.clone(), state.clone())
     });
-    let _ = Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), answer).await;
+    let _ = Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), handler).await;
 }
 
+/// Answers a request with a fault that `state` asks for, or else passes the request to the S3 service.
+async fn answer(
+    request: hyper::Request<hyper::body::Incoming>,
+    service: S3Service,
+    state: Arc<State>,
+) -> Result<HttpResponse, Infallible> {
+    if request.method() == Method::PUT {
+        let earlier_puts = state.puts.fetch_add(1, Ordering::SeqCst);
+        if earlier_puts > 0 && state.failing.load(Ordering::SeqCst) {
+            return Ok(empty_response(StatusCode::SERVICE_UNAVAILABLE));
+        }
+    }
+    let right = right_for(request.method(), request.uri().query().unwrap_or_default());
+    if *state.denied.lock() == Some(right) {
+        return Ok(empty_response(StatusCode::FORBIDDEN));
+    }
+    let answered = service.call(request.map(Body::from)).await;
+    Ok(answered.unwrap_or_else(|_| Response::new(Body::empty())))
+}
+
+fn empty_response(status: StatusCode) -> HttpResponse {
+    let mut response: HttpResponse = Response::new(Body::empty());
+    *response.status_mut() = status;
+    response
+}
+
+/// A client for the warehouse `s3://bucket/ware/house` at this address.
 fn store_at(address: SocketAddr, secret: &str) -> Store {
     let environment = [
         ("AWS_ENDPOINT_URL", format!("http://{address}")),
@@ -135,7 +148,7 @@ fn store_at(address: SocketAddr, secret: &str) -> Store {
     open_store("s3://bucket/ware/house", &options, environment).expect("a store")
 }
 
-/// Every object of the warehouse, by key.
+/// The key and the rows of every object in the warehouse, sorted by key.
 async fn objects(store: &Store) -> Vec<(String, Vec<RecordBatch>)> {
     let mut listed: Vec<_> = store.objects.list(Some(&store.prefix)).try_collect().await.expect("a listing");
     listed.sort_by(|a, b| a.location.cmp(&b.location));
@@ -171,20 +184,22 @@ impl Place for Server {
     }
 }
 
+/// Runs the checks that every sink must pass; see `conformance`.
 #[tokio::test]
 async fn it_keeps_the_contract() {
     assert_eq!(conformance::check(Server::new).await, Ok(()));
 }
 
 #[tokio::test]
-async fn objects_lie_where_hive_looks_for_them() {
+async fn objects_are_stored_under_hive_partition_paths() {
     let server = Server::new();
     server.sink().write(&sample_batch().expect("a batch")).await.expect("written");
     let folder = server.root.path().join("bucket/ware/house/messages/dt=2026-01-02/hour=03");
     assert!(folder.join("listener_1-000000000007.parquet").is_file());
-    let rows: usize =
-        objects(&server.store("secret")).await.iter().flat_map(|(_, rows)| rows).map(|r| r.num_rows()).sum();
-    // Two more rows in the trace index, for spans in two hours.
+    let stored = objects(&server.store("secret")).await;
+    let rows: usize = stored.iter().flat_map(|(_, batches)| batches).map(|batch| batch.num_rows()).sum();
+    // The sample batch has 6 messages, 8 metrics, and 2 rows of each other table. The sink adds 2 rows to the trace
+    // index, because the spans lie in two hours.
     assert_eq!(rows, 6 + 8 + 2 * (Table::COUNT - 2) + 2);
 }
 
@@ -197,57 +212,64 @@ async fn a_wrong_signature_is_an_error_to_retry() {
     assert!(objects(&server.store("secret")).await.is_empty());
 }
 
-/// Guarantees: checking a store leaves nothing behind.
+/// Guarantees: `probe`, which checks that the sink can use the store, leaves no object behind.
 #[tokio::test]
-async fn a_store_is_checked_and_left_as_it_was() {
+async fn a_probe_leaves_the_store_empty() {
     let server = Server::new();
-    server.sink().probe().await.expect("all is granted");
-    assert_eq!(server.state.puts.load(Ordering::SeqCst), 2, "it was written to, in _probe and in _owners");
+    server.sink().probe().await.expect("every permission is granted");
+    assert_eq!(server.state.puts.load(Ordering::SeqCst), 2, "the probe writes to _probe and to _owners");
     let everything: Vec<_> = server.store("secret").objects.list(None).try_collect().await.expect("a listing");
     assert!(everything.is_empty(), "{everything:?}");
 }
 
-/// Guarantees: each missing permission is named, and a failed check deletes everything it is allowed to.
+/// Guarantees: the error names the missing permission, and a failed probe deletes its object if it is allowed to.
 #[tokio::test]
-async fn a_right_that_is_missing_is_named() {
-    for (right, said) in [
-        (Right::Write, "cannot be written"),
-        (Right::List, "cannot be listed"),
-        (Right::Read, "cannot be read"),
-        (Right::Delete, "cannot be deleted"),
+async fn a_probe_names_the_missing_permission() {
+    for (right, expected_message, objects_left) in [
+        (Right::Write, "cannot be written", 0),
+        (Right::List, "cannot be listed", 0),
+        (Right::Read, "cannot be read", 0),
+        (Right::Delete, "cannot be deleted", 1),
     ] {
         let server = Server::new();
         *server.state.denied.lock() = Some(right);
         let error = server.sink().probe().await.expect_err("a right is missing");
-        assert!(error.message.contains(said) && matches!(error.next, Next::Retry(_)), "{right:?}: {error}");
+        assert!(error.message.contains(expected_message) && matches!(error.next, Next::Retry(_)), "{right:?}: {error}");
         *server.state.denied.lock() = None;
         let left: Vec<_> = server.store("secret").objects.list(None).try_collect().await.expect("a listing");
-        assert_eq!(left.len(), usize::from(right == Right::Delete), "{right:?}: {left:?}");
+        assert_eq!(left.len(), objects_left, "{right:?}: {left:?}");
     }
 }
 
 #[tokio::test]
-async fn a_wrong_secret_and_a_wrong_port_are_found_by_the_check() {
+async fn a_probe_detects_a_wrong_secret_and_a_closed_port() {
     let server = Server::new();
     let error = Parquet::new(Config::default(), server.store("wrong")).probe().await.expect_err("refused");
     assert!(error.message.contains("cannot be written"), "{error}");
-    let nobody = SocketAddr::from(([127, 0, 0, 1], 1));
-    let error = Parquet::new(Config::default(), store_at(nobody, "secret")).probe().await.expect_err("nobody there");
+    let closed_port = SocketAddr::from(([127, 0, 0, 1], 1));
+    let error = Parquet::new(Config::default(), store_at(closed_port, "secret")).probe().await.expect_err("no server");
     assert!(error.message.contains("cannot be written"), "{error}");
 }
 
+/// Printable ASCII that compresses poorly. `state` is the state of a linear congruential generator.
+fn noise(length: usize, state: &mut u64) -> String {
+    let mut text = String::with_capacity(length);
+    for _ in 0..length {
+        *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        // One of the 94 characters from `!` to `~`.
+        text.push(char::from(b'!' + (*state >> 40) as u8 % 94));
+    }
+    text
+}
+
+/// Scenario: 24 MB of text, which even when compressed exceeds the 16 MiB of one part of a multipart upload.
 #[tokio::test]
 async fn a_large_object_goes_up_in_parts() {
     let server = Server::new();
     let mut rows = MessageRows::default();
-    let mut number = 1_u64;
+    let mut state = 1_u64;
     for _ in 0..400 {
-        // Text that does not compress below the size of a part.
-        let mut digit = || {
-            number = number.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            char::from(33 + (number >> 40) as u8 % 94)
-        };
-        let payload = (0..60_000).map(|_| digit()).collect();
+        let payload = noise(60_000, &mut state);
         rows.push_message(&Message { payload, ..Message::default() }, 0);
     }
     let messages = vec![rows.finish().expect("rows")];
@@ -255,7 +277,7 @@ async fn a_large_object_goes_up_in_parts() {
     rows[Table::Messages] = messages.clone();
     let batch = Batch { listener: "l".into(), segment: 1, rows, windows: Vec::new() };
     server.sink().write(&batch).await.expect("written");
-    assert!(server.state.puts.load(Ordering::SeqCst) > 1, "in parts");
+    assert!(server.state.puts.load(Ordering::SeqCst) > 1, "the object is uploaded in several parts");
     let objects = objects(&server.store("secret")).await;
     let found: Vec<RecordBatch> = objects.into_iter().flat_map(|(_, rows)| rows).collect();
     let found = arrow::compute::concat_batches(&messages[0].schema(), &found).expect("one batch");

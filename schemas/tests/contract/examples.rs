@@ -1,15 +1,20 @@
-//! Checks the files in `examples` according to their names. Clients in other languages read the same files.
+//! Checks the decoders against the files in `schemas/examples`. Clients in other languages read the same files.
 //!
-//! `<format>.<case>.pass.<ext>` must parse and match the `.json` file next to it (or the `.message.json` file for
-//! Metlog JSON, which itself ends in `.json`). `<format>.<reason>[-<detail>].fail.<ext>` must be refused for that
-//! reason: every line, the whole datagram, or every message in it. A signed gauge has a `delta`, plus `dogstatsd` if
-//! its line has DogStatsD-only sections, in which case the gauge is set unless configured otherwise.
+//! A file's name says what is expected:
+//!
+//! - `<format>.<case>.pass.<ext>` must decode to the contents of the `.json` file next to it. For Metlog JSON, whose
+//!   input already ends in `.json`, the expected contents are in `.message.json`.
+//! - `<format>.<reason>[-<detail>].fail.<ext>` must be refused for that reason: every line, the whole datagram, or
+//!   every message in the datagram.
+//!
+//! In the expected JSON of statsd, a gauge with a signed value has the key `delta`. If the gauge's line has sections
+//! that only DogStatsD knows, the key `dogstatsd` is added; by default, such a value sets the gauge.
 use metlog_schemas::format::wire::{describe_ping, describe_probe, describe_span};
 use metlog_schemas::format::{self, Decoded, Entry, Scratch, oslo_metrics};
 use metlog_schemas::metlog_json::{Decoder, objects};
 use metlog_schemas::rows::{MessageRows, Row};
 use metlog_schemas::statsd::{self, Annotation, Lines, MetricKind, Reason, Sample, Value};
-use metlog_schemas::wire::v1::{Datagram, Frame};
+use metlog_schemas::wire::v1::{Datagram, Frame, Refusal};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -26,7 +31,7 @@ fn read_json(name: &str) -> Json {
     serde_json::from_slice(&read(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
 }
 
-/// The cases whose file names have this prefix and suffix, with those names.
+/// The files named `<prefix><case><suffix>`, as a map from the case to the file's name.
 fn cases(prefix: &str, suffix: &str) -> BTreeMap<String, String> {
     let names = std::fs::read_dir(folder()).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let case = |name: &str| Some(name.strip_prefix(prefix)?.strip_suffix(suffix)?.to_owned());
@@ -35,6 +40,7 @@ fn cases(prefix: &str, suffix: &str) -> BTreeMap<String, String> {
     cases
 }
 
+/// The reason for refusal in a failing case, which is named `<reason>[-<detail>]`.
 fn reason_of(case: &str) -> &str {
     case.split('-').next().unwrap()
 }
@@ -44,8 +50,8 @@ fn unhex(text: &[u8]) -> Vec<u8> {
     text.split_whitespace().map(|byte| u8::from_str_radix(byte, 16).unwrap()).collect()
 }
 
-/// A row in the examples' message format; the time is null if it is the arrival time.
-fn message(row: &Row<'_>) -> Json {
+/// A row in the examples' JSON form. The timestamp is null if the input had none.
+fn describe_row(row: &Row<'_>) -> Json {
     let message = row.to_message(0);
     json!({
         "timestamp": row.timestamp, "type": message.r#type, "logger": message.logger,
@@ -55,24 +61,44 @@ fn message(row: &Row<'_>) -> Json {
     })
 }
 
+/// A frame of a wire datagram, or the frame's refusal, in the examples' JSON form.
+fn describe_frame(frame: Result<Frame<'_>, Refusal>) -> Json {
+    match frame {
+        Ok(Frame::Message(view)) => {
+            let message = view.to_message();
+            json!({
+                "timestamp": message.timestamp, "type": message.r#type, "logger": message.logger,
+                "severity": message.severity.number(), "hostname": message.hostname, "pid": message.pid,
+                "tokens": message.tokens, "payload": message.payload, "fields": message.fields,
+                "env_version": message.env_version,
+            })
+        }
+        Ok(Frame::Span(view)) => json!({"span": describe_span(&view)}),
+        Ok(Frame::Ping(ping)) => json!({"ping": describe_ping(&ping)}),
+        Ok(Frame::Probe(probe)) => json!({"probe": describe_probe(&probe)}),
+        Err(refusal) => json!({"refused": refusal.reason()}),
+    }
+}
+
+/// Guarantees: no example goes untested because of a mistake in its name.
 #[test]
-fn every_file_is_one_that_a_test_reads() {
+fn every_file_name_has_a_known_format_and_outcome() {
     for entry in std::fs::read_dir(folder()).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
         // Client examples are read by the clients' tests.
         if name.starts_with("client.") || name.starts_with("propagation.") {
             continue;
         }
-        let known =
+        let has_format =
             ["wire.v1.", "metlog_json.", "statsd.", "oslo_metrics."].iter().any(|format| name.starts_with(format));
-        let outcome = [".pass.", ".fail.", ".message.json"].iter().any(|outcome| name.contains(outcome));
-        assert!(known && outcome, "{name}");
+        let has_outcome = [".pass.", ".fail.", ".message.json"].iter().any(|outcome| name.contains(outcome));
+        assert!(has_format && has_outcome, "{name}");
     }
 }
 
 /// The passing cases are covered by the format's own tests.
 #[test]
-fn oslo_metrics_that_must_fail() {
+fn bad_oslo_metrics_examples_are_refused() {
     for (case, name) in cases("oslo_metrics.", ".fail.json") {
         let mut scratch = Scratch::default();
         let mut out = Decoded::default();
@@ -83,7 +109,7 @@ fn oslo_metrics_that_must_fail() {
 }
 
 #[test]
-fn wire_that_must_pass() {
+fn good_wire_examples_are_decoded() {
     for (case, name) in cases("wire.v1.", ".pass.hex") {
         let expected = read_json(&format!("wire.v1.{case}.pass.json"));
         let bytes = unhex(&read(&name));
@@ -94,23 +120,7 @@ fn wire_that_must_pass() {
             "dropped": header.dropped, "pid": header.pid, "hostname": header.hostname, "logger": header.logger,
             "key_id": header.key_id,
         });
-        let found: Vec<Json> = datagram
-            .frames()
-            .map(|frame| match frame {
-                Ok(Frame::Message(view)) => {
-                    let m = view.to_message();
-                    json!({
-                        "timestamp": m.timestamp, "type": m.r#type, "logger": m.logger,
-                        "severity": m.severity.number(), "hostname": m.hostname, "pid": m.pid, "tokens": m.tokens,
-                        "payload": m.payload, "fields": m.fields, "env_version": m.env_version,
-                    })
-                }
-                Ok(Frame::Span(view)) => json!({"span": describe_span(&view)}),
-                Ok(Frame::Ping(ping)) => json!({"ping": describe_ping(&ping)}),
-                Ok(Frame::Probe(probe)) => json!({"probe": describe_probe(&probe)}),
-                Err(refusal) => json!({"refused": refusal.reason()}),
-            })
-            .collect();
+        let found: Vec<Json> = datagram.frames().map(describe_frame).collect();
         let found_heartbeat = datagram
             .heartbeat
             .map(|heartbeat| json!({"sender": heartbeat.sender, "next": heartbeat.next, "dropped": heartbeat.dropped}));
@@ -123,9 +133,9 @@ fn wire_that_must_pass() {
     }
 }
 
-/// A signature is checked with `secret`.
+/// A signed example is verified with the key `secret`, and must fail that verification.
 #[test]
-fn wire_that_must_fail() {
+fn bad_wire_examples_are_refused() {
     for (case, name) in cases("wire.v1.", ".fail.hex") {
         let bytes = unhex(&read(&name));
         let reasons: Vec<&str> = match Datagram::decode(&bytes) {
@@ -133,21 +143,15 @@ fn wire_that_must_fail() {
             Ok(datagram) if datagram.header.key_id.is_some() => {
                 datagram.verify(b"secret").err().map(|refusal| refusal.reason()).into_iter().collect()
             }
-            Ok(datagram) => {
-                let outcome = |message: Result<_, metlog_schemas::wire::v1::Refusal>| match message {
-                    Ok(_) => "nothing",
-                    Err(refusal) => refusal.reason(),
-                };
-                datagram.frames().map(outcome).collect()
-            }
+            Ok(datagram) => datagram.frames().map(|frame| frame.err().map_or("accepted", Refusal::reason)).collect(),
         };
-        assert!(!reasons.is_empty(), "{name} passes");
+        assert!(!reasons.is_empty(), "{name} was not refused");
         assert!(reasons.iter().all(|reason| *reason == reason_of(&case)), "{name}: {reasons:?}");
     }
 }
 
 #[test]
-fn metlog_json_that_must_pass() {
+fn good_metlog_json_examples_are_decoded() {
     let mut decoder = Decoder::default();
     for (case, name) in cases("metlog_json.", ".pass.json") {
         let text = read(&name);
@@ -155,12 +159,12 @@ fn metlog_json_that_must_pass() {
         assert_eq!(found.len(), 1, "{name}");
         let mut rows = MessageRows::default();
         let row = decoder.decode(found[0], &mut rows).unwrap_or_else(|refusal| panic!("{name}: {refusal:?}"));
-        assert_eq!(message(&row), read_json(&format!("metlog_json.{case}.message.json")), "{name}");
+        assert_eq!(describe_row(&row), read_json(&format!("metlog_json.{case}.message.json")), "{name}");
     }
 }
 
 #[test]
-fn metlog_json_that_must_fail() {
+fn bad_metlog_json_examples_are_refused() {
     let mut decoder = Decoder::default();
     for (case, name) in cases("metlog_json.", ".fail.json") {
         let mut rows = MessageRows::default();
@@ -169,14 +173,17 @@ fn metlog_json_that_must_fail() {
     }
 }
 
+/// Collects the output of the statsd parser, in the examples' JSON form.
 #[derive(Default)]
-struct Told {
+struct Parsed {
     samples: Vec<Json>,
+    /// DogStatsD's events and service checks.
     messages: Vec<Json>,
+    /// The reasons for which lines or samples were refused.
     reasons: Vec<&'static str>,
 }
 
-impl Lines for Told {
+impl Lines for Parsed {
     fn sample(&mut self, sample: Sample<'_>) {
         let (name, tags) = match statsd::canonical(sample.name, sample.tags) {
             Ok(identity) => identity,
@@ -205,7 +212,7 @@ impl Lines for Told {
         let mut rows = MessageRows::default();
         let mut row = rows.begin();
         annotation.write(&mut row);
-        self.messages.push(message(&row));
+        self.messages.push(describe_row(&row));
     }
     fn bad(&mut self, _: &[u8], reason: Reason) {
         self.reasons.push(reason.reason());
@@ -213,35 +220,35 @@ impl Lines for Told {
 }
 
 /// All numbers as floating point, since 1 and 1.0 are the same sample.
-fn floats(json: &Json) -> Json {
+fn with_floats(json: &Json) -> Json {
     match json {
         Json::Number(number) => json!(number.as_f64()),
-        Json::Array(items) => items.iter().map(floats).collect(),
-        Json::Object(members) => members.iter().map(|(key, value)| (key.clone(), floats(value))).collect(),
+        Json::Array(items) => items.iter().map(with_floats).collect(),
+        Json::Object(members) => members.iter().map(|(key, value)| (key.clone(), with_floats(value))).collect(),
         other => other.clone(),
     }
 }
 
 #[test]
-fn statsd_that_must_pass() {
+fn good_statsd_examples_are_decoded() {
     for (case, name) in cases("statsd.", ".pass.txt") {
         let expected = read_json(&format!("statsd.{case}.pass.json"));
-        let mut told = Told::default();
-        statsd::parse(&read(&name), &mut told);
-        assert_eq!(told.reasons, [""; 0], "{name}");
-        assert_eq!(floats(&Json::Array(told.samples)), floats(&expected["samples"]), "{name}");
-        assert_eq!(Json::Array(told.messages), expected["messages"], "{name}");
+        let mut parsed = Parsed::default();
+        statsd::parse(&read(&name), &mut parsed);
+        assert_eq!(parsed.reasons, [""; 0], "{name}");
+        assert_eq!(with_floats(&Json::Array(parsed.samples)), with_floats(&expected["samples"]), "{name}");
+        assert_eq!(Json::Array(parsed.messages), expected["messages"], "{name}");
     }
 }
 
 #[test]
-fn statsd_that_must_fail() {
+fn bad_statsd_examples_are_refused() {
     for (case, name) in cases("statsd.", ".fail.txt") {
         let text = read(&name);
-        let mut told = Told::default();
-        statsd::parse(&text, &mut told);
-        assert!(told.samples.is_empty() && told.messages.is_empty(), "{name}: {:?}", told.samples);
-        assert!(told.reasons.len() >= text.split(|byte| *byte == b'\n').count(), "{name}: {:?}", told.reasons);
-        assert!(told.reasons.iter().all(|reason| *reason == reason_of(&case)), "{name}: {:?}", told.reasons);
+        let mut parsed = Parsed::default();
+        statsd::parse(&text, &mut parsed);
+        assert!(parsed.samples.is_empty() && parsed.messages.is_empty(), "{name}: {:?}", parsed.samples);
+        assert!(parsed.reasons.len() >= text.split(|byte| *byte == b'\n').count(), "{name}: {:?}", parsed.reasons);
+        assert!(parsed.reasons.iter().all(|reason| *reason == reason_of(&case)), "{name}: {:?}", parsed.reasons);
     }
 }

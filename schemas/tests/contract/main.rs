@@ -1,4 +1,5 @@
-//! The tables, the formats and their examples, through the public API. One binary links faster than a dozen.
+//! Tests the table definitions, the input formats and the example files through the public API of `metlog-schemas`.
+//! The tests are modules of one binary, because one binary links faster than a dozen.
 #![allow(clippy::unwrap_used)]
 
 mod any_trace;

@@ -1,16 +1,23 @@
-//! Generates the wire v1 examples with mesh results; an encoder in any language must produce the same bytes.
+//! Checks that the wire v1 example files with mesh results are what the encoder writes. An encoder in any other
+//! language must produce the same bytes.
+//!
+//! The *mesh* is metlog's network prober. A *result* is either a `Ping`, which sums up the probes between two nodes in
+//! one interval, or a single `Probe`. `schemas/wire.v1.md` gives the layout of their frames.
+//!
 //! `METLOG_WRITE_EXAMPLES=1 cargo test -p metlog-schemas --test contract ping_examples` writes the files.
-use crate::wire_example;
+use crate::wire_example::{self, edit_frame, offset_of};
 
 use metlog_schemas::format::wire::{describe_ping, describe_probe};
+use metlog_schemas::wire::limits::DATAGRAM_BYTES_DEFAULT;
 use metlog_schemas::wire::v1::{Datagram, Draft, Encoder, Frame, Pair, Ping, Probe, Refusal};
 use serde_json::json;
 
+// The values in the header of every example. The time is in µs since 1970.
 const OPENED_AT: i64 = 1_700_000_000_000_000;
-
-fn encoder() -> Encoder {
-    Encoder::new(1_432, 0x0102_0304_0506_0708, 4_242, "web1", "mesh", None)
-}
+const SENDER: u64 = 0x0102_0304_0506_0708;
+const PID: u32 = 4_242;
+const SEQUENCE: u64 = 3;
+const DROPPED: u64 = 0;
 
 fn pair(kind: &str) -> Pair<'_> {
     Pair {
@@ -67,76 +74,67 @@ fn probe() -> Probe<'static> {
     }
 }
 
-fn datagram(of: impl FnOnce(&mut Encoder)) -> Vec<u8> {
-    let mut encoder = encoder();
-    of(&mut encoder);
-    encoder.finish(3, 0).to_vec()
+fn datagram(push_frames: impl FnOnce(&mut Encoder)) -> Vec<u8> {
+    let mut encoder = Encoder::new(DATAGRAM_BYTES_DEFAULT, SENDER, PID, "web1", "mesh", None);
+    push_frames(&mut encoder);
+    encoder.finish(SEQUENCE, DROPPED).to_vec()
 }
 
-fn all() -> Vec<u8> {
+/// A datagram with a message, a ping, an answered probe, a lost probe, and another message.
+fn mixed_datagram() -> Vec<u8> {
+    let lost_probe = Probe { rtt: None, outcome: "lost_forward", host_late: false, ..probe() };
     let message = Draft { timestamp: OPENED_AT, r#type: "login", payload: "p", ..Draft::default() };
     datagram(|encoder| {
         encoder.push(OPENED_AT, &message, std::iter::empty(), std::iter::empty()).unwrap();
         encoder.push_ping(OPENED_AT, &ping()).unwrap();
         encoder.push_probe(OPENED_AT, &probe()).unwrap();
-        encoder
-            .push_probe(OPENED_AT, &Probe { rtt: None, outcome: "lost_forward", host_late: false, ..probe() })
-            .unwrap();
+        encoder.push_probe(OPENED_AT, &lost_probe).unwrap();
         encoder.push(OPENED_AT, &message, std::iter::empty(), std::iter::empty()).unwrap();
     })
 }
 
-/// A single-result datagram with a modified frame.
-fn changed(bytes: &[u8], change: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
-    let at = 7 + usize::from(u16::from_le_bytes([bytes[5], bytes[6]])) + 2;
-    let mut frame = bytes[at..].to_vec();
-    change(&mut frame);
-    let length = u16::try_from(frame.len()).unwrap().to_le_bytes();
-    [&bytes[..at - 2], &length, &frame].concat()
-}
-
-fn files() -> Vec<(String, Vec<u8>)> {
-    let one = datagram(|encoder| encoder.push_ping(OPENED_AT, &ping()).unwrap());
-    let single = datagram(|encoder| encoder.push_probe(OPENED_AT, &probe()).unwrap());
-    let name_at = |frame: &[u8]| frame.windows(4).position(|four| four == b"web1").unwrap();
+/// Each example's name and bytes. The name of a failing example begins with the reason for its refusal.
+fn examples() -> Vec<(&'static str, Vec<u8>)> {
+    let one_ping = datagram(|encoder| encoder.push_ping(OPENED_AT, &ping()).unwrap());
+    let one_probe = datagram(|encoder| encoder.push_probe(OPENED_AT, &probe()).unwrap());
+    let unknown_probe_flag = edit_frame(&one_probe, |frame| {
+        // A probe's own flags follow its outcome. Only bits 0 and 1 are defined.
+        let flags_at = offset_of("received", frame) + "received".len();
+        frame[flags_at] |= 4;
+    });
+    let source_not_utf8 = edit_frame(&one_ping, |frame| {
+        let source_at = offset_of("web1", frame);
+        frame[source_at] = 0xff;
+    });
     vec![
-        ("pings.pass".into(), all()),
-        ("ping_later_values.pass".into(), changed(&one, |frame| frame.extend_from_slice(b"later"))),
-        ("unknown_version-ping_flag.fail".into(), changed(&one, |frame| frame[0] |= 2)),
-        ("unknown_version-ping_and_span.fail".into(), changed(&one, |frame| frame[0] |= 0x40)),
-        (
-            "unknown_version-probe_flag.fail".into(),
-            changed(&single, |frame| {
-                let at = frame.windows(8).position(|eight| eight == b"received").unwrap() + 8;
-                frame[at] |= 4;
-            }),
-        ),
-        ("truncated-ping_sketch.fail".into(), changed(&one, |frame| frame.truncate(frame.len() - 1))),
-        ("truncated-ping_names.fail".into(), changed(&one, |frame| frame.truncate(12))),
-        ("truncated-probe.fail".into(), changed(&single, |frame| frame.truncate(frame.len() - 1))),
-        (
-            "not_utf8-ping_source.fail".into(),
-            changed(&one, |frame| {
-                let at = name_at(frame);
-                frame[at] = 0xff;
-            }),
-        ),
+        ("pings.pass", mixed_datagram()),
+        // A reader skips any values that a later version appends.
+        ("ping_later_values.pass", edit_frame(&one_ping, |frame| frame.extend_from_slice(b"later"))),
+        // A frame's first byte holds flags. Bit 1 is undefined, and bit 6 would mark a span.
+        ("unknown_version-ping_flag.fail", edit_frame(&one_ping, |frame| frame[0] |= 2)),
+        ("unknown_version-ping_and_span.fail", edit_frame(&one_ping, |frame| frame[0] |= 0x40)),
+        ("unknown_version-probe_flag.fail", unknown_probe_flag),
+        ("truncated-ping_sketch.fail", edit_frame(&one_ping, |frame| frame.truncate(frame.len() - 1))),
+        // Twelve bytes end after the second of the seven names.
+        ("truncated-ping_names.fail", edit_frame(&one_ping, |frame| frame.truncate(12))),
+        ("truncated-probe.fail", edit_frame(&one_probe, |frame| frame.truncate(frame.len() - 1))),
+        ("not_utf8-ping_source.fail", source_not_utf8),
     ]
 }
 
-/// The description of an example's contents.
+/// The text of an example's `.json` file.
 fn described(bytes: &[u8]) -> String {
     wire_example::described(bytes, |frame| match frame {
         Frame::Ping(ping) => json!({"ping": describe_ping(&ping)}),
         Frame::Probe(probe) => json!({"probe": describe_probe(&probe)}),
-        _ => panic!("no span was written"),
+        _ => panic!("these examples have no spans"),
     })
 }
 
 #[test]
-fn the_examples_are_what_the_writer_writes() {
+fn example_files_match_the_encoder() {
     let mut texts = Vec::new();
-    for (case, bytes) in files() {
+    for (case, bytes) in examples() {
         texts.push((format!("wire.v1.{case}.hex"), wire_example::hex(&bytes)));
         if case.ends_with(".pass") {
             texts.push((format!("wire.v1.{case}.json"), described(&bytes)));
@@ -147,10 +145,9 @@ fn the_examples_are_what_the_writer_writes() {
     }
 }
 
-/// Guarantees: results round-trip.
 #[test]
-fn results_come_back_as_they_were() {
-    let bytes = all();
+fn pings_and_probes_round_trip() {
+    let bytes = mixed_datagram();
     let frames: Vec<_> = Datagram::decode(&bytes).unwrap().frames().map(Result::unwrap).collect();
     assert_eq!(frames[1], Frame::Ping(ping()));
     assert_eq!(frames[2], Frame::Probe(probe()));
@@ -159,10 +156,10 @@ fn results_come_back_as_they_were() {
 /// Guarantees: a listener without mesh support counts each result as a message of an unknown version, and still reads
 /// the other messages.
 #[test]
-fn readers_that_know_no_mesh_refuse_results_and_nothing_else() {
-    let bytes = all();
+fn a_reader_of_messages_refuses_only_the_mesh_results() {
+    let bytes = mixed_datagram();
     let found: Vec<_> =
-        Datagram::decode(&bytes).unwrap().messages().map(|message| message.map(|of| of.payload)).collect();
+        Datagram::decode(&bytes).unwrap().messages().map(|message| message.map(|view| view.payload)).collect();
     let unknown = Err(Refusal::UnknownVersion);
     assert_eq!(found, [Ok("p"), unknown, unknown, unknown, Ok("p")]);
 }

@@ -1,16 +1,24 @@
-//! Intake of mesh results: rows of `pings` and `probes`, each counted once.
+//! Tests the decoding of the results of the *mesh*, metlog's network prober. A `Ping` sums up the probes between a pair
+//! of nodes in one interval, and becomes a row of `pings`. A single `Probe` becomes a row of `probes`.
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::{Float64Type, Int64Type};
 use metlog_schemas::format::{self, Decoded, Entry, Scratch};
 use metlog_schemas::table::{RowBuilder, pings, probes};
+use metlog_schemas::wire::limits::{DATAGRAM_BYTES_DEFAULT, DATAGRAM_BYTES_MAX};
 use metlog_schemas::wire::v1::{Datagram, Encoder, Frame, Pair, Ping, Probe};
 use proptest::prelude::*;
 
 const OPENED_AT: i64 = 1_700_000_000_000_000;
-/// The wire format's record code.
+/// The wire format's journal record code.
 const WIRE: u8 = 2;
 
-fn decoded(bytes: &[u8]) -> Decoded {
+fn encoder(capacity: usize) -> Encoder {
+    let sender = 7;
+    let pid = 1;
+    Encoder::new(capacity, sender, pid, "h", "mesh", None)
+}
+
+fn decode(bytes: &[u8]) -> Decoded {
     let mut scratch = Scratch::default();
     let mut out = Decoded::default();
     format::decode(WIRE, bytes, Entry { index: 0, received_at: OPENED_AT }, &mut scratch, &mut out);
@@ -22,9 +30,9 @@ fn pair<'a>() -> Pair<'a> {
 }
 
 #[test]
-fn each_result_is_a_row_and_a_fact() {
-    let mut encoder = Encoder::new(1_432, 7, 1, "h", "mesh", None);
-    let heard = Ping {
+fn valid_results_become_rows_and_invalid_ones_are_counted() {
+    let mut encoder = encoder(DATAGRAM_BYTES_DEFAULT);
+    let base = Ping {
         timestamp: OPENED_AT,
         pair: pair(),
         interval: 1_500_000,
@@ -33,24 +41,23 @@ fn each_result_is_a_row_and_a_fact() {
         rtt_count: 2,
         ..Ping::default()
     };
-    encoder.push_ping(OPENED_AT, &Ping { rtt_sum: 50, sketch: &[9], ..heard }).unwrap();
-    encoder
-        .push_ping(
-            OPENED_AT,
-            &Ping { received: 0, rtt_count: 0, timeouts: 3, lost_unknown: 3, sent: u64::MAX, ..heard },
-        )
-        .unwrap();
-    encoder.push_ping(OPENED_AT, &Ping { pair: Pair { target: "", ..pair() }, ..heard }).unwrap();
-    encoder.push_ping(OPENED_AT, &Ping { timestamp: i64::MAX, ..heard }).unwrap();
+    let answered = Ping { rtt_sum: 50, sketch: &[9], ..base };
+    let unanswered = Ping { received: 0, rtt_count: 0, timeouts: 3, lost_unknown: 3, sent: u64::MAX, ..base };
+    let without_target = Ping { pair: Pair { target: "", ..pair() }, ..base };
+    let too_far_in_future = Ping { timestamp: i64::MAX, ..base };
+    for ping in [answered, unanswered, without_target, too_far_in_future] {
+        encoder.push_ping(OPENED_AT, &ping).unwrap();
+    }
     let probe = Probe { timestamp: OPENED_AT, pair: pair(), outcome: "lost_forward", ..Probe::default() };
     encoder.push_probe(OPENED_AT, &probe).unwrap();
-    let mut out = decoded(encoder.finish(0, 0));
+    let mut out = decode(encoder.finish(0, 0));
+    // `facts` counts the accepted results: the first two pings, and the probe.
     assert_eq!((out.counts.received, out.counts.facts), (5, 3));
     assert_eq!(out.counts.rejected, [("ping_without_pair", 1), ("timestamp_out_of_range", 1)]);
     let rows = out.rows.of::<pings::Rows>().finish().unwrap();
     let numbers =
         |name: &str| rows.column_by_name(name).unwrap().as_primitive::<Int64Type>().iter().collect::<Vec<_>>();
-    assert_eq!(numbers("sent"), [Some(3), Some(i64::MAX)], "SQL has no larger number");
+    assert_eq!(numbers("sent"), [Some(3), Some(i64::MAX)], "a count is capped at SQL's largest integer");
     assert_eq!(numbers("timeouts"), [Some(0), Some(3)]);
     assert_eq!(numbers("rtt_sum"), [Some(50), None]);
     assert_eq!(rows.column_by_name("sketch").unwrap().null_count(), 1);
@@ -61,11 +68,12 @@ fn each_result_is_a_row_and_a_fact() {
 }
 
 proptest! {
-    /// Guarantees: any result round-trips, and a corrupted one is refused or read, but nothing worse.
+    /// Guarantees: any ping and probe round-trip, and decoding them with some bytes overwritten causes no panic.
     #[test]
-    fn any_result_comes_back(
+    fn any_result_round_trips(
         names in prop::collection::vec("\\PC{0,20}", 7),
         timestamp in any::<i64>(),
+        // One number for each numeric field of a ping. The probe reuses the first ten.
         n in prop::collection::vec(any::<u64>(), 17),
         sketch in prop::collection::vec(any::<u8>(), 0..80),
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..6),
@@ -74,6 +82,7 @@ proptest! {
             source: &names[0], source_zone: &names[1], source_rack: &names[2], target: &names[3],
             target_zone: &names[4], target_rack: &names[5], kind: &names[6],
         };
+        // A frame stores the difference from `OPENED_AT`, which must fit an `i64`.
         let timestamp = timestamp / 4;
         let ping = Ping {
             timestamp, interval: n[0], pair, payload_bytes: n[1], source_port: n[2], sequence: n[3], sent: n[4],
@@ -86,7 +95,7 @@ proptest! {
             rtt: (n[4] & 1 == 1).then_some(n[5]), syn_retransmits: n[6], host_late: n[7] & 1 == 1, source_late: n[8],
             target_late: n[9],
         };
-        let mut encoder = Encoder::new(65_507, 7, 1, "h", "mesh", None);
+        let mut encoder = encoder(DATAGRAM_BYTES_MAX);
         encoder.push_ping(OPENED_AT, &ping).unwrap();
         encoder.push_probe(OPENED_AT, &probe).unwrap();
         let mut bytes = encoder.finish(0, 0).to_vec();
@@ -96,6 +105,6 @@ proptest! {
             let at = at.index(bytes.len());
             bytes[at] = byte;
         }
-        decoded(&bytes);
+        decode(&bytes);
     }
 }

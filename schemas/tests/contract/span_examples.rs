@@ -1,19 +1,25 @@
-//! Generates the wire v1 examples with spans; an encoder in any language must produce the same bytes.
+//! Checks that the wire v1 example files with spans are what the encoder writes. An encoder in any other language must
+//! produce the same bytes. `schemas/wire.v1.md` gives the layout of a span's frame.
+//!
 //! `METLOG_WRITE_EXAMPLES=1 cargo test -p metlog-schemas --test contract span_examples` writes the files.
-use crate::wire_example;
+use crate::wire_example::{self, edit_frame, offset_of};
 
 use metlog_schemas::format::wire::describe_span;
 use metlog_schemas::span::{SpanKind, Status};
+use metlog_schemas::wire::limits::DATAGRAM_BYTES_DEFAULT;
 use metlog_schemas::wire::span::Value;
 use metlog_schemas::wire::v1::{Datagram, Draft, Encoded, Encoder, Frame, Refusal, SpanDraft};
 use serde_json::json;
 
+// The values in the header of every example. The time is in µs since 1970.
 const OPENED_AT: i64 = 1_700_000_000_000_000;
-const START: i64 = OPENED_AT * 1_000 - 1_234_567;
+const SENDER: u64 = 0x0102_0304_0506_0708;
+const PID: u32 = 4_242;
+const SEQUENCE: u64 = 3;
+const DROPPED: u64 = 0;
 
-fn encoder() -> Encoder {
-    Encoder::new(1_432, 0x0102_0304_0506_0708, 4_242, "web1", "checkout", None)
-}
+/// The start of every span, in ns since 1970.
+const START: i64 = OPENED_AT * 1_000 - 1_234_567;
 
 /// A span with no optional parts.
 fn smallest() -> SpanDraft<'static> {
@@ -26,13 +32,13 @@ fn smallest() -> SpanDraft<'static> {
     }
 }
 
-fn datagram(of: impl FnOnce(&mut Encoder)) -> Vec<u8> {
-    let mut encoder = encoder();
-    of(&mut encoder);
-    encoder.finish(3, 0).to_vec()
+fn datagram(push_frames: impl FnOnce(&mut Encoder)) -> Vec<u8> {
+    let mut encoder = Encoder::new(DATAGRAM_BYTES_DEFAULT, SENDER, PID, "web1", "checkout", None);
+    push_frames(&mut encoder);
+    encoder.finish(SEQUENCE, DROPPED).to_vec()
 }
 
-/// A span with every part, between two messages.
+/// A datagram in which a span with every part lies between two messages.
 fn full() -> Vec<u8> {
     let mut resource = Encoded::default();
     resource.attribute("service.version", Value::Str("1.2"));
@@ -46,15 +52,18 @@ fn full() -> Vec<u8> {
     // An `AnyValue` with the list [1].
     attributes.attribute("list", Value::Nested(&[0x2a, 4, 0x0a, 2, 0x18, 1]));
     attributes.attribute("http.route", Value::Str("again"));
+    // An event's time is in ns after the span's start.
     let mut events = Encoded::default();
     events.event(1_000, "retry", [("n", Value::Int(1))].into_iter());
     events.dropped_attributes(300);
     events.event(-5, "", std::iter::empty());
     let mut links = Encoded::default();
-    links.link([0xab; 16], [0xcd; 8], "v=1", 1, [("follows", Value::Bool(true))].into_iter());
+    let link_flags = 1;
+    links.link([0xab; 16], [0xcd; 8], "v=1", link_flags, [("follows", Value::Bool(true))].into_iter());
     let span = SpanDraft {
         parent_span_id: [0xc3; 8],
         duration_nanos: 2_000_000_001,
+        // The span is sampled, and its parent is known to be remote.
         flags: 0x301,
         kind: SpanKind::Server,
         status: Status::Error,
@@ -67,6 +76,7 @@ fn full() -> Vec<u8> {
         attributes: Some(&attributes),
         events: Some(&events),
         links: Some(&links),
+        // The numbers of dropped attributes, events and links.
         dropped: [1, 200, 3],
         ..smallest()
     };
@@ -82,71 +92,61 @@ fn one_span() -> Vec<u8> {
     datagram(|encoder| encoder.push_span(OPENED_AT, &smallest()).unwrap())
 }
 
-/// The offset of the flags in the frame of [`one_span`].
-fn flags_at(bytes: &[u8]) -> usize {
-    7 + usize::from(u16::from_le_bytes([bytes[5], bytes[6]])) + 2
+/// The datagram of [`one_span`], with `edit` applied to the span's frame.
+fn edited(edit: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+    edit_frame(&one_span(), edit)
 }
 
-/// A single-span datagram with a modified frame.
-fn changed(change: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
-    let bytes = one_span();
-    let at = flags_at(&bytes);
-    let mut frame = bytes[at..].to_vec();
-    change(&mut frame);
-    let length = u16::try_from(frame.len()).unwrap().to_le_bytes();
-    [&bytes[..at - 2], &length, &frame].concat()
-}
+/// The frame of [`smallest`] ends in six counts of one byte, all zero: the attributes, events and links, and then the
+/// dropped attributes, events and links.
+const COUNTS_BYTES: usize = 6;
 
-/// A frame's last six bytes: zero attributes, events and links, and zero omitted.
-const COUNTS: usize = 6;
-
+/// The name and bytes of each example that must be accepted.
 fn passing() -> Vec<(&'static str, Vec<u8>)> {
     vec![
         ("span", one_span()),
         ("span_with_everything", full()),
-        ("span_later_values", changed(|frame| frame.extend_from_slice(b"later"))),
+        // A reader skips any values that a later version appends.
+        ("span_later_values", edited(|frame| frame.extend_from_slice(b"later"))),
     ]
 }
 
+/// The name and bytes of each example that must be refused. The name begins with the reason.
 fn failing() -> Vec<(&'static str, Vec<u8>)> {
-    let name_at = |frame: &[u8]| frame.windows(4).position(|four| four == b"work").unwrap();
-    let with_value = |r#type: u8| {
-        changed(move |frame| {
-            let at = frame.len() - COUNTS;
-            frame.splice(at..=at, [1, 1, b'k', r#type, 0]);
-        })
-    };
+    let too_many_events = edited(|frame| {
+        let event_count_at = frame.len() - COUNTS_BYTES + 1;
+        frame[event_count_at] = 0x7f;
+    });
+    let name_not_utf8 = edited(|frame| {
+        let name_at = offset_of("work", frame);
+        frame[name_at] = 0xff;
+    });
+    let unknown_status = edited(|frame| {
+        // The name's text follows the status, the length of the empty status message, and the name's length.
+        let status_at = offset_of("work", frame) - 3;
+        frame[status_at] = 3;
+    });
+    let unknown_value_type = edited(|frame| {
+        let attribute_count_at = frame.len() - COUNTS_BYTES;
+        let unknown_type = 7;
+        // One attribute, whose key has the length 1 and the text `k`, followed by a type and a value.
+        frame.splice(attribute_count_at..=attribute_count_at, [1, 1, b'k', unknown_type, 0]);
+    });
     vec![
-        ("truncated-span_ids", changed(|frame| frame.truncate(30))),
-        ("truncated-span_counts", changed(|frame| frame.truncate(frame.len() - 1))),
-        (
-            "truncated-span_count_of_events",
-            changed(|frame| {
-                let at = frame.len() - COUNTS + 1;
-                frame[at] = 0x7f;
-            }),
-        ),
-        (
-            "not_utf8-span_name",
-            changed(|frame| {
-                let at = name_at(frame);
-                frame[at] = 0xff;
-            }),
-        ),
-        ("unknown_version-span_flag", changed(|frame| frame[0] |= 0x80)),
-        ("unknown_version-span_kind", changed(|frame| frame[0] |= 7)),
-        (
-            "unknown_version-span_status",
-            changed(|frame| {
-                let at = name_at(frame) - 3;
-                frame[at] = 3;
-            }),
-        ),
-        ("unknown_version-span_value", with_value(7)),
+        // Thirty bytes end inside the parent's ID.
+        ("truncated-span_ids", edited(|frame| frame.truncate(30))),
+        ("truncated-span_counts", edited(|frame| frame.truncate(frame.len() - 1))),
+        ("truncated-span_count_of_events", too_many_events),
+        ("not_utf8-span_name", name_not_utf8),
+        // In a span's first byte, bit 7 must be 0, and bits 0 to 2 hold a kind of at most 5.
+        ("unknown_version-span_flag", edited(|frame| frame[0] |= 0x80)),
+        ("unknown_version-span_kind", edited(|frame| frame[0] |= 7)),
+        ("unknown_version-span_status", unknown_status),
+        ("unknown_version-span_value", unknown_value_type),
     ]
 }
 
-/// The description of an example's contents.
+/// The text of an example's `.json` file.
 fn described(bytes: &[u8]) -> String {
     wire_example::described(bytes, |frame| match frame {
         Frame::Span(view) => json!({"span": describe_span(&view)}),
@@ -155,15 +155,15 @@ fn described(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn the_examples_are_what_the_writer_writes() {
+fn example_files_match_the_encoder() {
     let mut files = Vec::new();
     for (case, bytes) in passing() {
         files.push((format!("wire.v1.{case}.pass.hex"), wire_example::hex(&bytes)));
         files.push((format!("wire.v1.{case}.pass.json"), described(&bytes)));
     }
-    files.extend(
-        failing().into_iter().map(|(case, bytes)| (format!("wire.v1.{case}.fail.hex"), wire_example::hex(&bytes))),
-    );
+    for (case, bytes) in failing() {
+        files.push((format!("wire.v1.{case}.fail.hex"), wire_example::hex(&bytes)));
+    }
     for (name, content) in files {
         wire_example::is_written(&name, &content);
     }
@@ -172,9 +172,9 @@ fn the_examples_are_what_the_writer_writes() {
 /// Guarantees: a listener without span support counts each span as a message of an unknown version, and still reads the
 /// other messages.
 #[test]
-fn readers_that_know_no_spans_refuse_them_and_nothing_else() {
+fn a_reader_of_messages_refuses_only_the_spans() {
     let bytes = full();
     let found: Vec<_> =
-        Datagram::decode(&bytes).unwrap().messages().map(|message| message.map(|of| of.payload)).collect();
+        Datagram::decode(&bytes).unwrap().messages().map(|message| message.map(|view| view.payload)).collect();
     assert_eq!(found, [Ok("p"), Err(Refusal::UnknownVersion), Ok("p")]);
 }

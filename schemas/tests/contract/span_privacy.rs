@@ -1,23 +1,29 @@
-//! Privacy rules apply to every part of a span that may hold personal data, on the wire and in OTLP.
+//! Tests that privacy rules reach every part of a span that may hold personal data, in wire datagrams and in OTLP.
+//!
+//! The rules see a span as a message: the service is the logger, the attributes are fields, and each free-form text
+//! (the span's name, the status message, an event's name) is a payload.
 use crate::any_trace;
 
 use any_trace::{flat, traces};
 use metlog_schemas::format::{self, DROPPED, Decoded, Entry, Redactor, Scratch};
-use metlog_schemas::span::proto::{AnyValue, KeyValue, TracesData, any_value::Value as Any};
-use metlog_schemas::span::read::Spans;
+use metlog_schemas::span::proto::{AnyValue, KeyValue, TracesData, any_value};
+use metlog_schemas::span::read::{Attributes, Spans};
 use metlog_schemas::span::{SpanRows, otlp, redact};
 use metlog_schemas::wire::Message;
+use metlog_schemas::wire::limits::DATAGRAM_BYTES_DEFAULT;
 use metlog_schemas::wire::span::Value;
 use metlog_schemas::wire::v1::{Encoded, Encoder, SpanDraft};
 use proptest::prelude::*;
 use prost::Message as _;
 
-const METLOG: u8 = 2;
+/// The wire format's journal record code.
+const WIRE: u8 = 2;
+/// The value of the attributes `email` and `cookie`.
 const SECRET: &str = "4111111111111111";
-/// What only the rule for payloads covers.
+/// A card number that occurs only in free-form text, so that only the rule for payloads can remove it.
 const NUMBER: &str = "5500000000000004";
 
-/// Masks `email` fields, drops `cookie` fields, masks the number in payloads, and drops messages from the logger
+/// Masks `email` fields, drops `cookie` fields, masks [`NUMBER`] in payloads, and drops messages from the logger
 /// `secret`.
 struct Rules;
 
@@ -25,7 +31,11 @@ impl Redactor for Rules {
     fn message(&self, message: &mut Message) -> Result<(), &'static str> {
         assert_eq!(message.r#type, redact::TYPE);
         message.fields.retain(|(key, _)| key != "cookie");
-        message.fields.iter_mut().filter(|(key, _)| key == "email").for_each(|(_, value)| *value = "(masked)".into());
+        for (key, value) in &mut message.fields {
+            if key.as_str() == "email" {
+                *value = "(masked)".into();
+            }
+        }
         message.payload = message.payload.replace(NUMBER, "(number)");
         if message.logger == "secret" { Err(DROPPED) } else { Ok(()) }
     }
@@ -37,7 +47,8 @@ impl Redactor for Rules {
     fn tags(&self, _: &mut Vec<(String, String)>) {}
 }
 
-fn personal() -> Encoded {
+/// Three attributes that the rules cover, and one that they leave alone.
+fn personal_attributes() -> Encoded {
     let mut encoded = Encoded::default();
     encoded.attribute("email", Value::Str(SECRET));
     encoded.attribute("cookie", Value::Str(SECRET));
@@ -46,14 +57,17 @@ fn personal() -> Encoded {
     encoded
 }
 
+/// A wire datagram with one span, which has personal data in every part.
 fn datagram(service: &str) -> Vec<u8> {
     let mut events = Encoded::default();
     let mut links = Encoded::default();
     let pairs = [("email", Value::Str(SECRET)), ("kept", Value::Bool(true))];
-    events.event(1, NUMBER, pairs.into_iter());
-    links.link([3; 16], [4; 8], "", 0, pairs.into_iter());
-    let resource = personal();
-    let attributes = personal();
+    let after_nanos = 1;
+    events.event(after_nanos, NUMBER, pairs.into_iter());
+    let link_flags = 0;
+    links.link([3; 16], [4; 8], "", link_flags, pairs.into_iter());
+    let resource = personal_attributes();
+    let attributes = personal_attributes();
     let span = SpanDraft {
         trace_id: [1; 16],
         span_id: [2; 8],
@@ -67,66 +81,83 @@ fn datagram(service: &str) -> Vec<u8> {
         links: Some(&links),
         ..SpanDraft::default()
     };
-    let mut encoder = Encoder::new(1_432, 9, 1, "h", "l", None);
-    encoder.push_span(5, &span).unwrap();
-    encoder.finish(3, 0).to_vec()
+    let sender = 9;
+    let pid = 1;
+    let mut encoder = Encoder::new(DATAGRAM_BYTES_DEFAULT, sender, pid, "h", "l", None);
+    let now = 5;
+    encoder.push_span(now, &span).unwrap();
+    let sequence = 3;
+    let dropped = 0;
+    encoder.finish(sequence, dropped).to_vec()
 }
 
+/// Decodes a wire datagram, in which nothing may be refused, and returns the rows of `spans`.
 fn rows(datagram: &[u8]) -> Spans {
     let mut scratch = Scratch::default();
     let mut out = Decoded::default();
-    format::decode(METLOG, datagram, Entry { index: 0, received_at: 7 }, &mut scratch, &mut out);
+    format::decode(WIRE, datagram, Entry { index: 0, received_at: 7 }, &mut scratch, &mut out);
     assert_eq!(out.counts.rejected, []);
     Spans::new(&out.rows.of::<SpanRows>().finish().unwrap()).unwrap()
 }
 
+/// The attributes' values, as text.
+fn texts(attributes: Attributes<'_>) -> Vec<String> {
+    attributes.map(|attribute| attribute.text.to_owned()).collect()
+}
+
 #[test]
-fn nothing_personal_of_a_span_is_journaled() {
-    assert_eq!(format::count(METLOG, &datagram("shop")), 1);
-    let redacted = format::redact(METLOG, &datagram("shop"), &Rules);
+fn a_redacted_wire_span_has_no_personal_data() {
+    assert_eq!(format::count(WIRE, &datagram("shop")), 1);
+    let redacted = format::redact(WIRE, &datagram("shop"), &Rules);
     let kept = redacted.datagram.unwrap();
-    let expected = [];
-    assert_eq!(redacted.rejected, expected);
+    assert_eq!(redacted.rejected, []);
     assert!(![SECRET, NUMBER].iter().any(|text| String::from_utf8_lossy(&kept).contains(text)));
     let spans = rows(&kept);
     let span = spans.get(0);
     assert_eq!((span.name(), span.service()), ("(number)", "shop"));
-    assert_eq!(span.status_message(), "no user  with (number)", "one rule has dropped that value");
-    let texts = |of: metlog_schemas::span::read::Attributes<'_>| of.map(|of| of.text.to_owned()).collect::<Vec<_>>();
+    assert_eq!(span.status_message(), "no user  with (number)", "the dropped cookie's value is removed here too");
     assert_eq!(texts(span.attributes()), ["(masked)", "(masked)", "7"]);
+    // The resource's attributes begin with the service, the hostname and the pid.
     assert_eq!(texts(span.resource_attributes()), ["shop", "h", "1", "(masked)", "(masked)", "7"]);
     let event = span.events().next().unwrap();
     assert_eq!((event.name, texts(event.attributes)), ("(number)", vec!["(masked)".to_owned(), "true".to_owned()]));
     assert_eq!(texts(span.links().next().unwrap().attributes), ["(masked)", "true"]);
-    // The sequence number survives even if a rule drops the span.
-    let dropped = format::redact(METLOG, &datagram("secret"), &Rules);
+    // If a rule drops the span, an empty datagram remains, so that the datagram's sequence number is not lost.
+    let dropped = format::redact(WIRE, &datagram("secret"), &Rules);
     assert_eq!(dropped.rejected, [(DROPPED, 1)]);
     assert_eq!(rows(&dropped.datagram.unwrap()).len(), 0);
-    assert_eq!(format::describe(METLOG, &datagram("shop")).unwrap()[1]["attributes"][3][2], "7");
+    // A description lists the header and then the span, and gives each attribute as `[key, type, value]`.
+    let described = format::describe(WIRE, &datagram("shop")).unwrap();
+    let kept_attribute = &described[1]["attributes"][3];
+    assert_eq!(kept_attribute[2], "7");
 }
 
+/// The `email` and `cookie` attributes of all spans, events and links.
 fn personal_pairs(data: &TracesData) -> Vec<KeyValue> {
-    let of_spans = |span: &metlog_schemas::span::proto::Span| {
-        let parts = span.events.iter().flat_map(|event| &event.attributes);
-        let parts = parts.chain(span.links.iter().flat_map(|link| &link.attributes)).chain(&span.attributes);
-        parts.cloned().collect::<Vec<_>>()
-    };
-    let spans = data.resource_spans.iter().flat_map(|of| &of.scope_spans).flat_map(|of| &of.spans);
-    spans.flat_map(of_spans).filter(|pair| pair.key == "email" || pair.key == "cookie").collect()
+    let mut pairs: Vec<&KeyValue> = Vec::new();
+    let scopes = data.resource_spans.iter().flat_map(|resource| &resource.scope_spans);
+    for span in scopes.flat_map(|scope| &scope.spans) {
+        pairs.extend(span.events.iter().flat_map(|event| &event.attributes));
+        pairs.extend(span.links.iter().flat_map(|link| &link.attributes));
+        pairs.extend(&span.attributes);
+    }
+    pairs.into_iter().filter(|pair| pair.key == "email" || pair.key == "cookie").cloned().collect()
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
     /// Guarantees: for any trace, data covered by a rule is rewritten and everything else is unchanged.
     #[test]
-    fn rules_change_what_they_are_about_and_nothing_else(data in traces()) {
+    fn rules_rewrite_only_the_data_that_they_cover(data in traces()) {
+        // `redact::traces` returns the refusals. The generated traces have nothing that the rules cover.
         let mut same = data.clone();
         prop_assert_eq!(redact::traces(&Rules, &mut same), []);
         prop_assert_eq!(flat(&same), flat(&data));
+        // Add the secret to every span, as two attributes and as the name.
         let mut personal = data;
-        let value = Some(AnyValue { value: Some(Any::StringValue(SECRET.into())) });
-        for of_resource in &mut personal.resource_spans {
-            for span in of_resource.scope_spans.iter_mut().flat_map(|of| &mut of.spans) {
+        let value = Some(AnyValue { value: Some(any_value::Value::StringValue(SECRET.into())) });
+        for resource in &mut personal.resource_spans {
+            for span in resource.scope_spans.iter_mut().flat_map(|scope| &mut scope.spans) {
                 span.attributes.push(KeyValue { key: "email".into(), value: value.clone() });
                 span.attributes.push(KeyValue { key: "cookie".into(), value: value.clone() });
                 span.name = SECRET.into();
@@ -135,12 +166,12 @@ proptest! {
         prop_assert_eq!(redact::traces(&Rules, &mut personal), []);
         let bytes = personal.encode_to_vec();
         prop_assert!(!String::from_utf8_lossy(&bytes).contains(SECRET));
-        let masked = Some(AnyValue { value: Some(Any::StringValue("(masked)".into())) });
+        let masked = Some(AnyValue { value: Some(any_value::Value::StringValue("(masked)".into())) });
         prop_assert!(personal_pairs(&personal).iter().all(|pair| pair.key == "email" && pair.value == masked));
     }
 }
 
 #[test]
-fn otlp_of_nothing_is_nothing() {
+fn no_spans_convert_to_empty_otlp() {
     assert_eq!(otlp::traces([]), TracesData::default());
 }

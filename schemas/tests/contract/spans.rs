@@ -1,4 +1,7 @@
-//! Spans of any shape round-trip, and refused spans leave nothing behind.
+//! Tests `SpanRows`, which writes spans to rows of the `spans` table, and `Spans`, which reads the rows back. Spans of
+//! any shape must round-trip, and a refused span must leave nothing in the columns.
+//!
+//! `rows.resource(source)` starts a new resource for the spans that follow; `source` names the input format.
 use crate::any_trace;
 
 use any_trace::{flat, traces, write};
@@ -7,19 +10,24 @@ use arrow::datatypes::{DataType, Int64Type};
 use metlog_schemas::span::proto::TracesData;
 use metlog_schemas::span::read::{Spans, Stored};
 use metlog_schemas::span::{
-    Refusal, SHARED_BYTES_MAX, SPAN_BYTES_MAX, SPAN_PARTS_MAX, SpanKind, SpanRows, Status, Value, otlp,
+    Refusal, SHARED_BYTES_MAX, SPAN_BYTES_MAX, SPAN_PARTS_MAX, SpanKind, SpanRow, SpanRows, Status, Value, otlp,
 };
 use metlog_schemas::table::Table;
 use proptest::prelude::*;
 
+/// The index of the string column `name` in the table `spans`.
+const NAME_COLUMN: usize = 6;
+/// The time of receipt of the spans that [`commit`] writes, in µs since 1970.
+const RECEIVED_AT: i64 = 7;
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
-    /// Guarantees: OTLP in and OTLP out are equal, span for span: ids, nanoseconds, types, nested values, repeated keys,
-    /// order, states, flags, counts, scopes, resources and schemas.
+    /// Guarantees: OTLP in and OTLP out are equal, span for span: ids, nanoseconds, types, nested values, repeated
+    /// keys, order, states, flags, counts, scopes, resources and schemas. That also holds when `SpanRows` is reused.
     #[test]
-    fn otlp_comes_back_as_it_was_sent(data in traces(), again in traces()) {
+    fn otlp_round_trips_through_rows(first in traces(), second in traces()) {
         let mut rows = SpanRows::default();
-        for data in [data, again] {
+        for data in [first, second] {
             let refused = write(&data, &mut rows);
             prop_assert!(refused.is_empty(), "{:?}", refused);
             let spans = Spans::new(&rows.finish().unwrap()).unwrap();
@@ -27,9 +35,9 @@ proptest! {
         }
     }
 
-    /// Guarantees: map keys are unique, as engines require, and view columns can be read too.
+    /// Guarantees: a map's keys are unique, as query engines require, and `Spans` also reads `Utf8View` columns.
     #[test]
-    fn keys_of_a_map_are_not_repeated(data in traces()) {
+    fn map_keys_are_unique_and_string_views_are_read(data in traces()) {
         let mut rows = SpanRows::default();
         write(&data, &mut rows);
         let batch = rows.finish().unwrap();
@@ -42,11 +50,13 @@ proptest! {
                 prop_assert_eq!(keys.len(), distinct.len(), "{:?}", keys);
             }
         }
-        let view = arrow::compute::cast(batch.column(6), &DataType::Utf8View).unwrap();
+        // Convert one string column to `Utf8View`, and read the spans from the converted batch.
+        let view = arrow::compute::cast(batch.column(NAME_COLUMN), &DataType::Utf8View).unwrap();
         let mut fields: Vec<_> = batch.schema().fields().iter().cloned().collect();
-        fields[6] = std::sync::Arc::new(fields[6].as_ref().clone().with_data_type(DataType::Utf8View));
+        let view_field = fields[NAME_COLUMN].as_ref().clone().with_data_type(DataType::Utf8View);
+        fields[NAME_COLUMN] = std::sync::Arc::new(view_field);
         let mut columns = batch.columns().to_vec();
-        columns[6] = view;
+        columns[NAME_COLUMN] = view;
         let viewed = arrow::array::RecordBatch::try_new(
             std::sync::Arc::new(arrow::datatypes::Schema::new(fields)), columns).unwrap();
         let spans = Spans::new(&viewed).unwrap();
@@ -54,16 +64,21 @@ proptest! {
     }
 }
 
-/// Commits a valid span with the test's additions.
-fn commit(rows: &mut SpanRows, add: impl FnOnce(&mut metlog_schemas::span::SpanRow<'_>)) -> Result<(), Refusal> {
+/// Begins a valid span, lets `edit` change the span, and commits it. The span starts at 1,000 µs and lasts 5 ns.
+fn commit(rows: &mut SpanRows, edit: impl FnOnce(&mut SpanRow<'_>)) -> Result<(), Refusal> {
     let mut row = rows.begin();
     row.trace_id([1; 16]).span_id([2; 8]).name("n").start(1_000_000).duration(5);
-    add(&mut row);
-    row.commit(7)
+    edit(&mut row);
+    row.commit(RECEIVED_AT)
+}
+
+/// Commits the valid span of [`commit`] unchanged.
+fn commit_valid(rows: &mut SpanRows) -> Result<(), Refusal> {
+    commit(rows, |_| ())
 }
 
 #[test]
-fn columns_are_what_the_table_says() {
+fn each_part_of_a_span_is_read_back_from_its_column() {
     let mut rows = SpanRows::default();
     rows.resource("otlp").attribute("service.name", Value::Str("checkout"));
     rows.scope().name("lib").version("1");
@@ -91,10 +106,12 @@ fn columns_are_what_the_table_says() {
         ("abababababababab", "checkout", SpanKind::Server)
     );
     assert_eq!((span.status(), span.status_message(), span.source()), (Status::Error, "broken", "otlp"));
-    assert_eq!((span.timestamp(), span.received_at(), span.duration_nanos()), (1_000, 7, Some(5)));
+    assert_eq!((span.timestamp(), span.received_at(), span.duration_nanos()), (1_000, RECEIVED_AT, Some(5)));
     assert_eq!((span.scope_name(), span.scope_version(), span.extra("jaeger.flags")), ("lib", "1", Some("1")));
+    // The first span's probability comes from its trace state, in which `th:8` means one half.
     assert_eq!((span.sampling_probability(), spans.get(1).sampling_probability()), (Some(0.5), Some(0.25)));
-    let attributes: Vec<_> = span.attributes().map(|of| (of.key, of.text, of.value)).collect();
+    let attributes: Vec<_> =
+        span.attributes().map(|attribute| (attribute.key, attribute.text, attribute.value)).collect();
     let expected = [
         ("http.route", "/", Stored::Str("/")),
         ("http.status", "500", Stored::Int(500)),
@@ -113,66 +130,58 @@ fn columns_are_what_the_table_says() {
 }
 
 #[test]
-fn what_is_refused_is_named_and_forgotten() {
+fn a_refused_span_has_a_reason_and_leaves_nothing_behind() {
     let mut rows = SpanRows::default();
     rows.resource("otlp");
-    let long = "x".repeat(SPAN_BYTES_MAX + 1);
-    assert_eq!(
-        commit(&mut rows, |row| {
-            row.trace_id([0; 16]);
-        }),
-        Err(Refusal::NoTraceId)
-    );
-    assert_eq!(
-        commit(&mut rows, |row| {
-            row.span_id([0; 8]);
-        }),
-        Err(Refusal::NoSpanId)
-    );
-    assert_eq!(
-        commit(&mut rows, |row| {
-            row.name(&long);
-        }),
-        Err(Refusal::TooLarge)
-    );
-    assert_eq!(
-        commit(&mut rows, |row| {
-            row.attribute("k", Value::Str(&long));
-        }),
-        Err(Refusal::TooLarge)
-    );
-    assert_eq!(
-        commit(&mut rows, |row| {
-            row.attribute("k", Value::Nested(b"\xff"));
-        }),
-        Err(Refusal::Nested)
-    );
-    let many = |row: &mut metlog_schemas::span::SpanRow<'_>| {
-        (0..=SPAN_PARTS_MAX).for_each(|_| {
+    let too_long = "x".repeat(SPAN_BYTES_MAX + 1);
+    let zero_trace_id = commit(&mut rows, |row| {
+        row.trace_id([0; 16]);
+    });
+    assert_eq!(zero_trace_id, Err(Refusal::NoTraceId));
+    let zero_span_id = commit(&mut rows, |row| {
+        row.span_id([0; 8]);
+    });
+    assert_eq!(zero_span_id, Err(Refusal::NoSpanId));
+    let long_name = commit(&mut rows, |row| {
+        row.name(&too_long);
+    });
+    assert_eq!(long_name, Err(Refusal::TooLarge));
+    let long_attribute = commit(&mut rows, |row| {
+        row.attribute("k", Value::Str(&too_long));
+    });
+    assert_eq!(long_attribute, Err(Refusal::TooLarge));
+    let invalid_protobuf = commit(&mut rows, |row| {
+        row.attribute("k", Value::Nested(b"\xff"));
+    });
+    assert_eq!(invalid_protobuf, Err(Refusal::Nested));
+    let too_many_attributes = commit(&mut rows, |row| {
+        for _ in 0..=SPAN_PARTS_MAX {
             row.attribute("same", Value::Empty);
-        });
-    };
-    assert_eq!(commit(&mut rows, many), Err(Refusal::TooLarge));
-    // The years 2554 and 1970 are valid; a span that was only started does not become a row.
-    assert_eq!(
-        commit(&mut rows, |row| {
-            row.start(u64::MAX).end(1);
-        }),
-        Ok(())
-    );
-    assert_eq!(
-        commit(&mut rows, |row| {
-            row.start(0).end(0);
-        }),
-        Ok(())
-    );
+        }
+    });
+    assert_eq!(too_many_attributes, Err(Refusal::TooLarge));
+
+    // The latest and the earliest possible start are both valid. An end of 0 means that the span has no end.
+    let in_year_2554 = commit(&mut rows, |row| {
+        row.start(u64::MAX).end(1);
+    });
+    assert_eq!(in_year_2554, Ok(()));
+    let in_year_1970 = commit(&mut rows, |row| {
+        row.start(0).end(0);
+    });
+    assert_eq!(in_year_1970, Ok(()));
+
+    // A span that is begun but never committed does not become a row.
     rows.begin().trace_id([1; 16]).attribute("k", Value::Int(1));
+
+    // An invalid resource refuses its spans, until the next resource begins.
     rows.resource("otlp").attribute("k", Value::Str(&"x".repeat(SHARED_BYTES_MAX + 1)));
-    assert_eq!(commit(&mut rows, |_| ()), Err(Refusal::ResourceTooLarge));
+    assert_eq!(commit_valid(&mut rows), Err(Refusal::ResourceTooLarge));
     rows.resource("otlp").attribute("k", Value::Nested(b"\xff"));
-    assert_eq!(commit(&mut rows, |_| ()), Err(Refusal::Nested));
+    assert_eq!(commit_valid(&mut rows), Err(Refusal::Nested));
     rows.resource("otlp");
-    assert_eq!(commit(&mut rows, |_| ()), Ok(()));
+    assert_eq!(commit_valid(&mut rows), Ok(()));
+
     let spans = Spans::new(&rows.finish().unwrap()).unwrap();
     assert_eq!(spans.len(), 3);
     assert_eq!((spans.get(0).start_unix_nanos(), spans.get(0).end_unix_nanos()), (u64::MAX, 1));
@@ -185,17 +194,24 @@ fn what_is_refused_is_named_and_forgotten() {
 fn copies_of_a_large_resource_are_bounded() {
     let mut rows = SpanRows::default();
     rows.resource("otlp").attribute("k", Value::Str(&"x".repeat(SHARED_BYTES_MAX - 16)));
-    let committed = (0..10_000).filter(|_| commit(&mut rows, |_| ()).is_ok()).count();
-    assert!((4_000..4_200).contains(&committed), "{committed}");
-    assert_eq!(commit(&mut rows, |_| ()), Err(Refusal::ResourceTooLarge));
+    let mut committed = 0;
+    for _ in 0..10_000 {
+        if commit_valid(&mut rows).is_ok() {
+            committed += 1;
+        }
+    }
+    // The limit of 256 MiB on all copies allows about 4,096 copies of 64 KiB.
+    assert!((4_000..4_200).contains(&committed), "{committed} spans were committed");
+    assert_eq!(commit_valid(&mut rows), Err(Refusal::ResourceTooLarge));
     rows.resource("otlp");
-    let _ = commit(&mut rows, |_| ());
+    let _ = commit_valid(&mut rows);
+    // Finishing the batch resets the limit.
     rows.finish().unwrap();
-    assert_eq!(commit(&mut rows, |_| ()), Ok(()));
+    assert_eq!(commit_valid(&mut rows), Ok(()));
 }
 
 #[test]
-fn empty_traces_are_no_rows() {
+fn empty_traces_give_no_rows() {
     let mut rows = SpanRows::default();
     assert!(write(&TracesData::default(), &mut rows).is_empty());
     let batch = rows.finish().unwrap();

@@ -1,13 +1,14 @@
-//! `tables.md` matches the definition of every table. `METLOG_WRITE_TABLES=1 cargo test -p metlog-schemas --test contract tables`
-//! regenerates it from the definitions.
+//! Checks that `schemas/tables.md` matches the definition of every table.
+//!
+//! `METLOG_WRITE_TABLES=1 cargo test -p metlog-schemas --test contract tables` regenerates the document's column lists.
 use arrow::datatypes::DataType;
 use metlog_schemas::table::{Column, PARTITION_COLUMNS, Table};
 
 const DOCUMENT: &str = "tables.md";
 
 /// A type's name in the document, following Spark and Hive.
-fn type_name(of: &DataType) -> String {
-    match of {
+fn type_name(data_type: &DataType) -> String {
+    match data_type {
         DataType::Timestamp(..) => "timestamp".to_owned(),
         DataType::Utf8 => "string".to_owned(),
         DataType::Int32 => "int".to_owned(),
@@ -18,7 +19,7 @@ fn type_name(of: &DataType) -> String {
         DataType::Date32 => "date".to_owned(),
         DataType::List(item) => format!("array<{}>", type_name(item.data_type())),
         DataType::Map(entries, _) => {
-            let DataType::Struct(parts) = entries.data_type() else { panic!("{of} has no entries") };
+            let DataType::Struct(parts) = entries.data_type() else { panic!("{data_type} has no entries") };
             format!("map<{},{}>", type_name(parts[0].data_type()), type_name(parts[1].data_type()))
         }
         DataType::Struct(parts) => {
@@ -30,6 +31,7 @@ fn type_name(of: &DataType) -> String {
     }
 }
 
+/// A column's row in a Markdown table.
 fn row(column: &Column) -> String {
     let name = column.field.name();
     let kind = type_name(column.field.data_type());
@@ -38,7 +40,7 @@ fn row(column: &Column) -> String {
     format!("| `{name}` | {kind} | {null} | {} |\n", column.meaning)
 }
 
-/// The section between a table's heading and the text after its columns.
+/// The generated text under a table's heading: what one row is, and a Markdown table of the columns.
 fn section(table: Table) -> String {
     let definition = table.definition();
     let columns: String = definition.columns.iter().map(row).collect();
@@ -49,14 +51,16 @@ fn section(table: Table) -> String {
 fn with_section(document: &str, table: Table) -> String {
     let heading = format!("\n## Table `{}`\n", table.name());
     let (before, after) = document.split_once(&heading).unwrap_or_else(|| panic!("no heading for {}", table.name()));
-    let end = after.find("\n\n| column").unwrap();
-    let behind = end + after[end..].find("|\n\n").unwrap() + 2;
-    [before, &heading, &section(table), &after[behind..]].concat()
+    // The generated text ends with the last line of the Markdown table, which a blank line follows.
+    let columns_start = after.find("\n\n| column").unwrap();
+    let columns_end = columns_start + after[columns_start..].find("|\n\n").unwrap() + "|\n".len();
+    [before, &heading, &section(table), &after[columns_end..]].concat()
 }
 
 #[test]
-fn the_document_says_what_the_definitions_say() {
+fn the_document_matches_the_definitions() {
     let document = std::fs::read_to_string(DOCUMENT).unwrap();
+    // The table `toy` exists only with the Cargo feature of that name, and has no section.
     let documented = Table::ALL.into_iter().filter(|table| table.name() != "toy");
     let expected = documented.fold(document.clone(), |document, table| with_section(&document, table));
     if std::env::var_os("METLOG_WRITE_TABLES").is_some() {

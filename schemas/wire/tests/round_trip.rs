@@ -1,4 +1,5 @@
-//! Anything encoded as wire v1 round-trips, and no input makes the reader panic.
+//! Property tests of wire v1: any message, heartbeat or span is decoded as it was encoded, and a corrupted datagram
+//! never makes the decoder panic.
 #![allow(clippy::unwrap_used)]
 use metlog_wire::limits::{DATAGRAM_BYTES_MAX, NAME_BYTES_MAX};
 use metlog_wire::message::ENV_VERSION_WIRE;
@@ -9,6 +10,7 @@ use metlog_wire::v1::{
 use metlog_wire::{Message, Severity};
 use proptest::prelude::*;
 
+/// A hostname, logger, type or key ID, cut to the length that the format allows.
 fn name() -> impl Strategy<Value = String> {
     "\\PC{0,60}".prop_map(|mut name| {
         name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
@@ -32,20 +34,28 @@ prop_compose! {
     }
 }
 
+/// A sending process: the values of its datagrams' header, and its settings.
 #[derive(Debug, Clone)]
 struct Sender {
-    sender: u64,
+    id: u64,
     pid: u32,
     hostname: String,
     logger: String,
     key: Option<SigningKey>,
+    /// The largest datagram, in bytes.
     capacity: usize,
     opened_at: i64,
 }
 
+impl Sender {
+    fn encoder(&self) -> Encoder {
+        Encoder::new(self.capacity, self.id, self.pid, &self.hostname, &self.logger, self.key.clone())
+    }
+}
+
 prop_compose! {
     fn sender()(
-        (sender, pid) in any::<(u64, u32)>(),
+        (id, pid) in any::<(u64, u32)>(),
         (hostname, logger) in (name(), name()),
         key in prop::option::of((name(), prop::collection::vec(any::<u8>(), 0..100))),
         capacity in 256..DATAGRAM_BYTES_MAX,
@@ -53,11 +63,11 @@ prop_compose! {
         opened_at in 0..4_000_000_000_000_000i64,
     ) -> Sender {
         let key = key.map(|(id, secret)| SigningKey { id, secret });
-        Sender { sender, pid, hostname, logger, key, capacity, opened_at }
+        Sender { id, pid, hostname, logger, key, capacity, opened_at }
     }
 }
 
-/// Like the client, omits values that are already in the header.
+/// Adds a message, and returns whether the message fit. Like the client, omits values that are already in the header.
 fn push(encoder: &mut Encoder, sender: &Sender, message: &Message) -> bool {
     let own_origin = message.hostname != sender.hostname || message.pid != i64::from(sender.pid);
     let draft = Draft {
@@ -73,20 +83,28 @@ fn push(encoder: &mut Encoder, sender: &Sender, message: &Message) -> bool {
     encoder.push(sender.opened_at, &draft, message.tokens.iter().map(String::as_str), fields).is_ok()
 }
 
+/// Overwrites one byte for each change, which is a position and the new byte.
+fn corrupt(bytes: &mut [u8], changes: &[(prop::sample::Index, u8)]) {
+    for (position, byte) in changes {
+        let at = position.index(bytes.len());
+        bytes[at] = *byte;
+    }
+}
+
 proptest! {
+    /// Guarantees: the header, the signature and every message that fit are decoded as they were encoded.
     #[test]
     fn what_is_written_is_read(
         sender in sender(),
         mut messages in prop::collection::vec(message(), 0..8),
         (sequence, dropped) in any::<(u64, u64)>(),
     ) {
+        // A frame stores the difference from `opened_at`, which must fit an `i64`.
         for message in &mut messages {
             message.timestamp = message.timestamp.clamp(i64::MIN / 2, i64::MAX / 2);
         }
-        let id = sender.sender;
-        let pid = sender.pid;
-        let key = sender.key.clone();
-        let mut encoder = Encoder::new(sender.capacity, id, pid, &sender.hostname, &sender.logger, key);
+        let mut encoder = sender.encoder();
+        // Keep only the messages that fit into the datagram.
         messages.retain(|message| push(&mut encoder, &sender, message));
         let bytes = encoder.finish(sequence, dropped).to_vec();
         if !messages.is_empty() {
@@ -94,7 +112,8 @@ proptest! {
         }
         let datagram = Datagram::decode(&bytes).unwrap();
         let header = datagram.header;
-        prop_assert_eq!((header.sender, header.sequence, header.dropped, header.pid), (id, sequence, dropped, pid));
+        prop_assert_eq!((header.sender, header.pid), (sender.id, sender.pid));
+        prop_assert_eq!((header.sequence, header.dropped), (sequence, dropped));
         prop_assert_eq!((header.hostname, header.logger), (sender.hostname.as_str(), sender.logger.as_str()));
         prop_assert_eq!(header.key_id, sender.key.as_ref().map(|key| key.id.as_str()));
         prop_assert_eq!(datagram.heartbeat, None);
@@ -114,15 +133,14 @@ proptest! {
         message in message(),
         (next, dropped) in any::<(u64, u64)>(),
     ) {
-        let id = sender.sender;
-        let pid = sender.pid;
-        let key = sender.key.clone();
-        let mut encoder = Encoder::new(sender.capacity, id, pid, &sender.hostname, &sender.logger, key);
+        let mut encoder = sender.encoder();
         let _ = push(&mut encoder, &sender, &message);
-        let before = encoder.finish(3, 4).to_vec();
+        let ordinary_sequence = 3;
+        let ordinary_dropped = 4;
+        let before = encoder.finish(ordinary_sequence, ordinary_dropped).to_vec();
         let bytes = encoder.heartbeat(sender.opened_at, next, dropped);
         let datagram = Datagram::decode(&bytes).unwrap();
-        prop_assert_eq!(datagram.heartbeat, Some(Heartbeat { sender: id, next, dropped }));
+        prop_assert_eq!(datagram.heartbeat, Some(Heartbeat { sender: sender.id, next, dropped }));
         let header = Header {
             sender: HEARTBEAT_SENDER,
             sequence: 0,
@@ -135,26 +153,22 @@ proptest! {
         if let Some(key) = &sender.key {
             prop_assert_eq!(datagram.verify(&key.secret), Ok(()));
         }
-        prop_assert_eq!(encoder.finish(3, 4), before);
+        prop_assert_eq!(encoder.finish(ordinary_sequence, ordinary_dropped), before);
     }
 
     #[test]
-    fn changed_bytes_make_no_panic(
+    fn a_corrupted_datagram_causes_no_panic(
         sender in sender(),
         message in message(),
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..6),
         cut in any::<prop::sample::Index>(),
     ) {
-        let id = sender.sender;
-        let pid = sender.pid;
-        let key = sender.key.clone();
-        let mut encoder = Encoder::new(sender.capacity, id, pid, &sender.hostname, &sender.logger, key);
+        let mut encoder = sender.encoder();
+        // Add the message three times, or as often as it fits.
         while encoder.messages() < 3 && push(&mut encoder, &sender, &message) {}
         let mut bytes = encoder.finish(1, 2).to_vec();
-        for (at, byte) in changes {
-            let at = at.index(bytes.len());
-            bytes[at] = byte;
-        }
+        corrupt(&mut bytes, &changes);
+        // Truncate about half of the datagrams.
         bytes.truncate(cut.index(bytes.len() * 2).min(bytes.len()));
         if let Ok(datagram) = Datagram::decode(&bytes) {
             let _ = datagram.verify(b"key");
@@ -165,9 +179,9 @@ proptest! {
     }
 }
 
-/// An attribute that owns its parts.
+/// An attribute's value that owns its contents.
 #[derive(Debug, Clone, PartialEq)]
-enum Owned {
+enum OwnedValue {
     Str(String),
     Int(i64),
     Double(f64),
@@ -176,30 +190,31 @@ enum Owned {
     Nested(Vec<u8>),
 }
 
-impl Owned {
+impl OwnedValue {
     fn value(&self) -> Value<'_> {
         match self {
-            Owned::Str(text) => Value::Str(text),
-            Owned::Int(number) => Value::Int(*number),
-            Owned::Double(number) => Value::Double(*number),
-            Owned::Bool(value) => Value::Bool(*value),
-            Owned::Bytes(bytes) => Value::Bytes(bytes),
-            Owned::Nested(bytes) => Value::Nested(bytes),
+            OwnedValue::Str(text) => Value::Str(text),
+            OwnedValue::Int(number) => Value::Int(*number),
+            OwnedValue::Double(number) => Value::Double(*number),
+            OwnedValue::Bool(value) => Value::Bool(*value),
+            OwnedValue::Bytes(bytes) => Value::Bytes(bytes),
+            OwnedValue::Nested(bytes) => Value::Nested(bytes),
         }
     }
 }
 
-type Pairs = Vec<(String, Owned)>;
+/// Attributes, as keys and values.
+type Pairs = Vec<(String, OwnedValue)>;
 
 fn pairs() -> impl Strategy<Value = Pairs> {
     let bytes = || prop::collection::vec(any::<u8>(), 0..8);
     let value = prop_oneof![
-        any::<String>().prop_map(Owned::Str),
-        any::<i64>().prop_map(Owned::Int),
-        (-1e300..1e300_f64).prop_map(Owned::Double),
-        any::<bool>().prop_map(Owned::Bool),
-        bytes().prop_map(Owned::Bytes),
-        bytes().prop_map(Owned::Nested),
+        any::<String>().prop_map(OwnedValue::Str),
+        any::<i64>().prop_map(OwnedValue::Int),
+        (-1e300..1e300_f64).prop_map(OwnedValue::Double),
+        any::<bool>().prop_map(OwnedValue::Bool),
+        bytes().prop_map(OwnedValue::Bytes),
+        bytes().prop_map(OwnedValue::Nested),
     ];
     prop::collection::vec(("\\PC{0,8}", value), 0..5)
 }
@@ -210,14 +225,20 @@ fn borrowed(pairs: &Pairs) -> impl ExactSizeIterator<Item = (&str, Value<'_>)> {
 
 fn encoded(pairs: &Pairs) -> Encoded {
     let mut encoded = Encoded::default();
-    borrowed(pairs).for_each(|(key, value)| encoded.attribute(key, value));
+    for (key, value) in borrowed(pairs) {
+        encoded.attribute(key, value);
+    }
     encoded
 }
 
-/// A span's repeated parts: resource, attributes, events and links.
-type Many = (Option<Pairs>, Pairs, Vec<(i32, String, Pairs, u32)>, Vec<([u8; 16], [u8; 8], String, u32, Pairs)>);
+/// An event: its time in ns after the span's start, its name, its attributes, and the number of dropped attributes.
+type Event = (i32, String, Pairs, u32);
+/// A link: its trace ID, span ID, trace state, flags and attributes.
+type Link = ([u8; 16], [u8; 8], String, u32, Pairs);
+/// A span's lists: the resource's attributes, if any, and the span's attributes, events and links.
+type SpanLists = (Option<Pairs>, Pairs, Vec<Event>, Vec<Link>);
 
-fn many() -> impl Strategy<Value = Many> {
+fn span_lists() -> impl Strategy<Value = SpanLists> {
     let events = prop::collection::vec((any::<i32>(), "\\PC{0,8}", pairs(), any::<u32>()), 0..4);
     let links = prop::collection::vec((any::<[u8; 16]>(), any::<[u8; 8]>(), "[a-z]{0,4}", any::<u32>(), pairs()), 0..4);
     (prop::option::of(pairs()), pairs(), events, links)
@@ -234,11 +255,11 @@ proptest! {
         (name, message, trace_state) in ("\\PC{0,20}", "\\PC{0,8}", "[a-z=,]{0,8}"),
         (service, origin) in (prop::option::of(name()), prop::option::of((name(), any::<i64>()))),
         probability in prop::option::of(0.0..1.0_f64),
-        (resource, attributes, events, links) in many(),
+        (resource, attributes, events, links) in span_lists(),
         dropped in any::<[u32; 3]>(),
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..6),
     ) {
-        let own = resource.as_ref().map(encoded);
+        let encoded_resource = resource.as_ref().map(encoded);
         let mut encoded_events = Encoded::default();
         let mut encoded_links = Encoded::default();
         for (after, name, pairs, dropped) in &events {
@@ -254,14 +275,15 @@ proptest! {
             kind: SpanKind::of_number(kind).unwrap(), status: Status::of_number(status).unwrap(),
             status_message: &message, name: &name, trace_state: &trace_state, sampling_probability: probability,
             service: service.as_deref(), origin: origin.as_ref().map(|(hostname, pid)| (hostname.as_str(), *pid)),
-            resource: own.as_ref(), attributes: Some(&encoded_attributes), events: Some(&encoded_events),
+            resource: encoded_resource.as_ref(), attributes: Some(&encoded_attributes), events: Some(&encoded_events),
             links: Some(&encoded_links), dropped,
         };
         let mut encoder =
-            Encoder::new(DATAGRAM_BYTES_MAX, sender.sender, sender.pid, &sender.hostname, &sender.logger, None);
+            Encoder::new(DATAGRAM_BYTES_MAX, sender.id, sender.pid, &sender.hostname, &sender.logger, None);
         encoder.push_span(sender.opened_at, &draft).unwrap();
         let mut bytes = encoder.finish(1, 2).to_vec();
         let datagram = Datagram::decode(&bytes).unwrap();
+        // `messages` refuses a span, as a reader without support for spans would. `frames` reads the span.
         prop_assert_eq!(datagram.messages().collect::<Vec<_>>(), [Err(Refusal::UnknownVersion)]);
         let Some(Ok(Frame::Span(view))) = datagram.frames().next() else { panic!("no span") };
         prop_assert_eq!((view.trace_id, view.span_id, view.parent_span_id), (trace_id, span_id, parent_span_id));
@@ -269,6 +291,7 @@ proptest! {
         prop_assert_eq!((view.kind.number(), view.status.number()), (kind, status));
         prop_assert_eq!((view.name, view.status_message, view.trace_state), (&*name, &*message, &*trace_state));
         prop_assert_eq!(view.sampling_probability, probability);
+        // A span without its own service or origin takes them from the header.
         prop_assert_eq!(view.service, service.as_deref().unwrap_or(&sender.logger));
         let (hostname, pid) = origin.unwrap_or((sender.hostname, i64::from(sender.pid)));
         prop_assert_eq!((view.hostname, view.pid), (&*hostname, pid));
@@ -287,15 +310,15 @@ proptest! {
             prop_assert!(found.attributes.eq(borrowed(pairs)));
         }
         prop_assert_eq!([view.dropped_attributes, view.dropped_events, view.dropped_links], dropped);
-        for (at, byte) in changes {
-            let at = at.index(bytes.len());
-            bytes[at] = byte;
-        }
+
+        // Corrupt the datagram, and read every attribute of any span that is still accepted.
+        corrupt(&mut bytes, &changes);
         if let Ok(datagram) = Datagram::decode(&bytes) {
             for frame in datagram.frames().flatten() {
                 if let Frame::Span(view) = frame {
-                    let parts = view.events.flat_map(|event| event.attributes).chain(view.links.flat_map(|link| link.attributes));
-                    let _ = view.attributes.chain(parts).count();
+                    let in_events = view.events.flat_map(|event| event.attributes);
+                    let in_links = view.links.flat_map(|link| link.attributes);
+                    let _ = view.attributes.chain(in_events.chain(in_links)).count();
                 }
             }
         }

@@ -1,5 +1,8 @@
-//! Tests names and values against etsy's statsd, and the connection against a fake carbon. (The real one is in
-//! `sink/tests/peers/carbon.rs`.)
+//! Tests the Graphite sink: its names and values against those of Etsy's statsd, and its connection against a fake of
+//! *carbon*, Graphite's receiver. `sink/tests/peers/carbon.rs` tests against the real carbon.
+//!
+//! A *window* holds the statsd aggregates of one flush interval. The sink sends a window as lines of the form
+//! `path value time`. The sample window lasts ten seconds, and ends at the time 1767322810.
 use super::merge::Point;
 use super::points::{pickles, plaintext};
 use super::*;
@@ -22,9 +25,10 @@ fn sample_window() -> Arc<Window> {
     sample_batch().unwrap().windows[0].clone()
 }
 
+/// The plaintext lines for a window, including the sink's statistics about a made-up previous flush.
 fn lines(window: &Window, config: &Config) -> Vec<String> {
-    let last = Flush { calculation_ms: 1.0, write_ms: 2.0, bytes: 3, ended_at: 4, failed_at: 5 };
-    let text = String::from_utf8(plaintext(&window_points(window, Some(&last), config).points)).unwrap();
+    let last_flush = Flush { calculation_ms: 1.0, write_ms: 2.0, bytes: 3, ended_at: 4, failed_at: 5 };
+    let text = String::from_utf8(plaintext(&window_points(window, Some(&last_flush), config).points)).unwrap();
     text.lines().map(str::to_owned).collect()
 }
 
@@ -39,7 +43,8 @@ fn counters_of_losses_are_not_sent() {
     assert_eq!(lines(&window, &config), lines(&sample_window(), &config));
 }
 
-const OWN: [&str; 5] = [
+/// The paths and values of the flush statistics that [`lines`] makes up.
+const FLUSH_LINES: [&str; 5] = [
     "stats.statsd.graphiteStats.calculationtime 1",
     "stats.statsd.graphiteStats.last_exception 5",
     "stats.statsd.graphiteStats.last_flush 4",
@@ -47,7 +52,8 @@ const OWN: [&str; 5] = [
     "stats.statsd.graphiteStats.flush_length 3",
 ];
 
-const TIMER: [&str; 14] = [
+/// The paths and values of the sample window's timer, which is the example in the documentation of Etsy's statsd.
+const TIMER_LINES: [&str; 14] = [
     "stats.timers.golden.count_90 7",
     "stats.timers.golden.mean_90 496",
     "stats.timers.golden.upper_90 844",
@@ -64,16 +70,18 @@ const TIMER: [&str; 14] = [
     "stats.timers.golden.median 524.5",
 ];
 
-fn check_names(config: &Config, counters: &[&str], count: &str) {
+/// Checks all lines of the sample window. The caller gives the paths and values that depend on the namespace: those of
+/// the counters, and that of `numStats`.
+fn check_lines(config: &Config, counters: &[&str], num_stats: &str) {
     let mut expected: Vec<&str> = counters.to_vec();
-    expected.extend(TIMER);
-    expected.extend(OWN);
+    expected.extend(TIMER_LINES);
+    expected.extend(FLUSH_LINES);
     expected.extend([
         "stats.gauges.depth -1.5",
         "stats.timers.quiet.count 0",
         "stats.timers.quiet.count_ps 0",
         "stats.sets.who.count 2",
-        count,
+        num_stats,
     ]);
     let mut expected: Vec<String> = expected.iter().map(|line| format!("{line} 1767322810")).collect();
     expected.sort();
@@ -83,7 +91,7 @@ fn check_names(config: &Config, counters: &[&str], count: &str) {
 }
 
 #[test]
-fn names_and_numbers_are_those_of_statsd() {
+fn paths_and_values_match_etsy_statsd() {
     let counters = [
         "stats.counters.statsd.bad_lines_seen.rate 0.1",
         "stats.counters.statsd.bad_lines_seen.count 1",
@@ -96,11 +104,11 @@ fn names_and_numbers_are_those_of_statsd() {
         "stats.counters.idle.rate 0",
         "stats.counters.idle.count 0",
     ];
-    check_names(&Config::new("carbon:2003"), &counters, "stats.statsd.numStats 9");
+    check_lines(&Config::new("carbon:2003"), &counters, "stats.statsd.numStats 9");
 }
 
 #[test]
-fn the_legacy_namespace_names_counters_as_statsd_did_first() {
+fn the_legacy_namespace_puts_counters_under_stats_and_stats_counts() {
     let counters = [
         "stats.statsd.bad_lines_seen 0.1",
         "stats_counts.statsd.bad_lines_seen 1",
@@ -114,11 +122,11 @@ fn the_legacy_namespace_names_counters_as_statsd_did_first() {
         "stats_counts.idle 0",
     ];
     let config = Config { legacy_namespace: true, ..Config::new("carbon:2003") };
-    check_names(&config, &counters, "statsd.numStats 9");
+    check_lines(&config, &counters, "statsd.numStats 9");
 }
 
 #[test]
-fn the_prefix_goes_before_everything() {
+fn every_path_begins_with_the_prefix() {
     for prefix in ["dc1.{hostname}", "dc1.{hostname}."] {
         let config = Config { prefix: prefix.into(), ..Config::new("carbon:2003") };
         assert!(lines(&sample_window(), &config).iter().all(|line| line.starts_with("dc1.host_example.stats.")));
@@ -146,15 +154,18 @@ fn tags_are_fit_for_carbon() {
     }
 }
 
+/// Scenario: a window of half a second, with fractional and negative percentiles. A negative percentile describes the
+/// highest values.
+/// Guarantees: percentiles are named as in statsd, rates are per second, and the time is rounded down to a second.
 #[test]
-fn percentiles_and_short_windows() {
+fn unusual_percentiles_and_short_windows_are_sent_correctly() {
     let mut window = (*sample_window()).clone();
     window.length = SECOND / 2;
     window.end += SECOND / 2;
-    let part = |percent| Percentile { percent, count: 1, mean: 1.0, bound: 9.0, sum: 1.0, sum_squares: 1.0 };
+    let percentile = |percent| Percentile { percent, count: 1, mean: 1.0, bound: 9.0, sum: 1.0, sum_squares: 1.0 };
     for row in &mut window.rows {
         if let MetricData::Timer(Some(timer)) = &mut row.data {
-            timer.percentiles = vec![part(99.9), part(-5.0), part(-0.5)];
+            timer.percentiles = vec![percentile(99.9), percentile(-5.0), percentile(-0.5)];
         }
     }
     let lines = lines(&window, &Config::new("c:1"));
@@ -169,7 +180,7 @@ fn percentiles_and_short_windows() {
     }
 }
 
-/// What Node 20 prints for the same numbers.
+/// Etsy's statsd is written in JavaScript. The expected texts are what Node 20 prints for the same numbers.
 #[test]
 fn numbers_are_printed_as_javascript_does() {
     for (value, expected) in [
@@ -189,9 +200,11 @@ fn numbers_are_printed_as_javascript_does() {
     }
 }
 
-/// Guarantees: no frame exceeds carbon's limit, and together the frames hold every point once, in order.
+/// Carbon's pickle protocol sends *frames*: a big-endian `u32` length, and a list of points as a Python pickle.
+/// Guarantees: no frame reaches carbon's limit of 1 MiB, and together the frames hold every point once, in order.
 #[test]
-fn pickles_are_cut_below_carbons_limit() {
+fn pickles_are_split_below_carbons_limit() {
+    // The first two times fit an `i32`, and the others need pickle's long integers.
     let point = |nth: i64| Point { path: format!("a.{nth}"), value: nth as f64, at: (1 << 30) * nth };
     let all: Vec<_> = (0..30_000).map(point).collect();
     let bytes = pickles(&all);
@@ -211,12 +224,15 @@ fn pickles_are_cut_below_carbons_limit() {
 
 /// Reads the opcodes that [`pickles`] writes, and no others.
 fn unpickled(frame: &[u8]) -> Vec<Point> {
+    // The opcodes PROTO 2, EMPTY_LIST and MARK begin the list, and APPENDS and STOP end it.
     let mut rest = frame.strip_prefix(b"\x80\x02](").unwrap().strip_suffix(b"e.").unwrap();
     let mut take = |count: usize| rest.split_off(..count).unwrap_or_default();
     let mut points = Vec::new();
+    // Each point is `(path, (time, value))`. The path is a BINUNICODE: `X`, a length and the text.
     while let [b'X'] = take(1) {
         let length = u32::from_le_bytes(take(4).try_into().unwrap()) as usize;
         let path = String::from_utf8(take(length).to_vec()).unwrap();
+        // The time is a BININT (`J`), or else a LONG1 whose length is 8.
         let at = match take(1) {
             b"J" => i64::from(i32::from_le_bytes(take(4).try_into().unwrap())),
             _ => {
@@ -224,6 +240,7 @@ fn unpickled(frame: &[u8]) -> Vec<Point> {
                 i64::from_le_bytes(take(8).try_into().unwrap())
             }
         };
+        // The value is a BINFLOAT (`G`), and two TUPLE2 opcodes then build the tuples.
         assert_eq!(take(1), b"G");
         let value = f64::from_be_bytes(take(8).try_into().unwrap());
         assert_eq!(take(2), b"\x86\x86");
@@ -232,50 +249,60 @@ fn unpickled(frame: &[u8]) -> Vec<Point> {
     points
 }
 
-/// A carbon that keeps the last value of each name and time, as the real carbon does.
+/// A fake carbon that keeps the last value of each name and time, as the real carbon does.
 struct Carbon {
     address: SocketAddr,
-    heard: Arc<Heard>,
+    state: Arc<CarbonState>,
 }
 
+/// The state that a test shares with the fake carbon's connections.
 #[derive(Default)]
-struct Heard {
+struct CarbonState {
+    /// The last value of each `"<path> <time>"`.
     values: Mutex<BTreeMap<String, String>>,
-    /// Connections are reset after some lines.
+    /// If true, each connection is reset after about 100 lines.
     failing: AtomicBool,
 }
 
-/// Series in the conformance batch: more than both kernels can buffer.
+/// The number of series in the conformance batch, whose lines exceed the sender's and the receiver's socket buffers.
 const SERIES: usize = 40_000;
+
+/// A listening loopback socket with a small receive buffer, so that a sender soon blocks if nothing is read.
+fn listen_with_small_buffer() -> Socket {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    socket.set_recv_buffer_size(4_096).unwrap();
+    socket.bind(&SockAddr::from(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))).unwrap();
+    socket.listen(16).unwrap();
+    socket
+}
 
 impl Carbon {
     fn new() -> Carbon {
-        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
-        socket.set_recv_buffer_size(4_096).unwrap();
-        socket.bind(&SockAddr::from(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))).unwrap();
-        socket.listen(16).unwrap();
-        let listener = TcpListener::from(socket);
+        let listener = TcpListener::from(listen_with_small_buffer());
         let address = listener.local_addr().unwrap();
-        let heard = Arc::new(Heard::default());
-        let shared = heard.clone();
+        let state = Arc::new(CarbonState::default());
+        let shared = state.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let shared = shared.clone();
-                std::thread::spawn(move || shared.listen_to(stream));
+                std::thread::spawn(move || shared.read_lines(stream));
             }
         });
-        Carbon { address, heard }
+        Carbon { address, state }
     }
 
+    /// The stored points as `path time value`, sorted.
     fn values(&self) -> Vec<String> {
-        self.heard.values.lock().iter().map(|(name, value)| format!("{name} {value}")).collect()
+        self.state.values.lock().iter().map(|(name, value)| format!("{name} {value}")).collect()
     }
 }
 
-impl Heard {
-    fn listen_to(&self, stream: TcpStream) {
+impl CarbonState {
+    /// Stores the lines of one connection, until the sender closes it.
+    fn read_lines(&self, stream: TcpStream) {
         for (count, line) in BufReader::new(&stream).split(b'\n').map_while(Result::ok).enumerate() {
             if count > 100 && self.failing.load(Ordering::SeqCst) {
+                // Closing a socket with a linger time of zero resets the connection.
                 let _ = socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO));
                 return;
             }
@@ -289,6 +316,7 @@ impl Heard {
     }
 }
 
+/// A configuration whose timeouts are long enough for a busy machine.
 fn config_for(address: SocketAddr) -> Config {
     let connect_timeout = Duration::from_secs(60);
     let write_timeout = Duration::from_secs(60);
@@ -326,22 +354,20 @@ impl Place for Carbon {
     }
 
     fn fail_part_way(&self, failing: bool) {
-        self.heard.failing.store(failing, Ordering::SeqCst);
+        self.state.failing.store(failing, Ordering::SeqCst);
     }
 }
 
+/// Runs the checks that every sink must pass; see `conformance`.
 #[tokio::test]
 async fn it_keeps_the_contract() {
     assert_eq!(conformance::check(Carbon::new).await, Ok(()));
 }
 
-/// A carbon that accepts the connection and then reads nothing.
+/// Scenario: the connection is established, but carbon reads nothing.
 #[tokio::test]
-async fn a_carbon_that_does_not_read_is_given_up() {
-    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
-    socket.set_recv_buffer_size(4_096).unwrap();
-    socket.bind(&SockAddr::from(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))).unwrap();
-    socket.listen(16).unwrap();
+async fn a_write_to_a_carbon_that_does_not_read_times_out() {
+    let socket = listen_with_small_buffer();
     let address = socket.local_addr().unwrap().as_socket().unwrap();
     let write_timeout = Duration::from_millis(200);
     let mut sink = Graphite::new(Config { write_timeout, ..config_for(address) });
@@ -351,11 +377,11 @@ async fn a_carbon_that_does_not_read_is_given_up() {
 }
 
 #[tokio::test]
-async fn a_carbon_is_checked_by_connecting() {
+async fn a_probe_checks_that_carbon_accepts_a_connection() {
     Carbon::new().sink().probe().await.unwrap();
-    let nobody = SocketAddr::from(([127, 0, 0, 1], 1));
-    let error = Graphite::new(config_for(nobody)).probe().await.unwrap_err();
-    assert!(error.message.contains(&format!("connect to {nobody}")), "{error}");
+    let closed_port = SocketAddr::from(([127, 0, 0, 1], 1));
+    let error = Graphite::new(config_for(closed_port)).probe().await.unwrap_err();
+    assert!(error.message.contains(&format!("connect to {closed_port}")), "{error}");
 }
 
 #[tokio::test]
@@ -368,16 +394,19 @@ async fn resending_adds_timestamped_counts_to_the_window_and_leaves_out_own_stat
         fresh: true,
         data: MetricData::Counter { count },
     };
-    let value = |name, seconds: i64| timestamped::Timestamped {
+    // A count of 10 with its own timestamp.
+    let count_at = |name, seconds: i64| timestamped::Timestamped {
         time: seconds * SECOND,
         hostname: "h".into(),
         metric: counter(name, 10.0),
     };
     let window = Window { end: 20 * SECOND, rows: vec![counter("a", 100.0)], ..(*sample_window()).clone() };
     resend.add_window(&window).await.unwrap();
-    resend.add_values(&[value("a", 21), value("b", 22), value("b", 23), value("a", 30)]).await.unwrap();
+    resend.add_values(&[count_at("a", 21), count_at("b", 22), count_at("b", 23), count_at("a", 30)]).await.unwrap();
     assert!(resend.add_window(&window).await.is_err(), "the window is out of order");
     assert_eq!(resend.finish().await.unwrap(), Resent { points: 6, is_confirmed: true });
+    // Each entry is `path time value`. The count of `a` at 21 joins the window's point at 20, and the count at 30 is in
+    // the next interval. The counts of `b` are summed at the later of their times.
     let expected = ["a.count 20 110", "a.count 30 10", "a.rate 20 11", "a.rate 30 1", "b.count 23 20", "b.rate 23 2"];
     assert_eq!(carbon.values(), expected.map(|line| format!("stats.counters.{line}")));
 }

@@ -1,15 +1,19 @@
-//! Random tables for tests: definitions using every supported type, and rows for them. The sink tests also use this
-//! file.
+//! Generates tables for property tests: [`definition`] gives a table that may use any supported type, [`rows`] fills
+//! the table, and [`cell`] reads a value back for comparison. The Parquet sink's tests also include this file.
+//!
+//! A *plain* type is a primitive one. The *leaves* of a column are the plain types within its type, such as a map's
+//! keys and values, and each leaf has its own encoding.
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BooleanArray, Date32Array, Float64Array, Int32Array, Int64Array, ListArray,
     MapArray, RecordBatch, StringArray, StructArray, TimestampMicrosecondArray,
 };
 use arrow::buffer::{NullBuffer, OffsetBuffer};
-use arrow::datatypes::{DataType, Date32Type, Field, FieldRef, Float64Type, Int32Type, Int64Type};
+use arrow::datatypes::{DataType, Date32Type, Field, Float64Type, Int32Type, Int64Type};
 use arrow::datatypes::{Fields, TimestampMicrosecondType};
 use metlog_model::table::{Column, ColumnEncoding, Definition, timestamp_type};
 use metlog_model::time::HOUR;
 use proptest::prelude::*;
+use proptest::sample::Index;
 use std::sync::Arc;
 
 /// Primitive types that a table may have.
@@ -29,14 +33,14 @@ pub fn plain_type() -> impl Strategy<Value = DataType> {
 /// `plain`, or nested lists, maps and structs of it.
 pub fn nested_type(plain: impl Strategy<Value = DataType> + 'static) -> impl Strategy<Value = DataType> {
     plain.prop_recursive(3, 8, 3, |inner| {
-        let field = |name: &'static str| move |(of, null)| Field::new(name, of, null);
+        let field = |name: &'static str| move |(data_type, is_nullable)| Field::new(name, data_type, is_nullable);
         let list = (inner.clone(), any::<bool>()).prop_map(field("element"));
         let map = (inner.clone(), any::<bool>()).prop_map(field("value")).prop_map(|value| {
             let entries = Fields::from(vec![Field::new("key", DataType::Utf8, false), value]);
             DataType::Map(Arc::new(Field::new("key_value", DataType::Struct(entries), false)), false)
         });
         let parts = prop::collection::vec((inner, any::<bool>()), 1..4).prop_map(|parts| {
-            let part = |(nth, (of, null))| Field::new(format!("part {nth}"), of, null);
+            let part = |(nth, (data_type, is_nullable))| Field::new(format!("part {nth}"), data_type, is_nullable);
             DataType::Struct(parts.into_iter().enumerate().map(part).collect())
         });
         prop_oneof![list.prop_map(|item| DataType::List(Arc::new(item))), map, parts]
@@ -44,8 +48,8 @@ pub fn nested_type(plain: impl Strategy<Value = DataType> + 'static) -> impl Str
 }
 
 /// A type's primitive leaves, depth first.
-pub fn leaf_types(of: &DataType) -> Vec<DataType> {
-    match of {
+pub fn leaf_types(data_type: &DataType) -> Vec<DataType> {
+    match data_type {
         DataType::List(item) | DataType::Map(item, _) => leaf_types(item.data_type()),
         DataType::Struct(parts) => parts.iter().flat_map(|part| leaf_types(part.data_type())).collect(),
         plain => vec![plain.clone()],
@@ -76,67 +80,78 @@ pub fn encodings_for(leaf: &DataType) -> &'static [ColumnEncoding] {
     }
 }
 
-fn leaked<T>(of: Vec<T>) -> &'static [T] {
-    Box::leak(of.into_boxed_slice())
+/// Leaks a list, because a `Definition` holds only `'static` references.
+fn leaked<T>(items: Vec<T>) -> &'static [T] {
+    Box::leak(items.into_boxed_slice())
 }
 
-fn leaked_text(of: &str) -> &'static str {
-    Box::leak(of.to_owned().into_boxed_str())
+fn leaked_text(text: &str) -> &'static str {
+    Box::leak(text.to_owned().into_boxed_str())
 }
 
-fn column(name: String, of: DataType, null: bool, picks: &[prop::sample::Index]) -> Column {
-    let lays =
-        leaf_types(&of).iter().zip(picks.iter().cycle()).map(|(leaf, pick)| *pick.get(encodings_for(leaf))).collect();
-    let column = Column::new(&name, of, leaked(lays), "anything");
-    if null { column.or_null() } else { column }
+/// The choices for one column: its type, whether it is nullable, and indexes that pick its leaves' encodings.
+type ColumnChoices = (DataType, bool, Vec<Index>);
+
+fn column(name: &str, (data_type, is_nullable, picks): ColumnChoices) -> Column {
+    let leaves = leaf_types(&data_type);
+    let encodings =
+        leaves.iter().zip(picks.iter().cycle()).map(|(leaf, pick)| *pick.get(encodings_for(leaf))).collect();
+    let column = Column::new(name, data_type, leaked(encodings), "anything");
+    if is_nullable { column.or_null() } else { column }
 }
 
-/// Definitions with one to three timestamps, interleaved with up to five other columns, and sorted by up to four
-/// primitive ones.
+/// Inserts the timestamp columns among the other columns, at places that `position` picks, and names all columns.
+fn interleave(mut times: Vec<ColumnChoices>, others: Vec<ColumnChoices>, position: Index) -> Vec<Column> {
+    // A table is partitioned by a timestamp that is never null.
+    let (_, is_nullable, _) = &mut times[0];
+    *is_nullable = false;
+    let mut all = others;
+    for time in times.into_iter().rev() {
+        all.insert(position.index(all.len() + 1), time);
+    }
+    all.into_iter().enumerate().map(|(nth, choices)| column(&format!("column_{nth}_"), choices)).collect()
+}
+
+/// A definition that is sorted by the plain columns that `keys` picks, and partitioned by its first non-null timestamp.
+/// If `is_time_explicit`, `Definition::with_time` names that timestamp; otherwise the timestamp is the first sort key.
+fn sorted_definition(columns: Vec<Column>, keys: &[Index], is_time_explicit: bool) -> Definition {
+    let is_time = |column: &&Column| column.field.data_type() == &timestamp_type() && !column.field.is_nullable();
+    let time = leaked_text(columns.iter().find(is_time).map(|column| column.field.name()).unwrap());
+    let plain: Vec<&str> = columns
+        .iter()
+        .filter(|column| !column.field.data_type().is_nested())
+        .map(|column| column.field.name().as_str())
+        .collect();
+    let mut order: Vec<&'static str> = Vec::new();
+    for name in keys.iter().map(|key| *key.get(&plain)) {
+        if !order.contains(&name) {
+            order.push(leaked_text(name));
+        }
+    }
+    if !is_time_explicit {
+        order.retain(|name| *name != time);
+        order.insert(0, time);
+    }
+    let definition = Definition::new("One row for anything.", leaked(order), columns);
+    if is_time_explicit { definition.with_time(time) } else { definition }
+}
+
+/// Definitions with one or two timestamps among up to five other columns. Up to four plain columns are picked as sort
+/// keys, and the partition's timestamp may precede them.
 pub fn definition() -> impl Strategy<Value = &'static Definition> {
-    let picks = || prop::collection::vec(any::<prop::sample::Index>(), 1..8);
+    let picks = || prop::collection::vec(any::<Index>(), 1..8);
     let times = prop::collection::vec((Just(timestamp_type()), any::<bool>(), picks()), 1..3);
     let others = prop::collection::vec((nested_type(plain_type()), any::<bool>(), picks()), 0..6);
-    let keys = prop::collection::vec(any::<prop::sample::Index>(), 1..5);
-    let is_named = any::<bool>();
-    (times, others, any::<prop::sample::Index>(), keys, is_named, any::<bool>()).prop_map(
-        |(mut times, others, time, keys, is_named, of_sums)| {
-            // One of them is never null: partitions come from it.
-            times[0].1 = false;
-            let mut all: Vec<_> = others;
-            for each in times.into_iter().rev() {
-                all.insert(time.index(all.len() + 1), each);
-            }
-            let named = |(nth, (of, null, picks)): (usize, (DataType, bool, Vec<_>))| {
-                column(format!("column_{nth}_"), of, null, &picks)
-            };
-            let columns: Vec<Column> = all.into_iter().enumerate().map(named).collect();
-            let is_time =
-                |column: &&Column| column.field.data_type() == &timestamp_type() && !column.field.is_nullable();
-            let time = leaked_text(columns.iter().find(is_time).map(|column| column.field.name()).unwrap());
-            let plain: Vec<&str> = columns
-                .iter()
-                .filter(|column| !column.field.data_type().is_nested())
-                .map(|c| c.field.name().as_str())
-                .collect();
-            let mut order: Vec<&'static str> = Vec::new();
-            for name in keys.iter().map(|key| *key.get(&plain)) {
-                if !order.contains(&name) {
-                    order.push(leaked_text(name));
-                }
-            }
-            if !is_named {
-                order.retain(|name| *name != time);
-                order.insert(0, time);
-            }
-            let definition = Definition::new("One row for anything.", leaked(order), columns);
-            let definition = if is_named { definition.with_time(time) } else { definition };
-            &*Box::leak(Box::new(if of_sums { definition.of_sums() } else { definition }))
+    let keys = prop::collection::vec(any::<Index>(), 1..5);
+    (times, others, any::<Index>(), keys, any::<bool>(), any::<bool>()).prop_map(
+        |(times, others, position, keys, is_time_explicit, rows_are_sums)| {
+            let definition = sorted_definition(interleave(times, others, position), &keys, is_time_explicit);
+            &*Box::leak(Box::new(if rows_are_sums { definition.of_sums() } else { definition }))
         },
     )
 }
 
-/// Random numbers (SplitMix64): the same for the same seed.
+/// A generator of random numbers (SplitMix64). The field is the seed, and the same seed gives the same numbers.
 #[derive(Debug, Clone)]
 pub struct Random(pub u64);
 
@@ -149,7 +164,7 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// Less than `end`.
+    /// A number below `end`.
     pub fn below(&mut self, end: u64) -> u64 {
         self.next() % end
     }
@@ -163,6 +178,7 @@ impl Random {
         }
     }
 
+    /// Usually a small whole number; occasionally a special value, or arbitrary bits.
     fn float(&mut self) -> f64 {
         match self.below(6) {
             0 => [f64::NAN, -f64::NAN, f64::INFINITY, f64::NEG_INFINITY, 0.0, -0.0][self.below(6) as usize],
@@ -171,13 +187,16 @@ impl Random {
         }
     }
 
-    /// Often short; long strings exceed the maximum length of a bound and differ only beyond it.
+    /// Usually a short string. A long one exceeds the length to which Parquet truncates a page's minimum and maximum,
+    /// and may differ from another only beyond that length.
     fn text(&mut self) -> String {
         let last = ["", "a", "ä", "\u{10ffff}", "\0"][self.below(5) as usize];
         let repeated = ["a", "ä", "\u{10ffff}", "\u{7f}"][self.below(4) as usize];
-        repeated.repeat(if self.below(4) == 0 { self.below(100) } else { self.below(3) } as usize) + last
+        let count = if self.below(4) == 0 { self.below(100) } else { self.below(3) };
+        repeated.repeat(count as usize) + last
     }
 
+    /// Like [`Random::text`]: one repeated byte, often the highest, and a last byte that varies.
     fn bytes(&mut self) -> Vec<u8> {
         let length = if self.below(4) == 0 { self.below(100) } else { self.below(3) };
         let byte = if self.below(2) == 0 { 0xff } else { self.next() as u8 };
@@ -189,36 +208,43 @@ impl Random {
 
 /// Values for a field, with occasional nulls if it is nullable.
 fn values(field: &Field, count: usize, random: &mut Random) -> ArrayRef {
-    let nulls: Option<NullBuffer> =
-        field.is_nullable().then(|| (0..count).map(|_| random.below(4) > 0).collect::<Vec<bool>>().into());
+    let nulls = if field.is_nullable() {
+        let is_valid: Vec<bool> = (0..count).map(|_| random.below(4) > 0).collect();
+        Some(NullBuffer::from(is_valid))
+    } else {
+        None
+    };
     let lengths = |random: &mut Random| OffsetBuffer::from_lengths((0..count).map(|_| random.below(4) as usize));
-    let each = 0..count;
+    let indexes = 0..count;
     match field.data_type() {
         DataType::Boolean => {
-            let values: Vec<bool> = each.map(|_| random.below(2) == 0).collect();
+            let values: Vec<bool> = indexes.map(|_| random.below(2) == 0).collect();
             Arc::new(BooleanArray::new(values.into(), nulls))
         }
         DataType::Int32 => {
-            Arc::new(Int32Array::new(each.map(|_| random.number() as i32).collect::<Vec<_>>().into(), nulls))
+            Arc::new(Int32Array::new(indexes.map(|_| random.number() as i32).collect::<Vec<_>>().into(), nulls))
         }
         DataType::Date32 => {
-            Arc::new(Date32Array::new(each.map(|_| random.number() as i32).collect::<Vec<_>>().into(), nulls))
+            Arc::new(Date32Array::new(indexes.map(|_| random.number() as i32).collect::<Vec<_>>().into(), nulls))
         }
-        DataType::Int64 => Arc::new(Int64Array::new(each.map(|_| random.number()).collect::<Vec<_>>().into(), nulls)),
+        DataType::Int64 => {
+            Arc::new(Int64Array::new(indexes.map(|_| random.number()).collect::<Vec<_>>().into(), nulls))
+        }
         DataType::Float64 => {
-            Arc::new(Float64Array::new(each.map(|_| random.float()).collect::<Vec<_>>().into(), nulls))
+            Arc::new(Float64Array::new(indexes.map(|_| random.float()).collect::<Vec<_>>().into(), nulls))
         }
         DataType::Timestamp(..) => {
-            let times = TimestampMicrosecondArray::new(each.map(|_| random.number()).collect::<Vec<_>>().into(), nulls);
+            let times =
+                TimestampMicrosecondArray::new(indexes.map(|_| random.number()).collect::<Vec<_>>().into(), nulls);
             Arc::new(times.with_data_type(timestamp_type()))
         }
         DataType::Utf8 => {
             let is_null = |row| nulls.as_ref().is_some_and(|nulls| nulls.is_null(row));
-            Arc::new(StringArray::from_iter(each.map(|row| (!is_null(row)).then(|| random.text()))))
+            Arc::new(StringArray::from_iter(indexes.map(|row| if is_null(row) { None } else { Some(random.text()) })))
         }
         DataType::Binary => {
             let is_null = |row| nulls.as_ref().is_some_and(|nulls| nulls.is_null(row));
-            Arc::new(BinaryArray::from_iter(each.map(|row| (!is_null(row)).then(|| random.bytes()))))
+            Arc::new(BinaryArray::from_iter(indexes.map(|row| if is_null(row) { None } else { Some(random.bytes()) })))
         }
         DataType::List(item) => {
             let offsets = lengths(random);
@@ -238,19 +264,24 @@ fn values(field: &Field, count: usize, random: &mut Random) -> ArrayRef {
     }
 }
 
-/// Rows for a table with times within `hours`, and otherwise unconstrained.
+/// Timestamps in the first `hours` hours of 1970. Each hour has only four possible times, including its first and its
+/// last, so that ties are common.
+fn partition_times(count: usize, hours: u64, random: &mut Random) -> ArrayRef {
+    let mut time = || random.below(hours) as i64 * HOUR + [0, 1, HOUR / 2, HOUR - 1][random.below(4) as usize];
+    let times = TimestampMicrosecondArray::from_iter_values((0..count).map(|_| time()));
+    Arc::new(times.with_data_type(timestamp_type()))
+}
+
+/// `count` rows for a table, spread over up to `hours` partitions. All columns but the partition's time are arbitrary.
 pub fn rows(definition: &Definition, count: usize, hours: u64, random: &mut Random) -> RecordBatch {
-    let column = |field: &FieldRef| match field.name() == definition.time {
-        // Only a few times per hour, including the first and last, so that ties are common.
-        true => {
-            let mut moment =
-                || random.below(hours) as i64 * HOUR + [0, 1, HOUR / 2, HOUR - 1][random.below(4) as usize];
-            let times = TimestampMicrosecondArray::from_iter_values((0..count).map(|_| moment()));
-            Arc::new(times.with_data_type(timestamp_type())) as ArrayRef
+    let mut columns = Vec::new();
+    for field in definition.schema().fields().iter() {
+        if field.name() == definition.time {
+            columns.push(partition_times(count, hours, random));
+        } else {
+            columns.push(values(field, count, random));
         }
-        false => values(field, count, random),
-    };
-    let columns = definition.schema().fields().iter().map(column).collect();
+    }
     RecordBatch::try_new(definition.schema().clone(), columns).unwrap()
 }
 
@@ -269,7 +300,7 @@ pub enum Cell {
 
 /// The value of a column in a row.
 pub fn cell(column: &ArrayRef, row: usize) -> Cell {
-    let parts = |of: ArrayRef| Cell::Parts((0..of.len()).map(|part| cell(&of, part)).collect());
+    let parts = |items: ArrayRef| Cell::Parts((0..items.len()).map(|item| cell(&items, item)).collect());
     if column.is_null(row) {
         return Cell::Null;
     }
@@ -280,7 +311,7 @@ pub fn cell(column: &ArrayRef, row: usize) -> Cell {
         DataType::Int64 => Cell::Number(column.as_primitive::<Int64Type>().value(row)),
         DataType::Timestamp(..) => Cell::Number(column.as_primitive::<TimestampMicrosecondType>().value(row)),
         DataType::Float64 => {
-            // Ordered as by `f64::total_cmp`.
+            // Flipping all but the sign bit of a negative float gives integers in the order of `f64::total_cmp`.
             let bits = column.as_primitive::<Float64Type>().value(row).to_bits() as i64;
             Cell::Number(bits ^ (((bits >> 63) as u64) >> 1) as i64)
         }

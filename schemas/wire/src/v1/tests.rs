@@ -1,42 +1,58 @@
-//! Wire v1: data round-trips, and tampered or truncated input is refused.
+//! Tests the wire v1 encoder against the decoder: messages round-trip, and tampered or truncated input is refused.
 use super::*;
+
+const SENDER: u64 = 7;
+const PID: u32 = 42;
+/// The time at which [`push`] adds a message, in µs since 1970.
+const NOW: i64 = 1_000_000;
 
 fn draft<'a>() -> Draft<'a> {
     Draft { timestamp: 1_000_250, r#type: "login", payload: "hello, wörld", ..Draft::default() }
 }
 
 fn encoder(capacity: usize, key: Option<SigningKey>) -> Encoder {
-    Encoder::new(capacity, 7, 42, "host-1", "browserid", key)
+    Encoder::new(capacity, SENDER, PID, "host-1", "browserid", key)
 }
 
 fn key() -> SigningKey {
     SigningKey { id: "k1".into(), secret: b"secret".to_vec() }
 }
 
+/// Adds a message with two tokens and one field.
 fn push(encoder: &mut Encoder, draft: &Draft<'_>) -> Result<(), DoesNotFit> {
-    encoder.push(1_000_000, draft, ["a", "b"].into_iter(), [("k", "v")].into_iter())
+    encoder.push(NOW, draft, ["a", "b"].into_iter(), [("k", "v")].into_iter())
+}
+
+fn heartbeat(key: Option<SigningKey>) -> Vec<u8> {
+    let now = 5;
+    let next_sequence = 6;
+    let dropped = 7;
+    encoder(512, key).heartbeat(now, next_sequence, dropped)
 }
 
 #[test]
 fn reads_what_was_written() {
     let mut encoder = encoder(512, None);
     push(&mut encoder, &draft()).unwrap();
-    let own = Draft { logger: Some("other"), origin: Some(("h2", -5)), env_version: Some("0.8"), ..draft() };
-    push(&mut encoder, &own).unwrap();
-    let bytes = encoder.finish(3, 9).to_vec();
+    // The second message overrides the header's logger, hostname and pid.
+    let overriding = Draft { logger: Some("other"), origin: Some(("h2", -5)), env_version: Some("0.8"), ..draft() };
+    push(&mut encoder, &overriding).unwrap();
+    let sequence = 3;
+    let dropped = 9;
+    let bytes = encoder.finish(sequence, dropped).to_vec();
     let datagram = Datagram::decode(&bytes).unwrap();
     let header = Header {
-        sender: 7,
-        sequence: 3,
-        opened_at: 1_000_000,
-        dropped: 9,
-        pid: 42,
+        sender: SENDER,
+        sequence,
+        opened_at: NOW,
+        dropped,
+        pid: PID,
         hostname: "host-1",
         logger: "browserid",
         key_id: None,
     };
     assert_eq!(datagram.header, header);
-    let messages: Vec<Message> = datagram.messages().map(|m| m.unwrap().to_message()).collect();
+    let messages: Vec<Message> = datagram.messages().map(|message| message.unwrap().to_message()).collect();
     let first = Message {
         timestamp: 1_000_250,
         r#type: "login".into(),
@@ -70,7 +86,7 @@ fn a_signature_covers_every_byte() {
 }
 
 #[test]
-fn a_full_datagram_says_so_and_stays_whole() {
+fn a_full_datagram_refuses_a_message_and_stays_readable() {
     let mut encoder = encoder(256, Some(key()));
     let mut held = 0;
     while push(&mut encoder, &draft()).is_ok() {
@@ -81,6 +97,7 @@ fn a_full_datagram_says_so_and_stays_whole() {
     assert!(bytes.len() <= 256);
     assert_eq!(Datagram::decode(&bytes).unwrap().messages().filter(Result::is_ok).count(), held);
     encoder.clear();
+    // A message that is larger than a whole datagram can never fit, and its refusal leaves the encoder usable.
     let long = "x".repeat(300);
     let refused = push(&mut encoder, &Draft { payload: &long, ..draft() });
     assert_eq!(refused, Err(DoesNotFit { never: true }));
@@ -88,7 +105,7 @@ fn a_full_datagram_says_so_and_stays_whole() {
 }
 
 #[test]
-fn every_cut_is_refused_or_shorter() {
+fn a_truncated_datagram_is_refused_or_has_fewer_messages() {
     let mut encoder = encoder(512, None);
     push(&mut encoder, &draft()).unwrap();
     push(&mut encoder, &draft()).unwrap();
@@ -101,19 +118,20 @@ fn every_cut_is_refused_or_shorter() {
 }
 
 #[test]
-fn a_count_that_lies_is_refused() {
+fn a_field_count_beyond_the_frame_is_refused() {
     let mut encoder = encoder(512, None);
     encoder.push(0, &draft(), [].into_iter(), [].into_iter()).unwrap();
     let mut bytes = encoder.finish(0, 0).to_vec();
-    let last = bytes.len() - 1;
-    bytes[last] = 0x7F;
+    // A message without fields ends in its count of fields. Claim that 127 fields follow.
+    let field_count_at = bytes.len() - 1;
+    bytes[field_count_at] = 0x7F;
     let messages: Vec<_> = Datagram::decode(&bytes).unwrap().messages().collect();
     assert_eq!(messages, [Err(Refusal::Truncated)]);
 }
 
 #[test]
 fn a_signature_covers_every_byte_of_a_heartbeat() {
-    let bytes = encoder(512, Some(key())).heartbeat(5, 6, 7);
+    let bytes = heartbeat(Some(key()));
     assert_eq!(Datagram::decode(&bytes).unwrap().verify(b"secret"), Ok(()));
     for at in 0..bytes.len() {
         let mut changed = bytes.clone();
@@ -123,33 +141,41 @@ fn a_signature_covers_every_byte_of_a_heartbeat() {
     }
 }
 
-/// Scenario: a sender whose id happens to equal the heartbeat id, and bytes that are nearly a heartbeat.
-/// Guarantees: both are read as ordinary datagrams.
+/// Scenario: a heartbeat has the placeholder sender, the sequence number 0, three further values in its header, and no
+/// frames. Each datagram here lacks one of these marks.
+/// Guarantees: each is read as an ordinary datagram.
 #[test]
-fn what_is_no_heartbeat_is_an_ordinary_datagram() {
-    let heartbeat = encoder(512, None).heartbeat(5, 6, 7);
+fn a_datagram_that_only_resembles_a_heartbeat_is_ordinary() {
+    let heartbeat = heartbeat(None);
+    // A frame of 7 bytes: severity 6, time 0, the type `t`, and no tokens, payload or fields.
     let with_frame = [&heartbeat[..], &[7, 0, 6, 0, 1, b't', 0, 0, 0]].concat();
-    let mut of_another = heartbeat.clone();
-    of_another[PREAMBLE_BYTES] = 1;
-    let mut numbered = heartbeat.clone();
-    numbered[PREAMBLE_BYTES + 8] = 1;
-    let mut shorter = heartbeat[..heartbeat.len() - 1].to_vec();
-    shorter[PREAMBLE_BYTES - 2] -= 1;
-    let mut zero = Encoder::new(512, HEARTBEAT_SENDER, 42, "host-1", "browserid", None);
-    let zero = zero.finish(0, 0).to_vec();
-    for (bytes, messages) in [(with_frame, 1), (of_another, 0), (numbered, 0), (shorter, 0), (zero, 0)] {
+    // The header begins with the sender and the sequence number, of 8 bytes each.
+    let mut with_sender = heartbeat.clone();
+    with_sender[PREAMBLE_BYTES] = 1;
+    let mut with_sequence = heartbeat.clone();
+    with_sequence[PREAMBLE_BYTES + 8] = 1;
+    // The preamble ends in the header's length, a `u16`.
+    let mut short_header = heartbeat[..heartbeat.len() - 1].to_vec();
+    short_header[PREAMBLE_BYTES - 2] -= 1;
+    // An ordinary sender whose ID happens to be the placeholder.
+    let mut unlucky = Encoder::new(512, HEARTBEAT_SENDER, PID, "host-1", "browserid", None);
+    let unlucky = unlucky.finish(0, 0).to_vec();
+    for (bytes, messages) in [(with_frame, 1), (with_sender, 0), (with_sequence, 0), (short_header, 0), (unlucky, 0)] {
         let datagram = Datagram::decode(&bytes).unwrap();
         assert_eq!((datagram.heartbeat, datagram.messages().filter(Result::is_ok).count()), (None, messages));
     }
 }
 
+/// Scenario: frames around 65,535 bytes, beyond which the length no longer fits a `u16`, and a frame of 1 MiB.
 #[test]
 fn long_frames_round_trip_between_short_ones() {
     for length in (65_500..65_540).chain([1 << 20]) {
         let mut encoder = encoder(length + 512, None);
         let long = "x".repeat(length);
         let payloads = ["before", &long, "after"];
-        payloads.iter().for_each(|payload| push(&mut encoder, &Draft { payload, ..draft() }).unwrap());
+        for payload in payloads {
+            push(&mut encoder, &Draft { payload, ..draft() }).unwrap();
+        }
         let datagram = Datagram::decode(encoder.finish(0, 0)).unwrap();
         assert!(datagram.messages().map(|message| message.unwrap().payload).eq(payloads), "{length}");
     }

@@ -1,4 +1,12 @@
-//! Tests the queue's files and limits. `tests/pipeline/test_sink_faults.py` tests the whole under random faults.
+//! Tests the files and limits of the Graphite queue, through its `Spool`. `tests/pipeline/test_sink_faults.py` tests
+//! the whole sink under random faults.
+//!
+//! A *window* holds the statsd aggregates of ten seconds, and is queued as a file called a *part*. A *count* is a
+//! counter's value that has its own timestamp. Both come from a numbered *segment* of the listener's journal, which is
+//! replayed after a crash. A window is *given up* if it is dropped unsent, and *in doubt* if it was sent but not
+//! confirmed.
+//!
+//! Times are in seconds. Opening a directory a second time stands for a restart of the listener.
 use super::label::Times;
 use super::spool::{Spool, given_up};
 use crate::graphite::merge::Point;
@@ -12,27 +20,46 @@ use std::path::Path;
 /// Each of the small parts here takes one block of the disk.
 const BLOCK: u64 = 4096;
 const INTERVAL: i64 = 10 * SECOND;
+/// A size limit that no queue reaches.
+const UNLIMITED: u64 = u64::MAX;
+
+// The two values of `receiver_sums`. Carbon keeps the last point of a path and time. A summing receiver, such as
+// carbon-aggregator, adds the points up, and so must get no point twice.
+const CARBON: bool = false;
+const SUMMING: bool = true;
+
+/// The argument of `finish_batch` for a batch that the receiver has confirmed.
+const CONFIRMED: bool = true;
+/// The ID of the counter `a`, the only metric in these tests.
+const COUNTER_ID: u64 = 0;
 
 fn open(directory: &Path, bytes_max: u64, receiver_sums: bool) -> Spool {
     Spool::open(directory.to_owned(), bytes_max, receiver_sums).unwrap()
 }
 
-/// Adds a window with the counter `a`, or without any counter.
+/// Adds a window that ends at `at`, with this count of `a` or without any counter.
 fn add_window(spool: &mut Spool, segment: u64, at: i64, count: Option<f64>) {
     let points = Vec::from_iter(count.map(|value| Point { path: "a".into(), value, at }));
-    let window = WindowPoints { counters: vec![0; points.len()], points, at };
+    let window = WindowPoints { counters: vec![COUNTER_ID; points.len()], points, at };
     spool.add(segment, 1, move |totals: &mut Totals| totals.add_window(segment, window)).unwrap();
+}
+
+/// A count of `a` with the timestamp `at`.
+fn share(at: i64, value: f64) -> Share {
+    Share { point: Point { path: "a".into(), value, at }, time: at * SECOND, series: Series::Counter(COUNTER_ID) }
 }
 
 /// Adds a count of `a` that has its own timestamp.
 fn add_count(spool: &mut Spool, segment: u64, at: i64, value: f64) {
-    let share = Share { point: Point { path: "a".into(), value, at }, time: at * SECOND, series: Series::Counter(0) };
-    spool.add(segment, 1, move |totals: &mut Totals| totals.add_values(segment, vec![share], INTERVAL)).unwrap();
+    let shares = vec![share(at, value)];
+    spool.add(segment, 1, move |totals: &mut Totals| totals.add_values(segment, shares, INTERVAL)).unwrap();
 }
 
+/// Adds a window with a count of 1 for each time, all from the same segment.
 fn add_windows(spool: &mut Spool, times: &[i64]) {
+    let segment = 7;
     for at in times {
-        add_window(spool, 7, *at, Some(1.0));
+        add_window(spool, segment, *at, Some(1.0));
     }
 }
 
@@ -47,30 +74,35 @@ fn times(first: i64, last: i64) -> Option<Times> {
 }
 
 #[test]
-fn files_of_the_first_version_open_in_every_stage() {
-    // In the interval from 90, the path `a` has the total 5 at the time 91.
+fn files_of_format_version_1_are_read_in_every_stage() {
+    // In the interval from 90, the path `a` has the total 5 at the time 91. `count` holds the bits of the float 5.0.
     let totals = r#"{"intervals":{"90":{"a":{"at":91,"first_segment":41,"last_segment":41,
         "count":4617315517961601024,"gauges":[]}}},"segment":41,"forgotten":null}"#;
     let unconfirmed = [60, 70].map(|at| Times { first: at, last: at });
-    for receiver_sums in [false, true] {
+    for receiver_sums in [CARBON, SUMMING] {
         let directory = tempfile::tempdir().unwrap();
         let write = |name: &str, content: &[u8]| fs::write(directory.path().join(name), content).unwrap();
         let compressed = |text: &str| zstd::encode_all(text.as_bytes(), 1).unwrap();
+        // A part's name has its stage, ID, segment, first and last time, bytes, and number of statsd values. The stages
+        // `repeat` and `written` both mean that the part was sent but not confirmed.
         for (stage, at) in [("read", 50), ("repeat", 60), ("written", 70), ("waiting", 80)] {
             write(&format!("{stage}_{at}_42_{at}_{at}_7_3.v1.zst"), &compressed(&format!("a 1 {at}\n")));
         }
         write("totals.v1.json.zst", &compressed(totals));
         write("given_up.json", br#"{"first":10,"last":20}"#);
-        let mut spool = open(directory.path(), u64::MAX, receiver_sums);
+        let mut spool = open(directory.path(), UNLIMITED, receiver_sums);
         assert_eq!(given_up(directory.path(), None), times(10, 20));
         assert_eq!(spool.summary().written_runs, unconfirmed);
-        spool.finish_batch(true);
+        // A confirmation queues the unconfirmed parts again, unless the receiver sums.
+        spool.finish_batch(CONFIRMED);
+        // The journal replays segment 42, whose windows must not be queued a second time.
         for at in [50, 60, 70, 80] {
             add_window(&mut spool, 42, at, Some(1.0));
         }
         add_count(&mut spool, 42, 93, 2.0);
-        // The count joins the next window, because the repeated windows have its counter.
+        // The count joins the next window, because the replayed windows have its counter.
         add_window(&mut spool, 43, 90, Some(1.0));
+        // The point at 90 has the window's 1 and the count's 2. For carbon, it also has the saved total of 5.
         if receiver_sums {
             assert_eq!(batch(&mut spool), [(80, 1.0), (90, 3.0)]);
             assert_eq!(spool.summary().written_runs, unconfirmed);
@@ -81,56 +113,65 @@ fn files_of_the_first_version_open_in_every_stage() {
 }
 
 #[test]
-fn a_full_queue_gives_up_the_oldest_windows_and_says_so_after_a_restart() {
+fn a_full_queue_gives_up_the_oldest_windows_and_reports_them_after_a_restart() {
     let directory = tempfile::tempdir().unwrap();
-    let mut spool = open(directory.path(), 3 * BLOCK, false);
+    let mut spool = open(directory.path(), 3 * BLOCK, CARBON);
     add_windows(&mut spool, &[10]);
     batch(&mut spool);
-    assert_eq!(spool.finish_batch(true), Some(1));
+    assert_eq!(spool.finish_batch(CONFIRMED), Some(1), "one statsd value is delivered");
     add_windows(&mut spool, &[20, 30, 40]);
-    assert_eq!(given_up(directory.path(), None), None, "what carbon has read goes first");
+    assert_eq!(given_up(directory.path(), None), None, "the confirmed window is removed first, which loses nothing");
     add_windows(&mut spool, &[50, 60]);
-    assert_eq!(open(directory.path(), 3 * BLOCK, false).summary().waiting, times(40, 60));
+    assert_eq!(open(directory.path(), 3 * BLOCK, CARBON).summary().waiting, times(40, 60));
     assert_eq!(given_up(directory.path(), None), times(20, 30));
 }
 
+/// `excess` takes the disk's free bytes, and returns the IDs of the parts that must be removed. While carbon fails, the
+/// queue may take only half of the sum of the free space and its own size.
 #[test]
 fn a_dead_carbon_leaves_half_of_a_small_disk_to_the_journal() {
     let directory = tempfile::tempdir().unwrap();
-    let mut spool = open(directory.path(), u64::MAX, false);
+    let mut spool = open(directory.path(), UNLIMITED, CARBON);
     add_windows(&mut spool, &[10, 20, 30, 40]);
-    assert!(spool.excess(0).is_empty());
+    assert!(spool.excess(0).is_empty(), "while carbon works, waiting parts are kept even on a full disk");
     spool.state.is_failing = true;
     assert!(spool.excess(4 * BLOCK).is_empty());
-    assert_eq!(spool.excess(0), [0, 1]);
+    assert_eq!(spool.excess(0), [0, 1], "the two oldest of the four parts are removed");
 }
 
 #[test]
-fn a_batch_that_a_kill_cuts_off_is_sent_again_unless_the_receiver_sums() {
-    for receiver_sums in [false, true] {
+fn a_batch_interrupted_by_a_crash_is_sent_again_unless_the_receiver_sums() {
+    for receiver_sums in [CARBON, SUMMING] {
         let directory = tempfile::tempdir().unwrap();
-        let mut spool = open(directory.path(), u64::MAX, receiver_sums);
+        let mut spool = open(directory.path(), UNLIMITED, receiver_sums);
         add_windows(&mut spool, &[10]);
         batch(&mut spool);
-        let summary = open(directory.path(), u64::MAX, receiver_sums).summary();
-        let expected = if receiver_sums { (None, times(10, 10)) } else { (times(10, 10), None) };
-        assert_eq!((summary.waiting, summary.written_runs.first().copied()), expected);
+        let summary = open(directory.path(), UNLIMITED, receiver_sums).summary();
+        let in_doubt = summary.written_runs.first().copied();
+        if receiver_sums {
+            assert_eq!(summary.waiting, None);
+            assert_eq!(in_doubt, times(10, 10));
+        } else {
+            assert_eq!(summary.waiting, times(10, 10));
+            assert_eq!(in_doubt, None);
+        }
     }
 }
 
 #[test]
-fn a_confirmed_window_parts_the_ranges_in_doubt() {
+fn a_confirmed_window_separates_the_ranges_in_doubt() {
     let directory = tempfile::tempdir().unwrap();
-    let mut spool = open(directory.path(), u64::MAX, true);
+    let mut spool = open(directory.path(), UNLIMITED, SUMMING);
     for (windows, is_confirmed) in [(&[10, 20][..], false), (&[30], true), (&[40], false), (&[50], false)] {
         add_windows(&mut spool, windows);
         batch(&mut spool);
         if is_confirmed {
-            spool.finish_batch(true);
+            spool.finish_batch(CONFIRMED);
         }
+        // After a confirmation the batch is empty, and failing it changes nothing.
         spool.fail_batch();
     }
-    let summary = open(directory.path(), u64::MAX, true).summary();
+    let summary = open(directory.path(), UNLIMITED, SUMMING).summary();
     assert_eq!(summary.written_runs, [times(10, 20).unwrap(), times(40, 50).unwrap()]);
     assert!(summary.receiver_closes);
 }
@@ -138,23 +179,25 @@ fn a_confirmed_window_parts_the_ranges_in_doubt() {
 #[test]
 fn the_first_count_after_a_restart_does_not_replace_the_last_window() {
     let directory = tempfile::tempdir().unwrap();
-    let mut spool = open(directory.path(), u64::MAX, false);
+    let mut spool = open(directory.path(), UNLIMITED, CARBON);
     add_window(&mut spool, 1, 100, Some(100.0));
     add_window(&mut spool, 1, 110, Some(100.0));
-    let mut spool = open(directory.path(), u64::MAX, false);
+    let mut spool = open(directory.path(), UNLIMITED, CARBON);
+    // Sent at once, this count would overwrite carbon's point at 110. The count must join the next window instead.
     add_count(&mut spool, 2, 112, 1.0);
     add_window(&mut spool, 3, 120, Some(100.0));
     assert_eq!(batch(&mut spool), [(100, 100.0), (110, 100.0), (120, 101.0)]);
 }
 
 #[test]
-fn a_damaged_file_is_reported_and_holds_up_nothing() {
+fn a_damaged_file_is_given_up_and_later_windows_are_sent() {
     let directory = tempfile::tempdir().unwrap();
-    let mut spool = open(directory.path(), u64::MAX, false);
+    let mut spool = open(directory.path(), UNLIMITED, CARBON);
     add_windows(&mut spool, &[10]);
     let mut files = fs::read_dir(directory.path()).unwrap().map(|entry| entry.unwrap().path());
     let file = files.find(|path| path.to_string_lossy().contains("waiting_")).unwrap();
     let mut content = fs::read(&file).unwrap();
+    // Flip a bit in the compressed lines, behind zstd's header.
     content[12] ^= 1;
     fs::write(file, content).unwrap();
     add_windows(&mut spool, &[20]);
@@ -165,12 +208,13 @@ fn a_damaged_file_is_reported_and_holds_up_nothing() {
 #[test]
 fn a_value_whose_total_was_forgotten_is_in_doubt() {
     let mut totals = Totals::default();
-    let share =
-        |at| Share { point: Point { path: "a".into(), value: 1.0, at }, time: at * SECOND, series: Series::Counter(0) };
-    totals.add_values(1, vec![share(0)], SECOND);
-    totals.add_values(2, (1..=100_000).map(share).collect(), SECOND);
-    totals.shrink(false);
-    let added = totals.add_values(3, vec![share(0), share(1)], SECOND);
+    // With intervals of one second, each time has its own total. `Totals` remembers 100,000 totals, so the total at the
+    // time 0, which changed least recently, is forgotten.
+    totals.add_values(1, vec![share(0, 1.0)], SECOND);
+    totals.add_values(2, (1..=100_000).map(|at| share(at, 1.0)).collect(), SECOND);
+    totals.shrink(CARBON);
+    // The total at the time 0 starts afresh, and the total at the time 1 grows.
+    let added = totals.add_values(3, vec![share(0, 1.0), share(1, 1.0)], SECOND);
     assert_eq!(Vec::from_iter(added.points.iter().map(|point| point.value)), [1.0, 2.0]);
     assert_eq!(Vec::from_iter(added.doubtful), [0]);
 }
@@ -178,8 +222,10 @@ fn a_value_whose_total_was_forgotten_is_in_doubt() {
 proptest::proptest! {
     #![proptest_config(proptest::test_runner::Config::with_cases(48))]
 
-    /// Each segment has a window, with or without the counter, and then a count with a past or future timestamp. After
-    /// a kill, the segment is repeated. If every window has the counter, both kinds of receiver have the total.
+    /// Scenario: each segment has a window, with or without the counter, and then a count with a past or future
+    /// timestamp. After a kill, the segment is replayed.
+    /// Guarantees: the configured kind of receiver ends up with the right total. If every window has the counter, the
+    /// other kind would too.
     #[test]
     fn counts_add_up_across_kills(
         segments in proptest::collection::vec(proptest::prelude::any::<(bool, u8, bool)>(), 1..8),
@@ -187,25 +233,31 @@ proptest::proptest! {
         receiver_sums: bool,
     ) {
         let directory = tempfile::tempdir().unwrap();
-        let mut spool = open(directory.path(), u64::MAX, receiver_sums);
+        let mut spool = open(directory.path(), UNLIMITED, receiver_sums);
         let mut received = Vec::new();
         let mut total = 0.0;
         for (segment, (has_counter, offset, is_killed)) in (1..).zip(segments) {
             let at = 100 + 10 * segment as i64;
             let count = (has_counter || is_always_in_windows).then_some(100.0);
             total += count.unwrap_or(0.0) + 1.0;
-            for is_repeat in [false, true].into_iter().filter(|is_repeat| is_killed || !is_repeat) {
-                if is_repeat {
-                    spool = open(directory.path(), u64::MAX, receiver_sums);
+            // From 32 seconds before the window's end to 31 seconds after.
+            let count_at = at - 32 + i64::from(offset / 4);
+            let runs = if is_killed { 2 } else { 1 };
+            for run in 0..runs {
+                if run > 0 {
+                    spool = open(directory.path(), UNLIMITED, receiver_sums);
                 }
                 add_window(&mut spool, segment, at, count);
-                add_count(&mut spool, segment, at - 32 + i64::from(offset / 4), 1.0);
+                add_count(&mut spool, segment, count_at, 1.0);
                 received.extend(batch(&mut spool));
-                spool.finish_batch(true);
+                spool.finish_batch(CONFIRMED);
             }
         }
-        spool.add(99, 0, |totals: &mut Totals| totals.release(INTERVAL)).unwrap();
+        // Release any counts that still wait for a next window.
+        let later_segment = 99;
+        spool.add(later_segment, 0, |totals: &mut Totals| totals.release(INTERVAL)).unwrap();
         received.extend(batch(&mut spool));
+        // Carbon keeps only the last point of each ten-second interval.
         let kept: BTreeMap<i64, f64> = received.iter().map(|(at, value)| (at / 10, *value)).collect();
         if is_always_in_windows || !receiver_sums {
             assert_eq!(kept.values().sum::<f64>(), total, "{received:?}");
