@@ -193,7 +193,8 @@ fn a_refused_span_has_a_reason_and_leaves_nothing_behind() {
 #[test]
 fn copies_of_a_large_resource_are_bounded() {
     let mut rows = SpanRows::default();
-    rows.resource("otlp").attribute("k", Value::Str(&"x".repeat(SHARED_BYTES_MAX - 16)));
+    let large = "x".repeat(SHARED_BYTES_MAX - 16);
+    rows.resource("otlp").attribute("k", Value::Str(&large));
     let mut committed = 0;
     for _ in 0..10_000 {
         if commit_valid(&mut rows).is_ok() {
@@ -203,10 +204,9 @@ fn copies_of_a_large_resource_are_bounded() {
     // The limit of 256 MiB on all copies allows about 4,096 copies of 64 KiB.
     assert!((4_000..4_200).contains(&committed), "{committed} spans were committed");
     assert_eq!(commit_valid(&mut rows), Err(Refusal::ResourceTooLarge));
-    rows.resource("otlp");
-    let _ = commit_valid(&mut rows);
     // Finishing the batch resets the limit.
     rows.finish().unwrap();
+    rows.resource("otlp").attribute("k", Value::Str(&large));
     assert_eq!(commit_valid(&mut rows), Ok(()));
 }
 

@@ -49,12 +49,14 @@ fn reads_the_datagrams_of_the_real_client() {
         "oslo_messaging.rpc_client_invocation_start_total;\
          call_type=call;method=ping;process=nova-api;topic=t;version=1.0"
     );
-    for timing in with_prefix("oslo_messaging.rpc_client_processing_seconds;") {
+    let timings = with_prefix("oslo_messaging.rpc_client_processing_seconds;");
+    assert_eq!(timings.len(), 2);
+    for timing in timings {
         assert!(timing.kind == MetricKind::Timer && (0.0..5.0).contains(&timing.value), "{timing:?}");
     }
-    for exception in with_prefix("oslo_messaging.rpc_client_exception_total;") {
-        assert!(exception.series.contains(";exception=ValueError;"), "{exception:?}");
-    }
+    let exceptions = with_prefix("oslo_messaging.rpc_client_exception_total;");
+    assert_eq!(exceptions.len(), 1);
+    assert!(exceptions[0].series.contains(";exception=ValueError;"), "{exceptions:?}");
 }
 
 #[test]

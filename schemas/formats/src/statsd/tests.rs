@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! name c 1@0.5#tags   a value: name, kind (counter, gauge, timer or set), value, and any rate and tags
-//! name g +4           a gauge's delta, which always has a sign
+//! name g by +4        a gauge's delta
 //! name s 'x'          a set's member
 //! name c 1 at 5       a value with its own time, in µs
 //! event title         an event
@@ -30,7 +30,7 @@ impl Lines for Recorder {
         };
         let value = match sample.value {
             Value::Number(number) => format!("{number}"),
-            Value::Delta(number) => format!("{number:+}"),
+            Value::Delta(number) => format!("by {number:+}"),
             Value::Member(member) => format!("'{}'", text(member)),
         };
         let rate = if sample.rate == 1.0 { String::new() } else { format!("@{}", sample.rate) };
@@ -73,9 +73,9 @@ fn accepts_the_lines_that_etsy_accepts() {
     check("gorets:1|c|@0.1", &["gorets c 1@0.1"]);
     check("glork:320|ms|@0.1", &["glork t 320@0.1"]);
     check("gaugor:333|g", &["gaugor g 333"]);
-    check("gaugor:-10|g", &["gaugor g -10"]);
-    check("gaugor:+4|g", &["gaugor g +4"]);
-    check("gaugor:-0|g", &["gaugor g -0"]);
+    check("gaugor:-10|g", &["gaugor g by -10"]);
+    check("gaugor:+4|g", &["gaugor g by +4"]);
+    check("gaugor:-0|g", &["gaugor g by -0"]);
     check("gaugor: -4|g", &["gaugor g -4"]);
     check("uniques:765|s", &["uniques s '765'"]);
     check("uniques:|s", &["uniques s '0'"]);
@@ -86,7 +86,7 @@ fn accepts_the_lines_that_etsy_accepts() {
     check("key:1|c:2|c", &["key c 1", "key c 2"]);
     check(
         "key:1|c|@0.5:2|ms:+3|g:x|s|#t:1,u",
-        &["key c 1@0.5#t:1,u", "key t 2#t:1,u", "key g +3#t:1,u", "key s 'x'#t:1,u"],
+        &["key c 1@0.5#t:1,u", "key t 2#t:1,u", "key g by +3#t:1,u", "key s 'x'#t:1,u"],
     );
     check("a b/c:+10e1|c", &["a b/c c 100"]);
     check("a|b:1|c", &["a|b c 1"]);

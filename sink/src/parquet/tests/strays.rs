@@ -58,7 +58,6 @@ fn check_strays(path: &ObjectPath, bytes: &Bytes, times: &[i64]) {
         *rows_per_hour.entry(Hour::of(*time)).or_default() += 1;
     }
     assert!(rows_per_hour.values().all(|rows| *rows < OWN_ROWS_MIN), "a large hour did not get its own object");
-    assert_eq!(times.len(), rows_per_hour.values().sum::<usize>());
     // The time column, the first of the first row group, must have pages that are small enough to be worth skipping.
     let metadata = metadata(bytes);
     let pages = metadata.offset_index().unwrap()[0][0].page_locations().len();
