@@ -68,7 +68,11 @@ async fn respond(service: S3Service, request: hyper::Request<Body>) -> Response<
     if let Some(listing) = cached {
         return Response::new(Body::from(listing));
     }
-    let response = service.call(request).await.unwrap_or_else(|_| Response::new(Body::empty()));
+    let Ok(response) = service.call(request).await else {
+        let mut failure = Response::new(Body::empty());
+        *failure.status_mut() = hyper::StatusCode::INTERNAL_SERVER_ERROR;
+        return failure;
+    };
     let is_listing = target.contains("list-type=") && response.status().is_success();
     if let Some(listings) = frozen_listings().as_mut()
         && let Some(body) = response.body().bytes()

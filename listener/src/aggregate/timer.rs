@@ -20,7 +20,7 @@ use sketches_ddsketch::{Config, DDSketch};
 
 /// The memory of one run.
 const RUN_BYTES: usize = size_of::<(f64, u64)>();
-/// Samples are sorted into the runs once this many are pending, or as many as there are runs.
+/// Samples are sorted into the runs once this many are pending, or as many as there are runs, whichever is more.
 const PENDING_MAX: usize = 1_024;
 
 /// Samples of one timer.

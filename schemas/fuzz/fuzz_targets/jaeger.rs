@@ -1,5 +1,4 @@
-//! Arbitrary bytes as a Jaeger datagram (both Thrift protocols and protobuf): each span becomes a row or is counted,
-//! and allocation is bounded by what the input can hold.
+//! Arbitrary bytes as a Jaeger datagram (both Thrift protocols and protobuf): each span becomes a row or is counted.
 #![no_main]
 use libfuzzer_sys::fuzz_target;
 use metlog_schemas::format::{self, Decoded, Entry, Scratch, jaeger};

@@ -30,7 +30,7 @@ const SECONDS: Range<u64> = 100_000_000..10_000_000_000;
 /// Adds the entries of a protobuf request that has already been decompressed.
 ///
 /// # Errors
-/// [`Error`].
+/// If the body is not a valid request or is too large, or if there is no memory for it.
 pub fn read(body: &[u8], batch: &mut Batch<'_>) -> Result<(), Error> {
     let mut push = Push::new(batch);
     fields(body, |number, value| if number == REQUEST_STREAM { stream(value.bytes()?, &mut push) } else { Ok(()) })

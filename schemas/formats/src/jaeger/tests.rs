@@ -105,6 +105,9 @@ fn begin_batch() -> Writer {
 
 /// A batch of minimal spans with the sequence number `number`. Its client reports 5 + 6 dropped spans.
 pub(crate) fn numbered(number: i64, spans: usize) -> Vec<u8> {
+    // The real clients' examples lack these fields, so the test takes their IDs from `jaeger.thrift`, not the decoder.
+    const SEQUENCE_NUMBER: i16 = 3;
+    const CLIENT_STATS: i16 = 4;
     const TOO_LARGE_DROPPED_SPANS: i16 = 2;
     let mut writer = begin_batch();
     writer.field(code::STRUCT, batch_field::PROCESS);
@@ -121,8 +124,8 @@ pub(crate) fn numbered(number: i64, spans: usize) -> Vec<u8> {
         writer.field(code::I64, span_field::SPAN_ID).i64(nth + 1);
         writer.field(code::I64, span_field::START_TIME).i64(1_000_000).stop();
     }
-    writer.field(code::I64, batch_field::SEQUENCE_NUMBER).i64(number);
-    writer.field(code::STRUCT, batch_field::CLIENT_STATS);
+    writer.field(code::I64, SEQUENCE_NUMBER).i64(number);
+    writer.field(code::STRUCT, CLIENT_STATS);
     writer.field(code::I64, stats_field::FULL_QUEUE_DROPPED_SPANS).i64(5);
     writer.field(code::I64, TOO_LARGE_DROPPED_SPANS).i64(6);
     // End the statistics, the batch and the call's arguments.

@@ -26,16 +26,16 @@ pub(super) fn definition() -> Definition {
         "One row for each `name=value`.",
         &["name", "timestamp"],
         vec![
-            Column::new("timestamp", timestamp_type(), &[ColumnEncoding::Time], "when it was received"),
-            Column::new("id", Binary, &[ColumnEncoding::Id], "another one for each row"),
-            Column::new("name", Utf8, &[ColumnEncoding::Label], "what stands before the `=`"),
-            Column::new("value", Float64, &[ColumnEncoding::Number], "the number behind it; null where it is none")
+            Column::new("timestamp", timestamp_type(), &[ColumnEncoding::Time], "the time of receipt"),
+            Column::new("id", Binary, &[ColumnEncoding::Id], "unique to the row"),
+            Column::new("name", Utf8, &[ColumnEncoding::Label], "the text before the `=`"),
+            Column::new("value", Float64, &[ColumnEncoding::Number], "the number after the `=`, or else null")
                 .or_null(),
             Column::new(
                 "marks",
                 marks_type(),
                 &[ColumnEncoding::Time, ColumnEncoding::Text],
-                "one for each `;` and a note behind it",
+                "a time and an optional note for each `;`",
             ),
             Column::new(
                 "sizes",

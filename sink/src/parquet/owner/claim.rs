@@ -126,14 +126,16 @@ impl Claim<'_> {
         Ok(self.writer.put(&owner_key, content).await?)
     }
 
-    /// Whether the name is used by a listener of an older release, which makes no claims. Only segment numbers above
-    /// this directory's own could be hidden or overwritten. A new directory numbers its segments by the clock, so it
-    /// only conflicts with a listener that is still running.
+    /// Whether the name is used by a listener of an older release, which makes no claims. Such a listener's objects
+    /// matter only if this directory's future segments could overwrite them.
     async fn has_other_writer(&self, stored: Stored) -> Result<bool, Error> {
         let register = Register { writer: self.writer, name: self.name };
         match stored {
+            // A new directory numbers its segments by the clock, so only a listener that still runs can conflict.
             Stored::Nothing => register.has_recent_objects_above(0).await,
+            // An object with a higher number cannot be this directory's own.
             Stored::UpTo(last) => register.finds_objects_above(last).await,
+            // Any object may be this directory's own.
             Stored::Unknown => Ok(false),
         }
     }

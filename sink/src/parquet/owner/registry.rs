@@ -1,5 +1,8 @@
 //! The trait through which a data directory claims the name in its object keys, and its implementation for direct
 //! access to the store. A host without access claims its name through a gateway instead.
+//!
+//! A *twin* is another copy of the same data directory, which a restore or a clone has made, and which stores objects
+//! under the same name. A name's [`Register`] lists the segments that were stored under it, and so reveals a twin.
 use super::claim::{Claim, ClaimError, Stored};
 use crate::parquet::put::ObjectWriter;
 use crate::parquet::register::{Register, highest};
@@ -32,9 +35,9 @@ pub trait Registry: Sync {
         stored: Stored,
         is_patient: bool,
     ) -> impl Future<Output = Result<(), ClaimError>> + Send;
-    /// Whether the warehouse has segments above `last` under this name. `is_backup` says that the warehouse was copied
-    /// too, possibly while it was being written. Storing repeats this check, so an inconclusive search may return
-    /// false.
+    /// Detects a twin: whether the warehouse has segments under this name above `last`, the directory's newest segment.
+    /// `is_backup` says that the warehouse was copied with the directory, possibly while it was being written. Storing
+    /// repeats this check, so an inconclusive search may return false.
     fn is_ahead(&self, _name: &str, _last: u64, _is_backup: bool) -> impl Future<Output = bool> + Send {
         std::future::ready(false)
     }
@@ -59,13 +62,14 @@ impl Registry for ObjectWriter {
     async fn is_ahead(&self, name: &str, last: u64, is_backup: bool) -> bool {
         let register = Register { writer: self, name };
         let search = async {
+            // If the register cannot be listed, the check is left to the first attempt to store a segment.
             let Ok(Some(entries)) = register.around(last).await else { return false };
             match highest(&entries) {
                 Some(highest) if highest > last => true,
-                // A backup may have objects that are newer than its register.
+                // A backup may have objects that are newer than its register, so search all; a failure counts as a twin.
                 _ if is_backup => register.has_objects_above(last).await.unwrap_or(true),
                 Some(_) => false,
-                // Without a register, only the objects themselves can show a twin.
+                // Without a register, only the objects can show a twin. Search briefly; a failure counts as no twin.
                 None => register.finds_objects_above(last).await.unwrap_or(false),
             }
         };
@@ -79,6 +83,7 @@ impl Registry for ObjectWriter {
     }
 }
 
+/// The longest that a request to `store` may delay start-up.
 pub(super) fn timeout(store: &Store) -> Duration {
     if store.folder.is_some() { LOCAL_TIMEOUT } else { REMOTE_TIMEOUT }
 }
