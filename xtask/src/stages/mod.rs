@@ -197,8 +197,11 @@ fn simulations() -> TaskResult {
 
 /// The unit tests, with more random cases than CI has time for.
 fn cases() -> TaskResult {
-    // Unoptimised, the incidents' 300 seeds would take too long.
-    let mut test = cargo_test(&["--lib", "--config", "profile.dev.package.metlog-incidents.opt-level=1"]);
+    let mut test = cargo_test(&["--lib", "--no-fail-fast"]);
+    // Unoptimised, the tests of these crates would exceed their time limit.
+    for package in ["metlog-incidents", "metlog-logs"] {
+        test.arg("--config").arg(format!("profile.dev.package.{package}.opt-level=1"));
+    }
     run(test.env("METLOG_CASES_FACTOR", "4").env("METLOG_SCENARIO_SEEDS", "0..300"))
 }
 
