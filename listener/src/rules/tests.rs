@@ -232,7 +232,9 @@ fn rows_that_outgrow_their_datagram_stay_in_order_with_their_streams() {
 #[test]
 fn a_rewritten_wire_datagram_keeps_its_header_and_its_unchanged_messages() {
     let key = metlog_model::wire::v1::SigningKey { id: "id".into(), secret: b"secret".to_vec() };
-    let (capacity, sender, pid) = (1 << 18, 7, 8);
+    let capacity = 1 << 18;
+    let sender = 7;
+    let pid = 8;
     let mut encoder = Encoder::new(capacity, sender, pid, "host", "logger", Some(key));
     let opened_at = 100;
     let long = "x".repeat(70_000);
@@ -240,7 +242,8 @@ fn a_rewritten_wire_datagram_keeps_its_header_and_its_unchanged_messages() {
         let draft = Draft { timestamp, payload, ..Draft::default() };
         encoder.push(opened_at, &draft, ["t"].into_iter(), [].into_iter()).unwrap();
     }
-    let (sequence, dropped_by_client) = (9, 3);
+    let sequence = 9;
+    let dropped_by_client = 3;
     let sent = encoder.finish(sequence, dropped_by_client).to_vec();
     let rules = compile(&[], vec![dropping("drop"), Rule { set: pairs(&[("a", "b")]), ..rule("xx") }]);
     let mut buffers = Buffers::default();

@@ -94,7 +94,8 @@ async fn acknowledged_messages_are_stored_once_despite_kills() {
         let ids = (0..25).map(|n| format!("r{round}s{sender}n{n}"));
         ids.filter(|id| post_status(to, &format!(r#"{{"type":"t","payload":"{id}"}}"#)) == 200).collect()
     };
-    let (rounds, senders) = (4, 4);
+    let rounds = 4;
+    let senders = 4;
     let acknowledged = answered_over_kills(&store, with_http, "http", rounds, senders, send).await;
     assert_eq!(acknowledged.len(), rounds * senders * 25);
     assert_eq!(store.payloads(), acknowledged);

@@ -10,7 +10,8 @@ async fn a_clean_stop_stores_the_losses_of_the_last_window() {
     config.statsd_windows.flush_interval = Duration::from_secs(3);
     let listener = start(config, &store);
     // The sender's first datagram to arrive has the number 3, so the datagrams 0 to 2 are lost.
-    let (sender, sequence) = (1, 3);
+    let sender = 1;
+    let sequence = 3;
     send(&address(&listener, "metlog"), [wire(sender, sequence, "p", None)]);
     until("the gap is seen", || listener.ledger().lost == 3).await;
     assert_eq!(stop(&listener).await, 0);

@@ -200,7 +200,8 @@ fn post_five_requests(to: &str, round: usize, sender: usize) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_spans_are_stored_once_despite_kills() {
     let store = Store::default();
-    let (rounds, senders) = (3, 3);
+    let rounds = 3;
+    let senders = 3;
     let acknowledged = answered_over_kills(&store, with_otlp, "otlp_http", rounds, senders, post_five_requests).await;
     assert_eq!(acknowledged.len(), rounds * senders * (20_000 + 4 * 10));
     assert!(names(&store) == acknowledged, "{} instead of {}", names(&store).len(), acknowledged.len());

@@ -51,7 +51,8 @@ async fn submit(listener: &Listener, code: u8, bytes: Vec<u8>) -> u64 {
 /// A Thrift call with a Jaeger batch of one span. The numbers of the fields are those of Jaeger's IDL.
 fn jaeger_batch() -> Vec<u8> {
     let mut writer = Writer::default();
-    let (sequence, is_strict) = (0, true);
+    let sequence = 0;
+    let is_strict = true;
     writer.call(b"emitBatch", call::ONE_WAY, sequence, is_strict);
     // The batch begins with its process, which has the service's name.
     writer.field(code::STRUCT, 1).field(code::STRUCT, 1).field(code::BYTES, 1).string(b"shop").stop();

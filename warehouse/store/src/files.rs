@@ -1,8 +1,8 @@
 //! Durable writes to a warehouse that is a directory.
 //!
 //! A file is synced before it gets its name, which `object_store` does not do: after a power cut, that could leave an
-//! empty object in the place of what it replaced. Unlike `atomic_file`, this module also creates files that must not exist
-//! yet, by hard links, and syncs each new parent directory.
+//! empty object in the place of what it replaced. Unlike `atomic_file`, this module also creates files that must not
+//! exist yet, by hard links, and syncs each new parent directory.
 use bytes::Bytes;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};

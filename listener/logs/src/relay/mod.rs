@@ -233,7 +233,7 @@ impl Relay {
 
     /// Whether the record was read from a *wrapper*: an object in which a shipper has wrapped an unparsed line.
     fn is_wrapper(&self, text: &str, read: Read) -> bool {
-        // A wrapper is a JSON object with a message. An object with a severity, or Metlog JSON, is a program's own line.
+        // A wrapper is a JSON object with a message. One with a severity, or Metlog JSON, is a program's own line.
         if !text.starts_with('{') || read.is_whole || read.has_severity || read.is_metlog {
             return false;
         }

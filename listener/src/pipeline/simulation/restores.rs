@@ -350,14 +350,6 @@ impl Site {
         contents(&rows)
     }
 
-    /// Takes random steps, and then audits the warehouse.
-    fn simulate(&mut self) -> Result<(), String> {
-        for _ in 0..STEPS {
-            self.step()?;
-        }
-        self.end()
-    }
-
     /// Stores everything, and checks that each payload is in the warehouse exactly once.
     fn end(&mut self) -> Result<(), String> {
         for at in 0..self.machines.len() {
@@ -381,10 +373,10 @@ impl Site {
     }
 }
 
-/// Simulates a new site. An error describes what the audit has found.
+/// Takes random steps at a new site, and then audits its warehouse. An error describes what was found.
 fn run(seed: u64, bug: Option<Bug>) -> Result<(), String> {
     let mut site = Site::new(seed, bug);
-    let outcome = site.simulate();
+    let outcome = (0..STEPS).try_for_each(|_| site.step()).and_then(|()| site.end());
     outcome.map_err(|what| format!("seed {seed}: {what} after {:?}", site.log))
 }
 

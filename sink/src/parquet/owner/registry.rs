@@ -66,7 +66,7 @@ impl Registry for ObjectWriter {
             let Ok(Some(entries)) = register.around(last).await else { return false };
             match highest(&entries) {
                 Some(highest) if highest > last => true,
-                // A backup may have objects that are newer than its register, so search all; a failure counts as a twin.
+                // A backup may have objects newer than its register, so search all; a failure counts as a twin.
                 _ if is_backup => register.has_objects_above(last).await.unwrap_or(true),
                 Some(_) => false,
                 // Without a register, only the objects can show a twin. Search briefly; a failure counts as no twin.

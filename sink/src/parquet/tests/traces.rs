@@ -156,7 +156,8 @@ async fn compact_and_expanded_spans_are_stored_alike() {
             let tables = objects_in(objects.as_ref()).await.into_iter().filter(|(key, _)| key.ends_with(".parquet"));
             stored.push(Vec::from_iter(tables.map(|(key, bytes)| (key, read(bytes)))));
         }
-        let (from_expanded, from_compact) = (&stored[0], &stored[1]);
+        let from_expanded = &stored[0];
+        let from_compact = &stored[1];
         assert!(!from_expanded.is_empty() && from_expanded == from_compact);
     }
 }
