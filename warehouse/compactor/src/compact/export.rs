@@ -2,6 +2,9 @@
 //!
 //! **Invariant.** The newest snapshot names only objects that exist. Whoever deletes an object that queries may have
 //! read first commits the change that hides it, and then [releases](Exporter::release) its partition.
+//!
+//! The exception is an hour that one compactor is still deleting when another, with a longer retention, spares it and
+//! exports it again. Nothing tells a stalled compactor from a dead one, and keeping the rows matters more.
 use super::context::Context;
 use super::garbage::GRACE_MICROS;
 use super::lease::Lease;

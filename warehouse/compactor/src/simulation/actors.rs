@@ -306,9 +306,21 @@ impl Run {
 
     /// A pass of an earlier release, which trusts its fast clock.
     pub(super) async fn compact_ahead(&self) -> Result<()> {
+        let lead = Duration::from_secs(2 * 3_600);
+        let mut settings = Settings::default();
+        // The export is promised to stay whole only among compactors that agree on what has expired. One that keeps
+        // more exports an hour again, although a stalled compactor may still delete that hour.
+        if self.exports {
+            settings.retention = self.settings.retention.clone();
+            for retention in settings.retention.values_mut() {
+                for keep in retention.default.iter_mut().chain(retention.owners.values_mut()) {
+                    *keep += lead;
+                }
+            }
+        }
         let client = self.client.clone();
-        let mut compactor = Compactor::new(self.store(), Settings::default());
-        compactor = compactor.with_clock(move || client.world().now + 2 * HOUR);
+        let mut compactor = Compactor::new(self.store(), settings);
+        compactor = compactor.with_clock(move || client.world().now + lead.as_micros() as i64);
         if self.exports {
             compactor = compactor.with_export(watch::URL);
         }
