@@ -30,7 +30,7 @@ const HABITS: [Habit; 4] = [
     Habit {
         what: "lines of more than 120 characters",
         advice: "wrap the line",
-        limit: 568,
+        limit: 566,
         find: |sources| lines(sources, |line| line.chars().count() > LINE_CHARACTERS_MAX),
     },
     Habit {
