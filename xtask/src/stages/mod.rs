@@ -198,7 +198,7 @@ fn simulations() -> TaskResult {
 /// The unit tests, with more random cases than CI has time for.
 fn cases() -> TaskResult {
     let mut test = cargo_test(&["--lib", "--no-fail-fast"]);
-    // Unoptimised, the tests of these crates would exceed their time limit.
+    // Unoptimised, the tests of these crates would exceed the stage's time limit.
     for package in ["metlog-incidents", "metlog-logs"] {
         test.arg("--config").arg(format!("profile.dev.package.{package}.opt-level=1"));
     }
