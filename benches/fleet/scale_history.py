@@ -17,6 +17,8 @@ HOSTS_AN_OBJECT = 10
 # The later minutes of an open hour are not merged yet.
 MERGED_MINUTES = 55
 VERSION = 1
+# What merged objects have in place of a listener's name.
+MERGED = "metlog.merged"
 TEXT, TIME = pyarrow.string(), pyarrow.timestamp("us", "UTC")
 
 
@@ -61,6 +63,13 @@ def crc32c(content: bytes) -> int:
     return remainder ^ (2**32 - 1)
 
 
+def fingerprint(objects: list[tuple[str, int]], size: int) -> dict[str, int]:
+    """How a manifest identifies objects of one size, each given by its listener and segment. If this differs from a
+    listing, the compactor takes the hour for changed and plans it again."""
+    encoded = (name.encode() + segment.to_bytes(8, "little") + size.to_bytes(8, "little") for name, segment in objects)
+    return {"objects": len(objects), "bytes": len(objects) * size, "checksum": sum(map(crc32c, encoded)) % 2**32}
+
+
 def hosts_of(group: int) -> list[str]:
     return [f"host{group * HOSTS_AN_OBJECT + nth:04}" for nth in range(HOSTS_AN_OBJECT)]
 
@@ -87,7 +96,7 @@ def manifest_key(day: int) -> str:
 
 
 def merged_key(hour: int, number: int) -> str:
-    return f"{directory(hour)}/metlog.merged-{number:012}.parquet"
+    return f"{directory(hour)}/{MERGED}-{number:012}.parquet"
 
 
 def open_hour(hour: int, hosts: int) -> dict[str, Object]:
@@ -101,9 +110,7 @@ def open_hour(hour: int, hosts: int) -> dict[str, Object]:
             if minute % 60 < MERGED_MINUTES:
                 number = (VERSION << 32) + len(entries)
                 objects[f"merged/{merged_key(hour, number)}"] = copy
-                suffix = minute.to_bytes(8, "little") + size.to_bytes(8, "little")
-                checksum = sum(crc32c(name.encode() + suffix) for name in names) % 2**32
-                inputs = {"objects": len(names), "bytes": len(names) * size, "checksum": checksum}
+                inputs = fingerprint([(name, minute) for name in names], size)
                 entry = merged_entry(number, len(copy.content), names, minute)
                 entries.append(entry | {"state": "copy", "inputs": inputs})
     hours: list[dict[str, object]] = [{"listed_at": (hour * 60 + MERGED_MINUTES) * 60_000_000} for _ in range(24)]
@@ -120,7 +127,7 @@ def sealed_hour(hour: int, count: int, size: int) -> dict[str, object]:
     numbers = numbers_of(hour, count)
     return {
         "listed_at": time.time_ns() // 1000,
-        "listed": {"objects": count, "bytes": count * size, "checksum": 0},
+        "listed": fingerprint([(MERGED, number) for number in numbers], size),
         "sealed_replacements": [{"id": number, "size": size, "e_tag": f'"{VERSION}"'} for number in numbers],
         "merged": [merged_entry(number, size, hosts_of(number % 36), 10**11 + number // 36) for number in numbers],
         "checked": {merged_key(hour, number): {"size": size, "rows": ROWS} for number in numbers},
