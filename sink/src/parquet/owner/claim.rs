@@ -4,8 +4,9 @@
 //! one sees the other's file, so at most one sees only its own. That candidate writes `owner.json`, which from then on
 //! says who owns the name.
 use crate::SinkError;
-use crate::parquet::put::ObjectWriter;
+use crate::parquet::put::{ObjectWriter, is_denied};
 use crate::parquet::register::Register;
+use bytes::Bytes;
 use futures::TryStreamExt;
 use metlog_store::checksum::encode_json;
 use object_store::{Error, ObjectStore, ObjectStoreExt};
@@ -44,9 +45,10 @@ pub enum ClaimError {
 
 impl From<Error> for ClaimError {
     fn from(error: Error) -> ClaimError {
-        match error {
-            Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => ClaimError::Denied(error.to_string()),
-            _ => ClaimError::Unavailable(error.to_string()),
+        if is_denied(&error) || matches!(error, Error::Unauthenticated { .. }) {
+            ClaimError::Denied(error.to_string())
+        } else {
+            ClaimError::Unavailable(error.to_string())
         }
     }
 }
@@ -116,14 +118,26 @@ impl Claim<'_> {
             return Err(ClaimError::Taken);
         }
         let content = encode_json(&json!({"id": self.id}));
-        self.writer.put(&claim_key, content.clone()).await?;
+        self.put(&claim_key, content.clone()).await?;
         let is_only_candidate = list().await? == [store.path(&claim_key)];
         if !is_only_candidate {
             // A claim file that cannot be deleted only makes later candidates choose a unique name too.
             let _ = store.objects.delete(&store.path(&claim_key)).await;
             return Err(ClaimError::Taken);
         }
-        Ok(self.writer.put(&owner_key, content).await?)
+        self.put(&owner_key, content).await
+    }
+
+    /// Writes an object of the claim. A remote store is asked directly, because the writer's errors do not tell a
+    /// missing permission from an outage.
+    async fn put(&self, key: &str, content: Bytes) -> Result<(), ClaimError> {
+        let store = self.writer.store();
+        if store.folder.is_some() {
+            self.writer.put(key, content).await?;
+        } else {
+            store.objects.put(&store.path(key), content.into()).await?;
+        }
+        Ok(())
     }
 
     /// Whether the name is used by a listener of an older release, which makes no claims. Such a listener's objects

@@ -206,6 +206,17 @@ async fn write_only_credentials_keep_working() {
     write(&upgrade("b", &upgraded, &store).await, &store).await.unwrap();
 }
 
+/// Scenario: the credentials of an old release may read everything, but write only the tables.
+#[tokio::test]
+async fn upgraded_directory_stores_under_a_unique_name_if_it_may_not_write_a_claim() {
+    let store = Faulty::with_read_only("_owners");
+    let [data] = directories();
+    let owner = upgrade("web", &data, &store).await;
+    assert_eq!(owner.name(), format!("web.{}", owner.record.id));
+    write(&owner, &store).await.unwrap();
+    assert_ne!(store.keys("messages").await, Vec::<String>::new());
+}
+
 /// Scenario: two directories each own `web` in a warehouse of their own, and then both move to a shared warehouse.
 #[tokio::test]
 async fn name_is_claimed_again_in_another_warehouse() {
