@@ -6,6 +6,7 @@ use super::findings::{Finding, Measure};
 use super::harm::{CLEAR_OUTAGE, Harm, LASTING};
 use super::releases;
 use super::rules::{CALM, OUTAGE, Symptom};
+use super::silence::SILENCE_MIN;
 use super::system::{Node, Sent, Source, System};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -211,11 +212,14 @@ impl Diagnosis {
 
     /// A brief silence may only be late rows. It is an outage if calls to the service fail, or if its callees lack
     /// requests too, while other services' spans still arrive.
+    ///
+    /// Those spans only have to show that not all rows stopped together. They need not cover the whole
+    /// [`CLEAR_OUTAGE`], or the alert would wait for the next request of a quiet service.
     fn is_clear_silence(&self, system: &System, finding: &Finding) -> bool {
         let since = finding.episode.since;
         let still_sends = |sent: &Sent| {
             let mut latest = sent.requests.values().filter_map(|minutes| minutes.values().next_back());
-            sent.is_traced && latest.any(|figures| figures.last > since + CLEAR_OUTAGE)
+            sent.is_traced && latest.any(|figures| figures.last > since + SILENCE_MIN)
         };
         let is_confirmed = || !self.effects.is_empty() && system.services.values().any(still_sends);
         finding.episode.symptom == Symptom::Silent

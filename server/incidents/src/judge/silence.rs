@@ -8,6 +8,8 @@ use metlog_model::time::{DAY, MINUTE, minute_of};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+/// No shorter pause is a silence, however busy a service is: its rows arrive in batches.
+pub(super) const SILENCE_MIN: Micros = MINUTE;
 /// Fewer minutes with rows show neither a rate nor a schedule.
 const BUSY_MINUTES_MIN: usize = 5;
 /// A job on a schedule is silent after this many of its pauses: two runs are missing, and the second is not just late.
@@ -115,7 +117,8 @@ impl<'t> Traffic<'t> {
         // A job on a schedule pauses equally long between its runs, and briefly within them.
         let long = &ordinary[..ordinary.partition_point(|pause| 5 * pause > longest)];
         let is_scheduled = long.len() + 1 >= BUSY_MINUTES_MIN && long.iter().all(|pause| 5 * pause >= 4 * longest);
-        let pause_max = MINUTE.max((longest as f64 * if is_scheduled { SCHEDULED_PAUSES } else { PAUSES }) as Micros);
+        let allowed_pauses = if is_scheduled { SCHEDULED_PAUSES } else { PAUSES };
+        let pause_max = SILENCE_MIN.max((longest as f64 * allowed_pauses) as Micros);
         Traffic { system, operations, recent, days, pause_max, is_scheduled }
     }
 

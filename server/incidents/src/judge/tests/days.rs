@@ -1,6 +1,7 @@
 //! What earlier days make usual, and who is woken.
 use super::recording::record;
 use crate::judge::figures::{Micros, Minutes};
+use crate::judge::sample::{Role, Span};
 use crate::{Memory, Operation, Report, Sent, Severity, System, on_earlier_days};
 use metlog_model::time::{DAY, HOUR, MINUTE, SECOND};
 
@@ -83,6 +84,41 @@ fn silence_pages_sooner_if_its_rows_cannot_be_late() {
     };
     assert_eq!(severity(120, &is_checked_in("")), Some(Severity::Critical));
     assert_eq!(severity(120, &is_checked_in("staging")), None);
+}
+
+/// Scenario: `api` and its callee `stock` have been silent for two minutes, and an unrelated service rarely has a span.
+#[test]
+fn one_later_span_of_another_service_shows_that_a_silence_is_no_delay() {
+    let trace = |start: Micros| {
+        let span = |id: &str, parent: &str| Span {
+            id: id.to_owned(),
+            parent: parent.to_owned(),
+            service: id.to_owned(),
+            role: Role::Request,
+            start,
+            ..Span::default()
+        };
+        vec![span("api", ""), span("stock", "api")]
+    };
+    let severity = |seconds_after_death: Micros| {
+        let death = WEDNESDAY - 2 * MINUTE;
+        let mut system = stored(WEDNESDAY, 1, |ago| WELL.filter(|_| WEDNESDAY - ago <= death));
+        system.services.get_mut("api").unwrap().is_traced = true;
+        system.services.insert("stock".to_owned(), system.services["api"].clone());
+        let mailer = system.services.entry("mailer".to_owned()).or_default();
+        mailer.is_traced = true;
+        record(
+            mailer.requests.entry(Operation::default()).or_default(),
+            death + seconds_after_death * SECOND,
+            9.0,
+            false,
+        );
+        let incidents = Report::from_figures(system, &|time| trace(time.start), &Memory::default()).incidents;
+        assert_eq!(Vec::from_iter(incidents.iter().map(|incident| incident.cause.as_str())), ["api"]);
+        incidents[0].severity()
+    };
+    assert_eq!(severity(50), None, "all rows may have stopped together");
+    assert_eq!(severity(70), Some(Severity::Critical));
 }
 
 #[test]

@@ -31,6 +31,8 @@ const KINDS: [Kind; 8] = [
 ];
 /// A busy service has so many samples a minute.
 const BUSY: f64 = 30.0;
+/// How soon the outage of a busy service must be told, or its death if that has a witness.
+const CLEAR_SECONDS_MAX: i64 = 180;
 /// Late rows are awaited for five minutes, and then comes the next evaluation.
 const UNWITNESSED_SECONDS_MAX: i64 = 365;
 
@@ -77,13 +79,7 @@ impl Score {
     fn add_fault(&mut self, fault: &Fault, pages: &[Page]) -> bool {
         self.faults += 1;
         let seconds = pages.first().map_or(i64::MAX, |page| (page.at - fault.time.start) / SECOND);
-        match fault.kind {
-            Kind::Outage | Kind::CrashLoop if fault.samples >= BUSY => self.outage_seconds.push(seconds),
-            Kind::Death | Kind::DeathLoop if fault.samples < BUSY || pages.is_empty() => (),
-            Kind::Death | Kind::DeathLoop if fault.has_witness => self.death_seconds.push(seconds),
-            Kind::Death | Kind::DeathLoop => self.unwitnessed_death_seconds.push(seconds),
-            _ => (),
-        }
+        let is_late = self.add_delay(fault, seconds, !pages.is_empty());
         let Some(first) = pages.first() else { return false };
         let gets_worse = matches!(fault.kind, Kind::SlowThenOutage | Kind::Leak);
         let is_repeated = pages.len() > 1 + usize::from(gets_worse);
@@ -95,8 +91,21 @@ impl Score {
         self.rightly_named += usize::from(first.cause == fault.node);
         self.repeated += usize::from(is_repeated);
         self.hidden += usize::from(is_hidden);
-        let is_late = matches!(fault.kind, Kind::Death | Kind::DeathLoop) && seconds > UNWITNESSED_SECONDS_MAX;
         first.cause == fault.node && !is_repeated && !is_hidden && !is_resolved_early && !is_late
+    }
+
+    /// Records after how many seconds a fault was told, if there is a limit for that. Returns true if it was too late.
+    fn add_delay(&mut self, fault: &Fault, seconds: i64, was_told: bool) -> bool {
+        let (delays, limit) = match fault.kind {
+            _ if fault.samples < BUSY => return false,
+            Kind::Outage | Kind::CrashLoop => (&mut self.outage_seconds, CLEAR_SECONDS_MAX),
+            Kind::Death | Kind::DeathLoop if !was_told => return false,
+            Kind::Death | Kind::DeathLoop if fault.has_witness => (&mut self.death_seconds, CLEAR_SECONDS_MAX),
+            Kind::Death | Kind::DeathLoop => (&mut self.unwitnessed_death_seconds, UNWITNESSED_SECONDS_MAX),
+            _ => return false,
+        };
+        delays.push(seconds);
+        seconds > limit
     }
 }
 
@@ -150,8 +159,8 @@ fn random_weeks_wake_somebody_once_for_each_fault_and_rarely_otherwise() {
     assert!(score.left_open <= score.needless, "the alert of a fault did not resolve");
     assert_eq!(score.hidden, 0, "an open alert hid an outage");
     assert_eq!(score.resolved_early, 0, "a service that kept dying was declared recovered");
-    assert!(score.outage_seconds.iter().all(|seconds| *seconds <= 180), "an outage was told late");
-    assert!(score.death_seconds.iter().all(|seconds| *seconds <= 180), "a dead service was told late");
+    assert!(score.outage_seconds.iter().all(|seconds| *seconds <= CLEAR_SECONDS_MAX), "an outage was told late");
+    assert!(score.death_seconds.iter().all(|seconds| *seconds <= CLEAR_SECONDS_MAX), "a dead service was told late");
     assert!(
         score.unwitnessed_death_seconds.iter().all(|seconds| *seconds <= UNWITNESSED_SECONDS_MAX),
         "late rows were awaited too long"
