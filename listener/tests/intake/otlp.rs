@@ -144,27 +144,6 @@ async fn invalid_requests_get_an_error_in_their_own_encoding_and_are_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_resource_with_very_many_scopes_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let listener = start(with_otlp(&folder.path().join("data")), &Store::default());
-    let to = address(&listener, "otlp_http");
-    let resource = json!({"attributes": [{"key": "k", "value": {"stringValue": "x".repeat(1_000_000)}}]});
-    for (path, resources_key, scopes_key) in
-        [("/v1/logs", "resourceLogs", "scopeLogs"), ("/v1/metrics", "resourceMetrics", "scopeMetrics")]
-    {
-        // The limit of 256 MiB allows 268 copies.
-        for (scopes, expected) in [(268, 200), (269, 413), (100_000, 413)] {
-            let request = json!({resources_key: [{"resource": resource, scopes_key: vec![json!({}); scopes]}]});
-            let (status, _, answer) = post(&to, path, JSON, request.to_string().as_bytes());
-            assert_eq!(status, expected, "{path} with {scopes} scopes");
-            assert_eq!(String::from_utf8_lossy(&answer).contains("once for each scope"), expected == 413);
-        }
-    }
-    assert_eq!(Vec::from_iter(listener.ledger().rejected_by_reason), [("otlp_too_long".to_owned(), 4)]);
-    stop(&listener).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_full_journal_asks_the_client_to_retry() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();

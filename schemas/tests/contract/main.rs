@@ -7,6 +7,7 @@ mod definitions;
 mod examples;
 mod expansion;
 mod otlp;
+mod otlp_copies;
 mod otlp_odd_values;
 mod ping_examples;
 mod pings;

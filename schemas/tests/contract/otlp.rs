@@ -20,13 +20,10 @@ use prost::Message;
 const REQUEST_RESOURCES: u32 = 1;
 const RESOURCE: u32 = 1;
 const RESOURCE_SCOPES: u32 = 2;
-const RESOURCE_ATTRIBUTES: u32 = 1;
 const SCOPE_ITEMS: u32 = 2;
-const ATTRIBUTE_KEY: u32 = 1;
-const ATTRIBUTE_VALUE: u32 = 2;
 
 /// Runs all phases of decoding on a protobuf request, as the listener does.
-fn decode(signal: Signal, request: &[u8]) -> Decoded {
+pub fn decode(signal: Signal, request: &[u8]) -> Decoded {
     let mut scratch = Scratch::default();
     let mut out = Decoded::default();
     let entry = Entry { index: 0, received_at: 7 };
@@ -233,34 +230,6 @@ fn a_log_record_becomes_a_message() {
     let mut out = decode(Signal::Logs, &request);
     assert_eq!((out.counts.received, out.counts.facts), (3, 3));
     assert_eq!(rows(&mut out, Table::Messages).unwrap().num_rows(), 3);
-}
-
-/// Scenario: 20,000 empty log records share a resource of 64 KiB, and each record gets a copy of the resource.
-/// Guarantees: once the copies reach the decoder's limit of 64 MiB, the remaining records are refused.
-#[test]
-fn copies_of_a_resource_are_bounded() {
-    let records: u64 = 20_000;
-    let mut scope = Vec::new();
-    for _ in 0..records {
-        put_bytes(SCOPE_ITEMS, b"", &mut scope);
-    }
-    let mut request = Vec::new();
-    // An `AnyValue` with a string: the field's tag, the length 65,536 as a varint, and the text.
-    let value = [b"\x0a\x80\x80\x04".to_vec(), vec![b'x'; 65_536]].concat();
-    let _ = put_message(REQUEST_RESOURCES, &mut request, |group| {
-        put_message(RESOURCE, group, |resource| {
-            put_message(RESOURCE_ATTRIBUTES, resource, |attribute| {
-                put_bytes(ATTRIBUTE_KEY, b"k", attribute);
-                put_bytes(ATTRIBUTE_VALUE, &value, attribute);
-                Ok::<(), ()>(())
-            })
-        })?;
-        put_bytes(RESOURCE_SCOPES, &scope, group);
-        Ok::<(), ()>(())
-    });
-    let out = decode(Signal::Logs, &request);
-    assert!(out.rows.text_bytes() <= 65 << 20, "the rows hold {} bytes", out.rows.text_bytes());
-    assert_eq!(out.counts.rejected, [("resource_too_large", records - out.counts.facts)]);
 }
 
 /// The sketch, which approximates a histogram's quantiles, in a row of `metrics`.

@@ -11,7 +11,7 @@ use metlog_schemas::wire::Message;
 const SIGNALS: [Signal; 3] = [Signal::Traces, Signal::Logs, Signal::Metrics];
 
 /// Privacy rules that change nothing.
-struct Permissive;
+pub struct Permissive;
 
 impl Redactor for Permissive {
     fn message(&self, _: &mut Message) -> Result<(), &'static str> {

@@ -2,7 +2,6 @@
 //!
 //! A request's outer structure is validated before it is journaled, and its single items afterwards. The request is
 //! acknowledged once it is on disk.
-mod copies;
 mod grpc;
 mod http;
 mod unique;
@@ -67,7 +66,7 @@ async fn export(submit: &Submit, received: Received, source: Source, room: Room)
     };
     let exported = submit.submit_request(signal.code(), source, room, is_unique, prepare).await;
     match &exported {
-        Err(Failure::TooLong(_) | Failure::TooMany(_)) => submit.refuse("otlp_too_long", source, b""),
+        Err(Failure::TooLong(_)) => submit.refuse("otlp_too_long", source, b""),
         Err(Failure::Invalid(_)) => submit.refuse(UNREADABLE, source, b""),
         _ => (),
     }
@@ -82,11 +81,10 @@ fn to_journal(received: Received, room: &mut Room) -> Result<Vec<u8>, Failure> {
         room.grow(JSON_COPIES * bytes.len())?;
         bytes = json::to_protobuf(signal.request(), &bytes).map_err(|invalid| Failure::Invalid(invalid.0))?;
     }
-    if otlp::count(signal, &bytes).is_err() {
-        return Err(Failure::Invalid("the body is not a valid protobuf request for this endpoint".to_owned()));
+    match otlp::count(signal, &bytes) {
+        Ok(_) => Ok(bytes),
+        Err(_) => Err(Failure::Invalid("the body is not a valid protobuf request for this endpoint".to_owned())),
     }
-    copies::check(&bytes)?;
-    Ok(bytes)
 }
 
 /// The part of a response that reports rejected items.

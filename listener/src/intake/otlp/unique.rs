@@ -3,8 +3,8 @@ use metlog_formats::otlp::Signal;
 use metlog_formats::otlp::proto::{Cursor, Value};
 
 // The field numbers that lead from a request to its items (spans, log records or metrics), for every signal.
-pub(super) const REQUEST_RESOURCES: &[u32] = &[1];
-pub(super) const RESOURCE_SCOPES: &[u32] = &[2];
+const REQUEST_RESOURCES: &[u32] = &[1];
+const RESOURCE_SCOPES: &[u32] = &[2];
 const SCOPE_ITEMS: &[u32] = &[2];
 
 /// `time_unix_nano` and `observed_time_unix_nano` of a log record.
@@ -35,8 +35,7 @@ fn has_time(message: &[u8], numbers: &'static [u32]) -> bool {
     fields(message, numbers).any(|time| time.fixed64().is_ok_and(|nanos| nanos > 0))
 }
 
-/// The nested messages in the fields with these numbers.
-pub(super) fn messages<'m>(message: &'m [u8], numbers: &'static [u32]) -> impl Iterator<Item = &'m [u8]> {
+fn messages<'m>(message: &'m [u8], numbers: &'static [u32]) -> impl Iterator<Item = &'m [u8]> {
     fields(message, numbers).filter_map(|value| value.bytes().ok())
 }
 

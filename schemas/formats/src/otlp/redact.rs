@@ -43,6 +43,7 @@ use metlog_model::span::copies::Copies;
 use metlog_model::span::redact::redact_fields;
 use metlog_wire::Message;
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::rc::Rc;
 
@@ -50,6 +51,10 @@ use std::rc::Rc;
 const LOG: &str = "log";
 /// The name under which field rules see a log record's body.
 const BODY: &str = "body";
+
+/// The limit on the bytes of types and loggers that the rules see for one request. Each temporary `Message` has a copy
+/// of both, so a huge service name with very many attributes could otherwise keep the listener busy for minutes.
+const NAME_BYTES_MAX: u64 = 2 << 30;
 
 /// The reason why an item, scope, resource or request is refused.
 type Reason = &'static str;
@@ -65,7 +70,7 @@ type RedactedTexts = HashMap<*const u8, (String, Option<String>)>;
 
 /// Applies the rules to a request. Each item that the rules drop or cannot inspect is refused individually.
 pub fn redact(signal: Signal, request: &[u8], rules: &dyn Redactor) -> Redacted {
-    let mut writer = Writer { signal, rules, rejected: Vec::new() };
+    let mut writer = Writer { signal, rules, rejected: Vec::new(), name_bytes: Cell::new(0) };
     let mut bytes = Vec::with_capacity(request.len());
     let written = writer.write_fields(signal.request(), request, &Context::default(), &mut bytes);
     if let Err(reason) = written {
@@ -81,8 +86,8 @@ pub fn redact(signal: Signal, request: &[u8], rules: &dyn Redactor) -> Redacted 
 /// temporary `Message`, where they determine which rules apply.
 #[derive(Debug, Clone, Default)]
 struct Context {
-    r#type: String,
-    logger: String,
+    r#type: Rc<str>,
+    logger: Rc<str>,
     /// True if the innermost message is a `Resource`.
     is_resource: bool,
     /// Inside a span or log record, the redacted values of all its attributes; `None` elsewhere.
@@ -98,6 +103,8 @@ struct Writer<'r> {
     rules: &'r dyn Redactor,
     /// Each refusal so far, with the number of items that were left out.
     rejected: Vec<(Reason, u64)>,
+    /// The request's running total for [`NAME_BYTES_MAX`].
+    name_bytes: Cell<u64>,
 }
 
 /// True if both references are to the same schema.
@@ -255,7 +262,7 @@ impl Writer<'_> {
             }
             return Ok(tags.pop().map(|(_, text)| text));
         }
-        let mut message = context.empty_message();
+        let mut message = self.empty_message(context)?;
         message.fields.push((key.to_owned(), text.to_owned()));
         self.rules.message(&mut message)?;
         let Some((_, redacted)) = message.fields.pop() else { return Ok(None) };
@@ -294,7 +301,7 @@ impl Writer<'_> {
     /// Passes several attributes to the rules as the fields of one `Message`. Each attribute is paired with its bytes
     /// in the request, whose address identifies the attribute in the result.
     fn redact_attributes(&self, fields: &[(&[u8], Attribute<'_>)], context: &Context) -> Result<RedactedTexts, Reason> {
-        let mut message = context.empty_message();
+        let mut message = self.empty_message(context)?;
         for (_, (key, value)) in fields {
             message.fields.push(((*key).to_owned(), text_of(*value)?));
         }
@@ -309,7 +316,7 @@ impl Writer<'_> {
 
     /// Applies the payload rules to a text.
     fn redact_payload(&self, text: &str, context: &Context) -> Result<String, Reason> {
-        let mut message = Message { payload: text.to_owned(), ..context.empty_message() };
+        let mut message = Message { payload: text.to_owned(), ..self.empty_message(context)? };
         self.rules.message(&mut message)?;
         Ok(message.payload)
     }
@@ -326,12 +333,15 @@ impl Writer<'_> {
         }
         Ok(())
     }
-}
 
-impl Context {
     /// A temporary `Message` with the context's type and logger, to which the caller adds the text to redact.
-    fn empty_message(&self) -> Message {
-        Message { r#type: self.r#type.clone(), logger: self.logger.clone(), ..Message::default() }
+    fn empty_message(&self, context: &Context) -> Result<Message, Reason> {
+        let Context { r#type, logger, .. } = context;
+        self.name_bytes.update(|bytes| bytes + (r#type.len() + logger.len()) as u64);
+        if self.name_bytes.get() > NAME_BYTES_MAX {
+            return Err("resource_too_large");
+        }
+        Ok(Message { r#type: (**r#type).to_owned(), logger: (**logger).to_owned(), ..Message::default() })
     }
 }
 
@@ -354,10 +364,10 @@ fn context_for(schema: &'static Schema, bytes: &[u8], outer: &Context) -> Result
     let mut inner_context = outer.clone();
     inner_context.is_resource = is(schema, &RESOURCE);
     if is(schema, &SPAN) {
-        inner_context.r#type = string_field(bytes, span_field::NAME)?;
+        inner_context.r#type = string_field(bytes, span_field::NAME)?.into();
     } else if is(schema, &LOG_RECORD) {
         let event_name = string_field(bytes, log_field::EVENT_NAME)?;
-        inner_context.r#type = if event_name.is_empty() { LOG.to_owned() } else { event_name };
+        inner_context.r#type = Rc::from(if event_name.is_empty() { LOG } else { event_name });
     } else if is(schema, &RESOURCE_SPANS) || is(schema, &RESOURCE_LOGS) || is(schema, &RESOURCE_METRICS) {
         each(bytes, resource_group_field::RESOURCE, |resource| read_service_name(resource, &mut inner_context))?;
     }
@@ -368,14 +378,14 @@ fn context_for(schema: &'static Schema, bytes: &[u8], outer: &Context) -> Result
 fn read_service_name(resource: &[u8], context: &mut Context) -> Result<(), Malformed> {
     each(resource, resource_field::ATTRIBUTES, |pair| {
         if let ("service.name", metlog_model::span::Value::Str(name)) = value::attribute(pair)? {
-            name.clone_into(&mut context.logger);
+            context.logger = name.into();
         }
         Ok(())
     })
 }
 
 /// The last value of a string field in a message; empty if the field is missing.
-fn string_field(message: &[u8], number: u32) -> Result<String, Malformed> {
+fn string_field(message: &[u8], number: u32) -> Result<&str, Malformed> {
     let mut text = "";
     let mut cursor = Cursor::new(message);
     while let Some((found, field)) = cursor.next()? {
@@ -383,7 +393,7 @@ fn string_field(message: &[u8], number: u32) -> Result<String, Malformed> {
             text = field.text()?;
         }
     }
-    Ok(text.to_owned())
+    Ok(text)
 }
 
 /// Copies a field unchanged.

@@ -7,13 +7,12 @@
 //! each log record as accepted (a *fact*) or refused. `each(message, number, visit)` calls `visit` with every value of
 //! one protobuf field. A `pair` is an encoded `KeyValue`, and `Value::Nested` holds an encoded list or map, which
 //! `flatten` turns into fields such as `user.id`.
-use super::super::otlp::fields::{
-    log_field, request_field, resource_field, resource_group_field, scope_field, scope_group_field,
-};
+use super::super::otlp::fields::{log_field, request_field, resource_group_field, scope_group_field};
 use super::super::otlp::proto::{Cursor, Malformed, Value as Field};
 use super::super::otlp::{self, each, value};
 use super::super::{Decoded, Entry, decoded, describe as described};
 use super::nested::{flatten, text};
+use super::shared::{Resource, Shared};
 use metlog_model::rows::{MessageRows, Row, Text};
 use metlog_model::span::{Value, hex};
 use metlog_model::streams::StreamId;
@@ -44,66 +43,6 @@ pub(super) fn decode(request: &[u8], entry: Entry, out: &mut Decoded) {
     }
 }
 
-/// Data shared by all records of a resource and scope.
-#[derive(Debug, Default, Clone)]
-struct Shared {
-    logger: String,
-    hostname: String,
-    pid: i64,
-    /// The other attributes of the resource and scope, as message fields.
-    fields: Vec<(String, String)>,
-}
-
-impl Shared {
-    /// Reads the resource of a `ResourceLogs`.
-    fn from_resource(resource_logs: &[u8]) -> Result<Shared, Malformed> {
-        let mut shared = Shared::default();
-        each(resource_logs, resource_group_field::RESOURCE, |resource| {
-            shared.add_attributes("resource.", resource, resource_field::ATTRIBUTES)
-        })?;
-        Ok(shared)
-    }
-
-    /// The size of the shared texts, which counts towards [`SHARED_BYTES_MAX`].
-    fn bytes(&self) -> usize {
-        let fields: usize = self.fields.iter().map(|(key, value)| key.len() + value.len()).sum();
-        self.logger.len() + self.hostname.len() + fields
-    }
-
-    /// Adds the attributes of a resource or scope, which are in the protobuf field number `field` of `message`. Each
-    /// key gets the `prefix`, except that a resource's service name, host name and process ID fill columns.
-    fn add_attributes(&mut self, prefix: &str, message: &[u8], field: u32) -> Result<(), Malformed> {
-        each(message, field, |pair| {
-            let (key, value) = value::attribute(pair)?;
-            match (prefix, key, value) {
-                ("resource.", "service.name", Value::Str(name)) if self.logger.is_empty() => {
-                    self.logger = name.to_owned()
-                }
-                ("resource.", "host.name", Value::Str(name)) if self.hostname.is_empty() => {
-                    self.hostname = name.to_owned()
-                }
-                ("resource.", "process.pid", Value::Int(pid)) if self.pid == 0 => self.pid = pid,
-                _ => self.add_field(&format!("{prefix}{key}"), value)?,
-            }
-            Ok(())
-        })
-    }
-
-    /// Adds an attribute as a field. The members of a map also become fields. The items of a list do not, because a
-    /// list, such as a process's arguments, would add a field per item to every record.
-    fn add_field(&mut self, key: &str, value: Value<'_>) -> Result<(), Malformed> {
-        let text = text(value)?;
-        let is_map = text.starts_with('{');
-        self.fields.push((key.to_owned(), text));
-        if let Value::Nested(any) = value
-            && is_map
-        {
-            flatten(key, any, &mut |key, text| self.fields.push((key.to_owned(), text.to_owned())))?;
-        }
-        Ok(())
-    }
-}
-
 /// Adds the records of a `ResourceLogs`. `shared_bytes` is the request's running total for [`SHARED_BYTES_MAX`].
 fn decode_resource(
     resource_logs: &[u8],
@@ -111,22 +50,22 @@ fn decode_resource(
     out: &mut Decoded,
     shared_bytes: &mut usize,
 ) -> Result<(), Malformed> {
-    let shared = Shared::from_resource(resource_logs)?;
+    let resource = Resource::read(resource_logs)?;
     each(resource_logs, resource_group_field::SCOPES, |scope_logs| {
-        decode_scope(scope_logs, shared.clone(), entry, out, shared_bytes)
+        decode_scope(scope_logs, &resource, entry, out, shared_bytes)
     })
 }
 
-/// Decodes the records of one scope. `scoped` starts with what the records share from their resource.
+/// Decodes the records of one scope.
 fn decode_scope(
     scope_logs: &[u8],
-    mut scoped: Shared,
+    resource: &Resource,
     entry: Entry,
     out: &mut Decoded,
     shared_bytes: &mut usize,
 ) -> Result<(), Malformed> {
     // A malformed scope is refused with all of its records, and the other scopes are still decoded.
-    if read_scope(scope_logs, &mut scoped).is_err() {
+    let Ok(shared) = Shared::read(resource, scope_logs) else {
         let mut records = 0;
         let _ = each(scope_logs, scope_group_field::ITEMS, |_| {
             records += 1;
@@ -134,20 +73,18 @@ fn decode_scope(
         });
         out.reject(entry, MALFORMED, records, scope_logs);
         return Ok(());
-    }
-    let scope_bytes = scoped.bytes();
+    };
     // The stream is created for the first record, so that a scope without records adds none.
     let mut stream = None;
     each(scope_logs, scope_group_field::ITEMS, |bytes| {
-        *shared_bytes += scope_bytes;
+        *shared_bytes += shared.bytes;
         if *shared_bytes > SHARED_BYTES_MAX {
             out.reject(entry, "resource_too_large", 1, bytes);
             return Ok(());
         }
         let rows = out.rows.of::<MessageRows>();
-        let fields = scoped.fields.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-        let stream_id = *stream.get_or_insert_with(|| rows.stream(fields));
-        match decode_record(bytes, &scoped, stream_id, entry.received_at, rows) {
+        let stream_id = *stream.get_or_insert_with(|| rows.stream(shared.fields()));
+        match decode_record(bytes, resource, stream_id, entry.received_at, rows) {
             Ok(()) => out.counts.fact(),
             Err(reason) => out.reject(entry, reason, 1, bytes),
         }
@@ -155,37 +92,16 @@ fn decode_scope(
     })
 }
 
-/// Adds a scope's name, version and attributes to `shared`.
-fn read_scope(scope_logs: &[u8], shared: &mut Shared) -> Result<(), Malformed> {
-    each(scope_logs, scope_group_field::SCOPE, |scope| {
-        let mut cursor = Cursor::new(scope);
-        while let Some((number, field)) = cursor.next()? {
-            let name = match number {
-                scope_field::NAME => "scope.name",
-                scope_field::VERSION => "scope.version",
-                _ => continue,
-            };
-            let value = field.text()?;
-            if !value.is_empty() {
-                shared.fields.push((name.to_owned(), value.to_owned()));
-            }
-        }
-        shared.add_attributes("scope.", scope, scope_field::ATTRIBUTES)
-    })
-}
-
 /// Adds a log record as a row.
 fn decode_record(
     bytes: &[u8],
-    shared: &Shared,
+    resource: &Resource,
     stream: StreamId,
     received_at: i64,
     rows: &mut MessageRows,
 ) -> Result<(), &'static str> {
     let mut row = rows.begin();
-    row.text(Text::Logger, &shared.logger);
-    row.text(Text::Hostname, &shared.hostname);
-    row.pid = shared.pid;
+    resource.fill_columns(&mut row);
     fill_row(bytes, &mut row).map_err(|Malformed| MALFORMED)?;
     if let Some(timestamp) = row.timestamp
         && !decoded::in_range(timestamp)
@@ -328,38 +244,35 @@ pub fn for_each_message(
 ) -> Option<()> {
     let mut rows = MessageRows::default();
     let result = each(request, request_field::RESOURCES, |resource_logs| {
-        let shared = Shared::from_resource(resource_logs)?;
+        let resource = Resource::read(resource_logs)?;
         each(resource_logs, resource_group_field::SCOPES, |scope_logs| {
-            visit_scope(scope_logs, shared.clone(), &mut rows, &mut visit)
+            visit_scope(scope_logs, &resource, &mut rows, &mut visit)
         })
     });
     result.ok()
 }
 
-/// Calls `visit` for each log record of one scope, and fails as soon as `visit` returns `None`. `scoped` starts with
-/// what the records share from their resource.
+/// Calls `visit` for each log record of one scope, and fails as soon as `visit` returns `None`.
 fn visit_scope(
     scope_logs: &[u8],
-    mut scoped: Shared,
+    resource: &Resource,
     rows: &mut MessageRows,
     visit: &mut impl FnMut(Result<(Message, Option<i64>), &[u8]>) -> Option<()>,
 ) -> Result<(), Malformed> {
-    read_scope(scope_logs, &mut scoped)?;
+    let shared = Shared::read(resource, scope_logs)?;
     each(scope_logs, scope_group_field::ITEMS, |bytes| {
-        let message = to_message(bytes, &scoped, rows).map_err(|Malformed| bytes);
+        let message = to_message(bytes, &shared, rows).map_err(|Malformed| bytes);
         // An error is the only way to stop `each`.
         visit(message).ok_or(Malformed)
     })
 }
 
 /// Reads one record as a message with its timestamp, using `rows` as scratch space.
-fn to_message(bytes: &[u8], shared: &Shared, rows: &mut MessageRows) -> Result<(Message, Option<i64>), Malformed> {
+fn to_message(bytes: &[u8], shared: &Shared<'_>, rows: &mut MessageRows) -> Result<(Message, Option<i64>), Malformed> {
     let mut row = rows.begin();
-    row.text(Text::Logger, &shared.logger);
-    row.text(Text::Hostname, &shared.hostname);
-    row.pid = shared.pid;
+    shared.resource.fill_columns(&mut row);
     fill_row(bytes, &mut row)?;
-    for (key, value) in &shared.fields {
+    for (key, value) in shared.fields() {
         row.field(key, value);
     }
     Ok((row.to_message(0), row.timestamp))

@@ -13,6 +13,7 @@
 //! `scope.`.
 mod decode;
 mod nested;
+mod shared;
 
 pub use decode::for_each_message;
 

@@ -25,7 +25,7 @@ use super::super::otlp::{self, each};
 use super::super::{Decoded, Entry, InOrder, REJECT_BYTES_MAX, Revision, Total};
 use super::keep::{self, Keeper};
 use super::point::{Point, PointKind};
-use super::series::{Series, Shared};
+use super::series::{Resource, Series, Shared};
 use metlog_model::sent::{Link, MetricType, Sent, SentPoint};
 use metlog_model::table::metrics::{MetricRows, Row};
 use serde_json::{Value as Json, json};
@@ -62,7 +62,7 @@ struct Metric<'a> {
 
 impl Metric<'_> {
     /// Parses one of the metric's points, and identifies the point's series.
-    fn point<'p>(&self, shared: &Shared, bytes: &'p [u8]) -> Result<(Point<'p>, Series), Malformed> {
+    fn point<'p>(&self, shared: &Shared<'_>, bytes: &'p [u8]) -> Result<(Point<'p>, Series), Malformed> {
         let point = Point::read(self.kind, bytes)?;
         let series = Series::new(self.name, self.unit, self.kind, shared, &point)?;
         Ok((point, series))
@@ -87,7 +87,7 @@ impl Metric<'_> {
 }
 
 /// Receives each data point's metric, resource and scope, and encoded bytes. May return a reason to refuse the point.
-type TakePoint<'t> = dyn FnMut(&Metric<'_>, &Shared, &[u8]) -> Result<(), &'static str> + 't;
+type TakePoint<'t> = dyn FnMut(&Metric<'_>, &Shared<'_>, &[u8]) -> Result<(), &'static str> + 't;
 
 /// Calls `take_point` for each data point, with the point's metric, resource and scope. Calls `refuse` for unreadable
 /// input and for each point that `take_point` rejects, with the reason, the number of points and their bytes.
@@ -98,39 +98,34 @@ fn walk(
     take_point: &mut TakePoint<'_>,
 ) -> Result<(), Malformed> {
     each(request, request_field::RESOURCES, |resource_metrics| {
-        let Ok(shared) = Shared::from_resource(resource_metrics) else {
+        let Ok(resource) = Resource::read(resource_metrics) else {
             refuse(MALFORMED, otlp::count_in(otlp::Signal::Metrics, resource_metrics)?, resource_metrics);
             return Ok(());
         };
         each(resource_metrics, resource_group_field::SCOPES, |scope_metrics| {
-            walk_scope(scope_metrics, shared.clone(), revision, refuse, take_point)
+            walk_scope(scope_metrics, &resource, revision, refuse, take_point)
         })
     })
 }
 
-/// Passes each data point of one scope to `take_point`, or else to `refuse`. `scoped` starts with what the points share
-/// from their resource.
+/// Passes each data point of one scope to `take_point`, or else to `refuse`.
 fn walk_scope(
     scope_metrics: &[u8],
-    mut scoped: Shared,
+    resource: &Resource,
     revision: Revision,
     refuse: &mut dyn FnMut(&'static str, u64, &[u8]),
     take_point: &mut TakePoint<'_>,
 ) -> Result<(), Malformed> {
-    // The first revision identifies a scope by its name alone, without its version, attributes and schema URL.
-    let mut scope_result = scoped.add_scope_name(scope_metrics);
-    if scope_result.is_ok() && revision != Revision::First {
-        scope_result = scoped.add_scope_details(scope_metrics);
-    }
+    let shared = Shared::read(resource, scope_metrics, revision);
     each(scope_metrics, scope_group_field::ITEMS, |bytes| {
         // If the scope is malformed, the points of all its metrics are refused.
-        let Ok(parsed) = scope_result.and_then(|()| parse_metric(bytes)) else {
+        let (Ok(shared), Ok(parsed)) = (&shared, parse_metric(bytes)) else {
             refuse(MALFORMED, otlp::points(bytes)?, bytes);
             return Ok(());
         };
         let Some((metric, data)) = parsed else { return Ok(()) };
         each(data, data_field::POINTS, |bytes| {
-            if let Err(reason) = take_point(&metric, &scoped, bytes) {
+            if let Err(reason) = take_point(&metric, shared, bytes) {
                 refuse(reason, 1, bytes);
             }
             Ok(())
@@ -237,8 +232,8 @@ struct RowWriter<'a, S> {
 impl<S: InOrder> RowWriter<'_, S> {
     /// Appends the row of the encoded point in `bytes`, or returns the reason to refuse the point.
     #[inline]
-    fn write(&mut self, metric: &Metric<'_>, shared: &Shared, bytes: &[u8]) -> Result<(), &'static str> {
-        self.shared_bytes += shared.bytes;
+    fn write(&mut self, metric: &Metric<'_>, shared: &Shared<'_>, bytes: &[u8]) -> Result<(), &'static str> {
+        self.shared_bytes += shared.copied_bytes();
         if self.shared_bytes > SHARED_BYTES_MAX {
             return Err("resource_too_large");
         }
@@ -331,7 +326,7 @@ fn convert_total(
 /// unless `is_whole`, because they describe the whole time since the series started.
 fn build_row<'a>(
     metric: &Metric<'a>,
-    shared: &'a Shared,
+    shared: &'a Shared<'_>,
     series: &'a Series,
     point: &Point<'_>,
     is_whole: bool,
@@ -349,7 +344,7 @@ fn build_row<'a>(
         _ => "timer",
     };
     let name = metric.name;
-    let hostname = &shared.hostname;
+    let hostname = &shared.resource.hostname;
     let tags = &series.tags;
     let mut row = Row { time, start, name, kind, hostname, tags, ..Row::default() };
     if !point.has_value {
@@ -389,7 +384,7 @@ pub(super) fn describe(request: &[u8]) -> Result<Vec<Json>, String> {
                 "temporality": format!("{:?}", metric.temporality).to_lowercase(),
                 "is_monotonic": metric.is_monotonic, "start_unix_nanos": point.start, "time_unix_nanos": point.time,
                 "value": point.value, "count": point.count, "sum": point.sum, "min": point.min, "max": point.max,
-                "tags": tags, "hostname": shared.hostname,
+                "tags": tags, "hostname": shared.resource.hostname,
             }));
             Ok(())
         },

@@ -17,10 +17,10 @@
 //! Each tag carries a `TagSource`: the tag's `Origin`, such as the point or the resource, and whether its key was
 //! *numbered*, as in `key#2`, to make the key unique. `each(message, number, visit)` calls `visit` with every value of
 //! one protobuf field.
-use super::super::SeriesId;
 use super::super::otlp::fields::{resource_field, resource_group_field, scope_field, scope_group_field};
 use super::super::otlp::proto::{Malformed, put_bytes};
 use super::super::otlp::{each, value};
+use super::super::{Revision, SeriesId};
 use super::point::{Point, PointKind};
 use metlog_model::sent::{Origin, TagSource};
 use metlog_model::span::Value;
@@ -62,68 +62,110 @@ fn sourced(tag: (String, String), origin: Origin) -> Sourced {
     (tag, TagSource { origin, is_numbered: false })
 }
 
-/// What the points of a resource and scope share.
-#[derive(Debug, Default, Clone)]
-pub(super) struct Shared {
-    pub hostname: String,
-    /// The resource's attributes, and the scope's name.
+/// The tags and details of a resource or of a scope.
+#[derive(Debug, Default)]
+struct Attributes {
+    /// The tags in an identity's first part: the resource's attributes, or the scope's name.
     tags: Vec<Sourced>,
-    /// The scope's version and attributes, sorted.
-    scope_tags: Vec<Sourced>,
-    /// The details that distinguish series although no tag shows them: schema URLs, and each attribute's origin and
+    /// The details that distinguish series although no tag shows them: the schema URL, and each attribute's origin and
     /// type. Sorted.
     details: Vec<Vec<u8>>,
-    /// The size of the tags in bytes. Each point's row gets a copy of the tags.
-    pub bytes: usize,
+    /// The size of all its tags in bytes.
+    bytes: usize,
 }
 
-impl Shared {
+impl Attributes {
+    /// Makes a tag, and adds the tag's size to `bytes`.
+    fn count_tag(&mut self, key: String, value: String, origin: Origin) -> Sourced {
+        self.bytes += key.len() + value.len();
+        sourced((key, value), origin)
+    }
+
+    /// Adds the schema URL in `field` of `message` as a detail, with the type letter `u`; see [`detail`].
+    fn add_schema_url(&mut self, source: DetailSource, message: &[u8], field: u32) {
+        let mut url: &[u8] = &[];
+        // No row shows the URL, so an invalid URL is no reason to reject a point.
+        let _ = each(message, field, |found| {
+            url = found;
+            Ok(())
+        });
+        self.details.push([&[source as u8, b'u'], &url[..url.len().min(SCHEMA_URL_BYTES_MAX)]].concat());
+    }
+}
+
+/// What the points of a resource share.
+#[derive(Debug, Default)]
+pub(super) struct Resource {
+    pub hostname: String,
+    attributes: Attributes,
+}
+
+impl Resource {
     /// Reads the resource of a `ResourceMetrics`.
-    pub fn from_resource(resource_metrics: &[u8]) -> Result<Shared, Malformed> {
-        let mut shared = Shared::default();
-        each(resource_metrics, resource_group_field::RESOURCE, |resource| shared.add_resource_attributes(resource))?;
-        shared.add_schema_url(DetailSource::Resource, resource_metrics, resource_group_field::SCHEMA_URL);
-        shared.details.sort_unstable();
+    pub fn read(resource_metrics: &[u8]) -> Result<Resource, Malformed> {
+        let mut resource = Resource::default();
+        each(resource_metrics, resource_group_field::RESOURCE, |encoded| {
+            each(encoded, resource_field::ATTRIBUTES, |pair| resource.add_attribute(pair))
+        })?;
+        resource.attributes.add_schema_url(DetailSource::Resource, resource_metrics, resource_group_field::SCHEMA_URL);
+        resource.attributes.details.sort_unstable();
+        Ok(resource)
+    }
+
+    /// Adds an attribute as a tag, except that `host.name` becomes the host name.
+    fn add_attribute(&mut self, pair: &[u8]) -> Result<(), Malformed> {
+        match value::attribute(pair)? {
+            ("host.name", Value::Str(name)) if self.hostname.is_empty() => self.hostname = name.to_owned(),
+            (key, value) => {
+                self.attributes.details.push(detail(DetailSource::Resource, key, value));
+                let tag = self.attributes.count_tag(key.to_owned(), text(value)?, Origin::Resource);
+                self.attributes.tags.push(tag);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// What the points of a resource and scope share. The resource is borrowed, since it may have very many scopes.
+#[derive(Debug)]
+pub(super) struct Shared<'r> {
+    pub resource: &'r Resource,
+    scope: Attributes,
+    /// The scope's version and attributes, sorted. They are in an identity's second part.
+    scope_tags: Vec<Sourced>,
+}
+
+impl<'r> Shared<'r> {
+    /// Reads the scope of a `ScopeMetrics`.
+    pub fn read(resource: &'r Resource, scope_metrics: &[u8], revision: Revision) -> Result<Shared<'r>, Malformed> {
+        let mut shared = Shared { resource, scope: Attributes::default(), scope_tags: Vec::new() };
+        each(scope_metrics, scope_group_field::SCOPE, |scope| shared.add_name(scope))?;
+        // The first revision identifies a scope by its name alone, without its version, attributes and schema URL.
+        if revision != Revision::First {
+            shared.scope.add_schema_url(DetailSource::Scope, scope_metrics, scope_group_field::SCHEMA_URL);
+            each(scope_metrics, scope_group_field::SCOPE, |scope| shared.add_version_and_attributes(scope))?;
+            shared.scope_tags.sort();
+            shared.scope.details.sort();
+        }
         Ok(shared)
     }
 
-    /// Adds the attributes of a `Resource` as tags, except that `host.name` becomes the host name.
-    fn add_resource_attributes(&mut self, resource: &[u8]) -> Result<(), Malformed> {
-        each(resource, resource_field::ATTRIBUTES, |pair| {
-            match value::attribute(pair)? {
-                ("host.name", Value::Str(name)) if self.hostname.is_empty() => self.hostname = name.to_owned(),
-                (key, value) => {
-                    self.details.push(detail(DetailSource::Resource, key, value));
-                    let tag = self.count_tag_bytes(key.to_owned(), text(value)?);
-                    self.tags.push(sourced(tag, Origin::Resource));
-                }
-            }
-            Ok(())
-        })
-    }
-
-    /// Adds the scope's name from a `ScopeMetrics`.
-    pub fn add_scope_name(&mut self, scope_metrics: &[u8]) -> Result<(), Malformed> {
-        each(scope_metrics, scope_group_field::SCOPE, |scope| self.add_name(scope))
+    /// How many bytes each point copies: usually those of the tags. A host name or empty attributes count only if
+    /// there are more of them, so that they cannot be copied without a limit.
+    pub fn copied_bytes(&self) -> usize {
+        let Resource { hostname, attributes } = self.resource;
+        let tag_bytes = attributes.bytes + self.scope.bytes;
+        tag_bytes.max(hostname.len()).max(attributes.details.len() + self.scope.details.len())
     }
 
     /// Adds the name of an `InstrumentationScope`.
     fn add_name(&mut self, scope: &[u8]) -> Result<(), Malformed> {
         each(scope, scope_field::NAME, |name| {
             if let Some(tag) = self.scope_tag("name", name)? {
-                self.tags.push(tag);
+                self.scope.tags.push(tag);
             }
             Ok(())
         })
-    }
-
-    /// Adds the scope's schema URL, version and attributes from a `ScopeMetrics`.
-    pub fn add_scope_details(&mut self, scope_metrics: &[u8]) -> Result<(), Malformed> {
-        self.add_schema_url(DetailSource::Scope, scope_metrics, scope_group_field::SCHEMA_URL);
-        each(scope_metrics, scope_group_field::SCOPE, |scope| self.add_version_and_attributes(scope))?;
-        self.scope_tags.sort();
-        self.details.sort();
-        Ok(())
     }
 
     /// Adds the version and the attributes of an `InstrumentationScope`.
@@ -136,9 +178,9 @@ impl Shared {
         })?;
         each(scope, scope_field::ATTRIBUTES, |pair| {
             let (key, value) = value::attribute(pair)?;
-            self.details.push(detail(DetailSource::Scope, key, value));
-            let tag = self.count_tag_bytes(format!("otel.scope.{key}"), text(value)?);
-            self.scope_tags.push(sourced(tag, Origin::Scope));
+            self.scope.details.push(detail(DetailSource::Scope, key, value));
+            let tag = self.scope.count_tag(format!("otel.scope.{key}"), text(value)?, Origin::Scope);
+            self.scope_tags.push(tag);
             Ok(())
         })
     }
@@ -149,25 +191,7 @@ impl Shared {
         if value.is_empty() {
             return Ok(None);
         }
-        let tag = self.count_tag_bytes(format!("otel.scope.{key}"), value.to_owned());
-        Ok(Some(sourced(tag, Origin::Scope)))
-    }
-
-    /// Makes a tag, and adds the tag's size to `bytes`.
-    fn count_tag_bytes(&mut self, key: String, value: String) -> (String, String) {
-        self.bytes += key.len() + value.len();
-        (key, value)
-    }
-
-    /// Adds the schema URL in `field` of `message` as a detail, with the type letter `u`; see [`detail`].
-    fn add_schema_url(&mut self, source: DetailSource, message: &[u8], field: u32) {
-        let mut url: &[u8] = &[];
-        // No row shows the URL, so an invalid URL is no reason to reject a point.
-        let _ = each(message, field, |found| {
-            url = found;
-            Ok(())
-        });
-        self.details.push([&[source as u8, b'u'], &url[..url.len().min(SCHEMA_URL_BYTES_MAX)]].concat());
+        Ok(Some(self.scope.count_tag(format!("otel.scope.{key}"), value.to_owned(), Origin::Scope)))
     }
 }
 
@@ -190,11 +214,13 @@ impl Series {
         name: &str,
         unit: &str,
         kind: PointKind,
-        shared: &Shared,
+        shared: &Shared<'_>,
         point: &Point<'_>,
     ) -> Result<Series, Malformed> {
+        let resource = &shared.resource.attributes;
+        let shared_tags = resource.tags.len() + shared.scope.tags.len() + shared.scope_tags.len();
         // The point's own tags come first, because the first of several equal keys keeps its name.
-        let mut tags = Vec::with_capacity(point.attributes.len() + shared.tags.len() + shared.scope_tags.len() + 1);
+        let mut tags = Vec::with_capacity(point.attributes.len() + shared_tags + 1);
         let mut point_details = Vec::new();
         for pair in &point.attributes {
             let (key, value) = value::attribute(pair)?;
@@ -202,17 +228,18 @@ impl Series {
             let origin = if matches!(value, Value::Str(_)) { Origin::Point } else { Origin::TypedPoint };
             tags.push(sourced((key.to_owned(), text(value)?), origin));
         }
-        tags.extend(shared.tags.iter().cloned());
+        tags.extend_from_slice(&resource.tags);
+        tags.extend_from_slice(&shared.scope.tags);
         if !unit.is_empty() {
             tags.push(sourced(("unit".to_owned(), unit.to_owned()), Origin::Unit));
         }
         number_and_sort(&mut tags);
 
         // The listener's saved state holds hashes of these bytes, so the layout must not change.
-        let mut identity = Vec::with_capacity(IDENTITY_BYTES_USUAL + 2 * shared.bytes);
+        let mut identity = Vec::with_capacity(IDENTITY_BYTES_USUAL + 2 * shared.copied_bytes());
         put_bytes(identity_field::NAME, name.as_bytes(), &mut identity);
         put_bytes(identity_field::KIND, &[kind as u8], &mut identity);
-        put_bytes(identity_field::HOSTNAME, shared.hostname.as_bytes(), &mut identity);
+        put_bytes(identity_field::HOSTNAME, shared.resource.hostname.as_bytes(), &mut identity);
         put_tags(identity_field::TAG_KEY, &tags, &mut identity);
         for bound in &point.bounds {
             put_bytes(identity_field::BOUND, &bound.to_le_bytes(), &mut identity);
@@ -224,10 +251,10 @@ impl Series {
             tags.extend_from_slice(&shared.scope_tags);
             number_and_sort(&mut tags);
         }
-        // A detail starts with its source, so appending the point's details after the shared ones keeps all of them
-        // sorted.
+        // A detail starts with its source, so the details of the resource, the scope and the point are sorted in that
+        // order.
         point_details.sort_unstable();
-        for detail in shared.details.iter().chain(&point_details) {
+        for detail in resource.details.iter().chain(&shared.scope.details).chain(&point_details) {
             put_bytes(identity_field::DETAIL, detail, &mut identity);
         }
         let (tags, sources) = tags.into_iter().unzip();
