@@ -160,6 +160,23 @@ impl Harness {
     }
 }
 
+/// Kills a follower after each number of written lines and of steps. Its successor must yield the rest of the
+/// `expected` payloads, and a third follower nothing.
+fn assert_survives_every_kill(lines: &[String], expected: &[&str]) {
+    for written in 1..=lines.len() {
+        for steps in 1..=written + 1 {
+            let mut harness = Harness::new();
+            harness.append("app.log", lines[..written].concat());
+            harness.scan_and_step(steps);
+            harness.kill();
+            harness.append("app.log", lines[written..].concat());
+            assert_eq!(harness.drain(), expected, "{written} lines, {steps} steps");
+            harness.kill();
+            assert!(harness.drain().is_empty());
+        }
+    }
+}
+
 /// A JSON line, which is never held, because no stack trace can follow JSON.
 fn json(message: &str) -> String {
     format!("{{\"msg\":\"{message}\"}}\n")
@@ -175,18 +192,7 @@ fn kill_at_any_line_of_interleaved_stack_traces_loses_and_repeats_nothing() {
     let lines =
         ["stderr F a", "stdout P b", "stderr F \tat 1", "stdout F b", "stdout F c", "stderr F \tat 2", "stderr F d"];
     let lines = lines.map(|line| format!("2025-03-04T05:06:07Z {line}\n"));
-    for written in 1..=lines.len() {
-        for steps in 1..=written + 1 {
-            let mut harness = Harness::new();
-            harness.append("app.log", lines[..written].concat());
-            harness.scan_and_step(steps);
-            harness.kill();
-            harness.append("app.log", lines[written..].concat());
-            assert_eq!(harness.drain(), ["a\n\tat 1\n\tat 2", "bb", "c", "d"], "{written} lines, {steps} steps");
-            harness.kill();
-            assert!(harness.drain().is_empty());
-        }
-    }
+    assert_survives_every_kill(&lines, &["a\n\tat 1\n\tat 2", "bb", "c", "d"]);
 }
 
 #[test]

@@ -8,16 +8,7 @@ fn kill_at_any_line_of_a_table_loses_and_repeats_nothing() {
     let lines =
         ["sep=;", "time;message", "2025-03-04T05:06:07Z;\"a", "b\"", "#Fields: message time", "c 2025-03-04T05:06:07Z"];
     let lines = lines.map(|line| format!("{line}\n"));
-    for written in 1..=lines.len() {
-        for steps in 1..=written + 1 {
-            let mut harness = Harness::new();
-            harness.append("app.log", lines[..written].concat());
-            harness.scan_and_step(steps);
-            harness.kill();
-            harness.append("app.log", lines[written..].concat());
-            assert_eq!(harness.drain(), ["a\nb", "c"], "{written} lines, {steps} steps");
-        }
-    }
+    assert_survives_every_kill(&lines, &["a\nb", "c"]);
 }
 
 #[test]
