@@ -79,6 +79,8 @@ pub(super) struct Run {
     pub(super) is_new: bool,
     /// True if some compactors' clocks are fast or slow.
     pub(super) has_wrong_clocks: bool,
+    /// True if a compactor without retention works beside the others.
+    pub(super) mixes_retentions: bool,
     /// True if a listener is restored in the end, and does not notice.
     pub(super) reuses_segment: bool,
     /// True if most compactors split every manifest.
@@ -308,9 +310,8 @@ impl Run {
     pub(super) async fn compact_ahead(&self) -> Result<()> {
         let lead = Duration::from_secs(2 * 3_600);
         let mut settings = Settings::default();
-        // The export is promised to stay whole only among compactors that agree on what has expired. One that keeps
-        // more exports an hour again, although a stalled compactor may still delete that hour.
-        if self.exports {
+        // Unless the run mixes retentions, this compactor agrees with the others on what has expired.
+        if !self.mixes_retentions {
             settings.retention = self.settings.retention.clone();
             for retention in settings.retention.values_mut() {
                 for keep in retention.default.iter_mut().chain(retention.owners.values_mut()) {

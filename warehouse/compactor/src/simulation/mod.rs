@@ -154,6 +154,10 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
     let builds_daily = seed.is_multiple_of(2);
     let has_wrong_clocks = seed % 7 == 3;
     let reuses_segment = seed % 7 == 4;
+    // Eleven, thirteen, seventeen and nineteen share no factor with the other kinds, so splits, tallies, exports and
+    // mixed retentions meet each of them.
+    let exports = bug.map_or(seed % 17 < 9, |bug| bug == Bug::UnexportedDeletes);
+    let mixes_retentions = has_wrong_clocks && (!exports || seed % 19 < 10);
     let client = Client::new(world);
     let model = Default::default();
     Run {
@@ -167,11 +171,10 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
         is_new,
         has_wrong_clocks,
         reuses_segment,
-        // Eleven, thirteen and seventeen share no factor with the other kinds, so splits, tallies and exports meet
-        // each of them.
+        mixes_retentions,
         splits: bug.is_none() && seed % 11 < 3,
         tallies: bug.map_or(seed % 13 < 5, |bug| bug == Bug::OverlappingTallies),
-        exports: bug.map_or(seed % 17 < 9, |bug| bug == Bug::UnexportedDeletes),
+        exports,
         model,
     }
 }
@@ -307,8 +310,10 @@ fn simulate(seed: u64, bug: Option<Bug>) -> actors::Model {
     run.count("reads of splits", run.client.world().split_reads);
     let watch = std::mem::take(&mut run.client.world().watch);
     run.count("exported files deleted", watch.released);
-    // On a full volume, objects go before the export that releases them.
-    let missing = if run.client.world().runs_full { Vec::new() } else { watch.missing_files };
+    // On a full volume, objects go before the export that releases them. A compactor with a longer retention exports an
+    // hour again, although a stalled one may still delete that hour.
+    let may_lack_files = run.client.world().runs_full || run.mixes_retentions;
+    let missing = if may_lack_files { Vec::new() } else { watch.missing_files };
     let mut model = run.model.into_inner();
     model.violations.extend(missing.iter().map(|key| format!("the snapshot named {key}, which was gone")));
     model.violations.extend(watch.changed_paths.iter().map(|key| format!("{key} changed its bytes")));
