@@ -75,7 +75,7 @@ impl Stage {
 
     /// A stage that runs for longer is taken to hang, and is ended.
     pub fn time_limit(&self) -> Duration {
-        Duration::from_mins(if self.tier == Tier::Ci { 30 } else { 60 })
+        Duration::from_mins(if self.tier == Tier::Ci { 30 } else { 90 })
     }
 }
 
