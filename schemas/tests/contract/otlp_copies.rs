@@ -2,48 +2,68 @@
 use crate::otlp::decode;
 use crate::otlp_odd_values::Permissive;
 use metlog_schemas::format::otlp::{self, Signal, json};
-use metlog_schemas::format::{self, otlp_logs};
+use metlog_schemas::format::{self, Decoded, otlp_logs};
 use serde_json::{Value, json};
 
 const MEBIBYTE: usize = 1 << 20;
+/// The size of a text that, with a key and the other parts of an item, stays just below a mebibyte.
+const LARGE: usize = MEBIBYTE - 100;
 
 fn attribute(key: &str, value_bytes: usize) -> Value {
     json!({"key": key, "value": {"stringValue": "x".repeat(value_bytes)}})
 }
 
-/// A request with one resource, which has some empty scopes, and then a scope with so many small items.
-fn request(signal: Signal, attributes: &[Value], empty_scopes: usize, items: usize) -> Vec<u8> {
-    let (resources_key, scopes_key, last_scope) = if signal == Signal::Logs {
-        ("resourceLogs", "scopeLogs", json!({"logRecords": vec![json!({}); items]}))
+/// A scope with this number of small items.
+fn scope(signal: Signal, items: usize) -> Value {
+    if signal == Signal::Logs {
+        json!({"logRecords": vec![json!({}); items]})
     } else {
-        let gauge = json!({"dataPoints": vec![json!({"asInt": 1}); items]});
-        ("resourceMetrics", "scopeMetrics", json!({"metrics": [{"name": "m", "gauge": gauge}]}))
-    };
-    let mut scopes = vec![json!({}); empty_scopes];
-    scopes.push(last_scope);
+        json!({"metrics": [{"name": "m", "gauge": {"dataPoints": vec![json!({"asInt": 1}); items]}}]})
+    }
+}
+
+/// A request with one resource.
+fn request(signal: Signal, attributes: &[Value], scopes: &[Value]) -> Vec<u8> {
+    let (resources_key, scopes_key) =
+        if signal == Signal::Logs { ("resourceLogs", "scopeLogs") } else { ("resourceMetrics", "scopeMetrics") };
     let request = json!({resources_key: [{"resource": {"attributes": attributes}, scopes_key: scopes}]});
     json::to_protobuf(signal.request(), request.to_string().as_bytes()).unwrap()
 }
 
-/// Guarantees: once the copies for items reach the limit of 64 MiB, the remaining items are refused and counted.
+/// Of 1,000 items that each copy [`LARGE`] bytes, those beyond the limit of 64 MiB must be refused and counted.
+#[track_caller]
+fn assert_64_are_accepted(out: &Decoded, case: &str) {
+    assert_eq!(out.counts.facts, 64, "{case}");
+    assert_eq!(out.counts.rejected, [("resource_too_large", 936)], "{case}");
+    assert!(out.rows.text_bytes() <= 65 * MEBIBYTE, "{case}: the rows hold {} bytes", out.rows.text_bytes());
+}
+
 #[test]
-fn copies_for_items_are_bounded() {
+fn copies_of_a_resource_are_bounded() {
     for signal in [Signal::Logs, Signal::Metrics] {
-        for key in ["k", "host.name"] {
-            // With its key, the attribute is still no larger than a mebibyte.
-            let out = decode(signal, &request(signal, &[attribute(key, MEBIBYTE - 100)], 0, 1_000));
-            assert_eq!(out.counts.facts, 64, "{signal:?} {key}");
-            assert_eq!(out.counts.rejected, [("resource_too_large", 936)], "{signal:?} {key}");
-            assert!(out.rows.text_bytes() <= 65 * MEBIBYTE, "the rows hold {} bytes", out.rows.text_bytes());
+        for key in ["k", "service.name", "host.name"] {
+            let out = decode(signal, &request(signal, &[attribute(key, LARGE)], &[scope(signal, 1_000)]));
+            assert_64_are_accepted(&out, &format!("{signal:?} {key}"));
         }
     }
 }
 
-/// A copy for each scope would amount to a terabyte here, and the test would not end.
+#[test]
+fn copies_of_the_name_and_unit_of_a_metric_are_bounded() {
+    for member in ["name", "unit"] {
+        let mut scope = scope(Signal::Metrics, 1_000);
+        scope["metrics"][0][member] = "x".repeat(LARGE).into();
+        assert_64_are_accepted(&decode(Signal::Metrics, &request(Signal::Metrics, &[], &[scope])), member);
+    }
+}
+
+/// A copy of the resource for each of the 250,000 scopes would amount to a terabyte, and the test would not end.
 #[test]
 fn a_resource_is_not_copied_for_its_scopes() {
     for signal in [Signal::Logs, Signal::Metrics] {
-        let request = request(signal, &[attribute("service.name", 4 * MEBIBYTE)], 250_000, 3);
+        let mut scopes = vec![json!({}); 250_000];
+        scopes.push(scope(signal, 3));
+        let request = request(signal, &[attribute("service.name", 4 * MEBIBYTE)], &scopes);
         let out = decode(signal, &request);
         assert_eq!((out.counts.received, out.counts.facts), (3, 3), "{signal:?}");
         let redacted = format::redact(signal.code(), &request, &Permissive);
@@ -65,7 +85,8 @@ fn a_resource_is_not_copied_for_its_scopes() {
 fn copies_of_a_service_name_for_privacy_rules_are_bounded() {
     // The rules see each record once, with the service's name and the type `log`.
     let name = attribute("service.name", MEBIBYTE - "log".len());
-    let redacted = format::redact(Signal::Logs.code(), &request(Signal::Logs, &[name], 0, 2_050), &Permissive);
+    let request = request(Signal::Logs, &[name], &[scope(Signal::Logs, 2_050)]);
+    let redacted = format::redact(Signal::Logs.code(), &request, &Permissive);
     assert_eq!(otlp::count(Signal::Logs, &redacted.datagram.unwrap()), Ok(2_048));
     assert_eq!(redacted.rejected, [("resource_too_large", 1); 2]);
 }

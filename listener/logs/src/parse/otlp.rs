@@ -18,6 +18,8 @@ pub fn records(text: &str, now: i64) -> Option<Vec<Record>> {
     let mut bytes = 0;
     otlp_logs::for_each_message(&request, |message| {
         let (message, time) = message.ok()?;
+        // The record keeps only the start of these names, but each message has had a whole copy.
+        bytes += message.logger.len() + message.hostname.len();
         let record = Record {
             timestamp: storable(time.unwrap_or(now))?,
             r#type: short(&message.r#type).to_owned(),
@@ -38,4 +40,22 @@ pub fn records(text: &str, now: i64) -> Option<Vec<Record>> {
         (bytes <= RECORDS_BYTES_MAX).then_some(())
     })?;
     Some(records)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_long_service_name_counts_towards_the_limit_although_it_is_cut() {
+        let resource = json!({"attributes": [{"key": "service.name", "value": {"stringValue": "x".repeat(1 << 20)}}]});
+        let decoded = |count: usize| {
+            let scope = json!({"logRecords": vec![json!({}); count]});
+            let line = json!({"resourceLogs": [{"resource": resource, "scopeLogs": [scope]}]});
+            records(&line.to_string(), 0).map(|records| records.len())
+        };
+        assert_eq!(decoded(63), Some(63));
+        assert_eq!(decoded(64), None);
+    }
 }

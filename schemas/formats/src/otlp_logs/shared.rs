@@ -19,7 +19,7 @@ pub(super) struct Resource {
     pid: i64,
     /// The attributes that fill no column.
     fields: Fields,
-    /// The size of all its texts.
+    /// The total size of the logger, the host name and the fields.
     bytes: usize,
 }
 
@@ -60,7 +60,7 @@ pub(super) struct Shared<'r> {
     pub resource: &'r Resource,
     /// The scope's name, version and attributes.
     scope_fields: Fields,
-    /// The size of the texts of both, of which a reader gets a copy with each record.
+    /// The size of the resource's and the scope's texts. A reader gets a copy of them with each record.
     pub bytes: usize,
 }
 

@@ -32,8 +32,7 @@ use serde_json::{Value as Json, json};
 
 /// The refusal reason for items with invalid protobuf or an invalid histogram.
 const MALFORMED: &str = "otlp_malformed";
-/// The limit on the bytes of resource and scope tags in one request. These bytes are counted once per data point,
-/// because each point's row gets a copy.
+/// The limit on the bytes that the data points of one request copy from their resources, scopes and metrics.
 const SHARED_BYTES_MAX: usize = 64 << 20;
 const NANOS_PER_MICRO: u64 = 1_000;
 /// The values of the protobuf enum `AggregationTemporality`.
@@ -233,7 +232,10 @@ impl<S: InOrder> RowWriter<'_, S> {
     /// Appends the row of the encoded point in `bytes`, or returns the reason to refuse the point.
     #[inline]
     fn write(&mut self, metric: &Metric<'_>, shared: &Shared<'_>, bytes: &[u8]) -> Result<(), &'static str> {
-        self.shared_bytes += shared.copied_bytes();
+        // Only the larger part counts. That bounds both parts, and lets ordinary tags use the whole limit, as the
+        // requests in older journals could.
+        let other_bytes = shared.other_bytes() + metric.name.len() + metric.unit.len();
+        self.shared_bytes += shared.tag_bytes().max(other_bytes);
         if self.shared_bytes > SHARED_BYTES_MAX {
             return Err("resource_too_large");
         }

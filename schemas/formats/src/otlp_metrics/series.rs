@@ -40,6 +40,9 @@ mod identity_field {
 /// The maximum bytes of a schema URL that go into an identity. The limit is needed because every point repeats the URL.
 const SCHEMA_URL_BYTES_MAX: usize = 256;
 
+/// What an attribute is taken to cost beside its key and value.
+const ATTRIBUTE_BYTES: usize = 16;
+
 /// The typical size of an identity without its resource, used as the initial capacity.
 const IDENTITY_BYTES_USUAL: usize = 512;
 
@@ -70,7 +73,7 @@ struct Attributes {
     /// The details that distinguish series although no tag shows them: the schema URL, and each attribute's origin and
     /// type. Sorted.
     details: Vec<Vec<u8>>,
-    /// The size of all its tags in bytes.
+    /// The size in bytes of every tag that [`Attributes::count_tag`] has made.
     bytes: usize,
 }
 
@@ -150,12 +153,15 @@ impl<'r> Shared<'r> {
         Ok(shared)
     }
 
-    /// How many bytes each point copies: usually those of the tags. A host name or empty attributes count only if
-    /// there are more of them, so that they cannot be copied without a limit.
-    pub fn copied_bytes(&self) -> usize {
-        let Resource { hostname, attributes } = self.resource;
-        let tag_bytes = attributes.bytes + self.scope.bytes;
-        tag_bytes.max(hostname.len()).max(attributes.details.len() + self.scope.details.len())
+    /// The size of the tags' keys and values, of which each point gets a copy.
+    pub fn tag_bytes(&self) -> usize {
+        self.resource.attributes.bytes + self.scope.bytes
+    }
+
+    /// What else each point copies: the host name, and [`ATTRIBUTE_BYTES`] for each attribute, even an empty one.
+    pub fn other_bytes(&self) -> usize {
+        let attributes = self.resource.attributes.details.len() + self.scope.details.len();
+        self.resource.hostname.len() + ATTRIBUTE_BYTES * attributes
     }
 
     /// Adds the name of an `InstrumentationScope`.
@@ -236,7 +242,7 @@ impl Series {
         number_and_sort(&mut tags);
 
         // The listener's saved state holds hashes of these bytes, so the layout must not change.
-        let mut identity = Vec::with_capacity(IDENTITY_BYTES_USUAL + 2 * shared.copied_bytes());
+        let mut identity = Vec::with_capacity(IDENTITY_BYTES_USUAL + 2 * shared.tag_bytes());
         put_bytes(identity_field::NAME, name.as_bytes(), &mut identity);
         put_bytes(identity_field::KIND, &[kind as u8], &mut identity);
         put_bytes(identity_field::HOSTNAME, shared.resource.hostname.as_bytes(), &mut identity);
