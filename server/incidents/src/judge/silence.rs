@@ -8,7 +8,7 @@ use metlog_model::time::{DAY, MINUTE, minute_of};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// No shorter pause is a silence, however busy a service is: its rows arrive in batches.
+/// A pause must be longer than this to be a silence, since even a busy service's rows arrive in batches.
 pub(super) const SILENCE_MIN: Micros = MINUTE;
 /// Fewer minutes with rows show neither a rate nor a schedule.
 const BUSY_MINUTES_MIN: usize = 5;
