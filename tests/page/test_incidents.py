@@ -252,8 +252,8 @@ class Opened:
 
 
 def test_reload_opens_only_new_objects(metlog):
-    def store(ages):
-        traffic = Traffic()
+    def store(ages, now=None):
+        traffic = Traffic(now)
         for ago in ages:
             traffic.span("api", ago, CLIENT, traffic.span("api", ago), about=REDIS)
         traffic.send(metlog)
@@ -267,9 +267,13 @@ def test_reload_opens_only_new_objects(metlog):
         assert "Redis" in metlog.get("/").decode()
         return opened.take()
 
-    # A scan of fewer than eight small objects is not worth caching.
+    # A scan of fewer than eight small objects is not worth caching. Some scans read only one hour, so that hour must
+    # have all eight.
+    now = time.time()
+    if now % 3600 < 90:
+        now -= now % 3600
     for age in range(10, 90, 10):
-        old = store(range(age, age + 10))
+        old = store(range(age, age + 10), now)
     opened = Opened({path.parent for path in old})
     with opened.events:
         assert load() >= old
