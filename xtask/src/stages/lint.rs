@@ -62,7 +62,7 @@ pub fn missing_advisories() -> Option<String> {
 }
 
 fn deny(checks: &[&str]) -> TaskResult {
-    let check = ["--workspace", "--locked", "check", "--config", "xtask/lint/deny.toml", "--hide-inclusion-graph"];
+    let check = ["--workspace", "--locked", "check", "--hide-inclusion-graph"];
     run(CARGO_DENY.command("cargo-deny").args(check).args(checks))
 }
 

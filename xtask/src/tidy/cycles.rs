@@ -16,28 +16,16 @@ struct Import<'a> {
     module: &'a str,
 }
 
-/// Which modules below a crate's top level are looked at.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Scope {
-    Directories,
-    DirectoriesAndFiles,
-}
-
 /// Reports the cycles that the rule forbids.
 pub fn check(sources: &[Source], breaches: &mut Vec<String>) {
-    for cycle in cycles(sources, Scope::Directories) {
+    for cycle in cycles(sources) {
         let steps = cycle.iter().map(|step| format!("{} imports {}", step.file.display(), step.module));
         breaches.push(format!("import cycle: {}", steps.collect::<Vec<_>>().join(", ")));
     }
 }
 
-/// A file of each cycle, including those between the files of one directory.
-pub fn between_files(sources: &[Source]) -> Vec<&Path> {
-    cycles(sources, Scope::DirectoriesAndFiles).iter().map(|cycle| cycle[0].file).collect()
-}
-
 /// The shortest cycle through each module of each crate, once.
-fn cycles(sources: &[Source], scope: Scope) -> Vec<Vec<Import<'_>>> {
+fn cycles(sources: &[Source]) -> Vec<Vec<Import<'_>>> {
     let test_modules: Vec<PathBuf> = sources.iter().flat_map(|(file, text)| test_modules(file, text)).collect();
     let is_of_test =
         |file: &Path| is_test(file) || test_modules.iter().any(|it| file.with_extension("").starts_with(it));
@@ -45,7 +33,7 @@ fn cycles(sources: &[Source], scope: Scope) -> Vec<Vec<Import<'_>>> {
     let directories: BTreeSet<&Path> = sources.iter().flat_map(|(file, _)| file.ancestors().skip(1)).collect();
     let mut cycles = Vec::new();
     for (parent, text) in sources.iter().filter(|(file, _)| directories.contains(&*directory_of(file))) {
-        let Some(graph) = graph(parent, text, &sources, scope) else { continue };
+        let Some(graph) = graph(parent, text, &sources) else { continue };
         let mut seen = BTreeSet::new();
         for cycle in graph.keys().filter_map(|module| shortest_cycle(&graph, module)) {
             if seen.insert(cycle.iter().copied().collect::<BTreeSet<_>>()) {
@@ -58,7 +46,7 @@ fn cycles(sources: &[Source], scope: Scope) -> Vec<Vec<Import<'_>>> {
 }
 
 /// The imports between the modules inside a module; `None` if it is not in a crate's `src`.
-fn graph<'a>(parent: &Path, parent_text: &'a str, sources: &[&'a Source], scope: Scope) -> Option<Graph<'a>> {
+fn graph<'a>(parent: &Path, parent_text: &'a str, sources: &[&'a Source]) -> Option<Graph<'a>> {
     let directory = directory_of(parent);
     let path = directory.strip_prefix(directory.ancestors().find(|it| it.ends_with("src"))?).ok()?;
     let from_root = path.iter().fold("crate::".to_owned(), |prefix, name| prefix + &name.to_string_lossy() + "::");
@@ -66,7 +54,8 @@ fn graph<'a>(parent: &Path, parent_text: &'a str, sources: &[&'a Source], scope:
     let mut graph = Graph::new();
     for (file, text) in sources.iter().filter(|(file, _)| file != parent) {
         let Ok(inside) = file.strip_prefix(&directory) else { continue };
-        if scope == Scope::Directories && path.iter().count() > 0 && inside.iter().count() == 1 {
+        // Below the top level, the files of one directory may import each other.
+        if path.iter().count() > 0 && inside.iter().count() == 1 {
             continue;
         }
         let module = inside.iter().next().and_then(|first| first.to_str()).unwrap_or_default().trim_end_matches(".rs");

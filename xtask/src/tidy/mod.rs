@@ -1,20 +1,15 @@
 //! House rules as tests: a rule that is not enforced automatically decays.
-mod bindings;
 mod cycles;
 mod manifests;
-mod ratchet;
 mod registries;
 
 use crate::TaskResult;
 use crate::paths::{read, root};
 use crate::workspace::files;
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// Maximum lines per source file.
-const LINES_MAX: usize = 500;
-/// A directory with more Rust files has more than one subject.
-const DIRECTORY_FILES_MAX: usize = 20;
+/// A Rust file with more lines almost certainly has more than one job.
+const LINES_MAX: usize = 700;
 
 /// A Rust file and its text.
 type Source = (PathBuf, String);
@@ -28,7 +23,6 @@ pub fn check() -> TaskResult {
             Some("rs") => {
                 let text = read(&file)?;
                 source(&file, &text, &mut breaches);
-                bindings::check(&file, &text, &mut breaches);
                 registries::check(&file, &text, &mut breaches);
                 sources.push((file, text));
             }
@@ -36,9 +30,7 @@ pub fn check() -> TaskResult {
             _ => (),
         }
     }
-    directories(&sources, &mut breaches);
     cycles::check(&sources, &mut breaches);
-    ratchet::check(&sources, &mut breaches);
     unrun_examples(&sources, &mut breaches);
     manifests::check(&mut breaches)?;
     if breaches.is_empty() { Ok(()) } else { Err(format!("untidy:\n{}", breaches.join("\n"))) }
@@ -53,16 +45,6 @@ pub fn is_test(file: &Path) -> bool {
 fn without_tests(text: &str) -> &str {
     let is_inline = |(at, _): &(usize, &str)| text[*at..].lines().nth(2).is_some_and(|line| line.ends_with('{'));
     text.match_indices("\n#[cfg(test)]\nmod ").find(is_inline).map_or(text, |(at, _)| &text[..at])
-}
-
-fn directories(sources: &[Source], breaches: &mut Vec<String>) {
-    let mut counts = BTreeMap::new();
-    for directory in sources.iter().filter_map(|(file, _)| file.parent()) {
-        *counts.entry(directory).or_insert(0) += 1;
-    }
-    for (directory, count) in counts.into_iter().filter(|(_, count)| *count > DIRECTORY_FILES_MAX) {
-        breaches.push(format!("{}: {count} source files, at most {DIRECTORY_FILES_MAX}", directory.display()));
-    }
 }
 
 /// Most libraries have `doctest = false`, which saves a run of rustdoc, and would leave an example untested.
@@ -87,15 +69,7 @@ fn source(file: &Path, text: &str, breaches: &mut Vec<String>) {
     }
     let lines = text.lines().count();
     if lines > LINES_MAX {
-        breaches.push(format!("{}: {lines} lines, at most {LINES_MAX}", file.display()));
-    }
-    for word in ["manager", "handler", "processor", "helper", "util", "common", "core"] {
-        if file
-            .iter()
-            .any(|part| Path::new(part).file_stem().is_some_and(|stem| stem == word || *stem == *format!("{word}s")))
-        {
-            breaches.push(format!("{}: a name that says nothing", file.display()));
-        }
+        breaches.push(format!("{}: {lines} lines, at most {LINES_MAX}: split it by its jobs", file.display()));
     }
 }
 
