@@ -227,7 +227,7 @@ fn carbon() -> TaskResult {
     run(cargo_test(&["--test", "peers", "carbon::", "--", "--ignored"]).env("METLOG_TEST_VENV", GRAPHITE.path()))
 }
 
-/// The Rust tests that need the S3 server in `sink/s3`. The first command also builds the server as a program.
+/// The Rust tests that need the S3 server in `sink/s3-tests`. The first command also builds the server as a program.
 fn s3() -> TaskResult {
     run(&mut cargo_test(&["--features", "metlog-s3-tests/run", "--test", "s3"]))?;
     run(&mut cargo_test(&["--test", "binary", "s3::", "--", "--ignored"]))

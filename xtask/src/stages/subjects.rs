@@ -8,7 +8,7 @@ use std::path::Path;
 /// A stage, the paths of its own tests, and the paths of the code that it checks. Each path is a prefix.
 #[rustfmt::skip]
 const SUBJECTS: &[(&str, &str, &str)] = &[
-    ("simulations", "query warehouse listener sink schemas mesh server/fleet server/incidents", "xtask/libraries"),
+    ("simulations", "query warehouse listener sink schemas support mesh server/fleet server/incidents", ""),
     ("page", "", "tests/page server/web server/reports server/incidents server/src cli/src/commands/up"),
     ("views", "tests/page", "server/web server/reports server/incidents query/filter query/engine"),
     ("clients", "clients/js clients/python", "schemas/examples schemas/wire listener/src/senders"),
@@ -28,11 +28,11 @@ const SUBJECTS: &[(&str, &str, &str)] = &[
     ("flight", "", "tests/query query/engine server/http server/src"),
     ("iceberg", "tests/engines", "warehouse server/http"),
     ("otlp", "", "tests/tracing schemas/formats listener/src/intake query/traces query/engine"),
-    ("s3", "sink/s3 cli/tests/binary/s3.rs", "sink warehouse cli/daemon"),
+    ("s3", "sink/s3-tests cli/tests/binary/s3.rs", "sink warehouse cli/daemon"),
     ("notebook", "tests/query/notebook.py", "query/engine clients/python/src docs/reference/querying.md"),
 ];
 /// The code that every stage builds on.
-const FOUNDATIONS: &str = "Cargo. rust-toolchain.toml schemas/model schemas/runtime xtask/src/stages \
+const FOUNDATIONS: &str = "Cargo. rust-toolchain.toml schemas/model support/runtime xtask/src/stages \
                            tests/support tests/environments tests/conftest.py tests/pytest.ini";
 
 /// The paths of a stage's own tests.

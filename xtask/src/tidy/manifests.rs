@@ -62,8 +62,8 @@ pub fn check(breaches: &mut Vec<String>) -> TaskResult {
     let with_features =
         |selection: &[&str]| tree(&[selection, &["--prefix", "none", "--format", "{p} [{f}]"]].concat());
     let tests = with_features(&["--workspace"])?;
-    shared_build(&with_features(&["--edges", "normal,build"])?, &tests, "xtask/features", breaches);
-    shared_build(&with_features(&["--package", "metlog-test-libraries"])?, &tests, "xtask/libraries", breaches);
+    shared_build(&with_features(&["--edges", "normal,build"])?, &tests, "support/test-features", breaches);
+    shared_build(&with_features(&["--package", "metlog-test-libraries"])?, &tests, "support/test-libraries", breaches);
     small_agent(&tree(&["--package", AGENT, "--edges", "normal,build", "--prefix", "none"])?, breaches);
     let released = with_features(&["--package", BINARY, "--package", AGENT, "--edges", "normal,build"])?;
     no_test_features(&released, breaches);
@@ -168,7 +168,7 @@ mod tests {
     #[test]
     fn reports_features_that_only_the_tests_turn_on() {
         let mut breaches = Vec::new();
-        shared_build("a v1 [x]\nb v1 [] (*)", "a v1 [x,y]\nb v1 []\nc v1 []", "xtask/features", &mut breaches);
+        shared_build("a v1 [x]\nb v1 [] (*)", "a v1 [x,y]\nb v1 []\nc v1 []", "support/test-features", &mut breaches);
         assert_eq!(breaches.len(), 1);
         assert!(breaches[0].starts_with("a v1 [x]: "));
     }
