@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.real_clock(reason="Cargo goes by the times of files, which are real for it")
+
 ROOT = Path(__file__).parents[2]
 LONG_AGO = 1_000_000_000
 

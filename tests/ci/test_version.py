@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.real_clock(reason="Cargo goes by the times of files, which are real for it")
+
 ROOT = Path(__file__).parents[2]
 DATE = "2026-03-04"
 

@@ -10,6 +10,7 @@ import tomllib
 import urllib.request
 from pathlib import Path
 
+import clock
 import pytest
 from metlog_process import TRACE_ADDRESSES, free_port, until
 
@@ -71,7 +72,11 @@ def test_listeners_behind_gateways_only_listen(render, agent_binary, tmp_path, k
     objects = render(listener={"kind": kind, "config": {**FORWARD, "access": TOKENS}})
     assert "args: [listen," in objects[kind, "listener"] and ("Deployment", "server") not in objects
     (tmp_path / "metlog.toml").write_text(config_of(objects, "listener"))
-    subprocess.run([agent_binary, "check", "--config", tmp_path / "metlog.toml"], env={"NODE_NAME": "n"}, check=True)
+    subprocess.run(
+        [agent_binary, "check", "--config", tmp_path / "metlog.toml"],
+        env=clock.variables() | {"NODE_NAME": "n"},
+        check=True,
+    )
 
 
 def test_only_a_server_with_a_replica_leaves_the_service_without_its_store(render, tmp_path):
@@ -157,7 +162,7 @@ def test_probes_pass_with_tls(render, binary, tmp_path, component, access):
             return False
 
     command = [binary, "serve" if component == "server" else "up", "--config", tmp_path / "metlog.toml"]
-    with subprocess.Popen(command, env={"NODE_NAME": "node-1"}) as process:
+    with subprocess.Popen(command, env=clock.variables() | {"NODE_NAME": "node-1"}) as process:
         try:
             until("the probe passes", passes, 60)
         finally:

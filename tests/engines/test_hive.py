@@ -16,6 +16,8 @@ from path_guide import PAGE, open_guide
 from s3_server import CREDENTIALS
 from sample_warehouse import RECENT_DAY, SKETCH_JAR, SampleWarehouse, split_statements
 
+pytestmark = pytest.mark.real_clock(reason="the sample warehouse has real dates, because Spark reads it from SeaweedFS")
+
 
 @contextlib.contextmanager
 def run_hive(binary, jars, directory):

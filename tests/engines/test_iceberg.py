@@ -1,10 +1,10 @@
 """PyIceberg and DuckDB read the Iceberg export, directly and through the REST catalog."""
 
-import datetime
 import importlib.resources
 import json
 import re
 
+import clock
 import duckdb
 import pyarrow
 import pytest
@@ -26,6 +26,8 @@ from sample_warehouse import (
     page_views,
 )
 from stub_store import RemoteMetlog
+
+pytestmark = pytest.mark.real_clock(reason="the sample warehouse has real dates, because Spark reads it from SeaweedFS")
 
 
 def line_of_manual(engine, url):
@@ -191,7 +193,7 @@ def test_catalog_lists_what_exists_and_refuses_the_rest(exported, catalog):
 
 
 def test_late_rows_are_found_without_opening_other_objects(exported):
-    since = datetime.datetime.now(datetime.UTC).isoformat()
+    since = clock.utc().isoformat()
     exported.store([json.dumps({"type": "page", "payload": "late", "timestamp": f"{OLD_DAY}T03:30:00Z"})])
     exported.run("compact")
     scan = load(exported, "messages").scan(f"received_at >= '{since}'")

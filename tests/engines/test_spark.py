@@ -15,6 +15,10 @@ from s3_server import CREDENTIALS, create_bucket
 from sample_warehouse import OLD_DAY, REPOSITORY, SKETCH_JAR, TABLES, TODAY
 from stub_store import RemoteMetlog
 
+pytestmark = pytest.mark.real_clock(
+    reason="all tests share a JVM, and SeaweedFS checks its signatures by the real clock"
+)
+
 END = TODAY + datetime.timedelta(2)
 HOME = Path(pyspark.__file__).parent
 CLUSTER = "local-cluster[2,1,512]"

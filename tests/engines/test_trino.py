@@ -10,6 +10,8 @@ import trino
 from metlog_process import free_port, until
 from sample_warehouse import TABLES
 
+pytestmark = pytest.mark.real_clock(reason="the sample warehouse has real dates, because Spark reads it from SeaweedFS")
+
 
 def write_properties(path, *lines):
     path.parent.mkdir(parents=True, exist_ok=True)

@@ -6,8 +6,8 @@ import io
 import itertools
 import shutil
 import threading
-import time
 
+import clock
 import pyarrow.parquet
 import pytest
 import requests
@@ -73,7 +73,7 @@ def test_a_counter_is_acknowledged_once_its_window_is_stored(listener, store):
 
 
 def test_an_outage_holds_requests_and_their_retries_and_then_refuses_new_ones(listener, store):
-    span = {"traceId": "1" * 32, "id": "2" * 16, "name": "held", "timestamp": time.time_ns() // 1000, "duration": 5}
+    span = {"traceId": "1" * 32, "id": "2" * 16, "name": "held", "timestamp": clock.now_ns() // 1000, "duration": 5}
     url = f"http://127.0.0.1:{listener.ports['zipkin']}/api/v2/spans"
     numbers = itertools.count()
 

@@ -13,6 +13,7 @@ import urllib.parse
 import urllib.request
 from collections import Counter
 
+import clock
 import pytest
 from http_stub import Stub
 from metlog_process import Metlog, all_stored, until
@@ -176,7 +177,7 @@ def test_frozen_listener_is_partial_until_it_is_gone(start, tmp_path):
 
 
 def test_traces_series_and_senders_span_listeners(start):
-    listeners, server, now = [start("a"), start("b")], start("server", "serve"), int(time.time() * 1e6)
+    listeners, server, now = [start("a"), start("b")], start("server", "serve"), int(clock.now() * 1e6)
     trace = bytes(15) + b"\x07"
     for number, listener in enumerate(listeners, 1):
         span = (trace, number.to_bytes(8, "big"), (number - 1).to_bytes(8, "big"), "get", now * 1000, 5000, {}, [])
@@ -357,5 +358,5 @@ def test_a_quiet_service_that_fails_is_listed_among_many(start):
             names = [f"busy{number}" for number in range(first, first + 30)]
             deliver(server, [json.dumps({"type": "t", "logger": name, "severity": 6}) for name in names])
     deliver(server, [json.dumps({"type": "t", "logger": "quiet", "severity": 3})])
-    page = server.get(f"/services?from={int(time.time()) - 600}&to={int(time.time()) + 600}").decode()
+    page = server.get(f"/services?from={int(clock.now()) - 600}&to={int(clock.now()) + 600}").decode()
     assert ">quiet</a>" in page and "Showing 201 of 211 services" in page

@@ -13,6 +13,7 @@ from collections import Counter
 from pathlib import Path
 
 import backups
+import clock
 import pyarrow
 import pyarrow.parquet
 import pytest
@@ -143,7 +144,7 @@ def test_each_row_is_stored_once_through_kills_and_faults(site):
             # Three hours make three objects, so that a kill can leave part of a segment.
             for hour in range(3):
                 payloads = [f"{name} {nth} {hour} {row}" for row in range(50)]
-                stamp = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() - 3600 * hour))
+                stamp = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(clock.now() - 3600 * hour))
                 send(host, *payloads, timestamp=stamp)
                 sent[name] += payloads
             received = host.ledger()["received"]
@@ -570,7 +571,7 @@ def test_the_labels_of_a_stream_are_forwarded_once(site):
     gateway = site.gateway()
     host = site.host("web", gateway)
     label = "a-label-of-the-stream"
-    body = {"streams": [{"stream": {"pod": label}, "values": [[str(time.time_ns()), line] for line in "abc"]}]}
+    body = {"streams": [{"stream": {"pod": label}, "values": [[str(clock.now_ns()), line] for line in "abc"]}]}
     status, _ = request(host.intake, "/loki/api/v1/push", {"Content-Type": "application/json"}, json.dumps(body))
     assert status == 204
     all_stored(host)

@@ -10,6 +10,7 @@ import subprocess
 import time
 from pathlib import Path
 
+import clock
 import pytest
 import requests
 from carbon_cache import CarbonCache
@@ -129,14 +130,14 @@ def test_a_new_carbon_gets_what_the_first_got_live(start, tmp_path):
         # One listener stores nothing while the test runs.
         stored = start("web.1", live.ports["plaintext"], listener=f'otlp_http = "127.0.0.1:{otlp}"\n')
         unstored = start("web-2", live.ports["plaintext"], command="listen", roll="1h")
-        first = int(time.time()) - 5
+        first = int(clock.now()) - 5
         for _ in range(40):
             metlog = chance.choice([stored, unstored])
-            lines = workload(chance, int(time.time())).splitlines()
+            lines = workload(chance, int(clock.now())).splitlines()
             # Carbon gets a value with its own time only when its segment is stored.
             metlog.send(metlog.statsd, ["\n".join(line for line in lines if metlog is stored or "|T" not in line)])
             time.sleep(chance.choice([0.05, 0.1, 0.6]))
-        now = int(time.time())
+        now = int(clock.now())
         point = {"startTimeUnixNano": f"{now - 1}000000000", "timeUnixNano": f"{now}000000000", "asInt": "5"}
         metric = {"name": "of_otlp", "sum": {"aggregationTemporality": 1, "isMonotonic": True, "dataPoints": [point]}}
         body = {"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]}
@@ -144,7 +145,7 @@ def test_a_new_carbon_gets_what_the_first_got_live(start, tmp_path):
         all_stored(stored)
         assert stored.one("select sum(count) from metrics where name = 'of_otlp'") == 5
         last = now + IDLE_SECONDS + 2
-        until("every series has ended", lambda: time.time() > last + 2)
+        until("every series has ended", lambda: clock.now() > last + 2)
         assert unstored.ledger()["stored"] == 0
 
         expected = resent(stored, first, last)
@@ -173,24 +174,26 @@ def until_passes(check):
 
 
 def test_any_part_of_a_merged_range_is_sent_as_it_was(start, clock):
+    clock.set(LAST_MINUTE - 60)
     chance = random.Random(1)
     carbon = Carbon()
-    metlog = start("it's", carbon.port, graphite=BY_HOST + "legacy_namespace = true\n", environment=clock.environment)
+    metlog = start("it's", carbon.port, graphite=BY_HOST + "legacy_namespace = true\n")
     metlog.stop()
     metlog.config.write_text(metlog.config.read_text().replace("[90]", "[50, 99.9, -5]"))
     # The range spans two days.
     first = LAST_MINUTE + 52
     clock.set(first + 3)
-    started = time.time()
     metlog.start()
     for _ in range(30):
-        now = first + 3 + int(time.time() - started)
+        now = int(clock.now())
         metlog.send(metlog.statsd, [workload(chance, now)])
         time.sleep(chance.choice([0.05, 0.1, 0.7]))
     last = now + IDLE_SECONDS + 3
-    until("every series has ended", lambda: first + 3 + time.time() - started > last + 1)
+    until("every series has ended", lambda: clock.now() > last + 1)
     metlog.stop()
     carbon.close()
+    # Only hours that have ended are merged.
+    clock.set(last + 86_400)
     subprocess.run([metlog.binary, "compact", "--config", metlog.config], check=True, timeout=120)
     warehouse = Path(re.search(r'"file://(.*)"', metlog.config.read_text())[1])
     assert [file for file in warehouse.rglob("*.parquet") if "merged" in str(file) and "metrics" in file.parts]
@@ -207,12 +210,12 @@ def total(points, path):
 
 def test_hosts_with_the_same_paths_must_be_chosen_or_combined(start):
     carbon = Carbon()
-    first = int(time.time()) - 60
+    first = int(clock.now()) - 60
     listeners = {count: start(name, carbon.port, graphite="") for name, count in [("a", 1), ("b", 10)]}
     for count, metlog in listeners.items():
         metlog.send(metlog.statsd, [f"n:{count}|c\nn:{100 * count}|c|T{first}"])
     until("both windows have closed", lambda: metlog.one("select sum(count) from metrics") == 1111)
-    last = time.time()
+    last = clock.now()
     done = resend(metlog, first, last)
     assert done.returncode == 2 and "the hosts a, b would get the same paths" in done.stderr
     for arguments, expected in [
@@ -229,14 +232,14 @@ def test_hosts_with_the_same_paths_must_be_chosen_or_combined(start):
 def test_a_counter_with_and_without_timestamps_keeps_its_total(start):
     carbon = Carbon()
     metlog = start("a", carbon.port, idle_seconds=300)
-    first = time.time() - 5
+    first = clock.now() - 5
     path = "hosts.a.stats.counters.n.count"
     metlog.send(metlog.statsd, ["n:10|c"])
     until("carbon has the window", lambda: total(carbon.last(), path) == 10)
-    metlog.send(metlog.statsd, [f"n:1|c|T{int(time.time())}"])
+    metlog.send(metlog.statsd, [f"n:1|c|T{int(clock.now())}"])
     until("carbon has both counts", lambda: total(carbon.last(), path) == 11)
-    last = time.time()
-    until("the last window is surely closed", lambda: time.time() > last + 2)
+    last = clock.now()
+    until("the last window is surely closed", lambda: clock.now() > last + 2)
     done = resend(metlog, first, last)
     assert done.returncode == 0 and "both with and without `|T`" in done.stderr, done
     assert total(carbon.last(), path) == 11
@@ -246,13 +249,13 @@ def test_a_counter_with_and_without_timestamps_keeps_its_total(start):
 def test_a_timestamp_long_before_the_range_is_warned_of(start):
     carbon = Carbon()
     metlog = start("a", carbon.port, idle_seconds=300)
-    first = time.time() - 5
+    first = clock.now() - 5
     path = "hosts.a.stats.counters.n.count"
     metlog.send(metlog.statsd, ["n:10|c"])
     until("carbon has the window", lambda: total(carbon.last(), path) == 10)
     metlog.send(metlog.statsd, [f"n:500|c|T{int(first) - 3600}"])
     until("carbon has both counts", lambda: total(carbon.last(), path) == 510)
-    done = resend(metlog, first, time.time())
+    done = resend(metlog, first, clock.now())
     assert done.returncode == 0 and "both with and without `|T`" in done.stderr, done
     carbon.close()
 
@@ -260,7 +263,7 @@ def test_a_timestamp_long_before_the_range_is_warned_of(start):
 def test_an_aggregator_gets_nothing_unless_forced(start):
     carbon = Carbon()
     metlog = start("a", carbon.port, graphite="running_totals = false\n")
-    first = time.time() - 5
+    first = clock.now() - 5
 
     def added():
         return sum(float(line.split()[1]) for line in carbon.lines if line.startswith("stats.counters.n.count "))
@@ -268,10 +271,10 @@ def test_an_aggregator_gets_nothing_unless_forced(start):
     metlog.send(metlog.statsd, ["n:7|c"])
     until("the aggregator has the count", lambda: added() == 7)
     for arguments in [[], ["--address", f"127.0.0.1:{carbon.port}"]]:
-        done = resend(metlog, first, time.time(), *arguments)
+        done = resend(metlog, first, clock.now(), *arguments)
         assert done.returncode == 2 and "twice" in done.stderr and added() == 7
-    assert total(resent(metlog, first, time.time()), "stats.counters.n.count") == 7
-    assert resend(metlog, first, time.time(), "--force").returncode == 0 and added() == 14
+    assert total(resent(metlog, first, clock.now()), "stats.counters.n.count") == 7
+    assert resend(metlog, first, clock.now(), "--force").returncode == 0 and added() == 14
     carbon.close()
 
 
@@ -280,7 +283,7 @@ def test_rows_that_cannot_be_read_are_reported_and_not_replaced_by_zeros(start, 
     """The listener is down, or else outside the fleet."""
     carbon = Carbon()
     metlog = start("a", carbon.port, fleet="" if is_killed else "enabled = false\n", roll="1h", idle_seconds=300)
-    first = time.time() - 5
+    first = clock.now() - 5
     path = "hosts.a.stats.counters.n.count"
     metlog.send(metlog.statsd, ["n:1|c"])
     until("carbon has the first count", lambda: total(carbon.last(), path) == 1)
@@ -292,7 +295,7 @@ def test_rows_that_cannot_be_read_are_reported_and_not_replaced_by_zeros(start, 
         announcement = tmp_path / "warehouse/listeners/of_a.json"
         until("it announces the count", lambda: json.loads(announcement.read_text())["ledger"]["held"])
         metlog.kill()
-    done = resend(metlog, first, time.time())
+    done = resend(metlog, first, clock.now())
     assert done.returncode == 1 and "may be missing" in done.stderr, done
     assert total(carbon.last(), path) == 11
     carbon.close()
@@ -300,7 +303,7 @@ def test_rows_that_cannot_be_read_are_reported_and_not_replaced_by_zeros(start, 
 
 def test_mistakes_are_named(start):
     metlog = start("a", free_port())
-    now = time.time()
+    now = clock.now()
     metlog.send(metlog.statsd, ["n:1|c"])
     until("the window has closed", lambda: metlog.one("select sum(count) from metrics") == 1)
     for times, arguments, code, message in [

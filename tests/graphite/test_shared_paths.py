@@ -3,10 +3,10 @@
 import json
 import random
 import statistics
-import time
 import urllib.parse
 from collections import Counter
 
+import clock
 import pytest
 from metlog_process import Carbon, until
 
@@ -54,7 +54,7 @@ def test_series_of_one_path_are_combined(start_metlog):
 def test_timestamped_gauges_of_one_path_add_their_latest_values(start_metlog):
     carbon = Carbon()
     metlog = start_metlog(carbon=carbon)
-    then = int(time.time()) - 120
+    then = int(clock.now()) - 120
     values = [(1, "c"), (10, "c++"), (100, "c")]
     metlog.send(metlog.statsd, ["\n".join(f"g:{value}|g|#lang:{lang}|T{then}" for value, lang in values)])
     assert until("carbon has it", lambda: carbon.last().get(("stats.gauges.g;lang=c", then))) == 110
@@ -65,7 +65,7 @@ def test_timestamped_values_add_up_across_segments_and_kills(start_metlog):
     chance = random.Random(0)
     carbon = Carbon()
     metlog = start_metlog(command="listen", carbon=carbon, roll="100ms")
-    then = int(time.time()) - 120
+    then = int(clock.now()) - 120
     counts = Counter()
     gauges = {}
     for step in range(1, 13):
@@ -90,7 +90,7 @@ def test_without_running_totals_the_points_add_up_to_the_count(start_metlog):
     carbon = Carbon()
     settings = f'[sink.graphite]\naddress = "127.0.0.1:{carbon.port}"\nrunning_totals = false\n'
     metlog = start_metlog(command="listen", extra=settings, roll="100ms")
-    then = int(time.time()) - 120
+    then = int(clock.now()) - 120
     for step, value in enumerate([1, 10, 100], 1):
         metlog.send(metlog.statsd, [f"n:{value}|c|T{then}"])
         until("its segment is stored", lambda step=step: metlog.ledger()["stored"] == step)

@@ -7,6 +7,7 @@ import lzma
 import resource
 import subprocess
 
+import clock
 import requests
 from metlog_process import free_port, until
 
@@ -71,7 +72,7 @@ def test_rows_carry_their_path_and_lines_without_a_time_are_reported(start_metlo
 
 def test_local_time_missing_levels_and_plans_are_shown(start_metlog, tmp_path):
     log = tmp_path.resolve() / "<app>.log"
-    now = datetime.datetime.now(datetime.timezone(datetime.timedelta(hours=-5))).strftime("%F %T")
+    now = clock.utc().astimezone(datetime.timezone(datetime.timedelta(hours=-5))).strftime("%F %T")
     log.write_text("".join(f"{now} {level} Auftrag\n" for level in ["INFO", "FEHLER", "INFO"]))
     metlog = following(start_metlog, tmp_path)
     until("the zone is reported", lambda: "time_zone" in str(metlog.health()["warnings"]))

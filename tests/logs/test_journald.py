@@ -6,10 +6,10 @@ import os
 import shutil
 import struct
 import subprocess
-import time
 from pathlib import Path
 
 import backups
+import clock
 import pytest
 from metlog_process import all_stored, until
 
@@ -245,7 +245,7 @@ def test_lines_are_joined_and_parsed_before_the_priority_applies(start_metlog, t
 
 @pytest.mark.parametrize(("start_at", "kept"), [("end", []), ("24h", [1])])
 def test_first_start_skips_old_entries_and_no_later_ones(start_metlog, tmp_path, start_at, kept):
-    journal, an_hour_ago = tmp_path / "a.journal", int(time.time()) * 1_000_000 - HOUR - START
+    journal, an_hour_ago = tmp_path / "a.journal", int(clock.now()) * 1_000_000 - HOUR - START
     write(journal, [0])
     write(journal, [1], clock=an_hour_ago)
     metlog = following(start_metlog, tmp_path, f'start_at = "{start_at}"\n', roll="1h")

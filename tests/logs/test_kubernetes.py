@@ -202,6 +202,7 @@ def cluster(conda_program, tmp_path):
 
 
 @pytest.mark.full
+@pytest.mark.real_clock(reason="the API server dates its certificate by the real clock")
 def test_real_api_server_with_the_role_of_the_chart(start_metlog, cluster, conda_program, tmp_path):
     (port, authority, call), namespace, token = cluster, "/api/v1/namespaces/default", tmp_path / "token"
 

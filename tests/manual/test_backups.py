@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import threading
 
+import clock
 import pytest
 from manual_reader import Reader
 from metlog_process import Metlog, all_stored, until
@@ -24,7 +25,7 @@ class Sender:
         self.metlog, self.sent = metlog, 0
 
     def send(self):
-        now = datetime.datetime.now(datetime.UTC)
+        now = clock.utc()
         times = [(now - datetime.timedelta(hours=2 + age)).isoformat() for age in range(HOURS)]
         rows = [{"type": "t", "payload": str(self.sent + nth), "timestamp": at} for nth, at in enumerate(times)]
         self.metlog.send(self.metlog.metlog, map(json.dumps, rows))
@@ -91,6 +92,7 @@ def test_directory(binary, tmp_path):
 
 
 @pytest.mark.full
+@pytest.mark.real_clock(reason="SeaweedFS checks signatures and dates objects by the real clock")
 def test_bucket(binary, seaweedfs, tmp_path_factory):
     files, options = create_bucket(seaweedfs, "logs")
     folder = tmp_path_factory.mktemp("guide")

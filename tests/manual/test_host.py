@@ -1,8 +1,8 @@
 """The guide to a systemd host works as written, with Debian's node_exporter and a real journal file."""
 
 import subprocess
-import time
 
+import clock
 from manual_reader import Reader
 from remote_write import server
 
@@ -10,7 +10,7 @@ from remote_write import server
 def test_systemd_host_guide(binary, tmp_path):
     journal = tmp_path / "journal"
     journal.mkdir()
-    times = f"__REALTIME_TIMESTAMP={time.time_ns() // 1000}\n__MONOTONIC_TIMESTAMP=1\n_BOOT_ID={'a' * 32}\n"
+    times = f"__REALTIME_TIMESTAMP={clock.now_ns() // 1000}\n__MONOTONIC_TIMESTAMP=1\n_BOOT_ID={'a' * 32}\n"
     command = ["/lib/systemd/systemd-journal-remote", "--split-mode=none", f"--output={journal}/a.journal", "-"]
     subprocess.run(command, input=f"{times}SYSLOG_IDENTIFIER=sshd\nMESSAGE=hello\n\n", text=True, check=True)
     own_journal = f'[sink.parquet]\nroll_after = "2s"\n[listener.journald]\ndirectory = "{journal}"'

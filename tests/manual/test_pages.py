@@ -99,6 +99,7 @@ def test_nginx_guide(binary, conda_program, tmp_path):
 
 
 @pytest.mark.full
+@pytest.mark.real_clock(reason="SeaweedFS checks signatures and dates objects by the real clock")
 def test_s3_guide(binary, seaweedfs, tmp_path_factory):
     create_bucket(seaweedfs, "logs")
     options = {"ports": {8333: int(seaweedfs.rpartition(":")[2])}, "variables": CREDENTIALS}

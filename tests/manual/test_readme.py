@@ -7,8 +7,11 @@ import re
 import shlex
 import subprocess
 
+import pytest
 from manual_reader import ROOT, default_ports, reserve_offset
 from metlog_process import until
+
+pytestmark = pytest.mark.real_clock(reason="Cargo goes by the times of files, which are real for it")
 
 README = (ROOT / "README.md").read_text()
 # Build scripts that watch these would run again. They are set because `cargo xtask` is itself run by Cargo.

@@ -2,9 +2,9 @@
 
 import hashlib
 import shutil
-import time
 from pathlib import Path
 
+import clock
 import pytest
 from metlog_process import Metlog, all_stored, free_port, until
 from otlp_points import (
@@ -24,9 +24,10 @@ from otlp_points import (
     with_otlp,
 )
 from remote_write import api, url_of
+from shifted_clock import START
 
 # Ten minutes before a full hour, so that the rows of a series are in several objects.
-T = (int(time.time()) // 3600 - 4) * 3600 - 600
+T = (START // 3600 - 4) * 3600 - 600
 BOUNDS = [0.1, 0.25, 1, 2.5, 5, 10]
 
 
@@ -131,7 +132,7 @@ def test_delta_points_are_steady_even_if_the_next_is_late(start_metlog):
 def test_statsd_keeps_the_type_of_a_timer_through_a_kill_and_its_kinds_apart(start_metlog):
     rule = '[[privacy.rules]]\nfields = "secret"\naction = "drop"\n'
     metlog = with_otlp(start_metlog, roll="1h", statsd='idle_after = "2h"\n', extra=rule)
-    now = int(time.time())
+    now = int(clock.now())
     lines = ["items:3|h", "items:5|h", "size:2|d", "call:10:10:10:9000|ms", f"pool:20|g|T{now - 3000}"]
     lines += ["db.query:20|ms", "db.query.count:1|c", "login:40|ms", "login:1|c"] * 3
     metlog.send(metlog.statsd, ["\n".join(lines)])

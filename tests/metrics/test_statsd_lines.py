@@ -1,9 +1,9 @@
 """statsd lines from the socket to SQL, the Graphite sink and the Graphite API."""
 
 import json
-import time
 import urllib.parse
 
+import clock
 from metlog_process import Carbon, all_stored, until
 
 
@@ -42,7 +42,7 @@ def test_keeps_names_and_tags_in_other_scripts_apart(start_metlog):
 
 def test_serves_a_timestamped_counter_at_its_own_time(start_metlog):
     metlog = start_metlog()
-    then = int(time.time()) - 120
+    then = int(clock.now()) - 120
     metlog.send(metlog.statsd, [f"late:6|c|T{then}"])
     until("it is received", lambda: metlog.ledger()["received"] == 1)
     all_stored(metlog)
@@ -55,7 +55,7 @@ def test_serves_a_timestamped_counter_at_its_own_time(start_metlog):
 def test_sends_timestamped_values_to_carbon_at_their_own_time(start_metlog):
     carbon = Carbon()
     metlog = start_metlog(carbon=carbon)
-    then = int(time.time()) - 120
+    then = int(clock.now()) - 120
     lines = [f"late:6|c|T{then}", f"late:2|c|@0.5|T{then}", f"late:1|c|T{then - 60}", f"late:-5|g|#a:b|T{then}"]
     metlog.send(metlog.statsd, ["\n".join(lines)])
 

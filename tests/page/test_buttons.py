@@ -3,9 +3,9 @@
 import html
 import json
 import re
-import time
 import urllib.parse
 
+import clock
 import pytest
 from metlog_process import free_port, until
 from saved_reports import save, send
@@ -50,7 +50,7 @@ def firing(metlog):
 
 
 def test_metrics_alert_sees_a_stop_and_a_burst_from_any_range(metlog):
-    now = int(time.time())
+    now = int(clock.now())
     lines = [f"paid:600|c|T{now - 900}", f"sent:600|c|#to:a|T{now - 900}", f"sent:600|c|#to:b|T{now - 5}"]
     metlog.send(metlog.statsd, [*lines, f"queue:70|g|T{now - 5}"])
     until("the metrics", lambda: metlog.one("select count(*) from metrics") == 4)
@@ -70,7 +70,7 @@ def test_metrics_alert_sees_a_stop_and_a_burst_from_any_range(metlog):
 
 
 def test_the_offered_thresholds_of_a_service_fire_in_trouble(metlog):
-    now = time.time_ns()
+    now = clock.now_ns()
 
     def span(ago, ms, status):
         start = now - ago * 10**9
@@ -102,7 +102,7 @@ def test_the_offered_thresholds_of_a_service_fire_in_trouble(metlog):
 
 def test_new_exception_in_a_backlog_is_announced(metlog):
     for kind, minutes in [("Ongoing", [200, 1]), ("Over", [90, 80, 70]), ("Known", [3000, 30, 20, 1])]:
-        send(metlog, [time.time() - 60 * ago for ago in minutes], severity=3, fields={"exception.type": kind})
+        send(metlog, [clock.now() - 60 * ago for ago in minutes], severity=3, fields={"exception.type": kind})
     alert_on(metlog, metlog.get("/exceptions").decode())
     until("it fires", lambda: firing(metlog), 120)
     [rule] = json.loads(metlog.get("/api/alerts"))["rules"]
@@ -110,7 +110,7 @@ def test_new_exception_in_a_backlog_is_announced(metlog):
 
 
 def test_panels_keep_the_parameters_and_the_range_of_their_reports(metlog):
-    at = time.time() - 3 * 86_400
+    at = clock.now() - 3 * 86_400
     for logger, user in [("notes", "a"), ("mail", "b"), ("mail", "c")]:
         send(metlog, [at], logger=logger, fields={"user": user})
     for service, dashboard in [("notes", "New dashboard"), ("mail", "Mine"), ("", "Mine")]:

@@ -13,12 +13,12 @@ import requests
 from http_stub import Stub
 from metlog_process import all_stored, free_port, until
 from remote_write import series, write
-from shifted_clock import LAST_MINUTE
+from shifted_clock import LAST_MINUTE, START
 from web_pages import card, links, row, send_otlp, text, without_extent
 
 INTERNAL, SERVER, CLIENT, PRODUCER, CONSUMER = 1, 2, 3, 4, 5
 # Two hours ago, at the start of a minute.
-PAST = int(time.time()) // 60 * 60 - 7200
+PAST = START - 7200
 ACCESS = "".join(
     f'[[access.tokens]]\nname = "{name}"\nsha256 = "{hashlib.sha256(name.encode()).hexdigest()}"\n{rights}\n'
     for name, rights in [("root", 'role = "admin"'), ("reader", 'loggers = ["web"]')]
@@ -357,8 +357,9 @@ def test_silence_pages_after_two_minutes_unless_its_rows_may_be_late(start, cloc
     def alive(service):
         return [*yesterday, *range(deaths[service] - 1200, deaths[service] + 1, 15)]
 
+    clock.set(LAST_MINUTE - 60)
     port = free_port()
-    metlog = start(listener=f'http = "127.0.0.1:{port}"\n', environment=clock.environment)
+    metlog = start(listener=f'http = "127.0.0.1:{port}"\n')
     # Services that stop together would be one incident.
     deaths = {name: LAST_MINUTE + 600 * n + 5 for n, name in enumerate(["statsd", "otlp", "down", "behind"])}
     yesterday = range(LAST_MINUTE - 86_400 - 4500, LAST_MINUTE - 86_400 + 6300, 15)
@@ -388,8 +389,9 @@ def test_incidents_that_nobody_looked_at_outlast_their_past_and_a_restart(start,
                 traffic.span("vault", "GET /", 5)
         traffic.send(metlog)
 
+    clock.set(LAST_MINUTE - 60)
     onset = LAST_MINUTE - 600
-    metlog = start(ACCESS, token="root", environment=clock.environment)
+    metlog = start(ACCESS, token="root")
     # Requests that are stamped ahead keep the service from falling silent on a slow machine.
     send(onset + 3600, 7200)
     clock.set(onset + 2700)
@@ -421,13 +423,14 @@ def evaluate(metlog, clock, at):
 
 
 def test_receiver_is_told_of_the_start_and_the_end_but_not_of_a_restart(start, clock):
+    clock.set(LAST_MINUTE - 60)
     traffic = Traffic(LAST_MINUTE + 2100)
     for _ in traffic.requests(3300, 5):
         traffic.span("web", "GET /", 9, fails=abs(traffic.at - LAST_MINUTE) < 420)
 
     with Stub() as receiver:
         settings = f'[alert]\nincidents = true\nwebhook = "http://{receiver.address}/"\n'
-        metlog = start(settings, environment=clock.environment)
+        metlog = start(settings)
         traffic.send(metlog)
         evaluate(metlog, clock, LAST_MINUTE)
         [alert] = until("the start", lambda: told(receiver), 180)
@@ -472,8 +475,9 @@ def test_one_click_makes_an_alert_that_can_be_silenced(start, clock):
         response = requests.post(f"http://127.0.0.1:{metlog.http}{link}", form, allow_redirects=False, timeout=60)
         assert response.status_code == 303, text(response.text)
 
+    clock.set(LAST_MINUTE - 60)
     with Stub() as receiver:
-        metlog = start(f'[alert]\nwebhook = "http://{receiver.address}/"\n', environment=clock.environment)
+        metlog = start(f'[alert]\nwebhook = "http://{receiver.address}/"\n')
         link = dict(links(metlog.get("/incidents").decode()))["Alert on incidents"]
         assert json.loads(metlog.get("/api/alerts"))["rules"] == [], "nobody is told unasked"
         submit(link, {"action": "save"})

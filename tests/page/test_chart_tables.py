@@ -7,22 +7,25 @@ import json
 import math
 import random
 import re
-import time
 import urllib.parse
 from collections import Counter, defaultdict
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 from zoneinfo import ZoneInfo
 
+import clock
 import pytest
 import requests
 from metlog_process import all_stored, free_port, until
 from remote_write import series, write
 from saved_reports import NEW, dashboard, post, save, send
+from shifted_clock import START
 from web_pages import chart, links, rows, text
 
 HOUR = 3600
 DAY = 24 * HOUR
+# The start of today in UTC, where it is shortly after noon.
+MIDNIGHT = START // DAY * DAY
 # The clocks of Berlin go back on 26 October, and those of Los Angeles on 2 November.
 FIRST = int(datetime(2025, 10, 24, tzinfo=UTC).timestamp())
 ZONES = ["Europe/Berlin", "America/Los_Angeles", "Asia/Kolkata"]
@@ -297,28 +300,20 @@ def test_page_file_and_panel_equal_plain_python_in_three_zones(start_metlog):
     reader.check_histogram()
 
 
-def zone_at_noon():
-    """A zone in which it is now between noon and one, and the start of its day."""
-    now = int(time.time())
-    ahead = (12 - now % DAY // HOUR + 11) % 24 - 11
-    return f"Etc/GMT{-ahead:+d}", (now + ahead * HOUR) // DAY * DAY - ahead * HOUR
-
-
 def test_today_meets_yesterday_morning_and_yesterday_stays_yesterday(start_metlog):
     metlog = start_metlog()
-    zone, midnight = zone_at_noon()
     for hours, count in [(8, 5), (8 - 24, 4), (20 - 24, 30)]:
-        send(metlog, [midnight + hours * HOUR] * count)
-    today = {"from": "today", "zone": zone}
+        send(metlog, [MIDNIGHT + hours * HOUR] * count)
+    today = {"from": "today", "zone": "UTC"}
     assert "+25 %</b>, was 4<" in get(metlog, "/messages/chart", show="number", previous="true", **today)
     drawn = chart(get(metlog, "/messages/chart", every="1h", previous="true", **today))
     assert [values[8] for values in drawn["values"]] == [5, 4] and drawn["cut"] == [False, True]
     assert "messages 5 +25 % , was 4 " in text(get(metlog, "/services", service="shop", **today))
     assert "5 +25 %" in text(get(metlog, "/services", **today))
 
-    page = get(metlog, dict(links(get(metlog, "/messages/chart", show="number", zone=zone)))["Yesterday"])
+    page = get(metlog, dict(links(get(metlog, "/messages/chart", show="number", zone="UTC")))["Yesterday"])
     kept = save_chart(metlog, page)
-    assert big_numbers(get(metlog, kept, zone=zone)) == ["34"]
+    assert big_numbers(get(metlog, kept, zone="UTC")) == ["34"]
     shown = get(metlog, dashboard(metlog, kept, save_chart(metlog, page, keep_range="")), **today)
     assert big_numbers(shown) == ["34", "5"] and 'own-range">Yesterday<' in shown
 
@@ -328,16 +323,15 @@ def test_today_meets_yesterday_morning_and_yesterday_stays_yesterday(start_metlo
 
 def test_total_of_a_counter_has_its_incomplete_buckets(start_metlog):
     metlog = start_metlog()
-    zone, midnight = zone_at_noon()
     metlog.send(
-        metlog.statsd, [f"mails:{count}|c|T{midnight + hours * HOUR}" for hours, count in [(-30, 100), (9, 250)]]
+        metlog.statsd, [f"mails:{count}|c|T{MIDNIGHT + hours * HOUR}" for hours, count in [(-30, 100), (9, 250)]]
     )
     until("the counters", lambda: metlog.one("select count(*) from metrics") == 2)
-    page = get(metlog, "/series", name="mails", stat="count", every=DAY, zone=zone, **{"from": "-7d"})
+    page = get(metlog, "/series", name="mails", stat="count", every=DAY, zone="UTC", **{"from": "-7d"})
     assert [it for it in chart(page)["values"][0] if it] == [int(row["count"]) for row in in_file(metlog, page)]
     for summary, expected in [("sum", "350"), ("max", "250"), ("mean", "100")]:
         path = save_chart(metlog, page, **{"chart.type": "number", "chart.summary": summary})
-        assert big_numbers(get(metlog, path, zone=zone)) == [expected]
+        assert big_numbers(get(metlog, path, zone="UTC")) == [expected]
     rates = get(metlog, "/series", name="mails", **{"from": "-7d"})
     assert big_numbers(get(metlog, save_chart(metlog, rates, **{"chart.type": "number", "chart.summary": "sum"}))) == [
         "350"
@@ -347,7 +341,7 @@ def test_total_of_a_counter_has_its_incomplete_buckets(start_metlog):
 def test_every_type_of_chart_has_the_numbers_of_a_scraped_metric(start_metlog):
     port = free_port()
     metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n')
-    start = int(time.time()) // 60 * 60 - HOUR
+    start = int(clock.now()) // 60 * 60 - HOUR
     times = range(-600, 615, 15)
     sent = [series("memory_bytes", [(start + at, 2**34 + at) for at in times], instance="a")]
     for plan, per_second in [("free", 1), ("pro", 3)]:
@@ -381,7 +375,7 @@ def test_every_type_of_chart_has_the_numbers_of_a_scraped_metric(start_metlog):
 
 def test_file_of_a_top_list_has_times_as_times(start_metlog):
     metlog = start_metlog()
-    now = int(time.time())
+    now = int(clock.now())
     for user, times in [("ann", [now - 600, now - 60]), ("bob", [now - 300])]:
         send(metlog, times, fields={"user": user})
     page = get(metlog, "/messages/chart", measure="max", field="timestamp", by="user", show="top")
@@ -428,11 +422,10 @@ def test_titles_name_severities_and_shares_in_words(start_metlog):
 
 def test_funnel_of_today_meets_yesterday_at_the_same_hour(start_metlog):
     metlog = start_metlog()
-    zone, midnight = zone_at_noon()
     for hours, step in [(8, "visit"), (8 - 24, "visit"), (15 - 24, "paid")]:
-        send(metlog, [midnight + hours * HOUR], fields={"user": f"u{hours < 0}", "step": step})
+        send(metlog, [MIDNIGHT + hours * HOUR], fields={"user": f"u{hours < 0}", "step": step})
     keys = {"kind": "funnel", "step": ["fields.step=visit", "fields.step=paid"], "previous": "true", "by": "token"}
-    page = get(metlog, "/messages/chart", **keys, zone=zone, **{"from": "today"})
+    page = get(metlog, "/messages/chart", **keys, zone="UTC", **{"from": "today"})
     assert [row.split()[-3] for row in rows(page)] == ["1", "0"]
     file = [(row["period"], row["step_1"], row["step_2"]) for row in in_file(metlog, page)]
     assert file == [("current", "1", "0"), ("previous", "1", "0")]
@@ -453,7 +446,7 @@ def test_histogram_sets_a_low_extreme_apart(start_metlog):
 
 def test_one_filter_narrows_every_panel_that_it_can(start_metlog):
     metlog = start_metlog()
-    now = int(time.time())
+    now = int(clock.now())
     for country, count in [("DE", 2), ("FR", 5)]:
         send(metlog, [now - 60] * count, fields={"country": country})
         metlog.send(metlog.statsd, [f"orders:{10 * count}|c|#country:{country}|T{now - 60}"])
@@ -473,7 +466,7 @@ def test_one_filter_narrows_every_panel_that_it_can(start_metlog):
 
 def test_alerts_compare_the_last_of_several_measures(start_metlog):
     metlog = start_metlog()
-    now = time.time()
+    now = clock.now()
     send(metlog, [now - 7200], fields={"route": "/old", "status": 200, "ms": 1})
     for status in [200, 200, 200, 500]:
         send(metlog, [now - 9], fields={"route": "/pay", "status": status, "ms": 1})

@@ -10,13 +10,13 @@ import math
 import random
 import re
 import statistics
-import time
 import urllib.parse
 from collections import defaultdict
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 from zoneinfo import ZoneInfo
 
+import clock
 import pytest
 import requests
 from metlog_process import all_stored, free_port, until
@@ -237,7 +237,7 @@ def test_spans_are_weighted_by_sampling(start_metlog):
     port = free_port()
     metlog = start_metlog(listener=f'otlp_http = "127.0.0.1:{port}"\n')
     metlog.otlp = port
-    start = time.time_ns() - 60 * 10**9
+    start = clock.now_ns() - 60 * 10**9
     spans = [
         {"traceId": f"{ms:032x}", "spanId": f"{ms:016x}", "name": "pay", "traceState": state}
         | {"startTimeUnixNano": str(start), "endTimeUnixNano": str(start + ms * 10**6)}
@@ -252,9 +252,9 @@ def test_spans_are_weighted_by_sampling(start_metlog):
 
 def test_a_relative_range_has_all_of_its_first_day(start_metlog):
     metlog = start_metlog()
-    midnight = int(time.time()) // DAY * DAY - 2 * DAY
+    midnight = int(clock.now()) // DAY * DAY - 2 * DAY
     send(metlog, [midnight - 1, midnight, midnight + DAY - 1])
-    markup = result(metlog, every="1d", **{"from": f"-{int(time.time()) - midnight - DAY // 2}s"})
+    markup = result(metlog, every="1d", **{"from": f"-{int(clock.now()) - midnight - DAY // 2}s"})
     assert chart(markup)["values"][0][0] == 2 and [it["count"] for it in table_in_file(metlog, markup)][:2] == [
         "2",
         "0",
@@ -263,14 +263,14 @@ def test_a_relative_range_has_all_of_its_first_day(start_metlog):
 
 def test_a_group_without_the_field_takes_no_line(start_metlog):
     metlog = start_metlog()
-    send(metlog, [time.time() - 9] * 3, fields={"route": "/health"})
-    send(metlog, [time.time() - 9], fields={"route": "/pay", "ms": 7})
+    send(metlog, [clock.now() - 9] * 3, fields={"route": "/health"})
+    send(metlog, [clock.now() - 9], fields={"route": "/pay", "ms": 7})
     assert chart(result(metlog, measure="mean", field="ms", by="route", top=1))["names"] == ["/pay"]
 
 
 def test_a_field_that_no_row_has_is_named(start_metlog):
     metlog = start_metlog()
-    send(metlog, [time.time() - 9], fields={"route": "/pay"})
+    send(metlog, [clock.now() - 9], fields={"route": "/pay"})
     for typed, meant in [("host", "hostname"), ("tokens", "token"), ("message", "payload")]:
         assert f"<code>{typed}</code>. Did you mean <code>{meant}</code>?" in result(metlog, by=["route", typed])
     assert "None of these" not in result(metlog, by="route")
@@ -278,7 +278,7 @@ def test_a_field_that_no_row_has_is_named(start_metlog):
 
 def test_retention_that_ends_now_counts_the_returns_so_far(start_metlog):
     metlog = start_metlog()
-    noon = time.time() // DAY * DAY - DAY / 2
+    noon = clock.now() // DAY * DAY - DAY / 2
     for user, days_back in [("ann", [2, 1, 0]), ("bob", [2, 0]), ("cy", [2])]:
         send(metlog, [noon - back * DAY for back in days_back], fields={"user": user})
     until("all events", lambda: metlog.one("select count(*) from messages") == 6)
@@ -289,7 +289,7 @@ def test_retention_that_ends_now_counts_the_returns_so_far(start_metlog):
 
 def test_retention_has_the_returns_of_a_clock_that_is_ahead_on_its_page_and_in_its_file(start_metlog):
     metlog = start_metlog()
-    noon = time.time() // DAY * DAY - DAY / 2
+    noon = clock.now() // DAY * DAY - DAY / 2
     for user, days in [("ann", [0, 3]), ("bob", [0]), ("too late", [3])]:
         send(metlog, [noon + day * DAY for day in days], fields={"user": user})
     markup = result(metlog, kind="retention", zone="UTC", **{"from": "-7d"})
@@ -300,7 +300,7 @@ def test_retention_has_the_returns_of_a_clock_that_is_ahead_on_its_page_and_in_i
 
 def test_retention_with_too_many_periods_for_memory_counts_the_same(start_metlog):
     metlog = start_metlog()
-    noon = time.time() // DAY * DAY - DAY / 2
+    noon = clock.now() // DAY * DAY - DAY / 2
     for user, days_back in [("ann", [40, 39, 38]), ("bob", [40, 38]), ("cy", [40])]:
         send(metlog, [noon - back * DAY for back in days_back], fields={"user": user})
     # Returns are read for 30 more days, so the longer range has over 128 periods.
@@ -311,11 +311,11 @@ def test_retention_with_too_many_periods_for_memory_counts_the_same(start_metlog
 
 def test_the_extremes_of_every_column_of_times_are_times(start_metlog):
     metlog = start_metlog()
-    send(metlog, [time.time() - 9])
+    send(metlog, [clock.now() - 9])
     for field in ["timestamp", "received_at"]:
         markup = result(metlog, measure="max", field=field, by="type", show="top")
         [latest] = re.findall(r'<td class="n"><time datetime="([^"]+)"', markup)
-        assert abs(datetime.fromisoformat(latest).timestamp() - time.time()) < 3600
+        assert abs(datetime.fromisoformat(latest).timestamp() - clock.now()) < 3600
 
 
 def controls(page):
@@ -370,7 +370,7 @@ def alerts(metlog):
 
 def test_alerts_of_charts_fire_and_a_silent_group_is_zero(start_metlog):
     metlog = start_metlog()
-    now = time.time()
+    now = clock.now()
     send(metlog, [now - 7200], fields={"plan": "free", "user": "a"})
     send(metlog, [now - 9, now - 8], fields={"plan": "pro", "user": "b", "ms": 700})
     send(metlog, [now - 7], fields={"plan": "pro", "user": "c", "ms": 5})
@@ -404,7 +404,7 @@ def test_charts_take_the_variables_of_a_dashboard(start_metlog):
     metlog = start_metlog()
     odd = 'a" or ${plan} :to'
     for count, name in [(1, "free"), (2, "pro"), (4, odd), (8, "$plan")]:
-        send(metlog, [time.time() - 9] * count, fields={"plan": name})
+        send(metlog, [clock.now() - 9] * count, fields={"plan": name})
 
     def report(title, search, more):
         keys = {"query.kind": "measure", "query.show": "number", "query.filter": search}
@@ -433,7 +433,7 @@ def test_charts_take_the_variables_of_a_dashboard(start_metlog):
 def test_scraped_metrics_and_sums_of_gauges(start_metlog):
     port = free_port()
     metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n')
-    now = int(time.time())
+    now = int(clock.now())
 
     def growing(name, per_second, **labels):
         return series(name, [(now - 1800 + at, per_second * at) for at in range(0, 1200, 15)], job="shop", **labels)

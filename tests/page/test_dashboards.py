@@ -4,9 +4,9 @@ import csv
 import io
 import json
 import re
-import time
 import urllib.parse
 
+import clock
 from metlog_process import until
 from saved_reports import COUNTS, NEW, WITHIN, dashboard, minutes_ago, post, save, send
 from shifted_clock import LAST_MINUTE
@@ -22,7 +22,8 @@ BY_LOGGER = {
 
 
 def test_big_number_has_a_trend_and_is_never_stale(start_metlog, clock):
-    metlog = start_metlog(environment=clock.environment)
+    clock.set(LAST_MINUTE - 60)
+    metlog = start_metlog()
     send(metlog, [LAST_MINUTE - 60 * minutes for minutes in [90, 90, 30, 30, 20]])
     number = {"sql": COUNTS, "chart.type": "number"}
     path = dashboard(
@@ -104,8 +105,8 @@ def test_copy_that_replaces_a_panel_has_no_alert(start_metlog, tmp_path):
 
 def test_search_results_are_downloaded_as_text(start_metlog):
     metlog = start_metlog()
-    send(metlog, [time.time() - 5], payload='=HYPERLINK("x") :from', fields={"user": "u3"})
-    send(metlog, [time.time() - 5], payload="other")
+    send(metlog, [clock.now() - 5], payload='=HYPERLINK("x") :from', fields={"user": "u3"})
+    send(metlog, [clock.now() - 5], payload="other")
     offered = dict(links(metlog.get("/messages?filter=fields.user%3Du3").decode()))
 
     [row] = csv.DictReader(io.StringIO(metlog.get(offered["CSV"]).decode("utf-8-sig")))

@@ -9,6 +9,7 @@ import sys
 import time
 from pathlib import Path
 
+import clock
 import pytest
 from metlog_process import until
 from saved_reports import minutes_ago, send
@@ -89,7 +90,7 @@ def test_labels_of_pods_by_namespace_and_without_their_v(start_metlog):
     ]
     messages = [
         {"type": "line", "logger": logger, "fields": fields}
-        | {"timestamp": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() - 60 * minute))}
+        | {"timestamp": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(clock.now() - 60 * minute))}
         for logger, fields, minutes in sent
         for minute in minutes
     ]

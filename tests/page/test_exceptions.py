@@ -8,6 +8,7 @@ import time
 import urllib.parse
 from pathlib import Path
 
+import clock
 import requests
 from metlog_process import Receiver, free_port, until
 from web_pages import card, links, resource, rows, send_otlp, text
@@ -34,7 +35,7 @@ def raised(metlog, service, exception, version="1", hours_ago=0, said=""):
     fields = {"exception.type": exception, "exception.message": said, "service.version": version}
     message = {"type": "log", "logger": service, "severity": 3, "fields": fields}
     if hours_ago:
-        message["timestamp"] = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() - 3600 * hours_ago))
+        message["timestamp"] = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(clock.now() - 3600 * hours_ago))
     metlog.send(metlog.metlog, [json.dumps(message)])
     until("the message", lambda: count() > before)
 
@@ -166,7 +167,7 @@ def attributes(values):
 def log(metlog, service, *records, minutes_ago=1):
     """Sends records, which are errors unless they say otherwise."""
     before = metlog.one("select count(*) from messages")
-    usual = {"timeUnixNano": str(time.time_ns() - minutes_ago * 60 * 10**9), "severityNumber": 17}
+    usual = {"timeUnixNano": str(clock.now_ns() - minutes_ago * 60 * 10**9), "severityNumber": 17}
     scope = {"logRecords": [usual | {"body": any_value("request failed")} | record for record in records]}
     send_otlp(metlog, "logs", {"resourceLogs": [{"resource": resource(service), "scopeLogs": [scope]}]})
     until("the records", lambda: metlog.one("select count(*) from messages") == before + len(records))
@@ -249,7 +250,7 @@ def test_what_a_release_resolved_stays_so_in_its_new_groups(start_metlog):
 def test_spans_and_the_warnings_of_failed_requests_have_exceptions(start_metlog):
     metlog = start_with_otlp(start_metlog)
     java, node = printed("java")[0], printed("node")[0]
-    start = time.time_ns() - 61 * 10**9
+    start = clock.now_ns() - 61 * 10**9
 
     def span(number, status, stack=None):
         events = [{"name": "retry"}, {"name": "exception"} | thrown(stack)] if stack else []

@@ -7,6 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import clock
 import pytest
 from metlog_process import until
 
@@ -31,5 +32,7 @@ def test_example_sends_data(start_metlog, binary, tmp_path, name, command, query
     (tmp_path / "node_modules/metlog").symlink_to(CLIENTS / "js")
     (tmp_path / "metlog").symlink_to(binary)
     environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "PYTHONPATH": str(CLIENTS / "python/src")}
-    subprocess.run([*command, html.unescape(found[1])], check=True, cwd=tmp_path, env=environment, timeout=60)
+    subprocess.run(
+        [*command, html.unescape(found[1])], check=True, cwd=tmp_path, env=clock.variables() | environment, timeout=60
+    )
     until("it arrives", lambda: metlog.one(query) == 1)

@@ -7,7 +7,6 @@ import contextlib
 import os
 import socket
 import subprocess
-import time
 from pathlib import Path
 
 import requests
@@ -78,7 +77,7 @@ def browse(metlog, node_modules, overview):
     subprocess.run(["node", HERE / "first_incident.mjs", address, node_modules("browser"), *shots], check=True)
 
 
-def test_deploy_that_slows_and_breaks_a_service(start_metlog, node_modules):
+def test_deploy_that_slows_and_breaks_a_service(start_metlog, node_modules, clock):
     metlog = start_metlog()
     environment = {
         "METLOG_DESTINATION": f"127.0.0.1:{metlog.metlog}",
@@ -95,17 +94,16 @@ def test_deploy_that_slows_and_breaks_a_service(start_metlog, node_modules):
                 requests.get(f"http://127.0.0.1:{port}/notes/{n}", timeout=60)
             until("the spans", lambda: metlog.one("select count(*) from spans") == before + 20)
 
-    began = time.time()
+    began = clock.now()
     run(python, ["metlog"], "1.4.0")
     # The overview compares minutes.
-    last_minute = time.time() // 60
-    until("the next minute", lambda: time.time() // 60 > last_minute, 120)
-    deployed = time.time()
+    clock.set(clock.now() // 60 * 60 + 60)
+    deployed = clock.now()
     run(python, ["metlog"], "1.5.0")
     run(["node", HERE / "apps/cards.mjs"], [], "7")
     until("the errors", lambda: metlog.one("select count(*) from messages where severity <= 3") == 10)
     # The period before the range has all of the old version.
-    end = max(time.time(), 2 * deployed - began) + 1
+    end = max(clock.now(), 2 * deployed - began) + 1
     browse(metlog, node_modules, f"/?from={int(deployed * 1000)}&to={int(end * 1000)}")
 
 

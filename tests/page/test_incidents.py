@@ -5,12 +5,13 @@ import json
 import os
 import re
 import struct
-import time
 import urllib.parse
 
+import clock
 import pytest
 from metlog_process import all_stored, free_port, until
 from saved_reports import NEW, save
+from shifted_clock import START
 from web_pages import card, chart, links, row, rows, send_otlp, text, without_extent
 
 SERVER, CLIENT = 2, 3
@@ -27,7 +28,7 @@ class Traffic:
     """Spans by their resource, at times before one moment."""
 
     def __init__(self, now=None):
-        self.now, self.spans = now or time.time(), {}
+        self.now, self.spans = now or clock.now(), {}
 
     def span(self, service, ago, kind=SERVER, parent=None, error=None, about=None, host="a", ms=10):
         start = int((self.now - ago) * 1e9)
@@ -73,7 +74,7 @@ def metlog(start_metlog):
 @pytest.fixture(params=[59, *(pytest.param(second, marks=pytest.mark.full) for second in [0, 3, 30])])
 def now(request):
     """A moment in the past, at each of these seconds of its minute."""
-    return time.time() // 60 * 60 - 60 + request.param
+    return START - 60 + request.param
 
 
 def incidents(metlog, path):
@@ -199,7 +200,7 @@ def test_each_chart_offers_an_alert_and_a_panel(metlog):
 def test_service_shows_the_metrics_of_its_runtime(metlog):
     def point(kind, value):
         return {
-            "timeUnixNano": str(time.time_ns()),
+            "timeUnixNano": str(clock.now_ns()),
             "asInt": value,
             "attributes": attributes({"jvm.memory.type": kind}),
         }
@@ -218,7 +219,7 @@ def test_service_shows_the_metrics_of_its_runtime(metlog):
 def test_service_shows_the_metrics_of_its_hosts(metlog):
     for host, load in [("web-1", 3), ("db-1", 9)]:
         resource = {"attributes": attributes({"service.name": "node", "service.instance.id": f"{host}:9100"})}
-        point = {"timeUnixNano": str(time.time_ns()), "asInt": load}
+        point = {"timeUnixNano": str(clock.now_ns()), "asInt": load}
         scopes = [{"metrics": [{"name": "node_load1", "gauge": {"dataPoints": [point]}}]}]
         send_otlp(metlog, "metrics", {"resourceMetrics": [{"resource": resource, "scopeMetrics": scopes}]})
     metlog.send(metlog.metlog, ['{"type": "log", "logger": "front", "metlog_hostname": "web-1"}'])
@@ -252,8 +253,8 @@ class Opened:
 
 
 def test_reload_opens_only_new_objects(metlog):
-    def store(ages, now=None):
-        traffic = Traffic(now)
+    def store(ages):
+        traffic = Traffic()
         for ago in ages:
             traffic.span("api", ago, CLIENT, traffic.span("api", ago), about=REDIS)
         traffic.send(metlog)
@@ -267,13 +268,9 @@ def test_reload_opens_only_new_objects(metlog):
         assert "Redis" in metlog.get("/").decode()
         return opened.take()
 
-    # A scan of fewer than eight small objects is not worth caching. Some scans read only one hour, so that hour must
-    # have all eight.
-    now = time.time()
-    if now % 3600 < 90:
-        now -= now % 3600
+    # A scan of fewer than eight small objects is not worth caching.
     for age in range(10, 90, 10):
-        old = store(range(age, age + 10), now)
+        old = store(range(age, age + 10))
     opened = Opened({path.parent for path in old})
     with opened.events:
         assert load() >= old

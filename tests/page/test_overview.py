@@ -2,8 +2,8 @@
 
 import json
 import re
-import time
 
+import clock
 from metlog_process import free_port, until
 from web_pages import card, links, rows, send_otlp
 
@@ -16,7 +16,7 @@ def requests_of(service, version, minutes_ago, ms, exception=None):
     """A resource with a request in each of some minutes."""
     spans = []
     for minute in minutes_ago:
-        start = time.time_ns() - minute * 60 * 10**9
+        start = clock.now_ns() - minute * 60 * 10**9
         span = {"traceId": f"{start:032x}", "spanId": f"{start:016x}", "name": "GET /", "kind": 2}
         span |= {"startTimeUnixNano": str(start), "endTimeUnixNano": str(start + ms * 10**6)}
         if exception:

@@ -64,7 +64,8 @@ def test_missing_row_is_zero_only_for_a_count_without_an_alert(start_metlog, val
 
 
 def test_alert_finds_the_value_of_its_chart_in_any_range(start_metlog, clock):
-    metlog = start_metlog(environment=clock.environment)
+    clock.set(LAST_MINUTE - 60)
+    metlog = start_metlog()
     minute = LAST_MINUTE - 120
     send(metlog, [minute + second for second in range(45)])
     rule = {"alert.comparison": ">", "alert.threshold": "10", "alert.window": "10m"}

@@ -5,8 +5,8 @@ import json
 import re
 import struct
 import subprocess
-import time
 
+import clock
 from metlog_process import all_stored, until
 from wire import wire_datagram
 
@@ -14,7 +14,7 @@ LOST = "select coalesce(sum(count), 0) from metrics where name = 'metlog_lost_da
 
 
 def datagram(logger: str, sender: int, sequence: int, dropped: int = 0) -> bytes:
-    whole = wire_datagram(sender, sequence, time.time_ns() // 1000, 1, "host", logger, [("log", [], "text", {})])
+    whole = wire_datagram(sender, sequence, clock.now_ns() // 1000, 1, "host", logger, [("log", [], "text", {})])
     return whole[:31] + struct.pack("<Q", dropped) + whole[39:]
 
 
@@ -37,8 +37,8 @@ def test_losses_have_a_history(binary, start_metlog):
     before = [datagram("shop", 1, 0), datagram("shop", 1, 3, dropped=5), datagram("other", 2, 40)]
     metlog.send(metlog.metlog, before)
     until("the first losses", lambda: metlog.one(LOST) == 42)
-    start = int(time.time()) + 1
-    until("the time range begins", lambda: time.time() > start)
+    start = int(clock.now()) + 1
+    until("the time range begins", lambda: clock.now() > start)
     metlog.send(metlog.metlog, [datagram("shop", 1, 11, dropped=6)])
     until("the gap", lambda: metlog.one(LOST) == 49)
     metlog.send(metlog.metlog, [datagram("shop", 1, 10)])

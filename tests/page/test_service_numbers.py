@@ -6,6 +6,7 @@ import subprocess
 import time
 import urllib.parse
 
+import clock
 import pytest
 from metlog_process import all_stored, free_port, until
 from saved_reports import save
@@ -25,7 +26,7 @@ def export(metlog, link):
 
 
 def test_histograms_are_times_only_in_one_unit_of_time(metlog):
-    now = time.time_ns() - 60 * 10**9
+    now = clock.now_ns() - 60 * 10**9
 
     def histogram(name, unit, count):
         point = {"startTimeUnixNano": str(now - 10**9), "timeUnixNano": str(now), "count": str(count), "sum": 2 * count}
@@ -73,7 +74,7 @@ def test_request_time_counts_sampled_requests_as_the_service_does(metlog):
 
 
 def test_percentiles_occurred_at_their_weighted_rank_and_agree(metlog):
-    start = time.time_ns() - 60 * 10**9
+    start = clock.now_ns() - 60 * 10**9
     # Half of the requests are slow, but only one in four of those is stored.
     fast = [(100 + at, "") for at in range(199)]
     slow = [(3000 + 20 * at, "ot=th:c") for at in range(50)]
@@ -102,7 +103,7 @@ def test_percentiles_occurred_at_their_weighted_rank_and_agree(metlog):
 
 
 def test_chart_draws_the_previous_period_over_the_range(metlog):
-    start = int(time.time()) // 3600 * 3600 - 3600
+    start = int(clock.now()) // 3600 * 3600 - 3600
     times = [time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(start + at)) for at in [-575, -575, 35]]
     metlog.send(metlog.metlog, [json.dumps({"type": "log", "logger": "shop", "timestamp": at}) for at in times])
     until("the messages", lambda: metlog.one("select count(*) from messages") == 3)
@@ -115,7 +116,7 @@ def test_chart_draws_the_previous_period_over_the_range(metlog):
 
 
 def test_chart_spreads_a_window_that_is_longer_than_its_buckets(metlog):
-    start = int(time.time()) // 3600 * 3600 - 3600
+    start = int(clock.now()) // 3600 * 3600 - 3600
     point = {"startTimeUnixNano": str((start + 5) * 10**9), "timeUnixNano": str((start + 35) * 10**9), "count": "60"}
     point |= {"sum": 120, "explicitBounds": [1, 3], "bucketCounts": ["0", "60", "0"]}
     metric = {"name": "shop.duration", "unit": "ms", "histogram": {"aggregationTemporality": 1, "dataPoints": [point]}}
@@ -128,7 +129,7 @@ def test_chart_spreads_a_window_that_is_longer_than_its_buckets(metlog):
 
 
 def test_dependency_links_to_exactly_its_calls(metlog):
-    now = str(time.time_ns() - 60 * 10**9)
+    now = str(clock.now_ns() - 60 * 10**9)
     server, client = 2, 3
 
     def span(service, name, kind, own, parent, status=0):
@@ -153,7 +154,7 @@ def test_dependency_links_to_exactly_its_calls(metlog):
 
 
 def test_saved_total_keeps_its_bucket_in_a_shorter_range(metlog):
-    start = int(time.time()) // 3600 * 3600 - 3600
+    start = int(clock.now()) // 3600 * 3600 - 3600
     metlog.send(metlog.statsd, [f"hits:{count}|c|T{start + at}" for count, at in [(1, 10), (2, 290), (4, 310)]])
     until("the counters", lambda: metlog.one("select count(*) from metrics") == 3)
 
@@ -166,7 +167,7 @@ def test_saved_total_keeps_its_bucket_in_a_shorter_range(metlog):
 
 
 def test_sql_of_a_rate_is_the_charts_and_counts_whole_windows(metlog):
-    start = int(time.time()) // 3600 * 3600 - 3600
+    start = int(clock.now()) // 3600 * 3600 - 3600
     windows = [{"startTimeUnixNano": str(at * 10**9), "asInt": "20"} for at in range(start, start + 200, 10)]
     points = [it | {"timeUnixNano": str(int(it["startTimeUnixNano"]) + 10**10)} for it in windows]
     metric = {"name": "hits", "sum": {"aggregationTemporality": 1, "isMonotonic": True, "dataPoints": points}}
@@ -181,7 +182,7 @@ def test_sql_of_a_rate_is_the_charts_and_counts_whole_windows(metlog):
 
 
 def test_range_includes_the_windows_that_it_overlaps(metlog):
-    start = int(time.time()) // 3600 * 3600 - 3 * 3600 - 600
+    start = int(clock.now()) // 3600 * 3600 - 3 * 3600 - 600
     end = start + 2 * 3600
 
     def point(count, first, last):

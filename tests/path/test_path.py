@@ -10,6 +10,7 @@ import socket
 import subprocess
 import sys
 
+import pytest
 import requests
 from manual_reader import ROOT, Reader
 from metlog_process import until
@@ -68,6 +69,7 @@ def check_second_host(binary, first, directory):
         second.run("metlog status")
 
 
+@pytest.mark.real_clock(reason="SeaweedFS checks signatures and dates objects by the real clock")
 def test_from_the_clients_to_graphite_and_a_bucket(binary, seaweedfs, tmp_path_factory, monkeypatch):
     with open_guide(binary, seaweedfs, tmp_path_factory) as reader:
         reader.follow("Query with Hive")

@@ -8,6 +8,7 @@ import subprocess
 import time
 from collections import Counter
 
+import clock
 import pytest
 import requests
 from metlog_process import Carbon, Receiver, all_stored, free_port, until
@@ -82,7 +83,7 @@ def issue_certificate(directory, first_day, last_day):
         "[ca]\ndefault_ca = own\n[own]\ndatabase = index\nnew_certs_dir = .\nserial = serial\ndefault_md = sha256\n"
         "policy = names\nx509_extensions = more\n[names]\ncommonName = supplied\n[more]\nbasicConstraints = CA:FALSE\n"
     )
-    times = [int(time.time()) + days * DAY for days in (first_day, last_day)]
+    times = [int(clock.now()) + days * DAY for days in (first_day, last_day)]
     start, end = (time.strftime("%Y%m%d%H%M%SZ", time.gmtime(at)) for at in times)
     request = "req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=metlog -keyout key.pem -out csr"
     sign = "ca -batch -config ca.cnf -selfsign -rand_serial -notext -keyfile key.pem -in csr -out cert.pem"
@@ -120,14 +121,14 @@ def test_values_keep_their_windows_across_a_pause(start_metlog, tmp_path):
     metlog.process.send_signal(signal.SIGSTOP)
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as local:
         for turn in range(40):
-            began = time.time()
+            began = clock.now()
             if turn % 8:
                 metlog.send(metlog.statsd, ["hits:1|c"])
             else:
                 local.sendto(b"hits:1|c", path)
             expected[int(began) + 1] += 1
             # A value on the edge between two windows may be in either.
-            unsure += int(began - 0.01) != int(time.time() + 0.01)
+            unsure += int(began - 0.01) != int(clock.now() + 0.01)
             time.sleep(0.1)
     metlog.process.send_signal(signal.SIGCONT)
 

@@ -2,16 +2,16 @@
 
 import datetime
 import json
-import time
 from pathlib import Path
 
+import clock
 from metlog_process import until
 
 VECTORS = json.loads((Path(__file__).parents[2] / "schemas/examples/client.records.json").read_text())["pino"]
 
 
 def test_levels_times_and_texts(start_metlog, tmp_path):
-    began = time.time_ns() // 1_000 - 1_000_000
+    began = clock.now_ns() // 1_000 - 1_000_000
     # A line without a time would take that of its neighbours, so each has a file of its own, which names its logger.
     for at, vector in enumerate(VECTORS):
         (tmp_path / f"{at}.log").write_text(vector["line"] + "\n")

@@ -10,9 +10,10 @@ import backups
 import pytest
 from gateway_proxy import request
 from metlog_process import Metlog, all_stored, free_port, until
+from shifted_clock import START
 
 ROLL, NEVER = 'roll_after = "200ms"', 'roll_after = "1h"'
-PAST = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() - 3 * 3600))
+PAST = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(START - 3 * 3600))
 
 
 @pytest.fixture

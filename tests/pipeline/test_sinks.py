@@ -4,6 +4,7 @@ import json
 import shutil
 import subprocess
 
+import clock
 import pytest
 from metlog_process import Metlog, Receiver, until
 
@@ -126,5 +127,7 @@ def test_ignored_aws_profile_is_reported(binary, tmp_path):
         'endpoint = "http://127.0.0.1:1"\naccess_key_id = "dummy"\nsecret_access_key = "dummy"\n'
     )
     command = [binary, "check", "--config", config]
-    checked = subprocess.run(command, capture_output=True, text=True, env={"AWS_PROFILE": "prod"}, check=True)
+    checked = subprocess.run(
+        command, capture_output=True, text=True, env=clock.variables() | {"AWS_PROFILE": "prod"}, check=True
+    )
     assert "AWS_PROFILE is ignored" in checked.stderr

@@ -5,6 +5,7 @@ import re
 import socket
 import subprocess
 
+import clock
 import pytest
 import requests
 from metlog_process import Carbon, Receiver, free_port, until
@@ -108,7 +109,9 @@ def test_the_timeout_leaves_the_rest_in_the_journal(start_metlog, key, variable)
 def test_an_invalid_timeout_is_named(binary, tmp_path):
     (tmp_path / "metlog.toml").touch()
     check = [binary, "check", "--config", tmp_path / "metlog.toml"]
-    done = subprocess.run(check, env={"METLOG_STOP_TIMEOUT": "soon"}, capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        check, env=clock.variables() | {"METLOG_STOP_TIMEOUT": "soon"}, capture_output=True, text=True, check=False
+    )
     assert done.returncode == 2 and "METLOG_STOP_TIMEOUT must be a duration" in done.stderr
 
 

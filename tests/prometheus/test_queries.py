@@ -4,14 +4,15 @@ import html
 import json
 import re
 import subprocess
-import time
 
+import clock
 import pytest
 import requests
 from metlog_process import all_stored, free_port, until
 from remote_write import series, url_of, write
+from shifted_clock import START
 
-END = int(time.time()) // 60 * 60
+END = START
 
 
 @pytest.fixture
@@ -20,7 +21,7 @@ def metlog(start_metlog):
     port, times = free_port(), range(END - 600, END + 1, 15)
     metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n')
     counters = [series("sent_total", [(t, (t - times[0]) * n) for t in times], job=f"j{n}") for n in (1, 2)]
-    now = time.time()
+    now = clock.now()
     write(port, b"".join(counters) + series("up", [(now, 0)], job="j1") + series("up", [(now, 1)], job="j2"))
     return metlog
 

@@ -2,8 +2,8 @@
 
 import json
 import subprocess
-import time
 
+import clock
 from metlog_process import free_port, until
 from remote_write import api, series, url_of, write
 
@@ -11,7 +11,7 @@ SETTINGS = 'replica_label = "replica"\n[warehouse]\ncompactor = "none"\n[fleet]\
 
 
 def test_replicas_count_once_through_failures_on_any_listener(start_metlog, tmp_path):
-    start = int(time.time()) - 620
+    start = int(clock.now()) - 620
     ports = [free_port(), free_port()]
     first, second = (
         start_metlog(name=f"l{port}", listener=f'http = "127.0.0.1:{port}"\n', warehouse=tmp_path, extra=SETTINGS)

@@ -6,16 +6,17 @@ import random
 import re
 import shutil
 import subprocess
-import time
 import urllib.error
 from pathlib import Path
 
+import clock
 import duckdb
 import pytest
 from metlog_process import Metlog, all_stored, free_port, until
 from remote_write import api, message, series, url_of, write
+from shifted_clock import START
 
-HOUR = (int(time.time()) // 3600 - 5) * 3600
+HOUR = (START // 3600 - 5) * 3600
 NO_COMPACTOR = '[warehouse]\ncompactor = "none"\n'
 
 
@@ -83,7 +84,7 @@ def test_repeated_and_late_samples_read_the_same_in_every_state(start):
 def test_a_series_sent_to_two_listeners_counts_once(start, tmp_path):
     options = {"warehouse": tmp_path, "roll": "1h", "extra": NO_COMPACTOR + '[fleet]\ntimeout = "30s"\n'}
     # Peers learn of much older rows only from the next announcement.
-    at = int(time.time()) - 30
+    at = int(clock.now()) - 30
     first, second = start(name="first", **options), start(name="second", **options)
     write(first.intake, series("hits_total", [(at, 1), (at + 15, 2)], instance="a"))
     write(second.intake, series("hits_total", [(at + 15, 2), (at + 30, 4)], instance="a"))
@@ -121,7 +122,7 @@ def test_basic_authentication_takes_a_token_as_the_password(start):
 
 
 def test_statsd_through_promql_agrees_with_sql(start):
-    metlog, numbers, first = start(), random.Random(1), int(time.time())
+    metlog, numbers, first = start(), random.Random(1), int(clock.now())
     for burst in range(1, 5):
         timers = [f"shop.wait:{numbers.lognormvariate(3 + n % 3, 1):.2f}|ms|#host:h{n % 3}" for n in range(150)]
         metlog.send(metlog.statsd, ["\n".join([*timers, f"shop.orders:{burst}|c|@0.5"])])

@@ -7,8 +7,8 @@ import signal
 import ssl
 import subprocess
 import threading
-import time
 
+import clock
 from http_stub import Stub
 from metlog_process import Metlog, all_stored, free_port, until
 from reloading import reload
@@ -129,7 +129,7 @@ def test_tls_and_credentials(start_metlog, tmp_path):
 
 def test_the_series_limit_and_privacy_rules_apply(start_metlog):
     def respond(_):
-        return 200, TEXT, "".join(f'a{{user="ann",n="{n}"}} 1\n' for n in [0, 1, 2, time.time_ns()]).encode()
+        return 200, TEXT, "".join(f'a{{user="ann",n="{n}"}} 1\n' for n in [0, 1, 2, clock.now_ns()]).encode()
 
     with Stub(respond) as stub:
         rule = '[[privacy.rules]]\nfields = "user"\naction = "mask"\n'
@@ -196,6 +196,8 @@ def test_a_reload_of_constant_fields_ends_the_former_series(start_metlog):
 def test_a_self_signed_exporter_that_asks_for_a_certificate(start_metlog, tmp_path):
     for name in ("exporter", "scraper"):
         command = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", f"/CN={name}"]
+        # The exporter runs in the test's process, so it checks a certificate's dates by the real clock.
+        command += ["-days", "36500"]
         files = ["-keyout", tmp_path / f"{name}.key", "-out", tmp_path / f"{name}.pem"]
         subprocess.run([*command, "-addext", "subjectAltName=IP:127.0.0.1", *files], check=True, capture_output=True)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

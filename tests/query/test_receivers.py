@@ -123,6 +123,7 @@ def alertmanager(tmp_path):
 
 @pytest.mark.full
 @pytest.mark.parametrize("setting", ['url = "{}/api/v2/alerts?tenant=a"', 'type = "alertmanager"\nurl = "{}"'])
+@pytest.mark.real_clock(reason="Alertmanager ends alerts and silences by the real clock")
 def test_alertmanager_gets_alerts_tests_and_silences(start_metlog, alertmanager, setting):
     url, webhook = alertmanager
     metlog = start_metlog(extra=f'[[alert.receivers]]\nname = "pager"\n{setting.format(url)}\n{ACCESS}', token="root")

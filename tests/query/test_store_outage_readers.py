@@ -3,10 +3,10 @@
 import http.server
 import json
 import threading
-import time
 import urllib.error
 import urllib.request
 
+import clock
 import pytest
 from metlog_process import free_port, until
 
@@ -50,7 +50,7 @@ def test_readers_fail_or_mark_their_response(start_metlog, unavailable_store):
     store = f'url = "s3://bucket"\noptions = {{ {options}, region = "r" }}'
     metlog.config.write_text(metlog.config.read_text().replace(f'url = "file://{metlog.folder}/warehouse"', store))
     metlog.start()
-    now = str(time.time_ns())
+    now = str(clock.now_ns())
     span = {"traceId": TRACE, "spanId": "cd" * 8, "name": "checkout", "startTimeUnixNano": now, "endTimeUnixNano": now}
     assert request(otlp, "/v1/traces", {"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]})[0] == 200
 

@@ -10,6 +10,7 @@ import subprocess
 from pathlib import Path
 from socket import AF_INET, AF_UNIX, SOCK_DGRAM, SOCK_STREAM
 
+import clock
 import pytest
 import requests
 from metlog_process import Metlog, free_port, until
@@ -172,6 +173,7 @@ def test_systemd_starts_it_with_the_first_datagram(start_metlog, agent_binary):
     metlog = start_metlog(command="listen")
     metlog.stop()
     command = ["systemd-socket-activate", "--datagram", "-l", f"127.0.0.1:{metlog.metlog}"]
+    command += [f"--setenv={name}" for name in clock.variables()]
     metlog.process = subprocess.Popen([*command, agent_binary, "--config", metlog.config], stderr=subprocess.PIPE)
     assert metlog.process.stderr.readline().startswith(b"Listening on")
     metlog.send(metlog.metlog, [message("first")])

@@ -7,8 +7,9 @@ import signal
 import socket
 import ssl
 import subprocess
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 
+import clock
 import pytest
 import requests
 from http_stub import Stub
@@ -231,7 +232,7 @@ def test_an_overdue_notification_goes_to_the_new_receiver(start_metlog, tmp_path
 def test_retention_applies_only_to_the_warehouse_that_it_is_meant_for(start_metlog):
     metlog = start_metlog(roll="100ms", extra='[warehouse]\nreplace_after = "1s"\ninterval = "500ms"\n')
     ages = {"new": 0, "old": 5, "oldest": 50}
-    times = {name: (datetime.now(UTC) - timedelta(days=age)).isoformat() for name, age in ages.items()}
+    times = {name: (clock.utc() - timedelta(days=age)).isoformat() for name, age in ages.items()}
     metlog.send(metlog.metlog, [message(name, timestamp=time) for name, time in times.items()])
     until("they arrive", lambda: payloads(metlog) == list(ages), 60)
     all_stored(metlog)

@@ -4,6 +4,7 @@ import http.client
 import json
 import subprocess
 
+import clock
 import pyarrow.flight
 import pytest
 import requests
@@ -125,7 +126,9 @@ def test_a_removed_signing_key_is_refused(start_metlog, binary):
     def accepts(name):
         before = metlog.ledger()
         command = [binary, "send", "--to", f"127.0.0.1:{metlog.metlog}", "--server", f"127.0.0.1:{metlog.http}", "a"]
-        subprocess.run(command, env={"METLOG_KEY_ID": name, "METLOG_KEY": f"{name} secret"}, check=False)
+        subprocess.run(
+            command, env=clock.variables() | {"METLOG_KEY_ID": name, "METLOG_KEY": f"{name} secret"}, check=False
+        )
         after = until("it arrives", lambda: (now := metlog.ledger())["received"] > before["received"] and now)
         return after["rejected"] == before["rejected"]
 

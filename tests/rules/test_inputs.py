@@ -6,8 +6,8 @@ import random
 import socket
 import struct
 import subprocess
-import time
 
+import clock
 import pytest
 import remote_write
 import requests
@@ -78,7 +78,7 @@ class Inputs:
 
     def send_messages(self, lines=LINES):
         """Returns the loggers, and for each whether its input has constant fields of its own."""
-        metlog, now = self.metlog, time.time_ns()
+        metlog, now = self.metlog, clock.now_ns()
         frames = [("log", [], line, {}) for line in lines]
         metlog.send(metlog.metlog, [wire_datagram(1, 0, now // 1000, 1, "host", "wire", frames)])
 
@@ -126,7 +126,7 @@ class Inputs:
 
     def send_spans(self, names=LINES, sequence=0):
         """Each has the integer attribute `n`. Returns the sources."""
-        metlog, now = self.metlog, time.time_ns()
+        metlog, now = self.metlog, clock.now_ns()
         ids = [bytes([at + 1] * 8) for at in range(len(names))]
         frames = [
             (it * 2, it, bytes(8), name, now, 5, {"n": 3}, [(1, "e", {"k": 1})])
@@ -246,7 +246,7 @@ def test_filtered_rows_are_neither_lost_nor_unhealthy(binary, start_metlog, tmp_
     metlog, loggers = inputs.metlog, inputs.send_messages(["n0ise"])
     for sequence, name in enumerate(["first", "n0ise", "last"]):
         inputs.send_spans([name], sequence)
-    metlog.send(metlog.metlog, [wire_datagram(1, 1, time.time_ns() // 1000, 1, "host", "wire", [("log", [], "a", {})])])
+    metlog.send(metlog.metlog, [wire_datagram(1, 1, clock.now_ns() // 1000, 1, "host", "wire", [("log", [], "a", {})])])
     inputs.wait_for(len(loggers) + 13)
     all_stored(metlog)
     ledger, filtered = metlog.ledger(), len(loggers) + 4
@@ -271,7 +271,7 @@ def test_filtered_rows_are_neither_lost_nor_unhealthy(binary, start_metlog, tmp_
 
 def test_constants_go_on_metrics_and_survive_a_replay(start_metlog, tmp_path):
     inputs = Inputs(start_metlog, tmp_path, RULES, roll="1h")
-    metlog, now = inputs.metlog, int(time.time())
+    metlog, now = inputs.metlog, int(clock.now())
     metlog.send(metlog.statsd, [f"a:1|c\na:2|c|#env:dev\n_e{{1,5}}:t|n0ise\ndated:3|g|T{now}\na:4|c"])
     counter = {"type": "counter", "payload": "8", "fields": {"name": "a"}}
     metlog.send(metlog.metlog, [f"{json.dumps(counter)}\n{json.dumps({'type': 'log', 'payload': 'n0ise'})}"])
@@ -306,7 +306,7 @@ def test_invalid_rows_beside_filtered_ones_are_still_rejected(start_metlog, tmp_
     body = "\n".join(['{"type":"log","payload":"n0ise"}', '{"type":"log","severity":"x"', json.dumps(long)])
     response = inputs.post("http", "/api/messages", body)
     assert (response["accepted"], [error["index"] for error in response["errors"]]) == (2, [1])
-    span = {"traceId": "1" * 32, "spanId": "2" * 16, "startTimeUnixNano": str(time.time_ns())}
+    span = {"traceId": "1" * 32, "spanId": "2" * 16, "startTimeUnixNano": str(clock.now_ns())}
     spans = [{"name": "n0ise", "spanId": "3" * 16}, span | {"name": "n0ise"}, span | {"name": "kept"}]
     response = inputs.post("otlp_http", "/v1/traces", {"resourceSpans": [{"scopeSpans": [{"spans": spans}]}]})
     assert int(response["partialSuccess"]["rejectedSpans"]) == 1
@@ -388,7 +388,7 @@ def test_a_planted_secret_is_in_no_file(start_metlog, tmp_path, seed, action):
     sources = inputs.send_spans(lines[-6:])
     copy = [{"key": "copy", "value": {"stringValue": f"refused {secret}"}}]
     ids = {"traceId": "e" * 32, "spanId": "e" * 16}
-    span = ids | {"name": lines[-1], "startTimeUnixNano": str(time.time_ns()), "links": [ids | {"attributes": copy}]}
+    span = ids | {"name": lines[-1], "startTimeUnixNano": str(clock.now_ns()), "links": [ids | {"attributes": copy}]}
     span |= {"events": [{"name": "exception", "attributes": copy}], "status": {"code": 2, "message": f"no {secret}"}}
     inputs.post("otlp_http", "/v1/traces", {"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]})
     last = "select count(*) from messages where fields['job.id'] = '7'"
@@ -413,7 +413,7 @@ def test_a_planted_secret_is_in_no_file(start_metlog, tmp_path, seed, action):
 def test_a_retry_is_recognised_whatever_the_rules_were(start_metlog, tmp_path, privacy):
     rules = '[[rules]]\nset = { turn = "1" }\n[[rules]]\ntable = "spans"\nset = { turn = "1" }\n'
     inputs = Inputs(start_metlog, tmp_path, privacy, roll="1h")
-    metlog, now = inputs.metlog, time.time_ns()
+    metlog, now = inputs.metlog, clock.now_ns()
 
     def send(text):
         records = [{"timeUnixNano": str(now), "body": {"stringValue": text}}, {"body": {"stringValue": "no time"}}]
@@ -438,7 +438,7 @@ def test_gauges_go_on_under_new_constants_and_their_former_series_end(start_metl
 
     def send(line):
         metlog.send(metlog.statsd, [line])
-        point = {"timeUnixNano": str(time.time_ns()), "asInt": "5"}
+        point = {"timeUnixNano": str(clock.now_ns()), "asInt": "5"}
         metrics = [{"name": "queue", "gauge": {"dataPoints": [point]}}]
         inputs.post("otlp_http", "/v1/metrics", {"resourceMetrics": [{"scopeMetrics": [{"metrics": metrics}]}]})
 

@@ -5,6 +5,7 @@ import os
 import random
 import time
 
+import clock
 import requests
 from metlog_process import all_stored, free_port, until
 from wire import wire_datagram
@@ -103,7 +104,7 @@ def send(metlog, port, choose, case, start):
 
 
 def test_rule_drops_what_its_filter_finds(start_metlog):
-    seed, start = int(os.environ.get("PROPTEST_RNG_SEED", "1")), int(time.time()) - 60
+    seed, start = int(os.environ.get("PROPTEST_RNG_SEED", "1")), int(clock.now()) - 60
     choose = random.Random(seed).choice
     filters = [f"fields.case=c{case} ({expression(choose, start, case % 3)})" for case in range(CASES)]
 

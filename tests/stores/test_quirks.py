@@ -2,8 +2,8 @@
 
 import json
 import re
-import time
 
+import clock
 import pytest
 from http_stub import Stub
 from metlog_process import until
@@ -94,7 +94,7 @@ def test_rewrites_wait_out_the_limit_of_one_a_second(start):
     def throttle(request):
         found = store.objects.get(key_of(request))
         is_rewrite = request.method == "PUT" and found and request.headers["x-goog-if-generation-match"] != "0"
-        return (429, {}, b"SlowDown") if is_rewrite and time.time() < found.written + 1 else None
+        return (429, {}, b"SlowDown") if is_rewrite and clock.now() < found.written + 1 else None
 
     def is_recorded():
         return any(json.loads(store.objects[key].content).get("told") for key in store.keys("warehouse/alerts/"))

@@ -3,8 +3,9 @@
 import datetime
 import json
 import random
-import time
 
+import clock
+import pytest
 import requests
 from metlog_process import until
 from s3_server import CREDENTIALS, create_bucket
@@ -22,11 +23,12 @@ def stamp(seconds):
     return datetime.datetime.fromtimestamp(seconds, datetime.UTC).isoformat()
 
 
+@pytest.mark.real_clock(reason="SeaweedFS checks signatures and dates objects by the real clock")
 def test_time_ranges_equal_a_model(binary, seaweedfs, tmp_path):
     create_bucket(seaweedfs, "logs")
     key, secret = CREDENTIALS.values()
     options = {"endpoint": seaweedfs, "region": "local", "access_key_id": key, "secret_access_key": secret}
-    numbers, now, times = random.Random(1), int(time.time()), {}
+    numbers, now, times = random.Random(1), int(clock.now()), {}
     (directory := tmp_path / "metlog").mkdir()
 
     def check():

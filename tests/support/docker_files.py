@@ -5,6 +5,8 @@ import json
 import time
 from pathlib import Path
 
+import clock
+
 SECRET = "s3cret-of-the-environment"
 
 
@@ -26,7 +28,7 @@ class Container:
         (self.directory / ".tmp").rename(self.config)
 
     def write(self, *lines: str) -> None:
-        now = time.strftime("%Y-%m-%dT%H:%M:%S.000000001Z", time.gmtime())
+        now = time.strftime("%Y-%m-%dT%H:%M:%S.000000001Z", time.gmtime(clock.now()))
         entries = ({"log": f"{line}\n", "stream": "stdout", "time": now} for line in lines)
         with open(self.log, "a") as file:
             file.write("".join(json.dumps(entry, separators=(",", ":")) + "\n" for entry in entries))

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import clock
 from metlog_process import Metlog, free_port
 from remote_write import series, snappy
 from wire import wire_datagram
@@ -118,7 +119,7 @@ def post(port: int, path: str, headers: dict[str, str], body: Callable[[int], by
 
 def wire(metlog: Flooded, deadline: float) -> int:
     messages = [("log", ["a", "b"], text(), {}) for _ in range(100)]
-    datagram = wire_datagram(1, 0, time.time_ns() // 1000, 1, "host", "udp", messages)
+    datagram = wire_datagram(1, 0, clock.now_ns() // 1000, 1, "host", "udp", messages)
     return send(
         metlog.metlog, socket.SOCK_DGRAM, lambda n: datagram[:15] + struct.pack("<Q", n) + datagram[23:], deadline
     )
@@ -157,7 +158,7 @@ def messages(metlog: Flooded, deadline: float) -> int:
 
 
 def loki(metlog: Flooded, deadline: float) -> int:
-    stream = {"stream": {"app": "loki"}, "values": [[str(time.time_ns()), text()] for _ in range(5_000)]}
+    stream = {"stream": {"app": "loki"}, "values": [[str(clock.now_ns()), text()] for _ in range(5_000)]}
     body, headers = json.dumps({"streams": [stream]}).encode(), {"Content-Type": "application/json"}
     return 5_000 * post(metlog.ports["http"], "/loki/api/v1/push", headers, lambda _: body, deadline)
 
@@ -169,7 +170,7 @@ def bulk(metlog: Flooded, deadline: float) -> int:
 
 
 def samples(metlog: Flooded, deadline: float) -> int:
-    now = int(time.time())
+    now = int(clock.now())
     scrape = b"".join(
         series(f"m{n % 50}", [(now, BITS(20))], job="flood", instance=f"h{n // 50}") for n in range(1_999)
     )

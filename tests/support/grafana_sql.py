@@ -2,16 +2,17 @@
 
 import itertools
 import re
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 
 import adbc_driver_flightsql
 import adbc_driver_manager
+import clock
 import pyarrow
 
 
 def expand(sql: str) -> str:
     """Replaces the macros, for the last 15 minutes in steps of 10 s."""
-    start, end = (f"{datetime.now(UTC) + timedelta(minutes=offset):%Y-%m-%dT%H:%M:%SZ}" for offset in (-15, 1))
+    start, end = (f"{clock.utc() + timedelta(minutes=offset):%Y-%m-%dT%H:%M:%SZ}" for offset in (-15, 1))
     date_bin = r"date_bin(interval '10 second', \1, timestamp '1970-01-01T00:00:00Z')"
     parts = ["hour", "day", "month", "year"]
     macros = {

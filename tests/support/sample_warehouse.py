@@ -17,7 +17,7 @@ REPOSITORY = Path(__file__).parents[2]
 SKETCH_JAR = REPOSITORY / "clients/java/target/metlog-hive.jar"
 TABLES = ("messages", "metrics", "spans", "pings", "probes", "samples", "sample_metadata")
 UNKNOWN = "dt=__HIVE_DEFAULT_PARTITION__/hour=__HIVE_DEFAULT_PARTITION__"
-TODAY = datetime.datetime.now(datetime.UTC).date()
+TODAY = datetime.datetime.now(datetime.UTC).date()  # noqa: TID251, its tests are marked `real_clock`
 NEW_DAY, RECENT_DAY, OLD_DAY = (TODAY - datetime.timedelta(days) for days in (2, 3, 40))
 # An object with this many messages or spans has an index between its row groups and its footer.
 INDEXED_ROWS = 2048

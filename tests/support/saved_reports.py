@@ -3,6 +3,7 @@
 import json
 import time
 
+import clock
 import requests
 from metlog_process import until
 
@@ -35,4 +36,4 @@ def send(metlog, seconds, **more):
 
 
 def minutes_ago(count):
-    return int(time.time()) // 60 * 60 - 60 * count
+    return int(clock.now()) // 60 * 60 - 60 * count

@@ -6,6 +6,7 @@ import struct
 import time
 from collections.abc import Callable, Iterator
 
+import clock
 import grpc
 from floods import BITS, Flood, Flooded, in_parallel, post, send, text
 from remote_write import message, varint
@@ -46,7 +47,7 @@ def identity(number: int) -> bytes:
 
 def otlp_request(name: bytes) -> Callable[[int], bytes]:
     def span(number: int) -> bytes:
-        now = struct.pack("<Q", time.time_ns())
+        now = struct.pack("<Q", clock.now_ns())
         attribute = message(9, message(1, b"text"), message(2, message(1, text().encode())))
         return message(2, identity(number), message(5, name), b"\x39", now, b"\x41", now, attribute)
 
@@ -64,14 +65,14 @@ def otlp_grpc(metlog: Flooded, deadline: float) -> int:
 
 
 def jaeger_grpc(metlog: Flooded, deadline: float) -> int:
-    start = message(6, b"\x08", varint(int(time.time())))
+    start = message(6, b"\x08", varint(int(clock.now())))
     spans = (message(1, identity(number), message(3, b"jaeger_grpc"), start) for number in range(SPANS))
     method = "/jaeger.api_v2.CollectorService/PostSpans"
     return SPANS * call(metlog.ports["jaeger_grpc"], method, numbered(message(1, *spans)), deadline)
 
 
 def zipkin(metlog: Flooded, deadline: float) -> int:
-    common = {"name": "zipkin", "timestamp": time.time_ns() // 1000}
+    common = {"name": "zipkin", "timestamp": clock.now_ns() // 1000}
     spans = [{"traceId": f"{'*' * 16}{BITS(64):016x}", "id": f"{n + 1:016x}", **common} for n in range(SPANS)]
     request, headers = json.dumps(spans).encode(), {"Content-Type": "application/json"}
 
@@ -95,7 +96,7 @@ def structs(number: int, items: list[bytes]) -> bytes:
 
 
 def jaeger_batch(name: bytes, count: int) -> bytes:
-    rest = field(STRING, 5, sized(name)) + field(I64, 8, (time.time_ns() // 1000).to_bytes(8))
+    rest = field(STRING, 5, sized(name)) + field(I64, 8, (clock.now_ns() // 1000).to_bytes(8))
     ids = (field(I64, 1, BITS(64).to_bytes(8)) + field(I64, 3, (n + 1).to_bytes(8)) for n in range(count))
     process = field(STRUCT, 1, field(STRING, 1, sized(b"flood")) + b"\0")
     return process + structs(2, [it + field(I64, 2, MARK) + rest for it in ids]) + b"\0"
@@ -121,7 +122,7 @@ def milo_call(spans: list[bytes]) -> bytes:
 
 def scribe(metlog: Flooded, deadline: float) -> int:
     def span(number: int) -> bytes:
-        annotation = field(I64, 1, (time.time_ns() // 1000).to_bytes(8)) + field(I32, 2, (3).to_bytes(4))
+        annotation = field(I64, 1, (clock.now_ns() // 1000).to_bytes(8)) + field(I32, 2, (3).to_bytes(4))
         head = field(I64, 1, MARK) + field(STRING, 2, sized(b"scribe")) + field(I64, 3, (number + 1).to_bytes(8))
         return head + structs(7, [annotation])
 

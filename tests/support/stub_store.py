@@ -10,11 +10,9 @@ import urllib.parse
 from collections.abc import Callable
 from dataclasses import dataclass
 
+import clock
 from http_stub import Request, Response, Stub
 from metlog_process import Metlog, until
-
-# Messages of the same age share an hour, even if one ends between them.
-STARTED = time.time()
 
 
 @dataclass
@@ -43,7 +41,7 @@ class StubStore(Stub):
         }[self.scheme]
 
     def put(self, key: str, content: bytes) -> None:
-        self.objects[key] = Object(content, time.time_ns(), time.time())
+        self.objects[key] = Object(content, clock.now_ns(), clock.now())
 
     def keys(self, prefix: str) -> list[str]:
         return sorted(key for key in list(self.objects) if key.startswith(prefix))
@@ -146,7 +144,7 @@ class RemoteMetlog(Metlog):
 
     def store(self, payload: str, hours_ago: int) -> None:
         """Stores one message, in an object of its own."""
-        at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(STARTED - 3600 * hours_ago))
+        at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(clock.now() - 3600 * hours_ago))
         before = self.ledger()["stored"]
         self.send(self.metlog, [json.dumps({"type": "t", "logger": "shop", "timestamp": at, "payload": payload})])
         until("it is stored", lambda: self.ledger()["stored"] > before, 60)

@@ -3,8 +3,8 @@
 import json
 import socket
 import struct
-import time
 
+import clock
 import pytest
 from metlog_process import free_port, until
 
@@ -34,7 +34,7 @@ def log(port, frames):
 def test_times_and_calls(start_metlog, is_root_alone):
     port = free_port()
     metlog = start_metlog(listener=f'milo = "127.0.0.1:{port}"\n')
-    start = time.time_ns() // 1_000 - 60_000_000
+    start = clock.now_ns() // 1_000 - 60_000_000
     root = frame("Checkout", 1, 0)
     calls = [
         frame("Stock.look", 2, 1, [(CLIENT_SEND, start), (CLIENT_RECV, start + 20_000)]),

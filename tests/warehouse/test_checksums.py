@@ -4,6 +4,7 @@ import datetime
 import json
 import subprocess
 
+import clock
 import duckdb
 import pyarrow.parquet
 import pytest
@@ -22,7 +23,7 @@ def run(metlog, *arguments):
 def merged(start_metlog):
     """A server whose warehouse has 300 rows in two hours of a past day, and the merged objects of those hours."""
     metlog = start_metlog(roll="100ms", extra='[warehouse]\ncompactor = "none"\n')
-    day = datetime.datetime.now(datetime.UTC).date() - datetime.timedelta(days=3)
+    day = clock.utc().date() - datetime.timedelta(days=3)
     for first in range(0, 300, 75):
         row = {"type": "log", "timestamp": f"{day}T0{first // 150}:00:00Z"}
         pids = range(first, first + 75)

@@ -10,6 +10,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import clock
 import duckdb
 import pyarrow
 import pyarrow.compute
@@ -24,15 +25,15 @@ HOURS, HOSTS, SEGMENTS = (3, 4, 30), 2, 20
 OBJECTS = len(HOURS) * HOSTS * SEGMENTS
 EXACT = (OBJECTS, OBJECTS * (OBJECTS - 1) // 2)
 TOTALS = "select count(*) as n, sum(pid) as pids from messages"
+REAL_CLOCK = pytest.mark.real_clock(reason="SeaweedFS checks signatures and dates objects by the real clock")
 
 
-def hours_ago(hours, now=None):
-    """Rows that must share a partition pass the same `now`, since an hour may end between two calls."""
-    return (now or datetime.datetime.now(datetime.UTC)) - datetime.timedelta(hours=hours)
+def hours_ago(hours):
+    return clock.utc() - datetime.timedelta(hours=hours)
 
 
-def message(payload, age, now=None, **others):
-    return json.dumps({"type": "log", "payload": payload, "timestamp": hours_ago(age, now).isoformat(), **others})
+def message(payload, age, **others):
+    return json.dumps({"type": "log", "payload": payload, "timestamp": hours_ago(age).isoformat(), **others})
 
 
 class Warehouse:
@@ -45,9 +46,10 @@ class Warehouse:
         places = (
             (age, host, segment) for age in reversed(HOURS) for host in range(HOSTS) for segment in range(SEGMENTS)
         )
-        now = hours_ago(0)
+        # Rows of one age must share a partition also on the real clock, where an hour may end meanwhile.
+        times = {age: hours_ago(age) for age in HOURS}
         for pid, (age, host, segment) in enumerate(places):
-            at, rows = hours_ago(age, now), template
+            at, rows = times[age], template
             for name, value in {"timestamp": at, "pid": pid, "logger": f"app{pid % 4}"}.items():
                 field = rows.schema.field(name)
                 rows = rows.set_column(rows.schema.get_field_index(name), field, pyarrow.array([value], field.type))
@@ -107,7 +109,7 @@ class Warehouse:
             return None
 
 
-@pytest.fixture(params=["directory", pytest.param("seaweedfs", marks=pytest.mark.full)])
+@pytest.fixture(params=["directory", pytest.param("seaweedfs", marks=[pytest.mark.full, REAL_CLOCK])])
 def warehouse(request, binary, start_metlog, tmp_path, monkeypatch):
     """A warehouse with small objects, and `metlog serve` on it."""
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
@@ -227,10 +229,10 @@ def test_commands_leave_other_directories_alone(start_metlog, binary, tmp_path):
 
     commands = ["compact"], ["delete", "--table", "messages", "--where", "payload = 'b'", "--yes"]
     metlog = start_metlog(roll="100ms", extra='[warehouse]\ncompactor = "none"\n')
-    root, empty, now = metlog.folder / "warehouse", tmp_path / "empty", hours_ago(0)
+    root, empty = metlog.folder / "warehouse", tmp_path / "empty"
     assert [run(*command, "--warehouse", root).returncode for command in commands] == [0, 0], "it is only new"
     for sent, payload in enumerate("ab", 1):
-        metlog.send(metlog.metlog, [message(payload, 5, now)])
+        metlog.send(metlog.metlog, [message(payload, 5)])
         until("the message is stored", lambda count=sent: metlog.ledger()["stored"] == count)
     assert run("compact", "--warehouse", root).returncode == 0
     metlog.stop()
@@ -247,9 +249,8 @@ def test_commands_leave_other_directories_alone(start_metlog, binary, tmp_path):
 def test_up_merges_and_expires_in_the_background(start_metlog, binary):
     settings = 'interval = "500ms"\nreplace_after = "never"\nretention = { messages = "10d" }\n'
     metlog = start_metlog(roll="100ms", extra=f"[warehouse]\n{settings}")
-    now = hours_ago(0)
     for sent, (payload, age) in enumerate([("a", 5), ("b", 5), ("old", 300), ("late", 5)], 1):
-        metlog.send(metlog.metlog, [message(payload, age, now)])
+        metlog.send(metlog.metlog, [message(payload, age)])
         until("the message arrives", lambda count=sent: metlog.ledger()["received"] == count)
         all_stored(metlog)
 

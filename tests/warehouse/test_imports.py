@@ -3,8 +3,8 @@
 import datetime
 import json
 import subprocess
-import time
 
+import clock
 import duckdb
 from metlog_process import all_stored, until
 from wire import wire_datagram
@@ -26,7 +26,7 @@ def count(metlog, rows):
 
 def test_other_engines_find_every_imported_row_by_its_day(start_metlog):
     metlog = start_metlog(roll="1h", extra=NO_COMPACTOR)
-    now = datetime.datetime.now(datetime.UTC)
+    now = clock.utc()
     times = [now - datetime.timedelta(hours=2 + age) for age in range(HOURS)]
     metlog.send(metlog.metlog, [json.dumps({"type": "t", "timestamp": at.isoformat()}) for at in times])
     until("the messages arrive", lambda: metlog.ledger()["received"] == HOURS)
@@ -44,7 +44,7 @@ def test_other_engines_find_every_imported_row_by_its_day(start_metlog):
 
 def test_trace_is_whole_after_its_spans_have_moved_and_without_any_one_index_object(start_metlog):
     metlog = start_metlog(roll="500ms", extra=NO_COMPACTOR)
-    now = time.time_ns()
+    now = clock.now_ns()
     trace = (7).to_bytes(16)
     spans = [(trace, age.to_bytes(8), bytes(8), "pay", now - age * 3600 * 10**9, 1, {}, []) for age in range(1, HOURS)]
     for number, (some, received) in enumerate([(spans[1:], len(spans) - 1), (spans[:1], len(spans))]):

@@ -12,8 +12,9 @@ import pytest
 import remote_write
 import requests
 from metlog_process import all_stored, free_port, until
+from shifted_clock import START
 
-NOW = datetime.datetime.now(datetime.UTC)
+NOW = datetime.datetime.fromtimestamp(START, datetime.UTC)
 NO_COMPACTOR = '[warehouse]\ncompactor = "none"\n'
 # Together 300 MiB, in a dozen labels. Decoded at once, they and their sorted copy exceed `warehouse.memory`.
 ROWS = 2_048

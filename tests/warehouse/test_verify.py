@@ -6,6 +6,7 @@ import os
 import shutil
 import subprocess
 
+import clock
 import pytest
 import requests
 from metlog_process import all_stored, until
@@ -14,7 +15,7 @@ NO_COMPACTOR = '[warehouse]\ncompactor = "none"\n'
 
 
 def store(metlog, hours_ago, count):
-    at = (datetime.datetime.now(datetime.UTC) - datetime.timedelta(hours=hours_ago)).isoformat()
+    at = (clock.utc() - datetime.timedelta(hours=hours_ago)).isoformat()
     received = metlog.ledger()["received"] + count
     metlog.send(metlog.metlog, [json.dumps({"type": "t", "payload": "p", "timestamp": at})] * count)
     until("the messages arrive", lambda: metlog.ledger()["received"] == received)
@@ -23,9 +24,9 @@ def store(metlog, hours_ago, count):
 
 def run(metlog, *arguments, code=0, before=()):
     server = ["--server", f"127.0.0.1:{metlog.http}"] if arguments[0] == "status" else ["--config", metlog.config]
-    clock = {"DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
+    faketime = {"DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
     command = [*before, metlog.binary, *arguments, *server]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, env=os.environ | clock)
+    done = subprocess.run(command, capture_output=True, text=True, check=False, env=os.environ | faketime)
     assert done.returncode == code, done.stdout + done.stderr
     return done.stdout + done.stderr
 

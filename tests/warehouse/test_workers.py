@@ -10,8 +10,9 @@ import duckdb
 import pyarrow
 import pyarrow.parquet
 from metlog_process import all_stored, free_port, until
+from shifted_clock import START
 
-NOW = datetime.datetime.now(datetime.UTC)
+NOW = datetime.datetime.fromtimestamp(START, datetime.UTC)
 NO_COMPACTOR = '[warehouse]\ncompactor = "none"\n'
 
 
