@@ -4,7 +4,6 @@ import json
 import tarfile
 
 import pytest
-from release_archives import recording
 
 
 @pytest.fixture
@@ -13,8 +12,8 @@ def recorded(archive, tmp_path, clock):
     with tarfile.open(archive) as opened:
         opened.extractall(tmp_path)
     # This is an upgrade in place, but the file's new inode would mark the directory as a clone.
-    for owner in tmp_path.glob("*/data/owner.json"):
+    for owner in tmp_path.glob("**/data/owner.json"):
         owner.write_text(json.dumps(json.loads(owner.read_text()) | {"file": {"inode": owner.stat().st_ino}}))
-    recorded = recording(archive)
+    recorded = json.loads((tmp_path / "recorded.json").read_text())
     clock.set(recorded["at"] + 60)
     return recorded

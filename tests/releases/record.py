@@ -7,14 +7,19 @@ import tempfile
 import time
 from pathlib import Path
 
+import record_charts
+import record_erasure
 import record_fleet
 import record_graphite
 import record_senders
 import record_shop
 import record_stored
 
-SERVERS = ["site", "feeder", "shop"]
-KEPT = [*(f"{name}/{part}" for name in SERVERS for part in ["data", "warehouse"]), "bucket", "opened", "recorded.json"]
+# Of a server's directory, these are kept. Its configuration and its log have ports and paths of the recording.
+SERVER_PARTS = ["data", "warehouse"]
+SERVERS = ["site", "feeder", "shop", "charts", "erased", *(f"batches/{name}" for name in record_graphite.OUTCOMES)]
+OTHERS = ["bucket", "erased/backup", "interrupted", "opened", "recorded.json"]
+KEPT = [*(f"{name}/{part}" for name in SERVERS for part in SERVER_PARTS), *OTHERS]
 
 
 def as_archived(member):
@@ -36,6 +41,12 @@ def main(checkout, programs, archive):
             "results": record_stored.site(checkout, programs / "metlog", directory / "site"),
             "unsent": record_graphite.queue(programs / "metlog", directory / "feeder"),
             "charts": record_shop.shop(programs / "metlog", directory / "shop"),
+            "batches": record_graphite.batches(programs / "metlog", directory / "batches"),
+            "saved": record_charts.charts(programs / "metlog", directory / "charts"),
+            "erased": record_erasure.warehouse(programs / "metlog", directory / "erased"),
+            "interrupted": record_erasure.interrupted(
+                programs / "metlog", directory / "eraser", directory / "interrupted"
+            ),
         }
         record_stored.opened(programs / "metlog", directory / "opened")
         (directory / "recorded.json").write_text(json.dumps(recorded | {"at": time.time()}))

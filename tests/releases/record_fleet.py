@@ -58,7 +58,7 @@ def store_traces(binary: Path, directory: Path, store: StubStore) -> RemoteMetlo
 
 
 def bucket(binary: Path, directory: Path, kept: Path) -> dict[str, list[float]]:
-    """Writes the bucket's objects into `kept`. Returns the version and the time of each."""
+    """Leaves the fleet's bucket in `kept`, as `keep_objects` does."""
     with StubStore("s3") as store:
         store_messages(binary, directory, store)
         metlog = store_traces(binary, directory, store)
@@ -69,6 +69,11 @@ def bucket(binary: Path, directory: Path, kept: Path) -> dict[str, list[float]]:
     assert any(key.startswith("catalog/messages/2025-03-04.") and key.endswith(".split") for key in keys), keys
     index = [key for key in keys if key.startswith("trace_index/")]
     assert index and all(key.startswith("trace_index/metlog.shard") for key in index), index
+    return keep_objects(store, kept)
+
+
+def keep_objects(store: StubStore, kept: Path) -> dict[str, list[float]]:
+    """Writes a bucket's objects into `kept`. Returns the version and the time of each."""
     for key, found in store.objects.items():
         (kept / key).parent.mkdir(parents=True, exist_ok=True)
         (kept / key).write_bytes(found.content)
