@@ -1,9 +1,12 @@
 //! The library's calls between workers. A call for this worker's own task stays in the process, so the coordinator's
 //! task is never encoded, and may hold what only the coordinator has.
+//!
+//! The library's traits are implemented without `#[async_trait]`, for the sake of compile time. rustc takes seconds to
+//! prove that a `Member` is `Send`, and repeats that proof in every function with lifetime bounds, as the traits'
+//! methods have. Those methods therefore only call functions without bounds.
 use super::outlet::read_chunk;
 use super::protocol::{Call, Task};
 use super::{Member, Rows};
-use async_trait::async_trait;
 use axum::http::HeaderMap;
 use datafusion::common::{exec_datafusion_err, internal_datafusion_err, internal_err, not_impl_err};
 use datafusion::error::Result;
@@ -13,8 +16,9 @@ use datafusion_distributed::{
     ChannelResolver, CoordinatorToWorkerMsg, ExecuteTaskRequest, GetWorkerInfoRequest, GetWorkerInfoResponse,
     MaybeEncoded, SetPlanRequest, TaskKey, WorkerChannel, WorkerToCoordinatorMsg,
 };
+use futures::future::{BoxFuture, ready};
 use futures::stream::{self, BoxStream};
-use futures::{StreamExt, TryStreamExt};
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use std::sync::{Arc, Weak};
 use url::Url;
 
@@ -26,11 +30,19 @@ pub(super) fn url_of(server: &str) -> Result<Url> {
 /// The reference is weak because the member holds the sessions that hold this.
 pub(super) struct Resolver(pub(super) Weak<Member>);
 
-#[async_trait]
-impl ChannelResolver for Resolver {
-    async fn get_worker_client_for_url(&self, url: &Url) -> Result<Box<dyn WorkerChannel>> {
+impl Resolver {
+    fn channel(&self, url: &Url) -> Result<Box<dyn WorkerChannel>> {
         let member = self.0.upgrade().ok_or_else(|| exec_datafusion_err!("the query has ended"))?;
         Ok(Box::new(Channel { member, server: url.host_str().unwrap_or_default().to_owned() }))
+    }
+}
+
+impl ChannelResolver for Resolver {
+    fn get_worker_client_for_url<'resolver: 'future, 'url: 'future, 'future>(
+        &'resolver self,
+        url: &'url Url,
+    ) -> BoxFuture<'future, Result<Box<dyn WorkerChannel>>> {
+        ready(self.channel(url)).boxed()
     }
 }
 
@@ -41,11 +53,22 @@ struct Channel {
     server: String,
 }
 
+/// What a worker tells the coordinator while a task runs.
+type Updates = BoxStream<'static, Result<WorkerToCoordinatorMsg>>;
+
 fn task_of(key: TaskKey) -> Task {
     Task { stage: key.stage_id, server: key.task_number }
 }
 
 impl Channel {
+    /// Tasks last until their loan ends, and their statistics come with their rows. So there are never any updates.
+    fn open(&self, request: SetPlanRequest) -> BoxFuture<'_, Result<Updates>> {
+        Box::pin(async move {
+            self.start(request).await.map_err(|error| self.member.fail_with(error))?;
+            Ok(stream::empty().boxed())
+        })
+    }
+
     async fn start(&self, request: SetPlanRequest) -> Result<()> {
         let MaybeEncoded::Decoded(plan) = request.plan else { return internal_err!("a task was encoded early") };
         let task = task_of(request.task_key);
@@ -55,6 +78,19 @@ impl Channel {
         }
         let plan = self.member.codec.encode(plan)?;
         self.member.call(&self.server, &Call::Start { task, tasks }, &plan).await.map(drop)
+    }
+
+    /// The rows of each partition that the request names.
+    fn partitions(&self, request: &ExecuteTaskRequest) -> Vec<Rows> {
+        let task = task_of(request.task_key);
+        let mut partitions = Vec::new();
+        for partition in request.target_partition_start..request.target_partition_end {
+            partitions.push(match self.member.is_own(task) {
+                true => Arc::clone(&self.member).rows(task, partition),
+                false => self.remote_rows(task, partition),
+            });
+        }
+        partitions
     }
 
     fn remote_rows(&self, task: Task, partition: usize) -> Rows {
@@ -69,40 +105,32 @@ impl Channel {
     }
 }
 
-#[async_trait]
 impl WorkerChannel for Channel {
-    /// Tasks last until their loan ends, and their statistics come with their rows. So nothing more flows either way.
-    async fn coordinator_channel(
-        &mut self,
+    fn coordinator_channel<'channel: 'future, 'context: 'future, 'future>(
+        &'channel mut self,
         _: HeaderMap,
         request: SetPlanRequest,
         _: BoxStream<'static, CoordinatorToWorkerMsg>,
         _: ExecutionPlanMetricsSet,
-        _: &Arc<TaskContext>,
-    ) -> Result<BoxStream<'static, Result<WorkerToCoordinatorMsg>>> {
-        self.start(request).await.map_err(|error| self.member.fail_with(error))?;
-        Ok(stream::empty().boxed())
+        _: &'context Arc<TaskContext>,
+    ) -> BoxFuture<'future, Result<Updates>> {
+        self.open(request)
     }
 
-    async fn execute_task(
-        &mut self,
+    fn execute_task<'channel: 'future, 'context: 'future, 'future>(
+        &'channel mut self,
         _: HeaderMap,
         request: ExecuteTaskRequest,
         _: ExecutionPlanMetricsSet,
-        _: &Arc<TaskContext>,
-    ) -> Result<Vec<Rows>> {
-        let task = task_of(request.task_key);
-        let mut partitions = Vec::new();
-        for partition in request.target_partition_start..request.target_partition_end {
-            partitions.push(match self.member.is_own(task) {
-                true => Arc::clone(&self.member).rows(task, partition),
-                false => self.remote_rows(task, partition),
-            });
-        }
-        Ok(partitions)
+        _: &'context Arc<TaskContext>,
+    ) -> BoxFuture<'future, Result<Vec<Rows>>> {
+        ready(Ok(self.partitions(&request))).boxed()
     }
 
-    async fn get_worker_info(&mut self, _: GetWorkerInfoRequest) -> Result<GetWorkerInfoResponse> {
-        not_impl_err!("servers compare their builds before they lend workers")
+    fn get_worker_info<'channel: 'future, 'future>(
+        &'channel mut self,
+        _: GetWorkerInfoRequest,
+    ) -> BoxFuture<'future, Result<GetWorkerInfoResponse>> {
+        ready(not_impl_err!("servers compare their builds before they lend workers")).boxed()
     }
 }
