@@ -1,4 +1,7 @@
-"""Clones and `.ci/run` share one build of the dependencies, and none ever runs another's code."""
+"""Clones and `.ci/run` share one build of the dependencies, and none ever runs another's code.
+
+The same goes for the linter, and a crate's first compilation records nothing for a second.
+"""
 
 import os
 import re
@@ -12,6 +15,8 @@ pytestmark = pytest.mark.real_clock(reason="Cargo goes by the times of files, wh
 
 ROOT = Path(__file__).parents[2]
 LONG_AGO = 1_000_000_000
+# How the stage `lint` calls Cargo.
+LINT = 'RUSTC_WORKSPACE_WRAPPER="$PWD/.ci/lint-only" cargo build --workspace --all-targets --target-dir target/lint'
 
 
 @pytest.fixture(autouse=True)
@@ -92,10 +97,63 @@ def test_working_clones_and_ci_share_only_the_dependencies(tmp_path):
     assert run(first, ".ci/run") == ("one", set())
 
 
-def test_clippy_does_not_trust_its_verdict_on_another_clone(tmp_path):
+@pytest.mark.parametrize("lint", ["cargo clippy --workspace -- -D warnings", LINT], ids=["clippy", "stage"])
+def test_clippy_does_not_trust_its_verdict_on_another_clone(tmp_path, lint):
     clean = make_clone(tmp_path / "clean", "one")
     faulty = make_clone(tmp_path / "faulty", "one")
     write(faulty / "member/src/lib.rs", "fn unused() {}")
-    run(clean, "cargo clippy --workspace -- -D warnings")
+    run(clean, lint)
     with pytest.raises(AssertionError, match="never used"):
-        run(faulty, "cargo clippy --workspace -- -D warnings")
+        run(faulty, lint)
+
+
+def test_linting_shares_the_built_dependencies_and_leaves_the_program_alone(tmp_path):
+    clone = make_clone(tmp_path / "clone", "one")
+    write(clone / "build.rs", 'fn main() { println!("cargo::rustc-env=FROM_SCRIPT=yes"); }')
+    write(clone / "tests/script.rs", '#[test] fn has_run() { assert!(!env!("FROM_SCRIPT").is_empty()); }')
+    run(clone, "cargo build")
+    assert run(clone, LINT)[1] == {"member", "xtask"}
+    assert run(clone, LINT)[1] == set()
+    assert run(clone, "target/debug/xtask")[0] == "one"
+    assert run(clone, "cargo run") == ("one", set())
+
+
+NEEDLESS_RETURN = "fn _one() -> u8 { return 1; }"
+
+
+@pytest.mark.parametrize(
+    ("file", "text"),
+    [
+        ("member/src/lib.rs", NEEDLESS_RETURN),
+        ("member/src/lib.rs", f"#[cfg(test)] {NEEDLESS_RETURN}"),
+        ("member/tests/outside.rs", NEEDLESS_RETURN),
+        ("member/examples/example.rs", f"fn main() {{}} {NEEDLESS_RETURN}"),
+        ("member/build.rs", f"fn main() {{}} {NEEDLESS_RETURN}"),
+        ("src/main.rs", f"fn main() {{}} {NEEDLESS_RETURN}"),
+    ],
+)
+def test_linting_finds_a_new_fault_in_every_kind_of_target_until_it_is_mended(tmp_path, file, text):
+    clone = make_clone(tmp_path / "clone", "one")
+    run(clone, LINT)
+    write(clone / file, text)
+    (clone / file).touch()
+    for _ in range(2):
+        with pytest.raises(AssertionError, match="needless_return"):
+            run(clone, LINT)
+    (clone / file).write_text(text.replace("return 1;", "1"))
+    run(clone, LINT)
+
+
+def test_a_crate_is_compiled_incrementally_once_it_has_changed(tmp_path):
+    def recorded():
+        """The workspace's crates that have incremental state."""
+        folders = tmp_path.glob("cargo/metlog-build/debug/incremental/*")
+        return {folder.name.split("-")[0] for folder in folders} & {"member", "xtask"}
+
+    clone = make_clone(tmp_path / "a clone", "one")
+    assert run(clone, "cargo run")[0] == "one"
+    assert recorded() == set()
+    say(clone, "two")
+    (clone / "src/word.rs").touch()
+    assert run(clone, "cargo run") == ("two", {"xtask"})
+    assert recorded() == {"xtask"}

@@ -3,6 +3,7 @@
 use crate::TaskResult;
 use crate::command::{output, run};
 use crate::paths::{cache, read, root};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -35,6 +36,8 @@ pub const NPM: Tool = Tool::System("npm", "npm");
 pub const JAVA: Tool = Tool::System("javac", "default-jdk-headless");
 /// Debian's is too old for current modules.
 const GO: Tool = Tool::Conda("go", &["go-nocgo=1.26.3"]);
+/// Installs Python packages in a fraction of pip's time, and stores each once for all environments.
+const UV: &str = "uv==0.12.21";
 pub const CHROMIUM: Tool = Tool::System("chromium", "chromium");
 pub const ZOOKEEPER: Tool = Tool::System("/usr/share/java/zookeeper.jar", "zookeeper");
 pub const IP: Tool = Tool::System("ip", "iproute2");
@@ -43,6 +46,26 @@ pub const NFTABLES: Tool = Tool::System("nft", "nftables");
 /// Installs whichever of these is missing.
 pub fn install(tools: &[Tool]) -> TaskResult {
     tools.iter().try_for_each(|tool| tool.install())
+}
+
+/// Installs the tools of several stages, and returns a result for each stage.
+pub fn install_each(stages: &[&[Tool]]) -> Vec<TaskResult> {
+    // Each run of apt takes seconds. If this one fails, the stages that lack a package report why.
+    _ = install_system_packages(stages.iter().copied().flatten());
+    stages.iter().map(|tools| install(tools)).collect()
+}
+
+/// Installs the missing Debian packages among these tools.
+fn install_system_packages<'a>(tools: impl IntoIterator<Item = &'a Tool>) -> TaskResult {
+    let mut missing = BTreeSet::new();
+    for tool in tools {
+        if let Tool::System(program, package) = tool
+            && !is_installed(program)
+        {
+            missing.insert(*package);
+        }
+    }
+    if missing.is_empty() { Ok(()) } else { apt(&Vec::from_iter(missing)) }
 }
 
 impl Tool {
@@ -73,8 +96,7 @@ impl Tool {
     fn install(self) -> TaskResult {
         let path = self.path();
         match self {
-            Tool::System(program, _) if is_installed(program) => Ok(()),
-            Tool::System(_, package) => apt(package),
+            Tool::System(..) => install_system_packages([&self]),
             Tool::Python(name) => {
                 virtual_environment(&path, &root().join(format!("tests/environments/python/{name}.txt")))
             }
@@ -143,17 +165,31 @@ fn go_programs(directory: &Path, source: &Path) -> TaskResult {
 
 /// Creates a Python environment with the packages of a requirements file.
 fn virtual_environment(directory: &Path, requirements: &Path) -> TaskResult {
-    PYTHON.install()?;
     once(directory, &read(requirements)?, || {
+        run(uv()?.args(["venv", "--no-project", "--python", "python3"]).arg(directory))?;
+        let mut install = uv()?;
+        install.args(["pip", "install", "--python"]).arg(directory).arg("--requirements").arg(requirements);
+        // Optimising the extensions that come as source would take longer than their tests run.
+        run(install.env("CFLAGS", "-O0"))
+    })
+}
+
+/// Installs uv, and returns a command for it that uses the system's Python and certificates.
+fn uv() -> Result<Command, String> {
+    PYTHON.install()?;
+    let directory = cache().join("python/uv");
+    once(&directory, UV, || {
         // Debian's `python3` lacks this part of the standard library.
         if output(Command::new("python3").args(["-c", "import ensurepip"])).is_err() {
-            apt("python3-venv")?;
+            apt(&["python3-venv"])?;
         }
-        run(Command::new("python3").args(["-m", "venv"]).arg(directory))?;
-        // Most modules of these packages are never imported, so compiling all of them would only cost time.
-        let options = ["install", "--quiet", "--no-compile", "--disable-pip-version-check", "-r"];
-        run(Command::new(directory.join("bin/pip")).args(options).arg(requirements))
-    })
+        run(Command::new("python3").args(["-m", "venv"]).arg(&directory))?;
+        run(Command::new(directory.join("bin/pip")).args(["install", "--quiet", "--disable-pip-version-check", UV]))
+    })?;
+    let mut command = Command::new(directory.join("bin/uv"));
+    // The environments link to the files in uv's cache, which must therefore be on their file system.
+    command.args(["--quiet", "--no-managed-python", "--system-certs", "--cache-dir"]).arg(cache().join("uv"));
+    Ok(command)
 }
 
 /// Removes `directory` and runs `install`, unless the stamp beside it shows that exactly these `pins` are installed.
@@ -180,15 +216,15 @@ fn is_root() -> bool {
     output(Command::new("id").arg("-u")).is_ok_and(|user| user.trim() == "0")
 }
 
-/// Installs a system package for root on Debian; anyone else is told the command.
-fn apt(package: &str) -> TaskResult {
-    let advice = format!("install it with: sudo apt-get install {package}");
+/// Installs system packages for root on Debian; anyone else is told the command.
+fn apt(packages: &[&str]) -> TaskResult {
+    let advice = format!("run: sudo apt-get install {}", packages.join(" "));
     if !is_root() || !is_installed("apt-get") {
-        return Err(format!("{package} is missing; {advice}"));
+        return Err(format!("a system package is missing; {advice}"));
     }
     let apt =
         |arguments: &[&str]| run(Command::new("apt-get").args(arguments).env("DEBIAN_FRONTEND", "noninteractive"));
     apt(&["update", "-qq"])
-        .and_then(|()| apt(&["install", "-y", "-qq", package]))
+        .and_then(|()| apt(&[&["install", "-y", "-qq"], packages].concat()))
         .map_err(|why| format!("{why}\n{advice}"))
 }

@@ -4,14 +4,14 @@
 //! multiplies the long run's cases.
 use std::ops::Mul;
 
-/// CI selects the tests that have a long run by these words.
+/// The stage `simulations` selects the tests that have a long run by these words.
 const WORDS: [&str; 2] = ["random", "simulation"];
 
 /// The number of cases that the calling test tries: `few`, or a multiple of `many` in a long run.
 ///
 /// # Panics
-/// If the test has a long run that CI would miss, because neither its name nor its module has one of the words
-/// `random` and `simulation`.
+/// If the test has a long run that the stage `simulations` would miss, because neither its name nor its module has one
+/// of the words `random` and `simulation`.
 pub fn random_cases<N: From<u16> + Mul<Output = N> + PartialEq>(few: N, many: N) -> N {
     // The test harness names each thread after its test.
     let thread = std::thread::current();

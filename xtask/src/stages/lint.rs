@@ -3,7 +3,7 @@ use super::page;
 use crate::TaskResult;
 use crate::command::{output, output_of_any_status, run};
 use crate::parallel::both;
-use crate::paths::{cache, read};
+use crate::paths::{cache, read, root, target};
 use crate::tools::Tool;
 use crate::workspace::{cargo, files};
 use std::path::{Path, PathBuf};
@@ -20,27 +20,24 @@ const EXEMPT: &str = "xtask/lint/exempt.txt";
 /// The stage `clients` checks these with the packages that they import.
 const TYPE_CHECKED_WITH_CLIENT: [&str; 1] = ["clients/python/src"];
 const LINTED_WITH_CLIENT: [&str; 3] = ["clients/js/benchmarks", "clients/js/lib", "clients/js/test"];
+/// The features of the targets that `cargo test --workspace` leaves out.
+const OPTIONAL_TARGETS: &str =
+    "metlog-schemas-fuzz/targets,metlog-listener-fuzz/targets,metlog-benches/run,metlog-s3-tests/run";
 
 pub fn check() -> TaskResult {
     let scripts = checked(files()?, &read(EXEMPT)?)?;
-    let optional_targets =
-        "metlog-schemas-fuzz/targets,metlog-listener-fuzz/targets,metlog-benches/run,metlog-s3-tests/run";
-    let clippy = [
-        "clippy",
-        "--workspace",
-        "--locked",
-        "--all-targets",
-        "--keep-going",
-        "--features",
-        optional_targets,
-        "--",
-        "-D",
-        "warnings",
-    ];
     let (of_scripts, of_rust) =
-        both(|| [python(&scripts), javascript(&scripts), web_ui(), workflows(&scripts)], || run(&mut cargo(&clippy)));
+        both(|| [python(&scripts), javascript(&scripts), web_ui(), workflows(&scripts)], clippy);
     let failures: Vec<String> = of_scripts.into_iter().chain([of_rust]).filter_map(Result::err).collect();
     if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
+}
+
+/// Finds what `cargo clippy -- -D warnings` finds, but with the dependencies that the tests use: see `.ci/lint-only`.
+fn clippy() -> TaskResult {
+    let mut lint = cargo(&["build", "--workspace", "--locked", "--all-targets", "--keep-going"]);
+    lint.args(["--features", OPTIONAL_TARGETS]).env("RUSTC_WORKSPACE_WRAPPER", root().join(".ci/lint-only"));
+    // The empty programs of this build must not replace the real ones.
+    run(lint.env("CARGO_TARGET_DIR", target().join("lint")))
 }
 
 /// Licences, sources and duplicate versions.

@@ -134,9 +134,9 @@ const fn full(name: &'static str, lane: Lane, needs: &'static [Tool], run: fn(&C
 pub const STAGES: &[Stage] = &[
     ci("tidy", Static, site::NEEDS, |_| crate::tidy::check().and_then(|()| formatting()).and_then(|()| site::build())),
     ci("dependencies", Static, &[lint::CARGO_DENY], |_| lint::dependencies()),
-    ci("lint", Static, lint::NEEDS, |_| lint::check()),
+    ci("lint", Source, lint::NEEDS, |_| lint::check()),
     ci("rust", Source, &[], |_| run(&mut cargo_test(&["--no-fail-fast"]))),
-    ci("simulations", Source, &[], |_| simulations()),
+    full("simulations", Source, &[], |_| simulations()),
     Stage { obstacle: lint::missing_advisories, ..full("advisories", Source, &[lint::CARGO_DENY], |_| lint::advisories()) },
     Stage { obstacle: promql::missing_scripts, ..full("promql", Source, &[], |_| promql::test()) },
     full("cases", Source, &[], |_| cases()),
@@ -195,7 +195,7 @@ fn simulations() -> TaskResult {
     run(cargo_test(&["--lib", "--no-fail-fast", "--", "random", "simulation"]).env("METLOG_CASES_FACTOR", "1"))
 }
 
-/// The unit tests, with more random cases than CI has time for.
+/// The unit tests, with four times as many random cases as the stage `simulations`.
 fn cases() -> TaskResult {
     let mut test = cargo_test(&["--lib", "--no-fail-fast"]);
     // Unoptimised, the tests of these crates would exceed the stage's time limit.

@@ -8,7 +8,6 @@ use std::path::Path;
 /// A stage, the paths of its own tests, and the paths of the code that it checks. Each path is a prefix.
 #[rustfmt::skip]
 const SUBJECTS: &[(&str, &str, &str)] = &[
-    ("simulations", "query warehouse listener sink schemas support mesh server/fleet server/incidents", ""),
     ("page", "", "tests/page server/web server/reports server/incidents server/src cli/src/commands/up"),
     ("views", "tests/page", "server/web server/reports server/incidents query/filter query/engine"),
     ("clients", "clients/js clients/python", "schemas/examples schemas/wire listener/src/senders"),
@@ -77,7 +76,7 @@ mod tests {
     #[test]
     fn code_calls_for_the_stages_that_check_it() {
         assert_eq!(added_by("server/web/src/view/mod.rs"), ["page", "views"]);
-        assert_eq!(added_by("server/incidents/src/lib.rs"), ["simulations", "page", "views"]);
+        assert_eq!(added_by("server/incidents/src/lib.rs"), ["page", "views"]);
         assert_eq!(added_by("Cargo.lock").len(), SUBJECTS.len());
     }
 
@@ -87,7 +86,7 @@ mod tests {
         assert_eq!(added_by("tests/page/views/alerts.mjs"), ["page", "views"]);
         assert_eq!(added_by("clients/python/tests/test_client.py"), ["clients"]);
         assert_eq!(added_by("cli/tests/binary/s3.rs"), ["s3"]);
-        assert_eq!(added_by("query/engine/src/tests/mod.rs"), ["simulations"]);
+        assert_eq!(added_by("query/engine/src/tests/mod.rs"), [""; 0]);
         assert_eq!(added_by("cli/tests/binary/top.rs"), [""; 0]);
     }
 

@@ -136,8 +136,8 @@ fn run_jobs(jobs: &[Job]) -> Result<Vec<Result<Verdict, String>>, String> {
     }
     let preparing = limit::enforce("building and installing".to_owned(), PREPARATION_LIMIT);
     // Installing mostly waits for the network, so tools are installed during the build.
-    let (installed, compiled) =
-        both(|| tests.iter().map(|job| tools::install(job.stage.needs)).collect::<Vec<_>>(), || compile(jobs));
+    let needs: Vec<_> = tests.iter().map(|job| job.stage.needs).collect();
+    let (installed, compiled) = both(|| tools::install_each(&needs), || compile(jobs));
     drop(preparing);
     compiled?;
     for lane in [Lane::Source, Lane::System, Lane::Alone] {
@@ -152,7 +152,21 @@ pub fn run_with_limit(arguments: &Arguments) -> TaskResult {
     let stage = find(&arguments.names.concat())?;
     let _running = limit::enforce(format!("stage {}", stage.name), stage.time_limit());
     let binary = arguments.file("--binary")?.unwrap_or_default();
-    (stage.run)(&Context { binary, arguments: Arguments::default() })
+    let result = (stage.run)(&Context { binary, arguments: Arguments::default() });
+    if let Some(seconds) = cpu_seconds_of_children() {
+        eprintln!("stage {} used {seconds} s of CPU time", stage.name);
+    }
+    result
+}
+
+/// The CPU time of the processes that this one has waited for. On a small machine, it limits how soon a run can end.
+fn cpu_seconds_of_children() -> Option<u64> {
+    const TICKS_PER_SECOND: u64 = 100;
+    let status = std::fs::read_to_string("/proc/self/stat").ok()?;
+    // `cutime` and `cstime` are the 14th and 15th fields after the program's name.
+    let fields = status.rsplit_once(')')?.1.split_whitespace().skip(13).take(2);
+    let ticks: Option<u64> = fields.map(|field| field.parse::<u64>().ok()).sum();
+    Some(ticks? / TICKS_PER_SECOND)
 }
 
 /// Prints the recorded result of each stage for the present files.
@@ -183,7 +197,8 @@ pub fn run_one(name: &str, arguments: Arguments) -> TaskResult {
 
 /// Installs what the named stages need, or all of the tier.
 pub fn install(arguments: &Arguments) -> TaskResult {
-    select(arguments)?.iter().try_for_each(|stage| tools::install(stage.needs))
+    let needs: Vec<_> = select(arguments)?.iter().map(|stage| stage.needs).collect();
+    tools::install_each(&needs).into_iter().collect()
 }
 
 fn find(name: &str) -> Result<&'static Stage, String> {
