@@ -23,6 +23,8 @@ pub fn run(command: &mut Command) -> Result<(), String> {
     command.current_dir(crate::paths::root());
     // Packages are installed without bytecode. Unless it is kept, each Python process compiles all that it imports.
     command.env_remove("PYTHONDONTWRITEBYTECODE").env("PYTHONPYCACHEPREFIX", crate::paths::cache().join("bytecode"));
+    // Cargo sets this for rustc. It would also raise the memory use of a benchmark's peer that uses jemalloc.
+    command.env_remove("MALLOC_CONF");
     let ended = if std::io::stdout().is_terminal() {
         command.status().map(|status| (status, Vec::new()))
     } else {
