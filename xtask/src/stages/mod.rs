@@ -23,7 +23,7 @@ use crate::paths::{cache, root};
 use crate::tools::Tool::{Conda, Jars, Node, Python, Root};
 use crate::tools::{CHROMIUM, IP, JAVA, NFTABLES, PYTHON, Tool, ZOOKEEPER};
 use crate::workspace::{cargo, cargo_test, example};
-use Lane::{Alone, Source, Static, System};
+use Lane::{Alone, Lint, Source, Static, System};
 use pytest::{CLUSTER, FLEET, LOGS, METRICS, QUERIES, VIEWS, WAREHOUSE};
 use std::path::PathBuf;
 use std::process::Command;
@@ -52,6 +52,8 @@ pub enum Tier {
 pub enum Lane {
     /// First, before anything is built. If a stage fails here, the other lanes do not run.
     Static,
+    /// After the build, whose dependencies clippy reads. If a stage fails here, the later lanes do not run.
+    Lint,
     /// For stages that compile what they test.
     Source,
     /// Several stages run at a time, so they must share no port or directory.
@@ -70,7 +72,7 @@ impl Lane {
 impl Stage {
     /// Whether the stage tests the binary rather than the source.
     pub fn needs_binary(&self) -> bool {
-        !matches!(self.lane, Static | Source)
+        !matches!(self.lane, Static | Lint | Source)
     }
 
     /// A stage that runs for longer is taken to hang, and is ended.
@@ -134,7 +136,7 @@ const fn full(name: &'static str, lane: Lane, needs: &'static [Tool], run: fn(&C
 pub const STAGES: &[Stage] = &[
     ci("tidy", Static, site::NEEDS, |_| crate::tidy::check().and_then(|()| formatting()).and_then(|()| site::build())),
     ci("dependencies", Static, &[lint::CARGO_DENY], |_| lint::dependencies()),
-    ci("lint", Source, lint::NEEDS, |_| lint::check()),
+    ci("lint", Lint, lint::NEEDS, |_| lint::check()),
     ci("rust", Source, &[], |_| run(&mut cargo_test(&["--no-fail-fast"]))),
     full("simulations", Source, &[], |_| simulations()),
     Stage { obstacle: lint::missing_advisories, ..full("advisories", Source, &[lint::CARGO_DENY], |_| lint::advisories()) },

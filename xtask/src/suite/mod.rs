@@ -124,7 +124,7 @@ fn called_for(arguments: &Arguments) -> Result<Vec<Job>, String> {
     Ok(called_for)
 }
 
-/// Runs one lane after the other. A failed static check or build ends the run, since the rest takes far longer.
+/// Runs one lane after the other. A failed static check, build or lint ends the run, since the rest takes far longer.
 fn run_jobs(jobs: &[Job]) -> Result<Vec<Result<Verdict, String>>, String> {
     let (checks, tests): (Vec<&Job>, Vec<&Job>) = jobs.iter().partition(|job| job.stage.lane == Lane::Static);
     let mut results = Vec::new();
@@ -140,9 +140,12 @@ fn run_jobs(jobs: &[Job]) -> Result<Vec<Result<Verdict, String>>, String> {
     let (installed, compiled) = both(|| tools::install_each(&needs), || compile(jobs));
     drop(preparing);
     compiled?;
-    for lane in [Lane::Source, Lane::System, Lane::Alone] {
+    for lane in [Lane::Lint, Lane::Source, Lane::System, Lane::Alone] {
         let selected = tests.iter().zip(&installed).filter(|(job, _)| job.stage.lane == lane);
         results.extend(in_parallel(lane.width(), selected, |(job, installed)| job.run(installed)));
+        if lane == Lane::Lint && results.iter().any(Result::is_err) {
+            break;
+        }
     }
     Ok(results)
 }
@@ -152,21 +155,7 @@ pub fn run_with_limit(arguments: &Arguments) -> TaskResult {
     let stage = find(&arguments.names.concat())?;
     let _running = limit::enforce(format!("stage {}", stage.name), stage.time_limit());
     let binary = arguments.file("--binary")?.unwrap_or_default();
-    let result = (stage.run)(&Context { binary, arguments: Arguments::default() });
-    if let Some(seconds) = cpu_seconds_of_children() {
-        eprintln!("stage {} used {seconds} s of CPU time", stage.name);
-    }
-    result
-}
-
-/// The CPU time of the processes that this one has waited for. On a small machine, it limits how soon a run can end.
-fn cpu_seconds_of_children() -> Option<u64> {
-    const TICKS_PER_SECOND: u64 = 100;
-    let status = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // `cutime` and `cstime` are the 14th and 15th fields after the program's name.
-    let fields = status.rsplit_once(')')?.1.split_whitespace().skip(13).take(2);
-    let ticks: Option<u64> = fields.map(|field| field.parse::<u64>().ok()).sum();
-    Some(ticks? / TICKS_PER_SECOND)
+    (stage.run)(&Context { binary, arguments: Arguments::default() })
 }
 
 /// Prints the recorded result of each stage for the present files.
