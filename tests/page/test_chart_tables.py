@@ -24,8 +24,9 @@ from web_pages import chart, links, rows, text
 
 HOUR = 3600
 DAY = 24 * HOUR
-# The start of today in UTC, where it is shortly after noon.
-MIDNIGHT = START // DAY * DAY
+# A zone two hours ahead of UTC, where the tests begin at 14:20, and the start of today there.
+ZONE = "Etc/GMT-2"
+MIDNIGHT = START // DAY * DAY - 2 * HOUR
 # The clocks of Berlin go back on 26 October, and those of Los Angeles on 2 November.
 FIRST = int(datetime(2025, 10, 24, tzinfo=UTC).timestamp())
 ZONES = ["Europe/Berlin", "America/Los_Angeles", "Asia/Kolkata"]
@@ -304,16 +305,16 @@ def test_today_meets_yesterday_morning_and_yesterday_stays_yesterday(start_metlo
     metlog = start_metlog()
     for hours, count in [(8, 5), (8 - 24, 4), (20 - 24, 30)]:
         send(metlog, [MIDNIGHT + hours * HOUR] * count)
-    today = {"from": "today", "zone": "UTC"}
+    today = {"from": "today", "zone": ZONE}
     assert "+25 %</b>, was 4<" in get(metlog, "/messages/chart", show="number", previous="true", **today)
     drawn = chart(get(metlog, "/messages/chart", every="1h", previous="true", **today))
     assert [values[8] for values in drawn["values"]] == [5, 4] and drawn["cut"] == [False, True]
     assert "messages 5 +25 % , was 4 " in text(get(metlog, "/services", service="shop", **today))
     assert "5 +25 %" in text(get(metlog, "/services", **today))
 
-    page = get(metlog, dict(links(get(metlog, "/messages/chart", show="number", zone="UTC")))["Yesterday"])
+    page = get(metlog, dict(links(get(metlog, "/messages/chart", show="number", zone=ZONE)))["Yesterday"])
     kept = save_chart(metlog, page)
-    assert big_numbers(get(metlog, kept, zone="UTC")) == ["34"]
+    assert big_numbers(get(metlog, kept, zone=ZONE)) == ["34"]
     shown = get(metlog, dashboard(metlog, kept, save_chart(metlog, page, keep_range="")), **today)
     assert big_numbers(shown) == ["34", "5"] and 'own-range">Yesterday<' in shown
 
@@ -327,11 +328,11 @@ def test_total_of_a_counter_has_its_incomplete_buckets(start_metlog):
         metlog.statsd, [f"mails:{count}|c|T{MIDNIGHT + hours * HOUR}" for hours, count in [(-30, 100), (9, 250)]]
     )
     until("the counters", lambda: metlog.one("select count(*) from metrics") == 2)
-    page = get(metlog, "/series", name="mails", stat="count", every=DAY, zone="UTC", **{"from": "-7d"})
+    page = get(metlog, "/series", name="mails", stat="count", every=DAY, zone=ZONE, **{"from": "-7d"})
     assert [it for it in chart(page)["values"][0] if it] == [int(row["count"]) for row in in_file(metlog, page)]
     for summary, expected in [("sum", "350"), ("max", "250"), ("mean", "100")]:
         path = save_chart(metlog, page, **{"chart.type": "number", "chart.summary": summary})
-        assert big_numbers(get(metlog, path, zone="UTC")) == [expected]
+        assert big_numbers(get(metlog, path, zone=ZONE)) == [expected]
     rates = get(metlog, "/series", name="mails", **{"from": "-7d"})
     assert big_numbers(get(metlog, save_chart(metlog, rates, **{"chart.type": "number", "chart.summary": "sum"}))) == [
         "350"
@@ -425,7 +426,7 @@ def test_funnel_of_today_meets_yesterday_at_the_same_hour(start_metlog):
     for hours, step in [(8, "visit"), (8 - 24, "visit"), (15 - 24, "paid")]:
         send(metlog, [MIDNIGHT + hours * HOUR], fields={"user": f"u{hours < 0}", "step": step})
     keys = {"kind": "funnel", "step": ["fields.step=visit", "fields.step=paid"], "previous": "true", "by": "token"}
-    page = get(metlog, "/messages/chart", **keys, zone="UTC", **{"from": "today"})
+    page = get(metlog, "/messages/chart", **keys, zone=ZONE, **{"from": "today"})
     assert [row.split()[-3] for row in rows(page)] == ["1", "0"]
     file = [(row["period"], row["step_1"], row["step_2"]) for row in in_file(metlog, page)]
     assert file == [("current", "1", "0"), ("previous", "1", "0")]
