@@ -41,6 +41,8 @@ from otlp_points import (
 )
 from remote_write import api, prometheus, server
 
+pytestmark = pytest.mark.real_clock(reason="Prometheus is a Go program, and goes by the real clock")
+
 HERE = Path(__file__).parent
 CACHE = Path(os.environ["METLOG_CACHE"])
 SEED = int(os.environ.get("METLOG_TEST_SEED", "1"))

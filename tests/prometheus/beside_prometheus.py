@@ -15,6 +15,8 @@ from manual_reader import ROOT, Reader
 from metlog_process import free_port, until
 from remote_write import api, prometheus, server, url_of
 
+pytestmark = pytest.mark.real_clock(reason="Prometheus is a Go program, and goes by the real clock")
+
 PROMETHEUS = Path(os.environ["METLOG_CACHE"]) / "go/prometheus/prometheus"
 TEXT = r"""# HELP wait_seconds The \\ wait,\nin "seconds".
 # TYPE wait_seconds histogram
