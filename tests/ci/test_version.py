@@ -15,7 +15,9 @@ DATE = "2026-03-04"
 
 
 def run(directory, *command, **variables):
-    environment = {name: value for name, value in os.environ.items() if not name.startswith(("CARGO_TARGET", "GIT_"))}
+    # In a shared build directory, Cargo would take one test's build script output for another's.
+    shared = ("CARGO_TARGET", "CARGO_BUILD_BUILD_DIR", "GIT_")
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(shared)}
     environment |= {"GIT_CONFIG_GLOBAL": os.devnull, "GIT_COMMITTER_DATE": f"{DATE}T12:00:00Z", **variables}
     done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
