@@ -165,6 +165,7 @@ fn go_programs(directory: &Path, source: &Path) -> TaskResult {
 
 /// Creates a Python environment with the packages of a requirements file.
 fn virtual_environment(directory: &Path, requirements: &Path) -> TaskResult {
+    PYTHON.install()?;
     once(directory, &read(requirements)?, || {
         run(uv()?.args(["venv", "--no-project", "--python", "python3"]).arg(directory))?;
         let mut install = uv()?;
@@ -176,7 +177,6 @@ fn virtual_environment(directory: &Path, requirements: &Path) -> TaskResult {
 
 /// Installs uv, and returns a command for it that uses the system's Python and certificates.
 fn uv() -> Result<Command, String> {
-    PYTHON.install()?;
     let directory = cache().join("python/uv");
     once(&directory, UV, || {
         // Debian's `python3` lacks this part of the standard library.
