@@ -1,5 +1,6 @@
 """One chart, one table: its page, its file, its report with any type of chart, and its panel have the numbers that
-plain Python computes, in three time zones and across a change of clocks."""
+plain Python computes, in three time zones and across a change of clocks. CI checks the first zone, and the full tier
+all three."""
 
 import csv
 import io
@@ -280,7 +281,8 @@ def user_of(event):
     return event.user
 
 
-def test_page_file_and_panel_equal_plain_python_in_three_zones(start_metlog):
+@pytest.mark.parametrize("zones", [ZONES[:1], pytest.param(ZONES, marks=pytest.mark.full)], ids=["few", "many"])
+def test_page_file_and_panel_equal_plain_python_in_each_zone(start_metlog, zones):
     port = free_port()
     metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n', extra='[warehouse]\ncompactor = "none"\n')
     messages = [
@@ -291,7 +293,7 @@ def test_page_file_and_panel_equal_plain_python_in_three_zones(start_metlog):
     ]
     requests.post(f"http://127.0.0.1:{port}/api/messages", json=messages, timeout=60).raise_for_status()
     all_stored(metlog)
-    for zone in ZONES:
+    for zone in zones:
         reader = Reader(metlog, zone)
         reader.check_days()
         reader.check_hours_and_months()

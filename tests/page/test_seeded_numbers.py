@@ -1,5 +1,6 @@
 """Two weeks of seeded events: the numbers of the built-in reports, a service's page, Metrics and Fields equal those
-that plain Python computes, in three time zones. The range cuts days, and Los Angeles has one of 25 hours."""
+that plain Python computes, in three time zones. The range cuts days, and Los Angeles has one of 25 hours.
+CI checks that zone, and the full tier all three."""
 
 import json
 import math
@@ -286,14 +287,15 @@ def check_logs(reader):
         assert listed == [(value, f"{n:,}") for value, n in sorted(counts.items(), key=lambda it: (-it[1], it[0]))[:10]]
 
 
-def test_numbers_equal_plain_python_in_three_zones(start_metlog):
+@pytest.mark.parametrize("zones", [ZONES[1:2], pytest.param(ZONES, marks=pytest.mark.full)], ids=["few", "many"])
+def test_numbers_equal_plain_python_in_each_zone(start_metlog, zones):
     port = free_port()
     otlp = free_port()
     listener = f'http = "127.0.0.1:{port}"\notlp_http = "127.0.0.1:{otlp}"\n'
     metlog = start_metlog(listener=listener, extra='[warehouse]\ncompactor = "none"\n')
     metlog.otlp = otlp
     send(metlog, port)
-    for zone in ZONES:
+    for zone in zones:
         for check in [check_daily_reports, check_other_reports, check_service, check_metrics, check_logs]:
             check(Reader(metlog, zone))
 

@@ -5,6 +5,7 @@ file with that binary and the archive's name.
 """
 
 import html
+import itertools
 import json
 import random
 import re
@@ -17,6 +18,7 @@ import urllib.request
 from datetime import UTC, datetime
 from pathlib import Path
 
+import pytest
 from metlog_process import Metlog, free_port
 from web_pages import card, chart, rows, send_otlp
 
@@ -29,6 +31,8 @@ SERVER, CLIENT = 2, 3
 # The second range divides minutes, so the rows at its ends have to be read.
 RANGES = ["from=2026-12-27T09:00:00Z&to=2026-12-27T10:30:00Z", "from=2026-12-27T10:10:20Z&to=2026-12-27T10:28:40Z"]
 PAGES = ["/?", "/services?", "/services?service=api&", "/messages?", "/traces?"]
+ALL_PATHS = [page + times for page in PAGES for times in RANGES]
+FEW_PATHS = [page + times for page, times in zip(PAGES, itertools.cycle(RANGES))]
 
 
 def attributes(values):
@@ -102,10 +106,10 @@ def send(metlog, segments=1):
         urllib.request.urlopen(f"http://127.0.0.1:{metlog.intake}/api/messages", body, timeout=60).close()
 
 
-def numbers(metlog):
+def numbers(metlog, paths):
     """For each page, the rows of its tables and the data of its charts."""
     found = {}
-    for path in (page + times for page in PAGES for times in RANGES):
+    for path in paths:
         page = metlog.get(path).decode()
         assert "could not be loaded" not in page, path
         tables = [rows("<tbody>" + table) for table in page.split("<tbody>")[1:]]
@@ -125,11 +129,12 @@ def count_with_tallies(warehouse):
     return [sum(b'"tally":' in path.read_bytes() for path in paths) for paths in objects]
 
 
-def test_pages_are_the_same_with_and_without_tallies(binary, tmp_path):
+@pytest.mark.parametrize("paths", [FEW_PATHS, pytest.param(ALL_PATHS, marks=pytest.mark.full)], ids=["few", "many"])
+def test_pages_are_the_same_with_and_without_tallies(binary, tmp_path, paths):
     metlog = start(binary, tmp_path / "hot")
     try:
         send(metlog)
-        expected = numbers(metlog)
+        expected = numbers(metlog, paths)
         api, nginx, stock = rows(card(metlog, f"/?{RANGES[0]}", "services"))
         assert re.match(r"api failing slow since 10:24 50 % usually 0 % 4\d\d ms usually 4\d.* 960 usually 0", api), api
         assert re.match(r"nginx failing slow since 10:24 50 % usually 0 % 4\d\d ms", nginx), nginx
@@ -144,11 +149,11 @@ def test_pages_are_the_same_with_and_without_tallies(binary, tmp_path):
         metlog = start(binary, tmp_path / "stored")
         send(metlog, segments=10)
         assert count_with_tallies(tmp_path / "stored/warehouse") == [9, 9]
-        assert numbers(metlog) == expected
+        assert numbers(metlog, paths) == expected
         metlog.stop()
         subprocess.run([binary, "compact", "--config", metlog.config], check=True, capture_output=True)
         metlog.start()
-        assert numbers(metlog) == expected
+        assert numbers(metlog, paths) == expected
         week = "/traces?from=2026-12-21T00:00:00Z&to=2026-12-28T00:00:00Z"
         requests = END_SECOND * REQUESTS_A_SECOND
         failed = (END_SECOND - DEPLOY_SECOND) * REQUESTS_A_SECOND // 2
@@ -161,7 +166,7 @@ def test_pages_are_the_same_with_and_without_tallies(binary, tmp_path):
             archive.extractall(tmp_path / "earlier")
         assert count_with_tallies(tmp_path / "earlier/warehouse") == [0, 0]
         metlog = start(binary, tmp_path / "earlier", name="later")
-        assert numbers(metlog) == expected
+        assert numbers(metlog, paths) == expected
     finally:
         metlog.kill()
 

@@ -75,12 +75,14 @@ fn python(scripts: &[PathBuf]) -> TaskResult {
                 .args(&files))?;
         }
     }
-    let source = outside(with_extension(scripts, &["py", "pyi"]), &TYPE_CHECKED_WITH_CLIENT);
-    // One at a time, since scripts in different directories may have the same module name.
-    source.into_iter().filter(|file| !is_test(file)).try_for_each(|file| {
+    let mut source = outside(with_extension(scripts, &["py", "pyi"]), &TYPE_CHECKED_WITH_CLIENT);
+    source.retain(|file| !is_test(file));
+    source.sort_by_key(|file| file.parent());
+    // One directory at a time, since scripts in different directories may have the same module name.
+    source.chunk_by(|first, second| first.parent() == second.parent()).try_for_each(|files| {
         let options = ["--strict", "--ignore-missing-imports", "--follow-imports=skip", "--cache-dir"];
-        // A cache for each file: mypy trusts an entry whose module has the same name, size and time.
-        run(PYTHON.command("mypy").args(options).arg(cache().join("mypy").join(file)).arg(file))
+        // A cache for each directory: mypy trusts an entry whose module has the same name, size and time.
+        run(PYTHON.command("mypy").args(options).arg(cache().join("mypy").join(files[0])).args(files))
     })
 }
 
