@@ -7,7 +7,8 @@ pub use metlog_catalog::{rollup, search, substitute_daily};
 pub use metlog_compactor::{CapObstacle, CapOutcome, Compactor, Mode, Progress, Report, Retention, Role, RowFilter};
 pub use metlog_compactor::{Settings, Step, default_workers, merge_status, status};
 
-/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
+/// The version of Arrow in this crate's signatures. The version follows DataFusion's, so programs should use this path.
 pub use arrow;
-/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
+/// The version of `object_store` in this crate's signatures. The version follows DataFusion's, so programs should use
+/// this path.
 pub use object_store;

@@ -1,4 +1,4 @@
-//! The crate's error type.
+//! The errors of reading and of compacting a warehouse.
 use crate::loss::Loss;
 use metlog_model::table::Table;
 
@@ -12,7 +12,7 @@ pub enum Error {
     /// The store works, but does not deliver this object, for example because it is archived.
     #[error("the store refuses {key}: {cause}")]
     Refused {
-        /// Its key in the warehouse.
+        /// The object's key in the warehouse.
         key: String,
         /// The store's response.
         cause: object_store::Error,
@@ -20,15 +20,15 @@ pub enum Error {
     /// A manifest was written by a newer release.
     #[error("cannot read {key}: {reason}")]
     Manifest {
-        /// Its key in the warehouse.
+        /// The manifest's key in the warehouse.
         key: String,
-        /// What is wrong with it.
+        /// Why the manifest cannot be read.
         reason: String,
     },
-    /// A manifest is cut short, or does not match its checksum. The next pass rebuilds it.
+    /// A manifest is cut short, or does not match its checksum. The next pass rebuilds the manifest.
     #[error("{0} is damaged; `metlog compact` rebuilds it")]
     DamagedManifest(String),
-    /// An object is missing or damaged, and its owner has not accepted that.
+    /// An object is missing or damaged, and the operator has not accepted the loss.
     #[error("{0}; run `metlog verify`")]
     Lost(Loss),
     /// Rows could not be decoded, filtered or encoded.
@@ -37,7 +37,7 @@ pub enum Error {
     /// A merged object differs from what was just written.
     #[error("{0} was damaged as it was written, so its inputs are kept; check the disk or the store")]
     BadWrite(String),
-    /// A merged object is damaged in the middle of a replacement, and so is one of its inputs, or one is gone.
+    /// A merged object is damaged in the middle of a replacement, and one of its inputs is damaged or gone too.
     #[error(
         "{0} is damaged, and cannot be merged again because not all its inputs are readable; restore it from a \
          backup, or delete it and its copy in `merged`"
@@ -67,19 +67,21 @@ pub enum Error {
          upgrade it, or set `warehouse.compactor = \"none\"`"
     )]
     NoConditionalWrites,
-    /// Rows are both hot and part of a merged object whose originals are gone.
+    /// A listener is delivering old segments again, whose rows are already in a replacement or have been moved. A query
+    /// would count these rows twice.
     #[error("the listener is storing old segments of {} again; repeat the query when it has caught up", .0.name())]
     Redelivery(Table),
     /// A move has begun or finished since the reader first looked at the table.
     #[error("rows of {} have just been moved to their hours; repeat the query", .0.name())]
     Moved(Table),
-    /// A replacement is incomplete, and the catalog does not know it.
+    /// A guard shows that a replacement was interrupted, but the catalog has no record of the replacement.
     #[error("{0} marks an interrupted replacement that the catalog does not record; run `metlog verify --repair`")]
     UnknownGuard(String),
 }
 
 impl Error {
-    /// True if the error concerns one object, which cannot be decoded or is refused, so that work on others can go on.
+    /// True if the error concerns only one object, which is undecodable or refused, so that work on other objects can
+    /// go on.
     pub fn is_unreadable(&self) -> bool {
         matches!(self, Error::Parquet(_) | Error::Refused { .. })
     }

@@ -1,7 +1,7 @@
-//! The names of everything that this crate stores.
+//! The keys of the objects that a compactor stores, and of the catalog's own files.
 //!
-//! Merged objects and guards have paths that [`ObjectPath::parse`] accepts, so that older releases read the former and
-//! fail on the latter, instead of silently missing rows.
+//! Merged objects and guards have paths that [`ObjectPath::parse`] accepts. So older releases read a merged object like
+//! any other, and fail on a guard, instead of silently missing rows.
 use crate::rollup::Resolution;
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::{Owner, Table};
@@ -14,12 +14,14 @@ pub use metlog_model::object_path::{COPIES, GUARDS, MERGED};
 
 /// The listener name of the object that keeps an expired table's columns readable.
 pub const EMPTY: &str = "metlog.empty";
-/// Begins the file name of a daily object. The number is `u64::MAX`, a version that no manifest reaches, so earlier
-/// releases take the object for a copy that was never committed. They then delete it, as an erasure needs, but only
-/// after a commit of their own, which leaves it out of the manifest.
+/// The prefix of a daily object's file name.
+///
+/// The number is `u64::MAX`, a version that no manifest reaches, so earlier releases take a daily object for a copy
+/// that was never committed. An earlier release therefore deletes the object, as an erasure needs, but only after a
+/// commit of its own has dropped the object from the manifest.
 pub(crate) const DAILY: &str = "metlog.merged-18446744073709551615.daily-";
 
-/// In place of a date, in the name of a manifest.
+/// Takes the place of the date in the name of the unknown partition's manifest.
 const UNPARTITIONED: &str = "unknown";
 
 /// Days since 1970-01-01 UTC. Each table has a manifest per day.
@@ -27,26 +29,26 @@ const UNPARTITIONED: &str = "unknown";
 pub struct Day(pub i64);
 
 impl Day {
-    /// Stands for the unknown partition in the catalog. Earlier releases ignore its manifests.
+    /// Stands for the unknown partition in the catalog. Earlier releases ignore the manifests of this day.
     #[doc(hidden)]
     pub const UNPARTITIONED: Day = Day(-1);
 
-    /// Its 24 hours, in order.
+    /// The day's 24 hours, in order.
     pub fn hours(self) -> impl DoubleEndedIterator<Item = Hour> {
         (self.0 * 24..self.0 * 24 + 24).map(Hour)
     }
 
-    /// `2026-01-02`
+    /// Formats the day as `2026-01-02`.
     pub fn date(self) -> String {
         Hour(self.0 * 24).date()
     }
 
-    /// The day that [`Day::date`] writes like this, if any.
+    /// Parses a date in the format of [`Day::date`].
     pub fn parse(date: &str) -> Option<Day> {
         Hour::from_date(date).map(Day::from)
     }
 
-    /// Its directory below `root`, such as a table's name.
+    /// The day's directory below `root`, which is usually a table's name.
     pub fn directory(self, root: &str) -> String {
         format!("{root}/dt={}", self.date())
     }
@@ -58,15 +60,17 @@ impl From<Hour> for Day {
     }
 }
 
-/// A kind of *side object*: derived from one merged object and deleted with it. Queries only get faster by them.
+/// A kind of *side object*, which is derived from one merged object and deleted together with that object. Side objects
+/// make queries faster, but never change a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
     /// The trace summaries of spans, or the series of metrics or samples.
     Summary,
     /// Metrics, combined by series and interval.
     Rollup(Resolution),
-    /// The search index of messages, spans or metrics, as earlier releases stored it. It is now inside the merged
-    /// object, and a manifest's entry of this kind with the size 0 records that the object needs no other.
+    /// The search index of messages, spans or metrics, as earlier releases stored it. Current releases put the index
+    /// inside the merged object, and record an entry of this kind with the size 0 to show that no separate index is
+    /// needed.
     Search,
 }
 
@@ -79,7 +83,7 @@ impl Side {
         Side::ALL.into_iter().filter(move |side| side.root(table).is_some())
     }
 
-    /// Its name in manifests.
+    /// The name of this kind in manifests.
     pub fn name(self) -> &'static str {
         match self {
             Side::Summary => "summary",
@@ -89,7 +93,7 @@ impl Side {
         }
     }
 
-    /// Its directory in [`COPIES`], if the table has this kind.
+    /// The directory of this kind in [`COPIES`], or `None` if the table does not have this kind.
     fn root(self, table: Table) -> Option<&'static str> {
         let has_series = table.definition().owner == Some(Owner::Series);
         match self {
@@ -109,12 +113,12 @@ impl Side {
     }
 }
 
-/// The directories that are partitioned like a table: its own, and those of its side objects.
+/// The directories that are partitioned like a table: the table's own, and one for each kind of side object.
 pub fn roots(table: Table) -> impl Iterator<Item = &'static str> {
     [table.name()].into_iter().chain(Side::ALL.into_iter().filter_map(move |side| side.root(table)))
 }
 
-/// The root of what a table's partitions must remember even without the catalog.
+/// The directory for records about a table's partitions that must survive the loss of the catalog.
 pub fn history(table: Table) -> String {
     format!("history/{}", table.name())
 }
@@ -140,8 +144,9 @@ pub fn directory(root: &str, partition: impl Into<Partition>) -> String {
 }
 
 /// Identifies a merged object, side objects that were added to one later, or a move.
-/// It contains the only manifest version that may introduce the object: once that version
-/// exists without it, the object can be deleted, however long its writer has been stalled.
+///
+/// The ID contains the only manifest version that may introduce the object. Once that version exists without the
+/// object, the object can safely be deleted, however long its writer has been stalled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct MergedId(u64);
 
@@ -159,17 +164,17 @@ impl MergedId {
         self.0
     }
 
-    /// The only manifest version that may introduce it.
+    /// The only manifest version that may introduce the object.
     pub fn version(self) -> u64 {
         self.0 >> 32
     }
 
-    /// Its path in the table, once it replaces its inputs.
+    /// The path that the merged object has in the table once it replaces its inputs.
     pub fn path(self, table: Table, hour: Hour) -> ObjectPath {
         ObjectPath { table, partition: hour.into(), listener: MERGED.to_owned(), segment: self.0 }
     }
 
-    /// The key of its copy, which lies outside the table.
+    /// The key of the merged object's copy, which lies outside the table.
     pub fn copy_key(self, table: Table, hour: Hour) -> String {
         format!("{COPIES}/{}", self.path(table, hour).key())
     }
@@ -179,13 +184,13 @@ impl MergedId {
         ObjectPath { table, partition, listener: MOVED.to_owned(), segment: self.0 }
     }
 
-    /// The keys of the guards that lie in a partition while its replacement or move is under way.
+    /// The keys of the guards that lie in a partition while the replacement or move with this ID is under way.
     pub fn guard_keys(self, table: Table, partition: impl Into<Partition>) -> [String; 2] {
         let partition = partition.into();
         GUARDS.map(|name| ObjectPath { table, partition, listener: name.to_owned(), segment: self.0 }.key())
     }
 
-    /// The key of a daily object of rows, or of one in the directory of a side object.
+    /// The key of a daily object that repeats rows, or with `side`, of one that repeats that kind of side object.
     pub fn daily_key(self, table: Table, day: Day, side: Option<Side>) -> String {
         let root = side.and_then(|side| side.root(table)).unwrap_or(table.name());
         format!("{COPIES}/{}/{DAILY}{}", day.directory(root), self.0)
@@ -203,11 +208,12 @@ impl MergedId {
 /// What an object in a table's directory is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Written by a listener, or a piece of a move.
+    /// An object that a listener wrote, or a piece of a move.
     Original,
     /// A merged object that takes the place of its inputs.
     Replacement(MergedId),
-    /// Not Parquet: makes other engines fail while a replacement and its inputs exist side by side.
+    /// A file that is deliberately not Parquet. A guard makes other engines fail while a replacement and its inputs
+    /// exist side by side, so that they cannot count rows twice.
     Guard(MergedId),
 }
 
@@ -239,14 +245,14 @@ pub fn parse_manifest_name(name: &str) -> Option<(Day, u64)> {
     Some((day, version.parse::<u32>().ok()?.into()))
 }
 
-/// What the file name of a split says. It lies beside its manifest, so that one listing shows both. Another layout of
-/// the file needs another extension.
+/// The fields in the file name of a split. A split lies beside its manifest, so that one listing shows both. If the
+/// format of splits changes, the new format needs another extension.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SplitName {
     pub(crate) day: Day,
-    /// The version of its manifest.
+    /// The version number of the manifest that the split was made from.
     pub version: u64,
-    /// The version of that manifest's file, which damage or a restore changes.
+    /// The version of that manifest's file, which changes if the file is damaged or restored.
     pub(crate) stored_as: u32,
     pub(crate) root_bytes: u64,
 }

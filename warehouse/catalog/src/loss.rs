@@ -1,4 +1,4 @@
-//! How readers and compactors name an object that is not as it was stored.
+//! Describes an object that is missing, damaged, doubled or refused, for readers and compactors alike.
 use metlog_model::object_path::ObjectPath;
 use std::fmt;
 
@@ -6,23 +6,23 @@ use std::fmt;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Defect {
-    /// It was there, and metlog did not delete it.
+    /// The object is gone, although metlog did not delete it.
     Missing,
-    /// It is empty, cut short, or does not match its checksums.
+    /// The object is empty, cut short, or does not match its checksums.
     Damaged,
-    /// Some of its rows are, or may be, also in another object.
+    /// Some of the object's rows are, or may be, also in another object.
     Doubled,
-    /// The store does not deliver it, for example because it is archived. That is no loss.
+    /// The store does not deliver the object, for example because it is archived. The rows are not lost.
     Refused,
 }
 
-/// An object that keeps a result from having each stored row once.
+/// An object whose defect may make a query miss or repeat rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Loss {
-    /// Its path in the table.
+    /// The object's path in the table.
     pub path: ObjectPath,
-    /// What is wrong with it.
+    /// What is wrong with the object.
     pub defect: Defect,
 }
 

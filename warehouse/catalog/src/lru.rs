@@ -20,12 +20,12 @@ struct Entry<V> {
 }
 
 impl<K: Hash + Eq + Clone, V: Clone> Lru<K, V> {
-    /// An empty cache for entries whose weights add up to `weight_max`.
+    /// Creates an empty cache that holds entries up to a total weight of `weight_max`.
     pub fn new(weight_max: u64) -> Lru<K, V> {
         Lru { entries: HashMap::new(), by_use: BTreeMap::new(), uses: 0, weight: 0, weight_max }
     }
 
-    /// The value of a key, which then counts as used.
+    /// Returns the value of a key, and marks the entry as the most recently used.
     pub fn get(&mut self, key: &K) -> Option<V> {
         let entry = self.entries.get_mut(key)?;
         let key = self.by_use.remove(&entry.last_use)?;
@@ -72,7 +72,7 @@ impl<K: Hash + Eq + Clone, V: Clone> Lru<K, V> {
         }
     }
 
-    /// Forgets entries until one of this weight would fit, or none is left.
+    /// Evicts entries until a new entry of this weight would fit, or the cache is empty.
     pub(crate) fn make_room(&mut self, weight: u64) {
         while self.weight + weight > self.weight_max
             && let Some((_, key)) = self.by_use.pop_first()

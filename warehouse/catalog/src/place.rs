@@ -8,7 +8,7 @@ use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_store::{ONE_COPY_KEY, Store};
 
-/// Listeners claim their names here before they store any row.
+/// The directory in which listeners claim their names before storing any row.
 const OWNERS: &str = "_owners";
 /// What a warehouse can hold before any listener has claimed a name.
 const EARLY: [&str; 9] =
@@ -19,14 +19,14 @@ const EARLY: [&str; 9] =
 pub enum Place {
     /// Objects of a table, or signs of a listener that has not stored any yet.
     Warehouse,
-    /// Nothing shows what it is: it may be a new warehouse, or a mistyped name.
+    /// Nothing but a few files that a new warehouse can have. The place may be a new warehouse, or a mistyped name.
     Empty,
-    /// Something else, such as the directory above a warehouse, or one within it.
+    /// Something else, such as the parent or a subdirectory of a warehouse.
     Other,
 }
 
 impl Place {
-    /// Looks at `store`, and writes nothing.
+    /// Finds out what `store` holds, without writing anything.
     ///
     /// # Errors
     /// If the store fails.
@@ -41,7 +41,8 @@ impl Place {
             let mut objects = storage.store.list(Some(&storage.path(table.name())));
             while let Some(meta) = objects.try_next().await? {
                 let path = ObjectPath::parse(storage.key(&meta.location));
-                // The directory of copies looks like a warehouse in which everything is replaced.
+                // Merged objects alone prove nothing, because the directory of copies looks like a warehouse in which
+                // every original has been replaced.
                 if path.is_some_and(|path| Kind::from(&path) == Kind::Original || has("catalog")) {
                     return Ok(Place::Warehouse);
                 }

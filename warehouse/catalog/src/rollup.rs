@@ -1,7 +1,10 @@
-//! Rollups of merged metrics: what they hold, for the compactor that writes them and the queries that read them.
+//! The contents of rollups of merged metrics, for the compactor that writes rollups and the queries that read them.
 //!
-//! A rollup row combines rows of one series within one interval. Only combinations that can be combined again are
-//! stored, so a series may have several rows in an interval, and aggregating them gives what the original rows would.
+//! A rollup row combines the rows of one series within one minute or hour. For example, six rows of ten seconds with a
+//! `count` of 5 each become one row with `rows` 6 and `count` 30.
+//!
+//! Only measures that can be combined again are stored, such as sums and maxima. So a series may have several rollup
+//! rows in an interval, and aggregating these gives the same result as aggregating the original rows.
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use metlog_model::table::Table;
 use metlog_model::time::{HOUR, SECOND};
@@ -10,9 +13,10 @@ use std::sync::{Arc, LazyLock};
 /// The intervals of a rollup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Resolution {
-    /// Minutes. It has no sketches, which would hardly shrink.
+    /// One row per minute. This rollup has no sketches, which would hardly shrink.
     Minute,
-    /// Hours. Rows at the very start of the hour are kept apart: their windows belong to the hour before.
+    /// One row per hour. Rows at the very start of the hour are kept apart, because their windows belong to the hour
+    /// before.
     Hour,
 }
 
@@ -29,13 +33,13 @@ impl Resolution {
 /// How numbers are combined. Nulls are ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Combine {
-    /// Their sum.
+    /// The sum of the numbers.
     Sum,
-    /// The smallest.
+    /// The smallest number.
     Min,
-    /// The largest.
+    /// The largest number.
     Max,
-    /// How many there are.
+    /// The count of the numbers.
     Count,
 }
 
@@ -64,9 +68,9 @@ impl Combine {
 /// A column of doubles in a rollup.
 #[derive(Debug, Clone, Copy)]
 pub struct Measure {
-    /// Its name.
+    /// The column's name in the rollup.
     pub name: &'static str,
-    /// The column of `metrics` that it is made from.
+    /// The column of `metrics` that the measure is computed from.
     pub source: &'static str,
     /// How the values of `source` are combined.
     pub combine: Combine,

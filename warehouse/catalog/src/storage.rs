@@ -1,7 +1,7 @@
 //! Requests to the store, by keys relative to the warehouse.
 //!
-//! In a directory, files are written by [`files`] rather than by `object_store`, which does not sync them: originals
-//! are deleted on the strength of these writes.
+//! In a local directory, files are written by [`files`] rather than by `object_store`, which does not sync. The writes
+//! must be durable, because originals are deleted once their merged object is written.
 use crate::error::{Error, Result};
 use crate::layout::{self, COPIES, Day};
 use arrow::array::{ArrayRef, AsArray};
@@ -32,22 +32,22 @@ use std::time::{Duration, UNIX_EPOCH};
 
 /// Maximum number of concurrent requests of one operation.
 pub const CONCURRENT_REQUESTS: usize = 32;
-/// Larger objects are uploaded in parts of this size, so that a failed request repeats no more than that.
+/// Larger objects are uploaded in parts of this size, so that a failed request repeats only one part.
 const PART_BYTES: usize = 16 << 20;
 /// The first request for a footer reads this many bytes from the end of an object.
 const TAIL_BYTES: u64 = 64 << 10;
 /// An object is checked in pieces of this size, which is a whole number of blocks.
 const CHECKED_BYTES: u64 = 8 << 20;
 
-/// What came of reading an object that the store delivered.
+/// The outcome of checking an object that the store has delivered. A failed request is a separate, outer error.
 type Checked<T> = std::result::Result<T, Damage>;
 
 /// An object in a table's directory.
 #[derive(Debug, Clone)]
 pub struct Listed {
-    /// What its key says.
+    /// The table, partition, listener and segment in the object's key.
     pub path: ObjectPath,
-    /// What the store says about it.
+    /// The size, time and version that the store has listed.
     pub meta: ObjectMeta,
 }
 
@@ -79,29 +79,30 @@ impl Storage {
         path.as_ref().strip_prefix(self.prefix.as_ref()).unwrap_or_default().trim_start_matches('/')
     }
 
-    /// Everything below a directory.
+    /// Lists all objects below a directory, recursively.
     pub async fn list(&self, directory: &str) -> Result<Vec<ObjectMeta>> {
         Ok(self.store.list(Some(&self.path(directory))).try_collect().await?)
     }
 
-    /// The objects below a table's directory, sorted by path. Other files, and empty ones, are ignored.
+    /// Lists the objects below a table's directory, sorted by path. Empty objects and foreign files are ignored.
     pub async fn list_objects(&self, directory: &str) -> Result<Vec<Listed>> {
         let mut objects = self.list_with_empty(directory).await?;
         objects.retain(|object| object.meta.size > 0);
         Ok(objects)
     }
 
-    /// The objects of a table's directory, sorted by path, including the empty ones, which are damaged.
+    /// Like [`Storage::list_objects`], but includes empty objects, which are damaged.
     pub async fn list_with_empty(&self, directory: &str) -> Result<Vec<Listed>> {
         let parse = |meta: ObjectMeta| Some(Listed { path: ObjectPath::parse(self.key(&meta.location))?, meta });
         let mut objects: Vec<Listed> = self.list(directory).await?.into_iter().filter_map(parse).collect();
         objects.sort_by(|a, b| a.path.cmp(&b.path));
-        // Some file systems list a file twice if it is overwritten meanwhile.
+        // Some file systems list a file twice if it is overwritten during the listing.
         objects.dedup_by(|a, b| a.path == b.path);
         Ok(objects)
     }
 
-    /// A day's copies and side objects, with their sizes. One whose size is not that in the manifest is as good as lost.
+    /// Lists a day's copies and side objects, with their sizes. Callers treat a file as lost if its size differs from
+    /// the manifest's.
     pub async fn list_copies(&self, table: Table, day: Day) -> Result<BTreeMap<Path, u64>> {
         let mut paths = BTreeMap::new();
         for root in layout::roots(table) {
@@ -134,19 +135,19 @@ impl Storage {
         Ok(if found.is_empty() { Vec::new() } else { day.hours().filter(exists).collect() })
     }
 
-    /// When an hour's local directory last gained or lost a file, in µs; `None` if there is none.
+    /// When an hour's local directory last gained or lost a file, in µs; `None` if there is no such directory.
     pub fn modified_at(&self, table: Table, hour: Hour) -> Option<i64> {
         let directory = self.directory.as_ref()?.join(layout::directory(table.name(), hour));
         let modified = fs::metadata(directory).ok()?.modified().ok()?;
         i64::try_from(modified.duration_since(UNIX_EPOCH).ok()?.as_micros()).ok()
     }
 
-    /// The size of an object, if the warehouse is a directory that has it.
+    /// The size of a local file; `None` if the file is missing, or the warehouse is remote.
     pub(crate) fn file_size(&self, key: &str) -> Option<u64> {
         Some(fs::metadata(self.directory.as_ref()?.join(key)).ok()?.len())
     }
 
-    /// The size of an hour's objects together, if the warehouse is a directory that has the hour.
+    /// The total size of an hour's local files; `None` if the directory is missing, or the warehouse is remote.
     pub(crate) fn directory_size(&self, table: Table, hour: Hour) -> Option<u64> {
         let directory = layout::directory(table.name(), hour);
         let files = fs::read_dir(self.directory.as_ref()?.join(&directory)).ok()?.flatten();
@@ -154,7 +155,7 @@ impl Storage {
         keys.filter(|key| ObjectPath::parse(key).is_some()).map(|key| self.file_size(&key)).sum()
     }
 
-    /// The space left for a local warehouse.
+    /// The free space on the disk of a local warehouse, in bytes; `None` if unknown.
     pub fn free_bytes(&self) -> Option<u64> {
         let disk = nix::sys::statvfs::statvfs(self.directory.as_deref()?).ok()?;
         // Some network file systems report no sizes.
@@ -166,7 +167,8 @@ impl Storage {
         self.found(path, async { self.store.get(path).await?.bytes().await }.await).await
     }
 
-    /// The response to a read; `None` if the object is gone. This is where a read's error gets its class.
+    /// Classifies the response to a read. Returns `None` if the object is gone, and [`Error::Refused`] if the store
+    /// refuses only this object.
     async fn found<T>(&self, path: &Path, response: object_store::Result<T>) -> Result<Option<T>> {
         let cause = match response {
             Ok(value) => return Ok(Some(value)),
@@ -183,8 +185,9 @@ impl Storage {
         }
     }
 
-    /// What a bare 403 means. Some stores give it for a missing object, if the permission to list is limited to a
-    /// prefix, and all give it for credentials that allow nothing. Only a listing tells those from a forbidden object.
+    /// Finds out what a 403 without a reason means, by listing the object's directory. The object may be forbidden, or
+    /// the credentials may allow nothing. Some stores also respond with 403 for a missing object, if the permission to
+    /// list is limited to a prefix.
     async fn class_of_forbidden(&self, path: &Path) -> ErrorClass {
         let mut parts: Vec<_> = path.parts().collect();
         parts.pop();
@@ -204,7 +207,8 @@ impl Storage {
         }
     }
 
-    /// A range of an object. One that has gone or changed since it was listed is a conflict.
+    /// Reads a range of an object. Fails with [`Error::Conflict`] if the object has gone or changed in size since it
+    /// was listed.
     pub async fn range(&self, meta: &ObjectMeta, range: Range<u64>) -> Result<Bytes> {
         if range.is_empty() {
             return Ok(Bytes::new());
@@ -214,7 +218,8 @@ impl Storage {
         Ok(response.filter(|it| it.meta.size == meta.size).ok_or(Error::Conflict)?.bytes().await?)
     }
 
-    /// The checked end of a Parquet object: its footer, and at least this many bytes.
+    /// Reads and checks the end of a Parquet object. The result has the whole footer, and at least `bytes` bytes if the
+    /// object is that large.
     async fn tail(&self, meta: &ObjectMeta, bytes: u64) -> Result<Checked<(Bytes, Checksums)>> {
         let mut start = tail_start(meta.size, bytes);
         loop {
@@ -228,8 +233,8 @@ impl Storage {
         }
     }
 
-    /// Compares a whole Parquet object with its checksums, a piece at a time. One that has gone or changed in size since
-    /// it was listed is a conflict.
+    /// Compares a whole Parquet object with its checksums, a piece at a time. Fails with [`Error::Conflict`] if the
+    /// object has gone or changed in size since it was listed.
     pub async fn check_parquet(&self, meta: &ObjectMeta) -> Result<Checked<Integrity>> {
         let (unchecked, checksums) = match self.tail(meta, CHECKED_BYTES).await? {
             Ok((tail, checksums)) if checksums.integrity() == Integrity::Verified => {
@@ -246,7 +251,8 @@ impl Storage {
         Ok(Ok(Integrity::Verified))
     }
 
-    /// An object's footer; `None` if it is damaged. One that has gone or changed since it was listed is a conflict.
+    /// Reads an object's footer, and returns `None` if the footer is damaged. Fails with [`Error::Conflict`] if the
+    /// object has gone or changed in size since it was listed.
     pub async fn footer(&self, meta: &ObjectMeta) -> Result<Option<ParquetMetaData>> {
         Ok(self.tail(meta, TAIL_BYTES).await?.ok().and_then(|(tail, _)| decode_footer(&tail, meta.size)))
     }
@@ -300,7 +306,7 @@ impl Storage {
         self.found(&path, self.store.head(&path).await).await
     }
 
-    /// Stores an object, replacing any that has its key.
+    /// Stores an object, replacing any object with the same key.
     pub async fn put(&self, key: &str, bytes: Bytes) -> Result<()> {
         if let Some(root) = &self.directory {
             return files::put(root, key, bytes).await.map_err(file_error);
@@ -323,7 +329,7 @@ impl Storage {
         Ok(result?)
     }
 
-    /// Stores an object unless its key exists. Returns true if it did.
+    /// Stores an object unless its key exists. Returns true if this call stored the object.
     pub async fn create(&self, key: &str, bytes: Bytes) -> Result<bool> {
         use object_store::Error::{NotImplemented, NotSupported};
         if let Some(root) = &self.directory {
@@ -337,8 +343,8 @@ impl Storage {
         }
     }
 
-    /// Overwrites an object, provided that it has not changed since it was listed. That is only for the trace index,
-    /// which no other engine reads, and for objects that are damaged.
+    /// Overwrites an object, provided that it has not changed since it was listed. Use this only for the trace index,
+    /// which no other engine reads, and for damaged objects.
     pub async fn update(&self, listed: &ObjectMeta, bytes: Bytes) -> Result<()> {
         use object_store::Error::{NotFound, Precondition};
         let key = self.key(&listed.location);
@@ -346,7 +352,7 @@ impl Storage {
             let is_unchanged = self.head(key).await?.as_ref() == Some(listed);
             return if is_unchanged { self.put(key, bytes).await } else { Err(Error::Conflict) };
         }
-        // A listing has no versions, which Google's store needs for the condition.
+        // Google's store needs the object's version for the condition, and a listing has no versions.
         let current = self.head(key).await?.filter(|current| current.size == listed.size);
         let current = current.filter(|current| unquoted(current) == unquoted(listed)).ok_or(Error::Conflict)?;
         let mode = PutMode::Update(UpdateVersion { e_tag: current.e_tag, version: current.version });
@@ -382,7 +388,7 @@ impl Storage {
             let Err(error) = result else { continue };
             match ErrorClass::from(&error) {
                 ErrorClass::Gone => (),
-                // An object under a legal hold must not keep the others.
+                // One object under a legal hold must not keep the others from being deleted.
                 ErrorClass::Refused => refusal = refusal.or(Some(error)),
                 ErrorClass::Failing => return Err(error.into()),
             }
@@ -396,7 +402,8 @@ impl Storage {
         self.remove_empty([table.name().to_owned()], day);
     }
 
-    /// Removes a day's empty directories outside the table. In the table, an empty one may be the only sign of a loss.
+    /// Removes a day's empty directories outside the table. Inside the table, an empty directory may be the only sign
+    /// of a loss.
     pub fn remove_empty_derived_directories(&self, table: Table, day: Day) {
         let roots = layout::roots(table).flat_map(|root| [root.to_owned(), format!("{COPIES}/{root}")]);
         self.remove_empty(roots.filter(|root| root != table.name()).chain([layout::history(table)]), day);
@@ -406,7 +413,7 @@ impl Storage {
         let Some(warehouse) = &self.directory else { return };
         for root in roots {
             for directory in day.hours().map(|hour| layout::directory(&root, hour)).chain([day.directory(&root)]) {
-                // This removes only the directories that are empty.
+                // `remove_dir` fails for a directory that is not empty, which is the intent.
                 let _ = fs::remove_dir(warehouse.join(directory));
             }
         }
@@ -433,7 +440,7 @@ fn decode_footer(tail: &Bytes, size: u64) -> Option<ParquetMetaData> {
     catch_unwind(decode).ok()?.ok()
 }
 
-/// Some stores quote ETags in headers but not in listings.
+/// Returns the ETag without quotes, because some stores quote ETags in headers but not in listings.
 pub(crate) fn unquoted(meta: &ObjectMeta) -> Option<&str> {
     meta.e_tag.as_deref().map(|tag| tag.trim_matches('"'))
 }

@@ -1,16 +1,18 @@
-//! What the tallies of whole hours hold, for the compactor that writes them and the queries that read them.
+//! The contents of the tallies of whole hours, for the compactor that writes tallies and the queries that read them.
 //!
-//! A thousand busy hosts leave millions of objects a month, so a chart cannot open each. A *tally* is a Parquet object
-//! that counts the messages of one sealed hour, or of a day's, in several [`Grouping`]s.
+//! A thousand busy hosts leave millions of objects a month, so a chart cannot open each object. A *tally* is a Parquet
+//! object that counts the messages of one sealed hour, or of a day's sealed hours, in several [`Grouping`]s. A row
+//! says, for example, that the logger `shop` had 120 messages of one type and severity in the minute 10:15.
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use metlog_model::table::Table;
 use std::sync::{Arc, LazyLock};
 
-/// An hour with this many objects is *busy*. Fewer are soon read, which also shows whether they are whole.
+/// An hour with at least this many objects is *busy*. A quieter hour needs no tally: its objects are quick to read, and
+/// reading also shows whether they are intact.
 pub const BUSY_OBJECTS_MIN: u64 = 8;
-/// The columns that every grouping tells messages apart by.
+/// The columns by which every grouping counts messages.
 pub const LABELS: [&str; 3] = ["type", "logger", "severity"];
-/// The only key that its `fields` have. Together with the logger, it decides who may see a message.
+/// The only key in a tally's `fields`. The service and the logger together decide who may see a message.
 pub const SERVICE: &str = "service.name";
 /// The column with one of the messages' tokens.
 pub const TOKEN: &str = "token";
@@ -19,7 +21,8 @@ pub const GROUPING: &str = "grouping";
 /// The column with the number of messages.
 pub const ROWS: &str = "rows";
 
-/// What messages are counted by, besides their [`LABELS`] and [`SERVICE`]. The numbers are stored.
+/// What messages are counted by, besides their [`LABELS`] and [`SERVICE`]. The numbers are stored in tallies and
+/// manifests, and so must not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Grouping {
     /// The hour.
@@ -33,11 +36,12 @@ pub enum Grouping {
 }
 
 impl Grouping {
-    /// All of them, the smallest first.
+    /// All groupings, starting with the one that has the fewest rows.
     pub const ALL: [Grouping; 4] = [Grouping::Hours, Grouping::Minutes, Grouping::Hosts, Grouping::Tokens];
 }
 
-/// The columns of a tally. `timestamp` is the start of the hour or minute, and a text that a grouping lacks is empty.
+/// The columns of a tally. `timestamp` is the start of the hour or minute. A text column that a row's grouping does not
+/// use is empty.
 pub fn schema() -> SchemaRef {
     static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
         let messages = Table::Messages.schema();

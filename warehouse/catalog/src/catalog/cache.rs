@@ -1,4 +1,7 @@
-//! Reads as little of a day's manifest as is needed, from its split if it has one, and keeps what was used last.
+//! Loads and caches manifests for readers.
+//!
+//! A large manifest also has a *split*, a file from which the outline or a single hour can be fetched. The cache reads
+//! only what a query needs from the split, and falls back to the whole manifest if the split is missing or damaged.
 use super::manifest::{HourState, Manifest};
 use super::outline::Outline;
 use super::split::{Detail, Split};
@@ -16,18 +19,18 @@ use parking_lot::Mutex;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// The cached manifests have at most this many bytes as JSON, and the cached parts this many.
+/// The limits of the caches of whole manifests and of single hours, measured in bytes of JSON.
 const MANIFEST_BYTES_MAX: u64 = 32 << 20;
 const PART_BYTES_MAX: u64 = 16 << 20;
 /// The cached outlines take about this much memory at most.
 const OUTLINE_BYTES_MAX: u64 = 32 << 20;
-/// About what an outline takes by itself, and for each listener or loss that it names.
+/// The estimated memory of an outline, and the extra memory for each listener or loss that the outline names.
 const OUTLINE_BYTES: u64 = 20 << 10;
 const NAME_BYTES: u64 = 64;
-/// Manifests of this size are read one at a time, since a month of them would not fit in memory.
+/// Manifests of this size or more are read one at a time, since a month of large manifests would not fit in memory.
 const LARGE_BYTES_MIN: u64 = 2 << 20;
 
-/// One version of a file. A catalog that was deleted and rebuilt uses the same names again.
+/// Identifies one version of a file. The path is not enough, because a rebuilt catalog uses the same names again.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct FileVersion {
     path: Path,
@@ -46,19 +49,20 @@ impl From<&ObjectMeta> for FileVersion {
 /// One version of a day's manifest, of which only the outline has to be in memory.
 #[derive(Debug, Clone, Default)]
 pub struct OpenDay {
-    /// Its outline.
+    /// The manifest's totals for each hour.
     pub outline: Arc<Outline>,
     /// `None` if the day has no manifest.
     manifest: Option<ObjectMeta>,
     split: Option<Arc<Split>>,
 }
 
-/// The state of an hour, wherever it was read from. Only the outline tells whether its seal holds.
+/// The state of an hour, borrowed from a cached manifest or split. Ask the day's outline whether the hour is sealed,
+/// because a split's parts are not corrected for a compactor's fast clock.
 #[derive(Debug)]
 pub enum SharedHour {
     /// An hour of a whole manifest.
     InManifest(Arc<Manifest>, Hour),
-    /// A part of a split.
+    /// An hour that was read by itself from a split.
     Part(Arc<HourState>),
 }
 
@@ -73,13 +77,14 @@ impl Deref for SharedHour {
     }
 }
 
-/// Parsed manifests, outlines and parts. Each kind has its own limit, so that one long query leaves the outlines.
+/// Parsed manifests, outlines and single hours. Each kind has its own size limit, so that the hours which one long
+/// query reads do not evict the outlines.
 #[derive(Debug)]
 pub struct ManifestCache {
     manifests: Mutex<Lru<FileVersion, Arc<Manifest>>>,
-    /// By the file that a reader would begin with: the split, or else the manifest.
+    /// Keyed by the file that a reader opens first: the split if there is one, or else the manifest.
     days: Mutex<Lru<FileVersion, OpenDay>>,
-    /// By their checksums.
+    /// Keyed by checksum, so that an unchanged hour stays cached across versions of the manifest.
     parts: Mutex<Lru<u64, Arc<HourState>>>,
     reading_large: futures::lock::Mutex<()>,
 }
@@ -99,7 +104,7 @@ impl Default for ManifestCache {
 impl std::panic::RefUnwindSafe for ManifestCache {}
 
 impl ManifestCache {
-    /// The whole manifest that a listing names.
+    /// Returns the whole manifest with the listed version and file, or an empty manifest for `None`.
     pub async fn load(&self, storage: &Storage, listed: Option<(u64, &ObjectMeta)>) -> Result<Arc<Manifest>> {
         let Some((_, meta)) = listed else { return Ok(Arc::default()) };
         let key = FileVersion::from(meta);
@@ -107,7 +112,7 @@ impl ManifestCache {
             return Ok(manifest);
         }
         let _turn = if meta.size >= LARGE_BYTES_MIN { Some(self.reading_large.lock().await) } else { None };
-        // Whoever had the turn before may have read it.
+        // Another task may have loaded the manifest while this one waited for the lock.
         if let Some(manifest) = self.manifests.lock().get(&key) {
             return Ok(manifest);
         }
@@ -156,7 +161,7 @@ impl ManifestCache {
         Ok(open)
     }
 
-    /// The states of some hours of a day, in the same order.
+    /// Returns the states of some hours of a day, in the order of `hours`.
     pub async fn hours(
         &self,
         storage: &Storage,

@@ -1,6 +1,6 @@
-//! What a manifest knows about the rows in its objects, so that a query can skip or count them unopened.
+//! What a manifest knows about the rows in its objects, so that a query can skip or count an object without opening it.
 //!
-//! An object is written once, so its key and size identify what was read from its footer.
+//! An object is written only once, so facts from its footer stay true as long as the key and the size are the same.
 use super::cover::Cover;
 use super::manifest::{HourState, Merged};
 use crate::layout::{COPIES, MERGED, MergedId};
@@ -13,28 +13,28 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use twox_hash::XxHash64;
 
-/// The rows of one object.
+/// The number and the time range of the rows in one object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Contents {
-    /// Their number.
+    /// The number of rows.
     pub rows: u64,
-    /// The first and the last of their times, in µs, if those are known.
+    /// The earliest and the latest timestamp in µs, if known.
     pub times: Option<(i64, i64)>,
 }
 
-/// The rows of a sealed hour.
+/// Totals over all objects of a sealed hour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HourTotals {
-    /// The hour.
+    /// The hour that the totals describe.
     #[serde(with = "HourNumber")]
     pub hour: Hour,
     /// The number of objects that a query would read.
     pub objects: u64,
     /// The number of rows, if it is known for every object.
     pub rows: Option<u64>,
-    /// The first and the last time, in µs, if they are known for every object that has rows.
+    /// The earliest and the latest timestamp in µs, if known for every object that has rows.
     pub times: Option<(i64, i64)>,
-    /// Changes when an object is added or removed.
+    /// A hash of the hour's objects, which changes when an object is added or removed.
     pub digest: u64,
 }
 
@@ -49,7 +49,7 @@ impl Contents {
     }
 }
 
-/// The lowest and the highest value in a column of timestamps.
+/// Returns the lowest and the highest value in a column of timestamps, or `None` if a row group lacks statistics.
 pub fn time_range(footer: &ParquetMetaData, column: &str) -> Option<(i64, i64)> {
     let of_group = |group: &RowGroupMetaData| {
         let chunk = group.columns().iter().find(|chunk| chunk.column_path().parts() == [column])?;
@@ -65,7 +65,7 @@ fn spanning(a: (i64, i64), b: (i64, i64)) -> (i64, i64) {
 }
 
 impl HourState {
-    /// The rows in an object of this size, if they are known.
+    /// Returns what is known of the rows in the object with this key, provided that the recorded size is `size`.
     pub fn contents(&self, key: &str, size: u64) -> Option<Contents> {
         self.contents_with_entry(key, size, || {
             let id = MergedId::parse(key.rsplit('/').next()?)?;
@@ -82,7 +82,8 @@ impl HourState {
     ) -> Option<Contents> {
         let checked = self.checked.get(key).filter(|checked| checked.size == size && checked.tag.is_none())?;
         let contents = Contents { rows: checked.rows, times: checked.times };
-        // Releases that recorded no times may have overwritten the object since, unless it has its size as merged.
+        // A record without times comes from a release that could overwrite objects. Trust such a record only for a
+        // merged object that still has the size with which it was written.
         (contents.is_complete() || entry().is_some_and(|merged| merged.size == size)).then_some(contents)
     }
 
@@ -92,7 +93,7 @@ impl HourState {
         Vec::from_iter(keys.filter_map(|(key, _)| ObjectPath::parse(key))).iter().collect()
     }
 
-    /// The size and the ETag of each replacement that its seal names.
+    /// Returns the size and the ETag of each replacement that the hour's seal names.
     pub(crate) fn sealed_versions(&self) -> BTreeMap<MergedId, (u64, &str)> {
         let among_originals = self.sealed_objects.iter().filter(|object| object.listener == MERGED);
         among_originals
@@ -101,7 +102,7 @@ impl HourState {
             .collect()
     }
 
-    /// What the hour holds, if it is sealed.
+    /// Returns the totals of the hour, or `None` if the hour is not sealed.
     pub fn totals(&self, table: Table, hour: Hour) -> Option<HourTotals> {
         if !self.is_sealed && !self.is_sealed_in_table() {
             return None;
@@ -125,7 +126,7 @@ impl HourState {
                 Some(size) => self.contents_with_entry(&key, size, || Some(merged)),
                 None => self.contents_with_entry(&merged.id.copy_key(table, hour), merged.size, || Some(merged)),
             });
-            // A copy keeps its digest when it moves into the table.
+            // The ETag is left out, so that the digest stays the same when a copy moves into the table.
             digest = digest.wrapping_add(hash(&key, size_in_table.unwrap_or(merged.size), ""));
         }
         let rows = all.iter().map(|contents| contents.map(|it| it.rows)).sum();
@@ -134,8 +135,11 @@ impl HourState {
         Some(HourTotals { hour, objects: all.len() as u64, rows, times, digest })
     }
 
-    /// Earlier releases overwrote objects to erase rows, and may have read a footer before that. Keeps the tag of
-    /// each object in the table only if it is not the seal's, so that the rows count as unknown until it is read again.
+    /// Distrusts the row counts of objects that may have been overwritten since their footers were read.
+    ///
+    /// Earlier releases erased rows by overwriting objects, and recorded in `tag` which version they had read. A tag
+    /// that matches the seal is dropped. Any other tag stays, which makes the object's rows count as unknown until a
+    /// pass reads the footer again.
     pub(super) fn doubt_overwritten(&mut self) {
         if self.checked.values().all(|checked| checked.tag.is_none()) {
             return;

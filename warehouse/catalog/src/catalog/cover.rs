@@ -1,4 +1,11 @@
-//! The exact set of originals whose rows a merged object holds.
+//! The *cover* of a merged object: the exact set of originals whose rows the object holds.
+//!
+//! An original is named by its listener and its segment number, so a cover stores ranges of segments:
+//!
+//! ```text
+//! originals   web-7, web-8, web-9, web-12, db-3
+//! cover       {"db": [[3, 3]], "web": [[7, 9], [12, 12]]}
+//! ```
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
 use serde::{Deserialize, Serialize};
@@ -10,7 +17,7 @@ use std::ops::RangeInclusive;
 pub struct Cover(BTreeMap<String, Vec<(u64, u64)>>);
 
 impl Cover {
-    /// The cover of these ranges of listeners' segments, which may be in any order.
+    /// Builds a cover from pairs of a listener and a range of segments, which may be in any order.
     pub fn from_ranges<'l>(ranges: impl IntoIterator<Item = (&'l str, RangeInclusive<u64>)>) -> Cover {
         let mut unsorted = Cover::default();
         for (listener, range) in ranges {
@@ -27,7 +34,7 @@ impl Cover {
         self.0.iter().flat_map(|(listener, all)| all.iter().map(|(first, last)| (listener.as_str(), *first..=*last)))
     }
 
-    /// True if it has this object's listener and segment.
+    /// True if the cover contains the path's listener and segment. The table and the partition are not compared.
     pub fn contains(&self, path: &ObjectPath) -> bool {
         let Some(ranges) = self.0.get(&path.listener) else { return false };
         let next = ranges.get(ranges.partition_point(|(_, last)| *last < path.segment));
@@ -52,17 +59,17 @@ impl Cover {
 
 /// Within one hour, a listener and a segment name one object, so these methods treat a cover as a set of objects.
 impl Cover {
-    /// True if it has no segment.
+    /// True if the cover contains no segment.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The number of its segments.
+    /// The number of segments, over all listeners.
     pub fn len(&self) -> u64 {
         self.0.values().flatten().map(|(first, last)| last.saturating_sub(*first) + 1).sum()
     }
 
-    /// The path that each of its segments has in a partition.
+    /// Returns the path that the object of each segment would have in a partition.
     pub fn paths(&self, table: Table, partition: impl Into<Partition>) -> impl Iterator<Item = ObjectPath> {
         let partition = partition.into();
         self.0.iter().flat_map(move |(listener, ranges)| {
@@ -71,22 +78,22 @@ impl Cover {
         })
     }
 
-    /// This cover, extended by all lower segments of its listeners.
+    /// Returns a cover with every segment from 0 up to each listener's highest segment in this cover.
     pub(super) fn filled(&self) -> Cover {
         Cover(self.listeners().map(|(listener, last)| (listener.to_owned(), vec![(0, last)])).collect())
     }
 
-    /// True if it has every segment of `other`.
+    /// True if this cover contains every segment of `other`.
     pub fn includes(&self, other: &Cover) -> bool {
         other.without(self).is_empty()
     }
 
-    /// True if it has a segment in common with `other`.
+    /// True if this cover has a segment in common with `other`.
     pub fn overlaps(&self, other: &Cover) -> bool {
         self.without(other) != *self
     }
 
-    /// The segments that are in either.
+    /// Returns the segments that are in either cover.
     #[must_use]
     pub fn union(&self, other: &Cover) -> Cover {
         let mut union = self.clone();
@@ -94,7 +101,7 @@ impl Cover {
         union
     }
 
-    /// Like [`Cover::union`], without copying this one.
+    /// Like [`Cover::union`], but in place.
     pub(crate) fn insert_all(&mut self, other: &Cover) {
         for (listener, more) in &other.0 {
             let ranges = self.0.entry(listener.clone()).or_default();
@@ -110,13 +117,13 @@ impl Cover {
         }
     }
 
-    /// The segments that are in both.
+    /// Returns the segments that are in both covers.
     #[must_use]
     pub fn intersection(&self, other: &Cover) -> Cover {
         self.without(&self.without(other))
     }
 
-    /// Its segments that `other` lacks.
+    /// Returns the segments of this cover that `other` lacks.
     #[must_use]
     pub fn without(&self, other: &Cover) -> Cover {
         let mut rest = Cover::default();
@@ -156,19 +163,19 @@ impl<'p> FromIterator<&'p ObjectPath> for Cover {
     }
 }
 
-/// Detects that a set of originals has lost a member, or that one was rewritten. It uses neither ETags nor times, so it
-/// survives copying the warehouse to another store.
+/// A hash of the names and sizes of a set of objects, which shows that one has been lost or rewritten. The hash uses
+/// neither ETags nor times, so it survives copying the warehouse to another store.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fingerprint {
     /// The number of objects.
     pub objects: u64,
-    /// Their total size.
+    /// The total size of the objects.
     pub bytes: u64,
     checksum: u32,
 }
 
 impl Fingerprint {
-    /// Adds an object to the set that it stands for.
+    /// Adds an object to the fingerprint. The order of additions does not matter.
     pub fn add(&mut self, path: &ObjectPath, size: u64) {
         let parts = [path.listener.as_bytes(), &path.segment.to_le_bytes(), &size.to_le_bytes()];
         self.objects += 1;

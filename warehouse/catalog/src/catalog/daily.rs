@@ -1,8 +1,13 @@
-//! What a manifest says about *daily objects*, each of which repeats many small objects of its day, its *parts*.
+//! What a manifest records about *daily objects*.
 //!
-//! **Invariant.** A daily object stays in the manifest only while each part has its *mark*. A mark is an empty side
-//! object, so whatever drops or outdates the side objects of a merged object, in any release, does the same to it. The one
-//! exception has the rows of a lost part: it stays, and no query reads it.
+//! A quiet day has many small merged objects, and opening each would take most of a query's time. A daily object
+//! repeats the rows of these objects, its *parts*, in a single file.
+//!
+//! Each part has a *mark* in the manifest: an entry of size 0 among the part's side objects, with the daily object's
+//! ID. Every release drops a merged object's side entries when the object changes, and so drops the mark too.
+//!
+//! **Invariant.** A daily object stays in the manifest only while every part has its mark. The exception is a daily
+//! object that holds the rows of a lost part: that object is kept for a repair, and no query reads it.
 use super::{HourState, Manifest, Merged, State, StoredSide, TalliedHour};
 use crate::layout::{Day, MergedId, Side};
 use metlog_model::table::Table;
@@ -10,22 +15,22 @@ use metlog_model::time::Hour;
 use serde::{Deserialize, Serialize};
 use std::iter;
 
-/// Reading a larger object takes longer than opening it, so it is not stored twice.
+/// The largest part. Reading a larger object takes longer than opening it, so a duplicate would gain little.
 const PART_BYTES_MAX: u64 = 1 << 20;
-/// An hour with more merged objects is not quiet, and a day of such hours would not fit in memory.
+/// An hour with more merged objects contributes no parts, because a day of such hours would not fit in memory.
 const HOUR_PARTS_MAX: usize = 64;
 
-/// What the parts of a daily object are: one kind of side object, or with `None` the merged objects themselves.
+/// What a daily object repeats: one kind of side object, or with `None` the merged objects themselves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DailyKind(pub Option<Side>);
 
 impl DailyKind {
-    /// The kinds of a table; rows come last. Search indexes cannot be combined.
+    /// The kinds of daily objects that a table has, with the kind for rows last. Search indexes cannot be combined.
     pub fn of(table: Table) -> impl Iterator<Item = DailyKind> {
         Side::of(table).filter(|side| *side != Side::Search).map(Some).chain([None]).map(DailyKind)
     }
 
-    /// The name of the object in manifests, and of its marks.
+    /// The name under which manifests record a daily object of this kind, and the marks of its parts.
     pub fn name(self) -> String {
         format!("daily_{}", self.0.map_or("rows", Side::name))
     }
@@ -34,32 +39,32 @@ impl DailyKind {
 /// A daily object as the manifest records it.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct StoredDaily {
-    /// Names its file.
+    /// The ID in the object's file name.
     pub id: MergedId,
-    /// When it was built, in µs.
+    /// When the object was built, in µs.
     pub created_at: i64,
-    /// The number of merged objects that it was built from.
+    /// The number of merged objects that the object was built from.
     pub parts: usize,
-    /// In bytes.
+    /// The object's size in bytes.
     pub size: u64,
-    /// The size of the search index that an earlier release stored beside it, or 0.
+    /// The size of the search index that an earlier release stored beside the object, or 0.
     pub index_size: u64,
 }
 
 impl StoredDaily {
-    /// The keys and sizes of the object, and then of its index.
+    /// Returns the key and size of the object, followed by the key and size of any separate index.
     pub fn files(&self, table: Table, day: Day, kind: DailyKind) -> impl Iterator<Item = (String, u64)> + use<> {
         let file = |side, size| (self.id.daily_key(table, day, side), size);
         iter::once(file(kind.0, self.size))
             .chain((self.index_size > 0).then(|| file(Some(Side::Search), self.index_size)))
     }
 
-    /// Its size together with that of its index.
+    /// The size of the object plus any separate index.
     pub fn bytes(&self) -> u64 {
         self.size + self.index_size
     }
 
-    /// The mark of a merged object, if it is a part of this daily object, which has this name.
+    /// Returns the mark of `merged` if that object is a part of this daily object. `name` is [`DailyKind::name`].
     pub fn mark<'m>(&self, name: &str, merged: &'m Merged) -> Option<&'m StoredSide> {
         merged.sides.get(name).filter(|mark| mark.id == self.id)
     }
@@ -87,7 +92,7 @@ impl HourState {
 }
 
 impl Manifest {
-    /// The merged objects of its day, in the order of their hours.
+    /// Returns the merged objects of `day`, which must be the manifest's day, in the order of their hours.
     pub fn merged_by_hour(&self, day: Day) -> impl Iterator<Item = (Hour, &Merged)> {
         day.hours().flat_map(|hour| self.hour(hour).merged.iter().map(move |merged| (hour, merged)))
     }
@@ -96,7 +101,7 @@ impl Manifest {
         DailyKind::of(table).filter_map(|kind| Some((kind, self.daily.get(&kind.name())?)))
     }
 
-    /// The keys and sizes of its daily objects, their indexes, and its tallies.
+    /// Returns the keys and sizes of the day's daily objects, separate indexes and tallies.
     pub fn daily_files(&self, table: Table, day: Day) -> impl Iterator<Item = (String, u64)> {
         let tallies = self.tallies.iter().map(move |tally| (tally.key(day), tally.size));
         self.daily_objects(table).flat_map(move |(kind, daily)| daily.files(table, day, kind)).chain(tallies)
@@ -107,7 +112,7 @@ impl Manifest {
         self.daily.values().map(StoredDaily::bytes).chain(self.tallies.iter().map(|tally| tally.size)).sum()
     }
 
-    /// True if an hour of messages is sealed with the objects that were counted.
+    /// True if an hour of `messages` is sealed and still has exactly the objects that a tally has counted.
     pub fn is_as_tallied(&self, tallied: TalliedHour) -> bool {
         let hour = tallied.hour();
         self.hour(hour).totals(Table::Messages, hour).is_some_and(|totals| totals.digest == tallied.digest)
@@ -124,7 +129,8 @@ impl Manifest {
         });
     }
 
-    /// Forgets the daily objects and tallies that are not stored. `size_of` gives the size of what a key holds.
+    /// Forgets the daily objects and tallies whose files are missing or have the wrong size. `size_of` returns the size
+    /// of the stored object with a key.
     pub fn drop_lost_daily(&mut self, table: Table, day: Day, size_of: impl Fn(&str) -> Option<u64>) {
         self.tallies.retain(|tally| size_of(&tally.key(day)) == Some(tally.size));
         self.retain_daily(table, |_, kind, daily| {

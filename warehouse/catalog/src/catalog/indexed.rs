@@ -1,9 +1,11 @@
-//! Which segments the trace index must cover. A lookup that finds less searches all spans instead.
+//! Records which segments the trace index must cover. A lookup that finds a gap searches all spans instead.
 //!
-//! Listeners write and merge the index without the catalog, so a missing object would otherwise look just like segments
-//! without spans. Passes record here what they see of it, in the manifest of the unknown partition of `spans`.
+//! Listeners write and merge the index without the catalog, so a missing index object would otherwise look just like
+//! segments without spans. Passes therefore record the segments that they have seen in the index. The record is in the
+//! manifest of the unknown partition of `spans`.
 //!
-//! The objects of shards are recorded in the same way, each as one segment.
+//! For example, if segments 1 to 9 of `web` are expected, and the index objects cover only 1 to 4 and 7 to 9, then
+//! segments 5 and 6 are a gap. Each object of a shard is recorded in the same way, as a single segment.
 use super::Cover;
 use super::shard::{IndexScope, Shard, needs_sharding};
 use crate::error::{Error, Result};
@@ -15,16 +17,17 @@ use serde::{Deserialize, Serialize};
 #[serde(default)]
 pub struct IndexedSegments {
     expected: Cover,
-    /// The segments whose entries a pass has found missing. A listener may since have merged their neighbours into an
-    /// object whose name spans them, so only a repair takes them out of this.
+    /// The segments whose entries a pass has found missing. A listener may later merge the neighbouring segments into
+    /// an object whose name spans the gap, so only a repair removes segments from this set.
     lost: Cover,
     /// The segments whose index objects were deleted on purpose, or whose entries are now under other names.
     retired: Cover,
-    /// True once a pass has compared `expected` with the stored spans. Until then it may be from an incomplete index.
+    /// True once a pass has compared `expected` with the stored spans. Until then, `expected` may have been taken from
+    /// an incomplete index.
     pub is_compared: bool,
 }
 
-/// The segments that objects of the index cover, by their names.
+/// Returns the segments that these index objects cover, according to their file names.
 pub fn covered_segments<'p>(objects: impl IntoIterator<Item = &'p IndexPath>) -> Cover {
     Cover::from_ranges(objects.into_iter().map(|path| (path.listener.as_str(), path.first..=path.last)))
 }
@@ -34,39 +37,42 @@ fn is_shard(name: &str) -> bool {
 }
 
 impl IndexedSegments {
-    /// Adds segments whose objects have been stored.
+    /// Starts expecting segments whose spans have been stored. Retired segments are ignored.
     pub fn expect(&mut self, segments: &Cover) {
         self.expected = self.expected.union(&segments.without(&self.retired));
     }
 
-    /// The segments whose entries may be gone, given those that a later listing of the index covers.
+    /// Returns the segments whose entries may be gone. `covered` must come from a listing of the index that began after
+    /// this record was read.
     pub fn gaps(&self, covered: &Cover) -> Cover {
         self.expected.without(covered).union(&self.lost)
     }
 
-    /// True if a later listing of the index lacks something that a lookup needs.
+    /// True if `listed` lacks an object that a lookup in `scope` needs. The listing must be newer than this record.
     pub fn misses_object(&self, listed: &[IndexPath], scope: &IndexScope) -> bool {
         self.gaps(&covered_segments(listed)).listeners().any(|(name, _)| scope.includes(name))
     }
 
-    /// True if a compactor may have merged entries during this later listing. That could then have missed them in both
-    /// places, so a lookup must read the catalog again, and ask [`IndexedSegments::misses_shard`].
+    /// True if a compactor may have moved entries into shards while `listed` was being listed. The listing could then
+    /// have missed the entries in both places, so a lookup must read the catalog again, and ask
+    /// [`IndexedSegments::misses_shard`].
     pub fn may_be_sharding(&self, listed: &[IndexPath]) -> bool {
         self.has_shards() || listed.iter().any(|path| is_shard(&path.listener)) || needs_sharding(listed)
     }
 
-    /// True if an earlier listing of the index lacks an object of a shard that a lookup needs.
+    /// True if `listed` lacks an object of a shard that a lookup in `scope` needs. The listing may be older than this
+    /// record.
     pub fn misses_shard(&self, listed: &[IndexPath], scope: &IndexScope) -> bool {
         self.gaps(&covered_segments(listed)).listeners().any(|(name, _)| is_shard(name) && scope.includes(name))
     }
 
-    /// True if it expects an object of a shard.
+    /// True if any object of a shard is expected.
     pub fn has_shards(&self) -> bool {
         self.expected.listeners().any(|(name, _)| is_shard(name))
     }
 
-    /// The path for a new object of a shard. Its number is above all that are retired, and `random` keeps it apart from
-    /// the others that are being written.
+    /// Returns the path for a new object of a shard. The object's number is above all expected and retired numbers, and
+    /// `random` keeps concurrent writers from choosing the same one.
     pub fn new_path(&self, shard: Shard, random: u32) -> IndexPath {
         let listener = shard.name();
         let highest = self.expected.last(&listener).max(self.retired.last(&listener)).unwrap_or_default();
@@ -74,7 +80,7 @@ impl IndexedSegments {
         IndexPath { listener, level: 0, first: number, last: number }
     }
 
-    /// Expects the outputs of a merge instead of its inputs. What was lost among those stays lost.
+    /// Expects the outputs of a merge instead of the inputs. Inputs that were lost stay recorded as lost.
     ///
     /// # Errors
     /// [`Error::Conflict`] if another compactor has retired an output, or the catalog has been lost meanwhile.
@@ -87,27 +93,29 @@ impl IndexedSegments {
         Ok(())
     }
 
-    /// Learns from a record that has outlasted the catalog, and that has no gaps.
+    /// Takes over the expected and retired segments of a record that has survived the loss of the catalog. The record
+    /// must have no gaps.
     pub fn adopt(&mut self, record: &IndexedSegments) {
         self.expect(&record.expected);
         self.retire(&record.retired);
     }
 
-    /// Those of these segments that are neither expected nor retired.
+    /// Returns the given segments that are neither expected nor retired.
     pub fn unknown(&self, segments: &Cover) -> Cover {
         segments.without(&self.expected).without(&self.retired)
     }
 
-    /// Remembers gaps until they are retired.
+    /// Records gaps as lost. A gap stays lost until its segments are retired.
     pub fn note_lost(&mut self, gaps: &Cover) {
         self.lost = self.lost.union(gaps).without(&self.retired);
     }
 
-    /// Stops expecting these segments. That is committed before their object is deleted.
+    /// Stops expecting these segments. The caller must commit this change before deleting their index object.
     pub fn retire(&mut self, segments: &Cover) {
         self.expected = self.expected.without(segments);
         self.lost = self.lost.without(segments);
-        // The segments in between had no spans, and leaving them out would take a range for each that had.
+        // Retire the segments in between too, which had no spans. Otherwise each segment with spans could need a range
+        // of its own.
         self.retired = self.retired.union(segments).filled().without(&self.expected);
     }
 }

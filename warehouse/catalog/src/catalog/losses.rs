@@ -1,4 +1,6 @@
-//! What an hour should hold and does not. A manifest keeps this until the objects are back, or their owner gives them up.
+//! The objects that an hour should hold, but that are missing, damaged or doubled.
+//!
+//! A manifest keeps a loss until the object is back, or the operator accepts the loss.
 use super::{Cover, Manifest, Merged, version_of};
 use crate::loss::{Defect, Loss};
 use crate::storage::Listed;
@@ -16,9 +18,11 @@ pub struct Losses {
     pub missing: Cover,
     /// The damaged objects by key, each with the [version](super::version_of) that is damaged.
     pub damaged: BTreeMap<String, u32>,
-    /// Replacements that share only some of their originals with another. They are hidden, and hold rows of their own.
+    /// Replacements that share some, but not all, of their originals with another replacement. Queries skip such an
+    /// object to avoid duplicate rows, and so miss the rows that only this object has.
     pub doubled: Cover,
-    /// The merged objects that are lost, or whose inputs are. Their copies and daily objects may have the last of the rows.
+    /// The merged objects that are lost, or whose inputs are lost. The entries are kept because a copy or a daily
+    /// object may still have the rows.
     pub merged: Vec<Merged>,
 }
 
@@ -42,7 +46,7 @@ impl Losses {
         self.damaged.keys().filter_map(|key| ObjectPath::parse(key)).collect()
     }
 
-    /// Stops counting these objects as missing, and drops the merged objects that were kept only for them.
+    /// Stops counting `gone` as missing, and drops the entries in `merged` that concern no remaining loss.
     pub fn forget(&mut self, gone: &Cover, table: Table, hour: Hour) {
         self.missing = self.missing.without(gone);
         let left = self.missing.union(&self.damaged_paths().iter().collect());

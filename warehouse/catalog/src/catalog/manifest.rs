@@ -1,4 +1,14 @@
-//! A manifest: what is merged in one day of one table, and what each hour held when it was last listed.
+//! A *manifest*: what is merged in one day of one table, and what each hour held when it was last listed.
+//!
+//! A merged object takes the place of its inputs in three steps, and each step is committed in a manifest:
+//!
+//! | state | the merged object is | the inputs are |
+//! |---|---|---|
+//! | `Copy` | outside the table | in the table |
+//! | `Replacing` | outside the table, and then also inside | being deleted |
+//! | `Replaced` | in the table | gone |
+//!
+//! An hour that needs no more work is *sealed*: the manifest names all its objects, so readers need not list the hour.
 use super::cover::{Cover, Fingerprint};
 use super::daily::StoredDaily;
 use super::indexed::IndexedSegments;
@@ -17,12 +27,12 @@ use std::ops::RangeInclusive;
 
 /// The format that this release reads and writes.
 pub(crate) const FORMAT: u32 = 1;
-/// An hour can be sealed this many µs after its end. By then, writers whose clocks are up to ten minutes slow announce
-/// what they add.
+/// An hour is *closed*, and can be sealed, this many µs after its end. By then, even a writer whose clock is ten
+/// minutes slow announces each new object of the hour with a marker.
 pub const CLOSED_AFTER_MICROS: i64 = LATE_AFTER_MICROS + 10 * 60 * SECOND;
 /// Readers trust a seal for this many µs, which bounds how long an unannounced change stays unnoticed.
 pub const TRUST_MICROS: i64 = 24 * HOUR;
-/// A clock may be this many µs ahead of the store's, or of a reader's, before its seals are distrusted.
+/// A compactor's clock may be this many µs ahead of the store's or a reader's before its seals are distrusted.
 pub const CLOCK_LEAD_MICROS: i64 = 2 * 60 * SECOND;
 
 /// One version of the state of one day of a table.
@@ -33,28 +43,29 @@ pub struct Manifest {
     /// From the file name; 0 if the day has no manifest.
     #[serde(skip)]
     pub version: u64,
-    /// The [version](super::version_of) of its file, which damage or a restore changes.
+    /// The [version](super::version_of) of the manifest's file, which changes if the file is damaged or restored.
     #[serde(skip)]
     pub stored_as: Option<u32>,
-    /// Background passes leave the day alone until then, because rows are being erased. This only saves work.
+    /// Background passes leave the day alone until this time, because rows are being erased. The hold only saves work,
+    /// and correctness does not depend on it.
     pub held_until: i64,
-    /// A time that the store's clock had reached before the hours were listed, in µs. Earlier releases drop it.
+    /// A time that the store's clock had reached before the hours were listed, in µs. Earlier releases drop this field.
     #[serde(default, skip_serializing_if = "is_default")]
     pub store_reached: i64,
     /// What retention has deleted.
     pub expired: Expired,
     /// Boxed, because futures hold many manifests by value, and would otherwise overflow a thread's stack.
     pub(super) hours: Box<[HourState; 24]>,
-    /// The day's daily objects, by [`super::DailyKind::name`]. Earlier releases drop them when they commit.
+    /// The day's daily objects, by [`super::DailyKind::name`]. Earlier releases drop this field when they commit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub daily: BTreeMap<String, StoredDaily>,
-    /// The tallies of its busy hours. Earlier releases drop these too.
+    /// The tallies of the day's busy hours. Earlier releases drop this field too.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tallies: Vec<StoredTally>,
-    /// The state of the moves. Only the manifest of the unknown partition has it.
+    /// The progress of moving rows to their hours. Set only in the manifest of the unknown partition.
     #[serde(default, skip_serializing_if = "is_default")]
     pub moves: Moves,
-    /// What the trace index must cover. Only the manifest of the unknown partition of `spans` has it.
+    /// What the trace index must cover. Set only in the manifest of the unknown partition of `spans`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub indexed: IndexedSegments,
 }
@@ -65,19 +76,20 @@ impl Manifest {
         &self.hours[hour.of_day() as usize]
     }
 
-    /// The state of an hour, for changing it.
+    /// Like [`Manifest::hour`], but mutable.
     pub fn hour_mut(&mut self, hour: Hour) -> &mut HourState {
         &mut self.hours[hour.of_day() as usize]
     }
 
-    /// The merged objects of all its hours.
+    /// The merged objects of all 24 hours.
     pub fn merged(&self) -> impl Iterator<Item = &Merged> {
         self.hours.iter().flat_map(|hour| &hour.merged)
     }
 
-    /// Brings what an earlier release stored into today's form.
+    /// Converts a manifest that an earlier release stored to the current form.
     pub(super) fn upgraded(mut self) -> Manifest {
-        // During a join, earlier releases added an entry for each input, which replaces itself and has no copy.
+        // When earlier releases merged objects that were merged already, they added an entry for each input. Such an
+        // entry replaces itself and has no copy.
         for hour in self.hours.iter_mut() {
             hour.merged.retain(|merged| merged.joined().all(|id| id != merged.id));
             hour.doubt_overwritten();
@@ -90,8 +102,8 @@ impl Manifest {
         self
     }
 
-    /// Marks as expired the hours that an earlier release was about to delete. It set no mark, so only their state
-    /// tells.
+    /// Marks as expired the hours that an earlier release was about to delete. That release had no `is_expired`, so the
+    /// hours are recognised by the state in which it left them.
     pub(super) fn note_unmarked_expiry(&mut self) {
         for hour in self.hours.iter_mut() {
             let is_stripped = hour.merged.iter().all(|it| it.state == State::Replaced && it.sides.is_empty());
@@ -99,16 +111,19 @@ impl Manifest {
         }
     }
 
-    /// Takes back what a compactor with a fast clock has claimed, given the store's time of this manifest in µs. Writers
-    /// do not announce what they add to an hour that is still open.
+    /// Corrects the listing times of a compactor whose clock was fast. `stored_at` is the store's time of the
+    /// manifest's file, in µs.
+    ///
+    /// Such a compactor may have sealed an hour that was still open, and writers do not announce what they add to an
+    /// open hour. So a doubtful seal is removed.
     pub(super) fn correct_times(&mut self, day: Day, stored_at: i64) {
-        // A copy may give the file an earlier time than it was written at.
+        // Copying the warehouse may have given the file an earlier time than the one at which it was written.
         let stored_at = stored_at.max(self.store_reached);
         for hour in day.hours() {
             let state = self.hour_mut(hour);
             if state.listed_at > stored_at + CLOCK_LEAD_MICROS {
                 state.listed_at = stored_at;
-                // A stall may have come between the listing and the commit.
+                // Allow an extra hour, because the compactor may have stalled between the listing and the commit.
                 if stored_at < layout::end(hour) + CLOSED_AFTER_MICROS + HOUR {
                     state.unseal();
                 }
@@ -116,7 +131,7 @@ impl Manifest {
         }
     }
 
-    /// Leaves out of `unmerged` what a cover says already.
+    /// Removes from `unmerged` the originals that a merged object's cover already records.
     pub(super) fn shrink_unmerged(&mut self) {
         for hour in self.hours.iter_mut().filter(|hour| !hour.unmerged.is_empty()) {
             hour.unmerged = hour.unmerged.without(&hour.covered());
@@ -129,11 +144,11 @@ impl Manifest {
 pub struct Expired {
     /// The number of objects.
     pub objects: u64,
-    /// Their total size.
+    /// The total size of the deleted objects.
     pub bytes: u64,
 }
 
-/// What one hour held at its last listing, and which merged objects have its rows.
+/// What one hour held at its last listing, and which merged objects have the hour's rows.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct HourState {
     /// When the last listing started, in µs.
@@ -147,52 +162,52 @@ pub struct HourState {
     /// True if the hour was closed and copies covered all that was listed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_sealed: bool,
-    /// The versions of the replacements, if only these keep the hour from being `is_sealed`. Readers trust it like a
-    /// seal; earlier releases list such hours.
+    /// The versions of the replacements, if the hour would be `is_sealed` except that some merged objects are in the
+    /// table already. Readers treat a non-empty list as a seal, but earlier releases list the hour.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sealed_replacements: Vec<SealedReplacement>,
-    /// The versions of the originals that stay unmerged and of the replacements, if only these keep the hour from being
-    /// `is_sealed`. Earlier releases list such hours too.
+    /// Like `sealed_replacements`, for an hour that also has originals which stay unmerged. The list has the versions
+    /// of both the originals and the replacements.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sealed_objects: Vec<SealedObject>,
     /// When the oldest original that waits to be merged was stored.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pending_since: Option<i64>,
-    /// Counts the replacements that were started. Each invalidates the listings in progress.
+    /// Counts the replacements that were started. A reader whose listing overlaps a change of the epoch lists again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub epoch: u64,
-    /// Identifies the retention rules that match no row of what was listed.
+    /// A hash of the retention rules that were found to match no row of the listed objects.
     #[serde(default, skip_serializing_if = "is_default")]
     pub checked_rules: Option<u32>,
     /// The hour's merged objects. Their covers are disjoint.
     #[serde(default, skip_serializing_if = "is_default")]
     pub merged: Vec<Merged>,
-    /// The originals that were listed, as far as no cover has them. Earlier releases drop this and the following fields.
+    /// The listed originals that are in no cover. Earlier releases drop this and the following fields.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unmerged: Cover,
     /// By key, the objects whose footers have been read: replacements, originals that may never be merged, and the
     /// copies of a busy hour.
     #[serde(default, skip_serializing_if = "is_default")]
     pub checked: BTreeMap<String, Checked>,
-    /// True for a busy hour if `checked` has all that the footers of its objects tell.
+    /// True if the hour is busy, and `checked` has the row counts and times of all its objects.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_described: bool,
     /// The objects that are missing, damaged or doubled.
     #[serde(default, skip_serializing_if = "is_default")]
     pub losses: Losses,
-    /// True from when its objects may be deleted for their age until they are all gone. They are no losses.
+    /// True while the hour's objects are being deleted for their age. Objects that vanish meanwhile are not losses.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_expired: bool,
-    /// When retention or the size cap took the hour out of the export, in µs. Its objects go some time later.
+    /// When retention or the size cap took the hour out of the export, in µs. The objects are deleted some time later.
     #[serde(default, skip_serializing_if = "is_default")]
     pub released_at: Option<i64>,
     /// When the oldest of the listed objects was stored, in µs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub first_stored_at: Option<i64>,
-    /// When its local directory had last changed before the listing, in µs.
+    /// When the hour's local directory had last changed before the listing, in µs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub modified_at: Option<i64>,
-    /// The checksum of the list of its objects in [`layout::history`].
+    /// The checksum of the list of the hour's objects that is stored in [`layout::history`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub inventory: Option<u32>,
     /// Only for the unknown partition: the objects that may be gone, because they have expired or were given up.
@@ -200,7 +215,7 @@ pub struct HourState {
     pub released: Cover,
 }
 
-/// An object whose footer is whole.
+/// What was read from the footer of an object. The footer was intact.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Checked {
     /// The object's size when its footer was read.
@@ -210,35 +225,36 @@ pub struct Checked {
     /// True for an original that is searched as fast as a merged object.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_indexed: bool,
-    /// The first and the last time of its rows, in µs. Earlier releases drop this field.
+    /// The earliest and the latest timestamp of the rows, in µs. Earlier releases drop this field.
     #[serde(default, skip_serializing_if = "is_default")]
     pub times: Option<(i64, i64)>,
-    /// Identifies the version that a release which overwrote objects has read. Kept only if the object has changed.
+    /// The version whose footer was read, as recorded by releases that overwrote objects. The tag is kept only if the
+    /// object may have changed since, and then `rows` is not trusted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tag: Option<u32>,
 }
 
-/// An object in the table as it was listed.
+/// The version of an object in the table at the time when its hour was sealed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SealedObject {
-    /// The listener in its name.
+    /// The listener in the object's name.
     pub listener: String,
-    /// The segment in its name.
+    /// The segment in the object's name.
     pub segment: u64,
-    /// In bytes.
+    /// The object's size in bytes.
     pub size: u64,
-    /// The store's tag for this version of it.
+    /// The store's tag for this version of the object.
     pub e_tag: String,
 }
 
-/// A replacement as it was listed.
+/// The version of a replacement at the time when its hour was sealed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SealedReplacement {
-    /// The merged object that it is.
+    /// The ID of the merged object.
     pub id: MergedId,
-    /// In bytes.
+    /// The object's size in bytes.
     pub size: u64,
-    /// The store's tag for this version of it.
+    /// The store's tag for this version of the object.
     pub e_tag: String,
 }
 
@@ -247,8 +263,10 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl HourState {
-    /// Seals the hour, so that readers need not list it. It does so only if the hour was closed when `listing` was
-    /// made, and that has only what is merged and the originals that are `staying` as they are.
+    /// Seals the hour if possible, so that readers need not list it.
+    ///
+    /// The hour must have been closed when `listing` was made, and must have no losses. Each listed object must be a
+    /// copy's input, a replacement, or one of the originals that are `staying` unmerged.
     pub fn seal(&mut self, hour: Hour, listing: &[Listed], staying: &[&Listed]) {
         let mut covered = staying.len() as u64;
         let mut replacements = Vec::new();
@@ -281,7 +299,8 @@ impl HourState {
         self.sealed_objects = versions.unwrap_or_default();
     }
 
-    /// True if readers can do without a listing as long as its objects in the table are the versions that it names.
+    /// True if the hour has a seal that names objects in the table. Such a seal holds only while the objects keep the
+    /// recorded versions.
     pub fn is_sealed_in_table(&self) -> bool {
         !self.sealed_replacements.is_empty() || !self.sealed_objects.is_empty()
     }
@@ -293,7 +312,7 @@ impl HourState {
         self.sealed_objects.clear();
     }
 
-    /// True if it had objects at its last listing, or should have had.
+    /// True if the hour had objects at its last listing, or has lost some.
     pub fn expects_objects(&self) -> bool {
         self.listed.objects > 0 || !self.losses.is_empty()
     }
@@ -317,50 +336,50 @@ impl HourState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum State {
-    /// Beside the table. It stands in for its inputs only while they are all there.
+    /// The object lies outside the table. Readers use the copy only while all its inputs still exist.
     Copy,
-    /// Readers use the copy, whatever becomes of its inputs. Once running queries have had their time, the inputs are
-    /// deleted, and the table gets its replacement.
+    /// Readers use the copy, whatever becomes of the inputs. Once running queries have had time to finish, the inputs
+    /// are deleted, and the object is put into the table.
     Replacing,
-    /// In the table, like any other object. It hides inputs that are stored again.
+    /// The object is in the table, like any other. If an input is stored again, readers ignore that input.
     Replaced,
 }
 
 /// A merged object as the manifest records it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Merged {
-    /// Names its copy, and its replacement in the table.
+    /// The ID in the file names of the copy and of the replacement.
     pub id: MergedId,
-    /// How far it has come in taking the place of its inputs.
+    /// How far the object has come in taking the place of its inputs.
     pub state: State,
-    /// When it was merged, in µs.
+    /// When the object was merged, in µs.
     pub created_at: i64,
-    /// Its size as it was written, in bytes.
+    /// The size in bytes with which the object was written.
     pub size: u64,
-    /// Its side objects, by [`Side::name`].
+    /// The side objects, by [`Side::name`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub sides: BTreeMap<String, StoredSide>,
-    /// Only in manifests from before `sides`.
+    /// The size of the summary, in manifests that were written before `sides` existed.
     #[serde(default, skip_serializing)]
     pub summary_size: Option<u64>,
-    /// True if it cannot replace its inputs yet, because a listener may store one of them again.
+    /// True if the object must not replace its inputs yet, because a listener may store an input again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_held: bool,
-    /// True if rows of its inputs were left out of it, because they have expired or were erased.
+    /// True if some rows of the inputs were left out, because they have expired or were erased.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_filtered: bool,
-    /// Identifies its inputs as they were listed, so that a change to them shows.
+    /// The fingerprint of the inputs as they were listed, which shows whether an input has changed since.
     pub inputs: Fingerprint,
-    /// The objects whose rows it has.
+    /// The objects that were merged into this one.
     pub cover: Cover,
 }
 
 /// A side object as the manifest records it.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct StoredSide {
-    /// Names its file.
+    /// The ID in the side object's file name.
     pub id: MergedId,
-    /// 0 if there was nothing worth storing.
+    /// The size in bytes, or 0 if there was nothing worth storing.
     pub size: u64,
 }
 
@@ -376,50 +395,52 @@ impl Merged {
         Cover::from_ranges(all.into_iter().flat_map(|merged| merged.cover.ranges()))
     }
 
-    /// The merged objects that it replaces, directly or not.
+    /// The earlier merged objects that this one replaces, directly or indirectly.
     pub fn joined(&self) -> impl Iterator<Item = MergedId> {
         self.cover.segments(layout::MERGED).map(MergedId::from_segment)
     }
 
-    /// True for a copy that nothing but time is known to keep from replacing its inputs.
+    /// True for a copy that, as far as is known, needs only to wait before it can replace its inputs.
     pub fn is_ready(&self) -> bool {
         self.state == State::Copy && !self.is_held
     }
 
-    /// True if readers use it in place of inputs with expired rows, which must stay until their listener has moved on.
-    /// No compactor swaps those inputs before a commit has ended the hold.
+    /// True if readers already use the copy because the inputs have expired rows, but the inputs must stay until their
+    /// listener can no longer store them again. No compactor deletes the inputs before a commit has ended the hold.
     pub fn is_held_back(&self) -> bool {
         self.state == State::Replacing && self.is_held
     }
 
-    /// False for what an earlier release has merged, once its manifest is lost: then only the rows tell.
+    /// True if the cover names an original. False if the entry was rebuilt from an object whose footer has no cover,
+    /// because an earlier release wrote it. Only comparing rows can then tell which originals were merged.
     pub fn knows_originals(&self) -> bool {
         self.cover.listeners().any(|(listener, _)| listener != layout::MERGED)
     }
 
-    /// Its side objects that are stored.
+    /// The side objects that have a file, which excludes entries of size 0.
     pub fn stored_sides(&self, table: Table) -> impl Iterator<Item = (Side, &StoredSide)> {
         Side::of(table).filter_map(|side| Some((side, self.sides.get(side.name()).filter(|it| it.size > 0)?)))
     }
 
-    /// Those of its inputs that a listing has. Here and below, that must be of its hour alone, and sorted by path.
+    /// Returns the inputs that appear in `listing`. Here and in the following methods, the listing must be of the
+    /// object's hour alone, and sorted by path.
     pub fn inputs_in<'l>(&self, listing: &'l [Listed]) -> impl Iterator<Item = &'l Listed> {
         self.cover.ranges().flat_map(move |(listener, segments)| segments_in(listing, listener, segments))
     }
 
-    /// True if a listing of its hour has all its inputs, unchanged.
+    /// True if `listing` has all the object's inputs, unchanged.
     pub fn is_intact(&self, listing: &[Listed]) -> bool {
         fingerprint(self.inputs_in(listing)) == self.inputs
     }
 
-    /// Its own object in the table, if a listing has that.
+    /// Finds this merged object itself in a listing of the table.
     pub fn replacement_in<'l>(&self, listing: &'l [Listed]) -> Option<&'l Listed> {
         segments_in(listing, layout::MERGED, self.id.segment()..=self.id.segment()).first()
     }
 }
 
-/// A listener's objects with these segments. A fleet's hour has thousands of merged objects and tens of thousands of
-/// originals, so its listing cannot be read whole for each.
+/// Finds a listener's objects with these segments by binary search. A fleet's hour has thousands of merged objects and
+/// tens of thousands of originals, so scanning the listing for each merged object would be too slow.
 fn segments_in<'l>(listing: &'l [Listed], listener: &str, segments: RangeInclusive<u64>) -> &'l [Listed] {
     debug_assert!(listing.iter().take(8).is_sorted_by_key(|it| (&it.path.listener, it.path.segment)));
     let first = (listener, *segments.start());

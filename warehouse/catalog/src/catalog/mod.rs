@@ -1,6 +1,12 @@
 //! The catalog: numbered, immutable manifests for each table and day. The highest number counts.
 //!
-//! A commit creates the next version if it is absent, so of two processes that read the same version only one succeeds.
+//! ```text
+//! catalog/messages/2026-01-02.0000000006.json
+//! catalog/messages/2026-01-02.0000000007.json    the current version
+//! ```
+//!
+//! A commit creates the next version only if that file is absent. So if two processes have both read version 7, only
+//! one can commit version 8, and the other gets a conflict.
 mod cache;
 mod contents;
 mod cover;
@@ -45,7 +51,7 @@ use object_store::ObjectMeta;
 use object_store::path::Path;
 use std::collections::BTreeMap;
 
-/// The manifests of a table, by day and version, and their splits.
+/// A listing of a table's manifests, by day and version, and of their splits.
 #[derive(Debug, Default)]
 pub struct Versions {
     manifests: BTreeMap<Day, BTreeMap<u64, ObjectMeta>>,
@@ -86,14 +92,14 @@ impl Versions {
         self.splits.get(&day).into_iter().flatten().map(|(name, meta)| (*name, meta))
     }
 
-    /// The split of a version, as that is stored now.
+    /// The split that was made from the currently stored file of a version, if there is one.
     pub fn split(&self, day: Day, version: u64) -> Option<(SplitName, &ObjectMeta)> {
         let manifest = self.manifests.get(&day)?.get(&version)?;
         self.splits(day).find(|(name, _)| name.version == version && name.stored_as == version_of(manifest))
     }
 }
 
-/// The markers of late objects, by hour.
+/// Lists the markers of late objects, by hour.
 pub async fn late_markers(storage: &Storage, table: Table) -> Result<BTreeMap<Hour, Vec<Path>>> {
     let mut markers: BTreeMap<Hour, Vec<Path>> = BTreeMap::new();
     for meta in storage.list(&late::directory(table)).await? {
@@ -104,7 +110,7 @@ pub async fn late_markers(storage: &Storage, table: Table) -> Result<BTreeMap<Ho
     Ok(markers)
 }
 
-/// Reads a manifest; the empty one for `None`.
+/// Reads and checks the listed manifest. Returns an empty manifest for `None`.
 pub async fn load(storage: &Storage, listed: Option<(u64, &ObjectMeta)>) -> Result<Manifest> {
     let Some((version, meta)) = listed else { return Ok(Manifest::default()) };
     let bytes = storage.get(&meta.location).await?.ok_or(Error::Conflict)?;
@@ -128,8 +134,10 @@ pub async fn load(storage: &Storage, listed: Option<(u64, &ObjectMeta)>) -> Resu
     Ok(manifest)
 }
 
-/// A day's newest manifest that is whole, and all those that are damaged. If that is not the newest of all, it is made
-/// fit to be committed as the next version.
+/// Returns a day's newest intact manifest, and the paths of all damaged versions.
+///
+/// If a newer version is damaged, the returned manifest takes that version's number and loses its seals, so that it can
+/// be committed as the next version.
 pub async fn salvage(storage: &Storage, versions: &Versions, day: Day) -> Result<(Manifest, Vec<Path>)> {
     let mut whole = None;
     let mut damaged = Vec::new();
@@ -156,8 +164,8 @@ pub async fn salvage(storage: &Storage, versions: &Versions, day: Day) -> Result
     Ok((manifest, damaged))
 }
 
-/// Replaces a day's damaged manifests, and returns the versions afterwards. Like a catalog from a backup, the result lacks
-/// only what the next listing of each hour shows.
+/// Replaces a day's damaged manifests, and returns a new listing of the versions. As with a catalog that was restored
+/// from a backup, the next listing of each hour supplies whatever the result lacks.
 pub async fn rebuild(storage: &Storage, table: Table, day: Day) -> Result<Versions> {
     let (mut manifest, damaged) = salvage(storage, &Versions::list(storage, table).await?, day).await?;
     if manifest.stored_as.is_none() {
@@ -167,7 +175,8 @@ pub async fn rebuild(storage: &Storage, table: Table, day: Day) -> Result<Versio
     Versions::list(storage, table).await
 }
 
-/// Stores `manifest` as the version after the one it was read as, and returns a listing in which it is the newest.
+/// Stores `manifest` under the next version number, and returns a listing in which that version is the newest. Fails
+/// with [`Error::Conflict`] if another process has committed first.
 pub async fn commit(storage: &Storage, table: Table, day: Day, manifest: &mut Manifest) -> Result<Versions> {
     manifest.format = manifest::FORMAT;
     manifest.version += 1;
@@ -179,7 +188,7 @@ pub async fn commit(storage: &Storage, table: Table, day: Day, manifest: &mut Ma
     if !storage.create(&key, add_to_json(content)).await? {
         return Err(Error::Conflict);
     }
-    // After a long stall, the version may have been free only because it was pruned.
+    // After a long stall, the create may have succeeded only because this version had been written and pruned already.
     let versions = Versions::list(storage, table).await?;
     let (_, stored) = versions.newest(day).filter(|(newest, _)| *newest == manifest.version).ok_or(Error::Conflict)?;
     manifest.stored_as = Some(version_of(stored));

@@ -1,10 +1,15 @@
-//! What the unknown partition's manifest says about *moves*, which take its rows to their hours.
+//! What the unknown partition's manifest records about *moves*, which take rows from that partition to their hours.
 //!
-//! A move turns some objects of the unknown partition, its *sources*, into *pieces*: one object for each hour, and one
-//! for the rows that stay. The pieces are put into the table one by one, but they all begin to count in one commit.
+//! A move turns some objects of the unknown partition, the *sources*, into *pieces*: one object for each hour, and one
+//! for the rows that stay. The pieces are put into the table one by one, but a single commit makes them all count:
 //!
-//! **Invariant.** Readers and passes ignore the pieces of the current move, and the sources of finished ones. So each
-//! row counts once under every version of the manifest, provided that all listings were made in that version's epoch.
+//! | the move is | readers use | readers ignore |
+//! |---|---|---|
+//! | current | the sources | the pieces |
+//! | finished | the pieces | the sources |
+//!
+//! **Invariant.** Each row counts once under every version of the manifest, provided that all listings were made in
+//! that version's epoch.
 use super::cover::Cover;
 use crate::layout::{Kind, MergedId};
 use metlog_model::object_path::ObjectPath;
@@ -14,33 +19,36 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Moves {
-    /// Grows when a move begins and when it finishes. Either invalidates all listings of the table.
+    /// Grows when a move begins and when a move finishes. Either event invalidates all listings of the table.
     pub epoch: u64,
     /// The move that has begun and not finished, if any.
     pub current: Option<Move>,
-    /// The sources of all finished moves. They are kept for good, since a listener or a restore can bring one back.
+    /// The sources of all finished moves. The set is kept for ever, since a listener or a restore can bring a source
+    /// back.
     pub finished: Cover,
-    /// The objects that were found to have no row that may move, so that they are not read again.
+    /// The objects that were found to have no row that may move. Passes do not read these objects again.
     pub staying: Cover,
 }
 
-/// A move that has begun. It is never taken back, and any compactor may finish it.
+/// A move that has begun. A move is never rolled back, and any compactor may finish it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Move {
-    /// Names its pieces and guards.
+    /// The ID in the file names of the pieces and guards.
     pub id: MergedId,
-    /// Names the latest attempt to carry it out, which alone may finish it.
+    /// Identifies the latest attempt to carry out the move. Only that attempt may finish the move.
     pub attempt: MergedId,
-    /// The objects whose rows it moves.
+    /// The objects whose rows are being moved.
     pub sources: Cover,
-    /// The days since 1970 whose rows move, in order. All attempts must agree on them.
+    /// The days whose rows move, as sorted days since 1970. The list is recorded so that all attempts make the same
+    /// pieces.
     pub days: Vec<i64>,
-    /// True if its sources have been moved before, wholly or partly. It then takes only the rows that the table lacks.
+    /// True if the sources have been moved before, wholly or partly. The move then takes only the rows that the table
+    /// lacks.
     pub is_repeated: bool,
 }
 
 impl Moves {
-    /// Begins the names of the objects in `history/` that list the sources of finished moves.
+    /// The name prefix of the objects in `history/` that list the sources of finished moves.
     pub const FINISHED_RECORD: &str = "moved-";
 
     /// True for a piece that does not count yet.

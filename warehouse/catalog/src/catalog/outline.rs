@@ -1,6 +1,7 @@
-//! The *outline* of a manifest: its totals by the hour, whose size does not depend on the number of objects.
+//! The *outline* of a manifest: totals for each hour, in place of the lists of objects.
 //!
-//! It is all that a compactor remembers of a day, and all that a reader needs to decide which hours to look into.
+//! An outline's size does not grow with the number of objects. A compactor therefore keeps only the outline of each day
+//! in memory, and a reader uses the outline to decide which hours to load.
 use super::contents::HourTotals;
 use super::cover::Cover;
 use super::daily::DailyKind;
@@ -17,41 +18,41 @@ use std::collections::BTreeMap;
 const FILE_TIME_MICROS: i64 = 2 * SECOND;
 /// An outline names at most this many of an hour's objects.
 const FILES_MAX: usize = 8;
-/// An original with a search index is never merged from this size on.
+/// An original of this size or more is never merged if it has a search index.
 pub const STAYING_BYTES_MIN: u64 = 8 << 20;
 
 /// One version of a day's manifest, with totals in place of its lists of objects.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Outline {
-    /// The manifest without those lists, so its hours name no objects but the lost ones. They are `is_sealed` if they
-    /// have any kind of seal.
+    /// The manifest without its lists of objects, except for losses. Here, `is_sealed` is true for an hour with any
+    /// kind of seal.
     pub head: Manifest,
     hours: Box<[HourOutline; 24]>,
     /// Each listener's highest segment that is merged, or named by a seal.
     pub last_segments: BTreeMap<String, u64>,
 }
 
-/// What is left of an hour's lists of objects.
+/// The totals that stand for an hour's lists of objects.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct HourOutline {
     totals: Option<HourTotals>,
     /// See [`HourState::is_sealed_in_table`].
     pub(crate) is_sealed_in_table: bool,
-    /// The number of its merged objects.
+    /// The number of merged objects.
     pub merged: u64,
-    /// The number of those that are [`State::Replaced`].
+    /// The number of merged objects that are [`State::Replaced`].
     pub replaced: u64,
     /// Changes when a merged object comes, goes, or arrives in the table.
     pub merged_checksum: u32,
     /// When the newest merged object was written, in µs.
     pub merged_at: i64,
-    /// What deleting the hour would free.
+    /// The number of bytes that deleting the hour would free.
     pub stored_bytes: u64,
     /// The size of the originals that are still to be merged.
     pub unmerged_bytes: u64,
-    /// The number of the inputs of waiting copies.
+    /// The number of originals whose merged object is still a [`State::Copy`].
     pub copied_originals: u64,
-    /// Their size.
+    /// The total size of the `copied_originals`.
     pub copied_bytes: u64,
     /// The size of the inputs of the copies that [are ready](Merged::is_ready); `None` if no copy is.
     pub ready_bytes: Option<u64>,
@@ -63,25 +64,25 @@ pub struct HourOutline {
     pub is_rowless: bool,
     /// The keys and sizes of the [checked](HourState::checked) objects in the table; `None` if there are many.
     pub files: Option<Vec<(String, u64)>>,
-    /// In the order of [`DailyKind::of`].
+    /// The hour's share of each kind of daily object, in the order in which [`DailyKind`] lists a table's kinds.
     daily: Vec<DailyShare>,
 }
 
 /// What an hour contributes to one kind of daily object.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub struct DailyShare {
-    /// The number of its parts in the stored daily object.
+    /// The number of the hour's objects that are parts of the stored daily object.
     pub(crate) marked: usize,
-    /// The number of its [candidates](HourState::daily_candidates).
+    /// The number of the hour's [candidates](HourState::daily_candidates).
     pub candidates: usize,
-    /// The number of those that are not parts yet.
+    /// The number of candidates that are not parts yet.
     pub new: usize,
     /// The size of all candidates.
     pub bytes: u64,
 }
 
 impl Outline {
-    /// The outline of a day's manifest.
+    /// Computes the outline of a day's manifest.
     pub fn new(table: Table, day: Day, manifest: &Manifest) -> Outline {
         let mut outline = Outline { head: manifest.head(), ..Outline::default() };
         let mut last_segments = BTreeMap::<&str, u64>::new();
@@ -99,12 +100,12 @@ impl Outline {
         outline
     }
 
-    /// The outline of an hour, which must be of its day.
+    /// The outline of an hour, which must be of this outline's day.
     pub fn hour(&self, hour: Hour) -> &HourOutline {
         &self.hours[hour.of_day() as usize]
     }
 
-    /// What an hour holds, if it is sealed.
+    /// Returns the totals of an hour, or `None` if the hour is not sealed.
     pub fn totals(&self, hour: Hour) -> Option<HourTotals> {
         self.hour(hour).totals.filter(|_| self.head.hour(hour).is_sealed)
     }
@@ -114,12 +115,12 @@ impl Outline {
         self.hours.iter().any(|hour| hour.merged > 0)
     }
 
-    /// True if the day has a merged object that is read from its copy.
+    /// True if the day has a merged object that is not in the table yet, and so is read from its copy.
     pub(crate) fn has_copies(&self) -> bool {
         self.hours.iter().any(|hour| hour.merged > hour.replaced)
     }
 
-    /// True if the warehouse is a directory in which this hour may have changed since it was listed.
+    /// True if the warehouse is a local directory, and the hour's files may have changed since the hour was listed.
     pub fn is_modified(&self, storage: &Storage, table: Table, hour: Hour) -> bool {
         if storage.directory.is_none() {
             return false;
@@ -167,7 +168,7 @@ impl HourOutline {
         }
     }
 
-    /// What it contributes to one of its table's kinds of daily objects.
+    /// Returns what the hour contributes to one kind of daily object.
     pub fn daily(&self, table: Table, kind: DailyKind) -> DailyShare {
         let found = DailyKind::of(table).zip(&self.daily).find(|(other, _)| *other == kind);
         found.map(|(_, share)| *share).unwrap_or_default()

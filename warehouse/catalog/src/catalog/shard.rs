@@ -1,27 +1,35 @@
 //! The shards of the trace index, which hold the entries of all listeners once a compactor has merged them.
 //!
-//! Shards form a tree. The root may have any trace, and each child a quarter of its parent's. So a lookup reads only
-//! the shards on one path, such as `metlog.shard`, `metlog.shard2` and `metlog.shard20`. In an object's name, the shard
-//! takes the place of the listener, which becomes a fourth column.
+//! Shards form a tree. The root may have any trace, and each child has a quarter of its parent's traces, chosen by the
+//! next two bits of the trace ID's hash. So a lookup reads only the shards on one path:
+//!
+//! ```text
+//! hash      10 00 …
+//! shards    metlog.shard, metlog.shard2, metlog.shard20, …
+//! ```
+//!
+//! In the name of an index object, the shard takes the place of the listener. The listener of each entry is stored in a
+//! fourth column instead.
 use metlog_model::trace_index::IndexPath;
 use std::collections::BTreeSet;
 
 const NAME_PREFIX: &str = "metlog.shard";
-/// Each level takes two bits of a hash of 32.
+/// Each level of the tree takes two bits of a 32-bit hash.
 const DEPTH_MAX: u32 = 16;
-/// Several listeners' objects are left as they are up to this number.
+/// With several listeners, sharding starts once the index has more than this many objects that listeners wrote.
 const FLEET_OBJECTS_MAX: usize = 32;
-/// A single listener keeps fewer objects than this by itself, until they are too large for it to merge.
+/// The same limit for a single listener. A listener's own merging keeps the count below this, until the objects are too
+/// large for the listener to merge.
 const OWN_OBJECTS_MAX: usize = 128;
 
-/// The traces whose hashes begin with the same bits.
+/// A node of the tree: the traces whose hashes begin with the same bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Shard {
     depth: u32,
     bits: u64,
 }
 
-/// The IDs themselves would divide badly, since many begin with a time, or with sixteen zeros.
+/// Trace IDs are hashed because many begin with a time, or with sixteen zeros, and so would divide unevenly.
 fn hash(trace: &[u8]) -> u32 {
     crc32c::crc32c(trace)
 }
@@ -34,25 +42,25 @@ impl Shard {
         Shard { depth, bits: u64::from(hash) >> (2 * (DEPTH_MAX - depth)) }
     }
 
-    /// The shard with this [`Shard::name`]; `None` for a listener.
+    /// Parses a [`Shard::name`]. Returns `None` for the name of a listener.
     pub fn from_name(name: &str) -> Option<Shard> {
         let mut digits = name.strip_prefix(NAME_PREFIX)?.chars();
         digits.try_fold(Shard::ROOT, |shard, digit| Some(shard.children()?[digit.to_digit(4)? as usize]))
     }
 
-    /// Stands for the listener in the names of its objects.
+    /// The name that takes the place of a listener's in the shard's file names.
     pub fn name(self) -> String {
         let digits = (0..self.depth).rev().map(|level| char::from(b'0' + ((self.bits >> (2 * level)) & 3) as u8));
         NAME_PREFIX.chars().chain(digits).collect()
     }
 
-    /// The shards that divide its traces among them; `None` at the bottom of the tree.
+    /// The four shards that divide this shard's traces; `None` at the bottom of the tree.
     pub fn children(self) -> Option<[Shard; 4]> {
         let child = |digit: u64| Shard { depth: self.depth + 1, bits: (self.bits << 2) | digit };
         (self.depth < DEPTH_MAX).then(|| [0, 1, 2, 3].map(child))
     }
 
-    /// True if entries of the trace with this ID, in hexadecimal digits, may be here.
+    /// True if this shard may have entries of the trace with this ID, which is given in hexadecimal digits.
     pub fn may_have(self, trace: &[u8]) -> bool {
         Shard::from_hash(hash(trace), self.depth) == self
     }
@@ -63,19 +71,19 @@ impl Shard {
 pub struct IndexScope(BTreeSet<Shard>);
 
 impl IndexScope {
-    /// For a lookup of these trace IDs.
+    /// The scope of a lookup of these trace IDs.
     pub fn new<'t>(traces: impl IntoIterator<Item = &'t String>) -> IndexScope {
         let hashes = traces.into_iter().map(|trace| hash(trace.as_bytes()));
         IndexScope(hashes.flat_map(|hash| (0..=DEPTH_MAX).map(move |depth| Shard::from_hash(hash, depth))).collect())
     }
 
-    /// True if it has the objects of the listener or shard with this name.
+    /// True if the lookup must read the objects of the listener or shard with this name.
     pub fn includes(&self, name: &str) -> bool {
         Shard::from_name(name).is_none_or(|shard| self.0.contains(&shard))
     }
 }
 
-/// True if so many of these objects are listeners' own that they should be merged into the shards.
+/// True if the index has so many objects written by listeners that a compactor should merge them into the shards.
 pub fn needs_sharding<'p>(objects: impl IntoIterator<Item = &'p IndexPath>) -> bool {
     let names = objects.into_iter().map(|path| path.listener.as_str());
     let listeners: Vec<&str> = names.filter(|name| Shard::from_name(name).is_none()).collect();
@@ -87,7 +95,7 @@ pub fn needs_sharding<'p>(objects: impl IntoIterator<Item = &'p IndexPath>) -> b
 mod tests {
     use super::*;
 
-    /// Stored objects depend on this. The CRC32C of "123456789" is 0xE3069283.
+    /// Stored objects depend on this mapping, so it must never change. The CRC32C of "123456789" is 0xE3069283.
     #[test]
     fn a_trace_has_one_fixed_path() {
         let trace = "123456789".to_owned();

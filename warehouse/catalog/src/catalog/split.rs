@@ -1,10 +1,17 @@
-//! The *split* of a large manifest: a file with the same content, of which a reader fetches only what it needs.
+//! The *split* of a large manifest: a second file with the same content, from which a reader can fetch single hours.
 //!
-//! It has a root, 24 parts with each hour's objects, and 24 that also have the covers. All are JSON in zstd frames. The
-//! root follows its own checksum, and has the [`Outline`], and the place and the checksum of each part.
+//! ```text
+//! checksum   of the root, 8 bytes
+//! root       the outline, and the position and checksum of each part
+//! 24 parts   each hour's objects, without covers
+//! 24 parts   each hour's whole state, with covers
+//! ```
 //!
-//! **Invariant.** A split is made from one stored manifest alone, and its name has the version of that file. So it
-//! cannot disagree with the manifest that a listing shows, and whoever finds it missing or damaged reads that instead.
+//! The root and each part are JSON in a zstd frame.
+//!
+//! **Invariant.** A split is made from one stored manifest alone, and the split's name has the version of that file. So
+//! a split cannot disagree with the manifest that a listing shows. If the split is missing or damaged, readers use the
+//! manifest instead.
 use super::cover::Cover;
 use super::manifest::{HourState, Manifest, Merged};
 use super::outline::Outline;
@@ -21,15 +28,15 @@ use std::io;
 use std::ops::Range;
 use twox_hash::XxHash64;
 
-/// zstd's fastest usual level: a busy day is split again after each round.
+/// zstd's fastest usual level, because a busy day's split is written again after each round of merging.
 const COMPRESSION_LEVEL: i32 = 1;
 
 /// How much of an hour's state is needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Detail {
-    /// The covers may be empty. That is enough to read a sealed hour.
+    /// Only the objects, perhaps without covers. That is enough to read a sealed hour.
     Objects,
-    /// All of it, as a comparison with a listing needs.
+    /// The whole state, which is needed to compare the hour with a listing.
     Covers,
 }
 
@@ -40,15 +47,15 @@ struct Root {
     covers: [Part; 24],
 }
 
-/// Where an hour's state is stored.
+/// Where an hour's state is stored in a split.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Part {
-    /// Counted from the end of the root.
+    /// The part's offset, counted from the end of the root.
     start: u64,
     end: u64,
-    /// Identifies its content, which the next version of the manifest mostly keeps.
+    /// Also the part's key in the cache, since most hours stay the same in the next version of the manifest.
     pub(super) checksum: u64,
-    /// The size of its JSON.
+    /// The size of the uncompressed JSON.
     pub(super) plain_bytes: u64,
 }
 
@@ -71,7 +78,7 @@ pub async fn write_split(storage: &Storage, table: Table, day: Day, manifest: &M
     storage.put(&name.key(table), content.into()).await
 }
 
-/// The bytes of the root, and those of the parts.
+/// Returns the encoded root, including its checksum, and the encoded parts.
 fn encode(table: Table, day: Day, manifest: &Manifest, stored_as: u32) -> io::Result<(Vec<u8>, Vec<u8>)> {
     let outline = Outline::new(table, day, manifest);
     let mut root = Root { outline, objects: Default::default(), covers: Default::default() };
@@ -131,7 +138,7 @@ pub fn is_split_whole(name: SplitName, content: &[u8]) -> bool {
     })
 }
 
-/// A range of a split; `None` if that is gone or cut short.
+/// Reads a range of a split. Returns `None` if the split is gone or cut short.
 async fn fetch(storage: &Storage, meta: &ObjectMeta, range: Range<u64>) -> Result<Option<Bytes>> {
     if range.end > meta.size {
         return Ok(None);
@@ -143,7 +150,7 @@ async fn fetch(storage: &Storage, meta: &ObjectMeta, range: Range<u64>) -> Resul
 }
 
 impl Split {
-    /// Reads the root of the split of `manifest`; `None` if it is gone or damaged.
+    /// Reads the root of the split of `manifest`. Returns `None` if the split is gone or damaged.
     pub(super) async fn open(
         storage: &Storage,
         name: SplitName,

@@ -1,10 +1,17 @@
-//! Compares an hour's manifest with its listing, for readers and compactors alike.
+//! Reconciles an hour's manifest with a listing of the hour, for readers and compactors alike.
 //!
-//! After a restore either may be the newer one, and the table may hold objects from before and after a replacement. So a
-//! replacement names what it replaces in its own footer, and one that the manifest lacks is entered from there.
+//! After a restore, either the manifest or the table may be the newer one, and the table may hold objects from both
+//! before and after a replacement. So each replacement records its cover in its own footer, from which a missing entry
+//! can be rebuilt. For a merged object M whose inputs are `web-7` and `web-8`:
 //!
-//! **Invariant.** An object leaves the manifest only if another holds its rows, it has none, or its hour has
-//! expired. Any other that is not listed is a loss.
+//! | the manifest has | the listing has | outcome |
+//! |---|---|---|
+//! | no entry | M, `web-7` | M is entered from its footer, and hides `web-7` |
+//! | M as replaced | `web-7`, `web-8` | the entry is dropped, and the inputs count again |
+//! | M as replaced | nothing | M is a loss |
+//!
+//! **Invariant.** An object leaves the manifest only if another object holds its rows, it has no rows, or its hour has
+//! expired. Any other object that is not listed is a loss.
 use super::{Cover, HourState, Losses, Merged, State};
 use crate::error::{Error, Result};
 use crate::layout::{Kind, MergedId};
@@ -16,11 +23,11 @@ use parquet::file::metadata::ParquetMetaData;
 use std::collections::BTreeSet;
 use std::mem::take;
 
-/// The entry of a merged object's footer that has its [`Cover`], as JSON.
+/// The key in a merged object's footer whose value is the object's [`Cover`], as JSON.
 pub const REPLACES_KEY: &str = "metlog.replaces";
 
 impl Merged {
-    /// The entry for a stored merged object. Its cover is empty if an earlier release wrote it.
+    /// Rebuilds the entry of a stored merged object. The cover is empty if an earlier release wrote the object.
     pub fn from_footer(id: MergedId, state: State, meta: &ObjectMeta, footer: &ParquetMetaData) -> Merged {
         let mut entries = footer.file_metadata().key_value_metadata().into_iter().flatten();
         let value = entries.find(|entry| entry.key == REPLACES_KEY).and_then(|entry| entry.value.as_deref());
@@ -38,12 +45,12 @@ impl Merged {
         }
     }
 
-    /// True if it is this merged object, or has replaced it.
+    /// True if this merged object has the ID `id`, or has replaced the object with that ID.
     pub fn holds(&self, id: MergedId) -> bool {
         self.id == id || self.joined().any(|joined| joined == id)
     }
 
-    /// True if it has all rows of `other`, whose own path is `name`.
+    /// True if this object has all rows of `other`. `name` is a cover with only the path of `other`.
     fn supersedes(&self, other: &Merged, name: &Cover) -> bool {
         self.cover.includes(name) || (!other.cover.is_empty() && self.cover.includes(&other.cover))
     }
@@ -55,8 +62,8 @@ impl HourState {
         self.merged.iter().filter(|merged| merged.state != State::Copy)
     }
 
-    /// The entries for the listed replacements that this manifest does not know. Those without a footer are noted as
-    /// damaged, and those that the store refuses stay unknown.
+    /// Builds entries for the listed replacements that the manifest does not know, by reading their footers. An object
+    /// without a valid footer is noted as damaged, and an object that the store refuses stays unknown.
     pub async fn find_unknown(&mut self, storage: &Storage, listing: &[Listed]) -> Result<Vec<Merged>> {
         let mut unknown = Vec::new();
         for (id, object) in self.unexplained(listing) {
@@ -85,8 +92,8 @@ impl HourState {
         unexplained
     }
 
-    /// Brings the entries and losses up to date with a listing that includes empty objects, and takes the damaged
-    /// objects out of that. `unknown` is from [`HourState::find_unknown`].
+    /// Brings the entries and losses up to date with `listing`, which must include empty objects, and removes the
+    /// damaged objects from the listing. `unknown` is from [`HourState::find_unknown`].
     pub fn survey(
         &mut self,
         (table, hour): (Table, Hour),
@@ -109,7 +116,8 @@ impl HourState {
         {
             let size_in_table = merged.replacement_in(listing).map(|listed| listed.meta.size);
             let is_in_table = size_in_table.is_some();
-            // A repair or an earlier release has written it again, so its side objects may have other rows.
+            // A repair or an earlier release has rewritten the object, so the side objects may no longer match its
+            // rows.
             if size_in_table.is_some_and(|size| size != merged.size) {
                 merged.sides.clear();
             }
@@ -125,7 +133,8 @@ impl HourState {
                 State::Copy if !was_lost && has_inputs() => self.merged.push(merged),
                 State::Copy => lost.push(merged),
                 State::Replacing if !was_lost && has_copy(&merged) => self.merged.push(merged),
-                // The table is older than the manifest, or the copy is gone. The inputs may have expired rows.
+                // The table is older than the manifest, or the copy is gone, so the inputs count again. The inputs may
+                // have expired rows, so the retention rules must be checked again.
                 _ if has_inputs() && !listed.includes(&name(&merged)) => {
                     expected = expected.without(&name(&merged));
                     self.checked_rules = None;
@@ -142,8 +151,8 @@ impl HourState {
         lost.retain(|lost| lost.state == State::Copy || !self.hide(lost, &name(lost)));
 
         let replaced = Merged::joint_cover(self.replacements());
-        // These objects hold no rows that anybody needs, so their damage is no loss. They are deleted like any others
-        // of their kind.
+        // These objects hold no rows that anybody needs, so their damage is no loss. They go back into the listing, to
+        // be deleted as usual.
         let is_void = |object: &mut Listed| {
             self.is_expired || replaced.contains(&object.path) || matches!(Kind::from(&object.path), Kind::Guard(_))
         };
@@ -152,7 +161,7 @@ impl HourState {
             listing.extend(void);
             listing.sort_by(|a, b| a.path.cmp(&b.path));
         }
-        // In Azure, the target of a pending copy is empty.
+        // In Azure, the target of a pending copy is empty, so an empty replacement need not be damaged.
         let is_arriving = |object: &Listed| {
             let is_target = |it: &Merged| Kind::from(&object.path) == Kind::Replacement(it.id);
             object.meta.size == 0 && self.merged.iter().any(|it| it.state == State::Replacing && is_target(it))
@@ -174,15 +183,17 @@ impl HourState {
         }
     }
 
-    /// Enters replacements that are in the table, so that the covers stay disjoint. `name` gives an entry's own path.
+    /// Adds entries for replacements that are in the table, and keeps the covers disjoint. `name` returns a cover with
+    /// only an entry's own path.
     fn admit_all(&mut self, mut arrivals: Vec<Merged>, name: impl Fn(&Merged) -> Cover, listed: &Cover) {
-        // After the loss of a catalog thousands arrive, and few of them need to be compared with each of the others.
+        // After the loss of a catalog there are thousands of arrivals. `taken` finds the few that overlap another
+        // entry, so that the rest need not be compared in pairs.
         let mut taken = self.covered();
         self.merged.iter().for_each(|merged| taken.insert_all(&name(merged)));
-        // The later of two comes first.
+        // If one arrival has replaced another, the later one has the larger cover and must be admitted first.
         arrivals.sort_by_key(|merged| std::cmp::Reverse(merged.cover.len()));
         for new in arrivals {
-            // What it replaces is about to be deleted, which invalidates the listings in progress.
+            // The objects that `new` replaces are about to be deleted, which invalidates the listings in progress.
             self.epoch += 1;
             self.losses.doubled = self.losses.doubled.without(&name(&new));
             let claimed = new.cover.union(&name(&new));
@@ -195,7 +206,9 @@ impl HourState {
         }
     }
 
-    /// Enters a replacement that has objects in common with other entries.
+    /// Admits a replacement whose cover overlaps other entries. `new` is hidden if an entry has all its rows, and
+    /// recorded as doubled if it only partly overlaps a replacement. Otherwise `new` takes the place of the overlapping
+    /// entries.
     fn admit(&mut self, mut new: Merged, name: impl Fn(&Merged) -> Cover, listed: &Cover) {
         if self.hide(&new, &name(&new)) {
             return;
@@ -203,10 +216,12 @@ impl HourState {
         let is_superseded = |new: &Merged, old: &Merged| old.state != State::Copy && new.supersedes(old, &name(old));
         let is_rival =
             |old: &&mut Merged| old.state != State::Copy && !is_superseded(&new, old) && old.cover.overlaps(&new.cover);
-        // Its own rows will be kept under another name, so their originals must not count if they return.
+        // The rows that only `new` has will be stored again under another name. So the originals of these rows must not
+        // count if they return.
         let own = self.merged.iter().fold(new.cover.without(listed), |own, old| own.without(&old.cover));
         if let Some(rival) = self.merged.iter_mut().find(is_rival) {
-            // The inputs of one that is still replacing are deleted unread.
+            // Only extend the cover of a finished replacement. While a rival is still replacing, everything in its
+            // cover is deleted without being read.
             if rival.state == State::Replaced {
                 rival.cover = rival.cover.union(&name(&new)).union(&own);
             }
@@ -223,7 +238,8 @@ impl HourState {
         self.merged.push(new);
     }
 
-    /// If a replacement has all rows of `other`, makes it hide that, and returns true.
+    /// Looks for a replacement that has all rows of `other`. If there is one, adds `name`, the path of `other`, to that
+    /// replacement's cover, and returns true.
     fn hide(&mut self, other: &Merged, name: &Cover) -> bool {
         let mut entries = self.merged.iter_mut();
         let Some(later) = entries.find(|it| it.state != State::Copy && it.supersedes(other, name)) else {

@@ -1,7 +1,8 @@
-//! What a manifest says about its day's [tallies](crate::tally).
+//! What a manifest records about its day's [tallies](crate::tally).
 //!
 //! **Invariant.** A tally stays in the manifest only while each of its hours is sealed with the objects that were
-//! counted. Its file is named like a daily object's, so it is deleted like one, at once after an erasure.
+//! counted. A tally's file is named like a daily object, so the same code deletes both, and does so at once after an
+//! erasure.
 use crate::layout::{Day, MergedId};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
@@ -10,15 +11,15 @@ use serde::{Deserialize, Serialize};
 /// A tally as the manifest records it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct StoredTally {
-    /// Names its file.
+    /// The ID in the tally's file name.
     pub id: MergedId,
-    /// When it was built, in µs.
+    /// When the tally was built, in µs.
     pub created_at: i64,
-    /// In bytes.
+    /// The file's size in bytes.
     pub size: u64,
-    /// The hours whose messages it counts, in order.
+    /// The hours whose messages were counted, in order.
     pub hours: Vec<TalliedHour>,
-    /// The numbers of the groupings that it has. The others had too many groups.
+    /// The numbers of the groupings that were stored. A grouping with too many groups is left out.
     pub groupings: Vec<i32>,
 }
 
@@ -26,24 +27,24 @@ pub struct StoredTally {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TalliedHour {
     hour: i64,
-    /// Identifies its objects and their versions.
+    /// The digest of the hour's totals, which identifies the objects that were counted.
     pub digest: u64,
 }
 
 impl TalliedHour {
-    /// An hour whose totals have this digest.
+    /// Records an hour together with the digest of its totals.
     pub fn new(hour: Hour, digest: u64) -> TalliedHour {
         TalliedHour { hour: hour.0, digest }
     }
 
-    /// Which hour it is.
+    /// The hour that was counted.
     pub fn hour(self) -> Hour {
         Hour(self.hour)
     }
 }
 
 impl StoredTally {
-    /// The key of its file.
+    /// The key of the tally's file.
     pub fn key(&self, day: Day) -> String {
         self.id.daily_key(Table::Messages, day, None)
     }

@@ -1,23 +1,25 @@
-//! The manifest of the unknown partition, under [`crate::layout::Day::UNPARTITIONED`]. It has one state, whose `unmerged`
-//! are all objects that should be there.
+//! The manifest of the unknown partition, which is stored under [`crate::layout::Day::UNPARTITIONED`].
+//!
+//! The partition has no hours, so the manifest uses only its first [`HourState`]. That state's `unmerged` has all the
+//! objects that should exist.
 use super::{Cover, HourState, Losses, Manifest};
 use crate::layout::Kind;
 use crate::storage::Listed;
 use metlog_model::object_path::ObjectPath;
 
 impl Manifest {
-    /// The state of the unknown partition, in the manifest of that partition.
+    /// The state of the unknown partition. Call this only on that partition's manifest.
     pub fn unpartitioned(&self) -> &HourState {
         &self.hours[0]
     }
 
-    /// The state of the unknown partition, for changing it.
+    /// Like [`Manifest::unpartitioned`], but mutable.
     pub fn unpartitioned_mut(&mut self) -> &mut HourState {
         &mut self.hours[0]
     }
 
-    /// True for the guard of a move that this manifest of the unknown partition cannot know of, because it is too old
-    /// or was started afresh.
+    /// True if `path` is the guard of a move that this manifest cannot know of, because the manifest is older than the
+    /// move or was started afresh.
     pub(crate) fn is_unknown_guard(&self, path: &ObjectPath) -> bool {
         matches!(Kind::from(path), Kind::Guard(id) if id.version() > self.version || self.moves.epoch == 0)
     }
@@ -34,10 +36,11 @@ impl HourState {
         losses
     }
 
-    /// Stops expecting these objects. That is committed before they are deleted.
+    /// Stops expecting these objects. The caller must commit this change before deleting the objects.
     pub fn release(&mut self, objects: &Cover) {
         self.unmerged = self.unmerged.without(objects);
-        // The segments in between had no object here, and leaving them out would take a range for each that had.
+        // Release the segments in between too, which had no object here. Otherwise each released segment could need a
+        // range of its own.
         self.released = self.released.union(objects).filled().without(&self.unmerged);
     }
 }

@@ -1,4 +1,6 @@
-//! Methods that programs may call, although metlog itself does not: its passes notice what a sealed hour has lost.
+//! Methods with which a program can check sealed hours for lost objects.
+//!
+//! These methods are part of the public API. metlog itself does not call them, because its passes notice such losses.
 use super::{Catalog, TableView};
 use crate::catalog::fingerprint;
 use crate::error::Result;
@@ -8,14 +10,17 @@ use metlog_model::time::Hour;
 use metlog_runtime::boxed;
 
 impl Catalog {
-    /// True if only [`TableView::changed_hours`] can tell that an hour has lost an object since the last pass.
+    /// True if only [`TableView::changed_hours`] can tell that an hour has lost an object since the last pass. That is
+    /// so in a remote store, whereas readers check a local directory by themselves.
     pub fn is_check_due(&self, _table: Table, _hour: Hour, _now: i64) -> bool {
         self.directory.is_none()
     }
 }
 
 impl TableView {
-    /// Those of these hours that must be read instead of counted. It lists about `objects_max` objects at most.
+    /// Returns the hours whose recorded totals cannot be trusted, so that their objects must be read. The hours are
+    /// compared with listings until about `objects_max` objects have been listed, and after that only seals are
+    /// checked.
     ///
     /// # Errors
     /// If the store fails, or a manifest cannot be read.

@@ -1,7 +1,10 @@
-//! Reading one daily object in place of many small ones.
+//! Lets a query read one daily object in place of the many small objects, or *parts*, whose rows it repeats.
 //!
-//! **Invariant.** It stands in only for consecutive parts that the query was about to read, in the versions that it was
-//! built from. The rows of its other parts are told apart by their hours.
+//! For example, a daily object has one part for each of the hours 0 to 23, and a query needs the hours 6 to 20. The
+//! query opens the daily object instead of 15 parts, and keeps only the rows of these hours.
+//!
+//! **Invariant.** A daily object stands in only for consecutive parts that the query was about to read, and only if the
+//! parts are still the versions that it was built from.
 use super::{Object, TableView};
 use crate::catalog::{DailyKind, Detail, Manifest, Outline, SharedHour, StoredDaily};
 use crate::layout::{Day, Side};
@@ -16,7 +19,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Each object that need not be opened is worth reading this many unwanted bytes.
+/// A daily object is used only if it has at most this many unwanted bytes for each object that need not be opened.
 const UNWANTED_BYTES_PER_PART: u64 = 512 << 10;
 
 /// A merged object, summary or rollup whose rows are also in a daily object.
@@ -38,25 +41,26 @@ struct Daily {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Substitute {
-    /// Its path has its day, and the hour of its first part.
+    /// The daily object. The partition in its path is the hour of its first part.
     pub object: Object,
-    /// If it is set, only the rows of these hours may be used.
+    /// The hours whose rows may be used, or `None` if all rows may.
     pub hours: Option<Range<Hour>>,
 }
 
 impl DailyPart {
-    /// The hour of its rows.
+    /// The hour of the part's rows.
     pub fn hour(&self) -> Hour {
         self.hour
     }
 
-    /// The daily object, if this is the part that is read for `object`.
+    /// Returns the daily object, provided that `object` is this part, in the same version.
     pub fn daily_for(&self, object: &Object) -> Option<&Object> {
         (self.meta == object.meta).then_some(&self.daily.object)
     }
 }
 
-/// Removes the objects that are better read from daily objects, and returns those.
+/// Removes from `objects` the parts that are cheaper to read from daily objects, and returns the daily objects to read
+/// instead.
 pub fn substitute_daily<'p, O: Borrow<Object>>(
     objects: &mut Vec<O>,
     part_of: impl Fn(&Object) -> Option<&'p DailyPart>,
@@ -90,8 +94,8 @@ pub fn substitute_daily<'p, O: Borrow<Object>>(
 }
 
 impl TableView {
-    /// Those of these [objects](TableView::objects), and of their side objects, that are parts of daily objects. A
-    /// failure only leaves some out.
+    /// Finds the parts of daily objects among these [objects](TableView::objects) and their side objects. Errors are
+    /// ignored, since a part that is not found is simply read by itself.
     #[boxed]
     pub async fn daily_parts(&self, objects: &[Object]) -> Vec<DailyPart> {
         let day = |object: &Object| object.path.partition.hour().map(Day::from);
@@ -158,8 +162,10 @@ impl TableView {
         (daily.hours.len() == stored.parts).then(|| parts.collect())
     }
 
-    /// True if a day's copies are probably not read, and have not been deleted all at once. Checking each of them would
-    /// take longer than the query, which starts again if one is missing after all.
+    /// True if the day has daily objects, and all their files exist in the local directory.
+    ///
+    /// The query then probably reads no copies, and the directory of copies has not been deleted as a whole. Checking
+    /// each copy would take longer than the query, which starts again if a copy is missing after all.
     pub(super) fn has_daily_objects(&self, manifest: &Manifest, day: Day) -> bool {
         !manifest.daily.is_empty()
             && manifest.daily_files(self.table, day).all(|(key, size)| self.storage.file_size(&key) == Some(size))

@@ -1,4 +1,5 @@
-//! Finds the objects that hold the rows of given originals, without a listing unless the manifest cannot tell.
+//! Finds the objects that hold the rows of given originals, for lookups through the trace index. An hour is listed only
+//! if its manifest cannot explain where an original has gone.
 use super::{Catalog, FoundObjects, Hot, Object, Resolver};
 use crate::catalog::{Detail, HourState, State, Versions};
 use crate::error::{Error, Result};
@@ -12,10 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl Catalog {
-    /// The objects that [`Catalog::find_originals`] gives, whatever is lost.
+    /// Like [`Catalog::find_originals`], but ignores losses.
     ///
     /// # Errors
-    /// As for that.
+    /// Same as [`Catalog::find_originals`].
     #[boxed]
     pub async fn locate(
         &self,
@@ -26,8 +27,8 @@ impl Catalog {
         Ok(self.find_originals(store, paths, hot).await?.objects)
     }
 
-    /// The objects that hold the rows of these originals of one table, such as those that the trace index names. The
-    /// result omits hot and expired ones, and may hold other rows too.
+    /// Returns the objects that hold the rows of these originals, which must be of one table. Hot and expired originals
+    /// are left out, and the objects may hold other rows too.
     ///
     /// # Errors
     /// If the store fails, or a manifest cannot be read.
@@ -42,7 +43,7 @@ impl Catalog {
         let storage = &self.storage(store);
         let resolver = Resolver { storage, table, hot };
         paths.retain(|path| !resolver.is_hot(path));
-        // Only a view knows whether the rows of the unknown partition still count there.
+        // Rows of the unknown partition may have been moved, and only a `TableView` takes moves into account.
         let mut unexplained = Vec::new();
         if paths.iter().any(|path| path.partition == Partition::Unknown) {
             paths.retain(|path| path.partition != Partition::Unknown);
@@ -59,7 +60,8 @@ impl Catalog {
                 missing.entry(hour).or_default().push(path);
             }
         }
-        // A replacement is committed before it deletes anything, so these manifests know where the rows went.
+        // A compactor commits a replacement before deleting its inputs, so manifests that are listed now know where the
+        // rows went.
         let versions = if missing.is_empty() { Versions::default() } else { Versions::list(storage, table).await? };
         for (hour, paths) in missing {
             let day = self.manifests.open(storage, table, hour.into(), &versions).await?;
@@ -69,7 +71,7 @@ impl Catalog {
             }
         }
         if !unexplained.is_empty() {
-            // The view is of the end of time, when every seal is too old to be trusted.
+            // With `now` at the end of time, every seal is too old to be trusted, so the view lists the hours.
             let view = self.view(storage.clone(), table, hot.cloned(), i64::MAX).await?;
             found.objects.retain(|object| !unexplained.contains(&object.path.partition));
             found.append(view.find(&unexplained).await?);

@@ -1,8 +1,14 @@
 //! The read side: which objects a query must read to see every stored row exactly once.
 //!
-//! The order of requests is the protocol. Markers are listed before manifests, because a compactor deletes a marker only
-//! after committing what it announced. Manifests are listed again after the objects, because a replacement that started
-//! in between invalidates the listing. Neither depends on timing: a slow reader can fail, but not be wrong.
+//! Readers take no locks, so correctness rests on the order of their requests:
+//!
+//! 1. List the markers of late objects.
+//! 2. List and read the manifests. A compactor deletes a marker only after committing the late object, so the reader
+//!    sees either the marker or the commit.
+//! 3. List the objects of the hours that have no trusted seal.
+//! 4. List the manifests again. If a replacement has started since step 2, the listing is invalid, and is repeated.
+//!
+//! No step depends on timing: a slow reader can fail, but not be wrong.
 mod compat;
 mod daily;
 mod locate;
@@ -38,12 +44,12 @@ use std::time::{Duration, Instant};
 
 /// Up to this many hours of a day are listed without first checking which exist.
 const FEW_HOURS: usize = 12;
-/// How often a day is listed again because objects were being replaced.
+/// The most attempts at a listing that concurrent replacements or moves keep invalidating.
 const ATTEMPTS_MAX: usize = 6;
-/// How long the existence of copies is checked after one was missing.
+/// After an object was found missing, readers check for this long that copies exist.
 const DISTRUST_TIME: Duration = Duration::from_secs(60);
 
-/// The catalog of a warehouse, for readers. It caches manifests, so keep one per process.
+/// The catalog of a warehouse, for readers. A `Catalog` caches manifests, so keep one per process.
 #[derive(Debug)]
 pub struct Catalog {
     prefix: Path,
@@ -58,8 +64,8 @@ pub struct Catalog {
 impl std::panic::RefUnwindSafe for Catalog {}
 
 impl Catalog {
-    /// The catalog of the warehouse at `prefix` in its store. If the store is a local `directory`, naming it lets
-    /// readers notice unannounced changes at once.
+    /// Creates the catalog of the warehouse at `prefix` in its store. For a local warehouse, also pass the `directory`,
+    /// which lets readers notice unannounced changes at once.
     pub fn new(prefix: Path, directory: Option<PathBuf>) -> Catalog {
         Catalog {
             prefix,
@@ -85,7 +91,7 @@ impl Catalog {
         invalidated_at.is_some_and(|at| at.elapsed() < DISTRUST_TIME)
     }
 
-    /// A table as of `now`, in µs. The hot rows must have been taken earlier.
+    /// Returns a view of a table as of `now`, in µs. The caller must have taken the `hot` rows before this call.
     ///
     /// # Errors
     /// If the store fails.
@@ -109,7 +115,8 @@ impl Catalog {
                 Err(Error::Conflict) => continue,
                 other => other?,
             };
-            // A move announces its pieces by markers before it finishes, so those must be listed within the epoch.
+            // A move announces its pieces with markers before it finishes, so the markers must be listed within the
+            // view's epoch. If the epoch has changed, list again.
             if unpartitioned.moves.epoch != known_epoch {
                 known_epoch = unpartitioned.moves.epoch;
                 epochs()[table] = known_epoch;
@@ -141,7 +148,7 @@ pub struct TableView {
     table: Table,
     hot: Option<Hot>,
     now: i64,
-    /// The hours that have markers.
+    /// The hours that have markers of late objects. Their seals are not trusted.
     late: BTreeSet<Hour>,
     versions: Versions,
     /// The newest manifest of the unknown partition.
@@ -150,7 +157,7 @@ pub struct TableView {
     is_distrustful: bool,
 }
 
-/// What was found for some hours of a day, before the manifest is checked again.
+/// The provisional result for some hours of a day, which counts only once the manifest has been checked again.
 struct Draft {
     day: Day,
     hours: Vec<Hour>,
@@ -161,7 +168,7 @@ struct Draft {
 }
 
 impl TableView {
-    /// The days that have objects, or have lost them, in order.
+    /// Returns the days that have objects or have lost objects, in order.
     ///
     /// # Errors
     /// If the store fails.
@@ -173,7 +180,7 @@ impl TableView {
         Ok(days)
     }
 
-    /// The days that should have objects, and are not among the sorted ones that are `listed`.
+    /// Returns the days that should have objects, but are not in `listed`, which must be sorted.
     #[boxed]
     pub async fn vanished_days(&self, listed: &[Day]) -> Vec<Day> {
         let absent: Vec<Day> = self.versions.days().filter(|day| listed.binary_search(day).is_err()).collect();
@@ -181,23 +188,24 @@ impl TableView {
         for day in absent.into_iter().rev() {
             match self.outline(day).await {
                 Ok(outline) if !day.hours().any(|hour| outline.head.hour(hour).expects_objects()) => {
-                    // The oldest days expire first, and their manifests stay for ever.
+                    // Manifests of expired days stay for ever. The oldest days expire first, so stop at the first
+                    // expired day that lies before all listed days.
                     if outline.head.expired.objects > 0 && listed.first().is_none_or(|first| day < *first) {
                         break;
                     }
                 }
-                // A failure is reported when its objects are looked up.
+                // A day whose manifest cannot be read is included, so that looking up its objects reports the error.
                 _ => vanished.push(day),
             }
         }
-        // A move may have added these since the listing, which can be a little older than the view.
+        // A move may have added days since `listed` was made, which can be a little older than the view.
         vanished.extend(self.late.iter().map(|hour| Day::from(*hour)).filter(|day| listed.binary_search(day).is_err()));
         vanished.sort_unstable();
         vanished.dedup();
         vanished
     }
 
-    /// The hours of a day that should have objects. A manifest that cannot be read gives them all.
+    /// Returns the hours of a day that should have objects, or all 24 if the manifest cannot be read.
     #[boxed]
     pub async fn expected_hours(&self, day: Day) -> Vec<Hour> {
         let outline = self.outline(day).await.ok();
@@ -215,7 +223,7 @@ impl TableView {
         Ok(day.hours().filter(|hour| outline.head.hour(*hour).is_expired).collect())
     }
 
-    /// What those of a day's hours hold that need no listing and have no hot rows. It reads no list of objects.
+    /// Returns the totals of the day's hours that need no listing and have no hot rows. Only the outline is used.
     ///
     /// # Errors
     /// As for [`TableView::find`].
@@ -250,22 +258,23 @@ impl TableView {
             && !outline.is_modified(&self.storage, self.table, hour)
     }
 
-    /// True if a hot segment may be in one of a day's merged or sealed objects. Only the covers tell in which.
+    /// True if a hot segment may be in one of a day's merged or sealed objects. Finding out in which takes the covers.
     fn may_have_hot_rows(&self, outline: &Outline) -> bool {
         let Some(hot) = &self.hot else { return false };
         outline.last_segments.iter().any(|(listener, last)| hot.contains(listener, *last))
     }
 
-    /// The objects that [`TableView::find`] gives, whatever is lost.
+    /// Like [`TableView::find`], but ignores losses.
     ///
     /// # Errors
-    /// As for that.
+    /// Same as [`TableView::find`].
     #[boxed]
     pub async fn objects(&self, partitions: &[Partition]) -> Result<Vec<Object>> {
         Ok(self.find(partitions).await?.objects)
     }
 
-    /// The objects with the stored rows of these partitions, except those that are hot, and the objects that are lost.
+    /// Returns the objects to read for these partitions, and the objects that are lost. Objects whose rows the query
+    /// has as hot rows are left out.
     ///
     /// # Errors
     /// If the store fails, a manifest cannot be read, or no exact result is possible at the moment.
@@ -278,7 +287,7 @@ impl TableView {
         self.check_hot_sources()?;
         let mut found = self.find_days(days, partitions.contains(&Partition::Unknown)).await?;
         found.objects.retain(|object| !self.unpartitioned.moves.is_unfinished_piece(&object.path));
-        // Paths are unique, and a stable sort would need room for half the objects again.
+        // Paths are unique, so an unstable sort will do. A stable sort would allocate room for half of the objects.
         found.objects.sort_unstable_by(|a, b| a.path.cmp(&b.path));
         Ok(found)
     }
@@ -332,7 +341,8 @@ impl TableView {
         }
         let outline = self.open(versions, draft.day).await?.outline;
         let manifest = &outline.head;
-        // What seems lost may have expired, which is committed first.
+        // An object that seems lost may just have expired. Expiry is committed before the deletion, so a loss that the
+        // newer manifest does not record is a reason to look again.
         let is_known = |loss: &Loss| {
             let recorded = |hour| manifest.hour(hour).losses.iter(self.table, hour).any(|it| it == *loss);
             loss.path.partition.hour().is_some_and(recorded)

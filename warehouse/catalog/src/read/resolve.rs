@@ -1,4 +1,12 @@
-//! The rule that gives each row of an hour exactly once: from its manifest, its listing and the hot rows to objects.
+//! Chooses the objects to read for one hour, from the manifest, the listing and the hot rows, so that each row is read
+//! exactly once.
+//!
+//! | object | is read |
+//! |---|---|
+//! | a copy | if all its inputs are listed unchanged, and none is hot |
+//! | a merged object that is replacing or has replaced its inputs | always; a hot input is an error |
+//! | an original | unless it is hot, or in the cover of a merged object that is read |
+//! | a guard | never; a guard that the manifest cannot know of is an error |
 use crate::catalog::{Contents, Defect, HourState, Loss, Manifest, Merged, State};
 use crate::error::{Error, Result};
 use crate::layout::{Kind, MergedId, Side};
@@ -13,8 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A reader names at most this many of an hour's losses.
 pub(super) const LOSSES_MAX: usize = 16;
 
-/// The rows that a query takes from running listeners rather than from the store: for each listener's name, those of one
-/// segment and all later ones.
+/// The rows that a query takes from running listeners rather than from the store. For each listener, these are the rows
+/// from one segment onwards.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Hot(BTreeMap<String, u64>);
 
@@ -39,9 +47,9 @@ impl FromIterator<(String, u64)> for Hot {
 /// An object to read.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Object {
-    /// Its partition and a unique name. A merged object need not be stored under this path.
+    /// The object's partition and a unique name. A merged object need not be stored under this path.
     pub path: ObjectPath,
-    /// Where it is stored, and its size.
+    /// Where the object is stored, and its size.
     pub meta: ObjectMeta,
     /// The side objects of a merged object.
     pub sides: Vec<(Side, ObjectMeta)>,
@@ -50,12 +58,12 @@ pub struct Object {
 }
 
 impl Object {
-    /// Its side object of this kind, if it has one.
+    /// Returns the side object of this kind, if there is one.
     pub fn side(&self, kind: Side) -> Option<&ObjectMeta> {
         self.sides.iter().find(|(side, _)| *side == kind).map(|(_, meta)| meta)
     }
 
-    /// True if the compactor wrote it, from one or more originals.
+    /// True if the compactor wrote the object, from one or more originals.
     pub fn is_merged(&self) -> bool {
         Kind::from(&self.path) != Kind::Original
     }
@@ -67,15 +75,15 @@ impl From<&Listed> for Object {
     }
 }
 
-/// What a query must read, and what it cannot.
+/// The objects that a query must read, and the losses that keep it from reading everything.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct FoundObjects {
-    /// Sorted by path.
+    /// The objects to read, sorted by path.
     pub objects: Vec<Object>,
-    /// At least one loss of each hour that has any. If there is one, `objects` do not have exactly the stored rows.
+    /// At least one loss of each hour that has any. If the list is not empty, `objects` may lack or repeat rows.
     pub losses: Vec<Loss>,
-    /// The rows in those of `objects` for which the catalog knows them.
+    /// The row counts and time ranges of `objects`, as far as the catalog knows them.
     pub contents: BTreeMap<ObjectPath, Contents>,
 }
 
@@ -87,12 +95,12 @@ impl FoundObjects {
     }
 }
 
-/// One reader's way of choosing a table's objects.
+/// Chooses a table's objects for one query.
 #[derive(Debug, Clone, Copy)]
 pub struct Resolver<'r> {
-    /// The warehouse.
+    /// The warehouse that holds the table.
     pub storage: &'r Storage,
-    /// The table whose objects it chooses.
+    /// The table whose objects are chosen.
     pub table: Table,
     /// The segments that the query has from listeners, if any.
     pub hot: Option<&'r Hot>,
@@ -149,7 +157,8 @@ impl Resolver<'_> {
         FoundObjects { objects, losses, contents }
     }
 
-    /// A merged object, given its copy or its replacement.
+    /// Builds the [`Object`] for a merged object whose copy or replacement is `meta`. The side objects are left out if
+    /// the size has changed, because the object has then been rewritten.
     pub fn stored_at(&self, hour: Hour, merged: &Merged, meta: ObjectMeta) -> Object {
         let sides = merged.stored_sides(self.table).filter(|_| meta.size == merged.size);
         let sides =
@@ -162,8 +171,8 @@ impl Resolver<'_> {
         ObjectMeta { location: self.storage.path(key), last_modified, size, e_tag: None, version: None }
     }
 
-    /// The objects and losses of an hour, given its `state` in the manifest `version`, and a listing with empty objects.
-    /// The epoch must not have changed between reading the manifest and the end of the listing.
+    /// Returns the objects and losses of an hour, given its `state` in the manifest `version`, and a listing that
+    /// includes empty objects. The epoch must not have changed between reading the manifest and the end of the listing.
     pub(super) fn find(
         &self,
         (hour, version): (Hour, u64),
@@ -175,7 +184,8 @@ impl Resolver<'_> {
         let is_original = |object: &Listed| Kind::from(&object.path) == Kind::Original;
         // A query still reads what it can of damaged objects.
         let damaged: Vec<Listed> = listing.iter().filter(|it| state.losses.is_damaged(it)).cloned().collect();
-        // Only its rows tell what the replacement of an earlier release replaces, and only a compactor compares those.
+        // A replacement from an earlier release has no cover in its footer, so it may repeat the listed originals. Only
+        // a comparison of rows can tell, which is left to the compactor.
         let has_originals = listing.iter().any(is_original);
         let doubtful = unknown.iter().filter(|merged| has_originals && !merged.knows_originals());
         let doubtful = doubtful.map(|merged| Loss { path: merged.id.path(self.table, hour), defect: Defect::Doubled });
@@ -193,7 +203,8 @@ impl Resolver<'_> {
         Ok(self.with_contents(&state, objects, losses))
     }
 
-    /// True for a damaged replacement that is not cut short, if none of its rows are hot or in the `chosen` objects.
+    /// True if a damaged replacement is worth reading: the object has its full size, and none of its rows are hot, in
+    /// another merged object, or in the `chosen` objects.
     fn has_only_copy_of_rows(&self, damaged: &Listed, state: &HourState, chosen: &[Object]) -> bool {
         let is_itself = |merged: &&Merged| Kind::from(&damaged.path) == Kind::Replacement(merged.id);
         let Some(merged) = state.losses.merged.iter().find(is_itself) else { return false };
@@ -205,8 +216,8 @@ impl Resolver<'_> {
             && !chosen.iter().any(|object| merged.cover.contains(&object.path))
     }
 
-    /// The objects to read for an hour whose state in `manifest` is up to date with `listing`. Copies that are not
-    /// `is_usable` give way to their inputs.
+    /// Returns the objects to read for an hour whose state in `manifest` is up to date with `listing`. If a copy is not
+    /// `is_usable`, its inputs are read instead.
     pub fn resolve(
         &self,
         manifest: &Manifest,

@@ -16,30 +16,30 @@ use std::sync::Arc;
 pub struct BusyHours {
     /// The busy hours whose seals the reader trusts.
     pub totals: Vec<HourTotals>,
-    /// The tallies of those hours, the longest first. An hour may be in two of them.
+    /// The day's up-to-date tallies, with the longest first. An hour may be in two tallies.
     pub tallies: Vec<Tally>,
 }
 
 /// A tally that is up to date.
 #[derive(Debug, Clone)]
 pub struct Tally {
-    /// Its path has the first of its hours.
+    /// The tally's file. The partition in its path is the first of `hours`.
     pub object: Arc<Object>,
-    /// The hours whose messages it counts.
+    /// The hours whose messages were counted.
     pub hours: Vec<Hour>,
-    /// The groupings that it has.
+    /// The groupings that the tally has.
     pub groupings: Vec<Grouping>,
 }
 
 impl TableView {
-    /// The busy hours of a day.
+    /// Returns the totals and tallies of a day's busy hours.
     ///
     /// # Errors
     /// If the store fails, or the day's manifest cannot be read.
     #[boxed]
     pub async fn busy_hours(&self, day: Day) -> Result<BusyHours> {
         let outline = self.outline(day).await?;
-        // In a directory, checking a seal costs system calls, which a small warehouse is spared.
+        // In a local directory, checking a seal costs system calls, so skip the check for a day without busy hours.
         let is_quiet = day.hours().filter_map(|hour| outline.totals(hour)).all(|hour| hour.objects < BUSY_OBJECTS_MIN);
         if is_quiet && outline.head.tallies.is_empty() {
             return Ok(BusyHours::default());

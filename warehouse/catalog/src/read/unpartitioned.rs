@@ -1,7 +1,7 @@
-//! Reads the unknown partition, and keeps a reader exact while rows move from there to their hours.
+//! Reads the unknown partition, and keeps a reader's result exact while rows move from there to their hours.
 //!
-//! A view belongs to one epoch of the table's moves. Whenever it has listed objects, it looks at the catalog again, and
-//! fails if that epoch is over. The query then starts afresh.
+//! A view belongs to one epoch of the table's moves. After each listing of objects, the view reads the catalog again,
+//! and fails if the epoch has changed. The query then starts afresh.
 use super::resolve::LOSSES_MAX;
 use super::{ATTEMPTS_MAX, Catalog, FoundObjects, Object, TableView};
 use crate::catalog::{Cover, IndexedSegments, Manifest, ManifestCache, Moves, Versions};
@@ -18,20 +18,21 @@ use metlog_store::stored;
 use object_store::{ObjectMeta, ObjectStore};
 use std::sync::Arc;
 
-/// A lookup reads no more of the listeners' notes than one request lists. They pile up while no compactor runs.
+/// A lookup reads at most this many of the listeners' notes of stored objects, which is one page of a listing. Notes
+/// pile up while no compactor runs.
 const NOTES_MAX: usize = 1_000;
 
-/// What a listing of the trace index must have to be of use.
+/// The conditions under which a listing of the trace index is complete.
 #[derive(Debug)]
 pub struct IndexDemands {
-    /// The segments that it must cover.
+    /// The segments that the listing must cover.
     pub segments: IndexedSegments,
     /// The epoch of the moves in `spans`. A later move takes spans to hours that the listing may not name.
     pub epoch: u64,
 }
 
 impl Catalog {
-    /// What the trace index must cover to be complete. Call this before listing the index.
+    /// Returns what the trace index must cover to be complete. Call this before listing the index.
     ///
     /// # Errors
     /// If the store fails.
@@ -50,8 +51,9 @@ impl Catalog {
     }
 }
 
-/// The manifest of the unknown partition. A damaged one counts as empty until the next pass rebuilds it: rows depend on
-/// it only during a move, and then guards tell.
+/// Loads the manifest of the unknown partition. A damaged manifest counts as empty until the next pass rebuilds it.
+/// That is safe because results depend on the manifest only during a move, and the move's guards then make readers
+/// fail.
 pub(super) async fn load(manifests: &ManifestCache, storage: &Storage, versions: &Versions) -> Result<Arc<Manifest>> {
     match manifests.load(storage, versions.newest(Day::UNPARTITIONED)).await {
         Err(Error::DamagedManifest(_)) => Ok(Arc::default()),
@@ -60,7 +62,7 @@ pub(super) async fn load(manifests: &ManifestCache, storage: &Storage, versions:
 }
 
 impl TableView {
-    /// The epoch of the table's moves. Views may share their listings only if it is equal.
+    /// The epoch of the table's moves. Two views may share listings only if their epochs are equal.
     pub fn epoch(&self) -> u64 {
         self.unpartitioned.moves.epoch
     }
@@ -70,7 +72,8 @@ impl TableView {
         self.unpartitioned.moves.current.is_some()
     }
 
-    /// Fails if a hot segment has been moved. Its rows could then not be told from the others.
+    /// Fails if the rows of a hot segment have been moved. The moved rows could not be told from the other rows of
+    /// their pieces, and would count twice.
     pub(super) fn check_hot_sources(&self) -> Result<()> {
         let mut sources = self.unpartitioned.moves.finished.listeners();
         match sources.any(|(listener, last)| self.hot.as_ref().is_some_and(|hot| hot.contains(listener, last))) {
@@ -94,14 +97,15 @@ impl TableView {
         Err(Error::Conflict)
     }
 
-    /// The sources of finished moves, according to `history/`. A damaged record counts as empty.
+    /// Returns the sources of finished moves, according to `history/`. A damaged record counts as empty.
     async fn recorded_sources(&self) -> Result<Cover> {
         let mut records =
             self.storage.list(&layout::directory(&layout::history(self.table), Partition::Unknown)).await?;
         records.retain(|meta| meta.location.filename().is_some_and(|name| name.starts_with(Moves::FINISHED_RECORD)));
         let mut sources = Cover::default();
         for record in records {
-            // Only a move replaces a record.
+            // Only a move replaces a record, so a record that has vanished since the listing means that rows have
+            // moved.
             let content = self.storage.get(&record.location).await?.ok_or(Error::Moved(self.table))?;
             sources = sources.union(&decode_json(&content).unwrap_or_default());
         }
@@ -118,7 +122,8 @@ impl TableView {
             let guard = listing.iter().find(|it| manifest.is_unknown_guard(&it.path)).map(|it| it.path.key());
             listing.retain(|object| manifest.moves.counts(&object.path));
             let losses = manifest.unpartitioned().unpartitioned_losses(&listing);
-            // What seems lost may have expired or moved, which is committed first.
+            // An object that seems lost may have expired or moved. Both are committed before the deletion, so check for
+            // a newer manifest.
             if !losses.missing.is_empty() || guard.is_some() {
                 let newest = load(&self.manifests, &self.storage, &self.look_again().await?).await?;
                 if newest.version != manifest.version {
