@@ -4,24 +4,25 @@ use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
 use url::Url;
 
-/// The address of each store that is open. Programs build a [`crate::Store`] from its fields, so it cannot gain one.
+/// The address of each store that is open. The address cannot be a field of [`crate::Store`], because programs build
+/// that struct from its public fields, and a new field would break them.
 static ADDRESSES: Mutex<Vec<(Weak<dyn ObjectStore>, Address)>> = Mutex::new(Vec::new());
 
-/// The settings of a store that say where it is. None of them is a credential.
+/// The settings of a store that say where the store is. None of the settings is a credential.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Address {
     /// Amazon S3, or a store that imitates it.
     S3 {
-        /// `None` for Amazon's own.
+        /// The URL of the service, or `None` for Amazon's own.
         endpoint: Option<String>,
-        /// `None` if no setting names one.
+        /// The region, or `None` if no setting names one.
         region: Option<String>,
         /// True if the bucket is named by the host instead of the path.
         is_virtual_hosted: bool,
     },
     /// Google Cloud Storage.
     Gs {
-        /// `None` for Google's own.
+        /// The URL of the service, or `None` for Google's own.
         endpoint: Option<String>,
     },
     /// Azure Blob Storage.

@@ -1,8 +1,8 @@
 //! The three classes of a store's errors, which decide what a reader or a compactor does next.
 use object_store::Error;
 
-/// Error codes and messages that refuse one object, whatever status they come with: Amazon's and Azure's for an
-/// archive tier, and all three clouds' for a key that the object is encrypted with.
+/// Error codes and messages that refuse one object, whatever the status. Amazon and Azure send some for an object in an
+/// archive tier, and all three clouds send the others if the object's encryption key is unavailable.
 const REFUSALS: [&str; 10] = [
     "InvalidObjectState",
     "BlobArchived",
@@ -37,7 +37,7 @@ const KEY_REFUSALS: [&str; 3] = ["(code: AccessDenied)", "(code: 403)", "(code: 
 pub enum ErrorClass {
     /// The object does not exist.
     Gone,
-    /// The store works, but refuses this object, for example because it is archived. Its rows are not lost.
+    /// The store works, but refuses this object, for example because the object is archived. The rows are not lost.
     Refused,
     /// The store is down, overloaded or misconfigured, so the error says nothing about the object.
     Failing,
@@ -61,7 +61,7 @@ pub fn names_refusal(error: &Error) -> bool {
     mentions(error, &REFUSALS)
 }
 
-/// The client keeps a response's code only as text.
+/// True if the error's text contains one of `codes`. `object_store` keeps a response's error code only as text.
 pub(crate) fn mentions(error: &Error, codes: &[&str]) -> bool {
     let text = error.to_string();
     codes.iter().any(|code| text.contains(code))

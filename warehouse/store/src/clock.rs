@@ -1,34 +1,44 @@
-//! How far time has provably come in a warehouse that is a directory, and so has no clock but its machine's.
+//! Detects leaps of the clock for a warehouse in a local directory, which has no clock but its machine's.
 //!
-//! The record advances with the time since the machine started, which nobody can set. Whatever more the clock shows is a
-//! *leap*: the clock is wrong, or the machine was off. Only time tells which, so a leap counts after [`WAIT_MICROS`].
+//! A record of the time advances with the machine's uptime, which nobody can set. If the clock is further ahead than
+//! the uptime explains, the difference is a *leap*: either the clock is wrong, or the machine was off. The two cannot
+//! be told apart at once, so a leap counts as real time only after [`WAIT_MICROS`], a week.
+//!
+//! # Example
+//!
+//! | the clock shows | uptime | time reached | leap |
+//! |---|---|---|---|
+//! | hour 1,000 | 0 h | hour 1,000 | none |
+//! | hour 1,003 | 1 h | hour 1,001 | 2 h |
+//! | hour 1,003, after being set right | 3 h | hour 1,003 | none |
 use metlog_model::time::{HOUR, SECOND};
 use serde::{Deserialize, Serialize};
 use std::sync::LazyLock;
 use std::time::Instant;
 
-/// The key of the [`Record`]. The first listener of a directory starts it, and compactors advance it.
+/// The key of the [`Record`]. The first listener of a directory creates the record, and compactors advance it.
 pub const KEY: &str = "catalog/clock.json";
 /// A clock that is up to this many µs ahead of the record has not leapt.
 pub const SLACK_MICROS: i64 = 10 * 60 * SECOND;
 /// How long a clock must keep a leap before the new time counts, in µs.
 const WAIT_MICROS: i64 = 7 * 24 * HOUR;
-/// A new start counts as this much waiting at most, so that machines which each run only one pass get there too.
+/// The most waiting time that is credited when a machine has restarted. Some credit is needed, or a leap would never
+/// count on machines that each run only one pass.
 const START_MICROS_MAX: i64 = 24 * HOUR;
-/// The starts that are remembered, for machines that share the directory.
+/// The number of boots that are remembered. Several machines may share the directory.
 const STARTS_MAX: usize = 16;
 
 /// How long a machine has been running.
 #[derive(Debug, Clone)]
 pub struct Uptime {
-    /// Differs for each start of each machine.
+    /// An ID that differs for each boot of each machine.
     pub start: String,
-    /// The time since the start, in µs, including sleep.
+    /// The time since the boot, in µs, including sleep.
     pub micros: i64,
 }
 
 impl Uptime {
-    /// The uptime of this machine; without `/proc`, that of this process.
+    /// Returns the uptime of this machine, or of this process if there is no `/proc`.
     pub fn now() -> Uptime {
         static PROCESS: LazyLock<(u64, Instant)> = LazyLock::new(|| (rand::random(), Instant::now()));
         let of_machine = || {
@@ -47,7 +57,7 @@ pub struct Record {
     reached: i64,
     /// What the clock showed last.
     shown: i64,
-    /// When machines started, by the time that was reached. The latest in use is last.
+    /// For each boot ID, the time of the boot on the scale of `reached`. The most recently used boot is last.
     starts: Vec<(String, i64)>,
     leap: Option<Leap>,
 }
@@ -59,17 +69,17 @@ struct Leap {
 }
 
 impl Record {
-    /// A record that takes this time to be right.
+    /// Creates a record that takes `time` to be the correct current time.
     pub fn trusting(time: i64, uptime: &Uptime) -> Record {
         Record { starts: vec![(uptime.start.clone(), time - uptime.micros)], ..Record::since(time) }
     }
 
-    /// A record that knows only that this time has been reached.
+    /// Creates a record that knows only that `time` has been reached.
     pub fn since(time: i64) -> Record {
         Record { reached: time, shown: time, starts: Vec::new(), leap: None }
     }
 
-    /// Takes in what the clock shows, and returns how much of that is a leap that does not count yet.
+    /// Advances the record to what the clock shows. Returns the size of the leap that does not count yet, in µs, or 0.
     pub fn advance(&mut self, now: i64, uptime: &Uptime) -> i64 {
         // A clock that is behind does no harm, and must not make the right time look like a leap.
         if now < self.reached {
@@ -86,7 +96,7 @@ impl Record {
         self.starts.push((uptime.start.clone(), self.reached - uptime.micros));
         self.starts.drain(..self.starts.len().saturating_sub(STARTS_MAX));
         let lead = now - self.reached;
-        // A further leap waits for its own turn.
+        // A second leap does not join the first, but waits for a week of its own afterwards.
         let leap = leap.unwrap_or(Leap { micros: lead, waited: 0 });
         self.leap = (lead > SLACK_MICROS).then_some(Leap { micros: leap.micros.min(lead), ..leap });
         if self.leap.is_some() { lead } else { 0 }
@@ -97,7 +107,8 @@ impl Record {
 mod tests {
     use super::*;
 
-    /// The hours that do not count after each step, which is the clock's hour, a machine's start, and its hours since.
+    /// Returns the uncounted leap after each step, in hours. A step is the clock's hour, a boot ID, and the uptime in
+    /// hours.
     fn leaps(steps: &[(i64, u32, i64)]) -> Vec<i64> {
         let uptime = |start: u32, hours| Uptime { start: start.to_string(), micros: hours * HOUR };
         let mut record = Record::trusting(1_000 * HOUR, &uptime(0, 0));

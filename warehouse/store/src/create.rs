@@ -4,10 +4,10 @@ use bytes::Bytes;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, Result};
 
-/// Stores an object unless its key exists. Returns true if this call stored it.
+/// Stores an object unless its key exists. Returns true if this call stored the object.
 ///
-/// A store may carry out a write and still respond with an error, or not at all. The retry then finds the key taken.
-/// So after such a response, the object is read back, and counts as this call's own if it has the same content.
+/// A store may carry out a write and still respond with an error, or not at all. The retry then finds the key taken. So
+/// after such a response, the object is read back, and counts as this call's own if the content is the same.
 ///
 /// # Errors
 /// If the store fails, and the object is not known to be stored.

@@ -9,7 +9,7 @@ pub enum StoreError {
         "`{url}` is not file:///directory, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix{detail}"
     )]
     Url {
-        /// What was given.
+        /// The text that was given, without credentials.
         url: String,
         /// The parser's error, with `: ` before it, or nothing.
         detail: String,
@@ -19,13 +19,13 @@ pub enum StoreError {
     Option {
         /// The scheme of the URL.
         scheme: String,
-        /// The option.
+        /// The name of the unknown option.
         key: String,
     },
-    /// The folder cannot be created.
+    /// The directory of a `file://` URL cannot be created.
     #[error("directory `{}`: {error}", folder.display())]
     Folder {
-        /// The folder.
+        /// The path in the URL.
         folder: PathBuf,
         /// The OS error.
         error: std::io::Error,

@@ -1,8 +1,8 @@
 //! Durable writes to a warehouse that is a directory.
 //!
-//! A file is synced before it gets its name, which `object_store` does not do: after a power cut, that could leave an
-//! empty object in the place of what it replaced. Unlike `atomic_file`, this module also creates files that must not
-//! exist yet, by hard links, and syncs each new parent directory.
+//! A file is synced before it gets its final name. `object_store` does not sync, so a power cut could leave an empty
+//! object in place of the rows. Unlike `atomic_file`, this module also creates files that must not exist yet, by hard
+//! links, and syncs each new parent directory.
 use bytes::Bytes;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -12,13 +12,13 @@ use std::sync::OnceLock;
 /// Where files are written before they get their names.
 pub const TEMPORARY: &str = "catalog/tmp";
 
-/// The warehouse that ends with this process, if it has one.
+/// The root of a temporary warehouse that is removed when this process ends, if there is one.
 static DISPOSABLE: OnceLock<PathBuf> = OnceLock::new();
 
 /// Gives a file its final name: by renaming, which overwrites, or by linking, which does not.
 type Link = fn(&Path, &Path) -> io::Result<()>;
 
-/// Spares the syncs in a warehouse that is removed when this process ends. Only the first call has an effect.
+/// Turns off syncing for a warehouse that is removed when this process ends. Only the first call has an effect.
 pub fn mark_disposable(root: &Path) {
     DISPOSABLE.get_or_init(|| root.to_owned());
 }
@@ -27,7 +27,7 @@ fn sync(root: &Path, file: &File) -> io::Result<()> {
     if DISPOSABLE.get().is_some_and(|disposable| disposable == root) { Ok(()) } else { file.sync_all() }
 }
 
-/// Stores a file unless its key exists. Returns true if it did.
+/// Stores a file unless its key exists. Returns true if this call stored the file.
 ///
 /// # Errors
 /// On a disk error.
@@ -38,7 +38,7 @@ pub async fn create(root: &Path, key: &str, bytes: Bytes) -> io::Result<bool> {
     }
 }
 
-/// Stores a file, replacing any that has its key.
+/// Stores a file, replacing any file with the same key.
 ///
 /// # Errors
 /// On a disk error.
@@ -76,7 +76,8 @@ async fn write(root: &Path, key: &str, bytes: Bytes, link: Link) -> io::Result<(
     .await
 }
 
-/// A file in the directory's place must not be taken for an object that is already stored.
+/// Creates a directory and its parents. If a file is in the way, the error is changed to `NotADirectory`, because
+/// callers take `AlreadyExists` to mean that the object is already stored.
 fn create_directory(directory: &Path) -> io::Result<()> {
     fs::create_dir_all(directory).map_err(|error| match error.kind() {
         ErrorKind::AlreadyExists => io::Error::from(ErrorKind::NotADirectory),
@@ -84,7 +85,8 @@ fn create_directory(directory: &Path) -> io::Result<()> {
     })
 }
 
-/// Links a file, and syncs the directories above it even if it exists: its creator may have been killed before syncing.
+/// Gives a file its final name, and syncs the directories above. They are synced even if the name exists already,
+/// because the process that created the name may have been killed before syncing.
 fn publish(root: &Path, from: &Path, to: &Path, link: Link) -> io::Result<()> {
     create_directory(to.parent().unwrap_or(root))?;
     let linked = link(from, to);

@@ -1,11 +1,13 @@
-//! Markers that announce late objects. Readers do not list an hour that is fully merged, unless a marker names it.
+//! Markers that announce late objects. Readers do not list an hour that is fully merged, unless a marker names the
+//! hour.
 //!
-//! A marker is written after its object and before the receipt: a compactor that sees the marker also sees the object.
+//! A listener writes the marker after the object, so a compactor that sees the marker also sees the object. The
+//! listener records the segment as delivered only after both writes.
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, SECOND};
 
-/// The object that a compactor creates before it lists anything. Until it exists, no markers are needed.
+/// The object that a compactor creates before listing anything. Until this object exists, no markers are needed.
 pub const COMPACTOR_KEY: &str = "catalog/conditional-write-check";
 /// An object is late if it is stored more than this many µs after the end of its hour.
 pub const LATE_AFTER_MICROS: i64 = 5 * 60 * SECOND;
@@ -15,7 +17,7 @@ pub fn directory(table: Table) -> String {
     format!("catalog/late/{}", table.name())
 }
 
-/// The key of the marker for an object that was stored by `now`; `None` if it is not late.
+/// The key of the marker for an object that was stored by `now`; `None` if the object is not late.
 pub fn key(path: &ObjectPath, now: i64) -> Option<String> {
     let hour = path.partition.hour().filter(|hour| now > Hour(hour.0 + 1).start() + LATE_AFTER_MICROS)?;
     Some(format!("{}/{}_{}-{}", directory(path.table), hour.0, path.listener, path.segment))

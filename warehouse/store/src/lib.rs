@@ -1,27 +1,32 @@
-//! The object store, and what the writers and readers of a warehouse agree on.
+//! The object store, and the conventions that the writers and readers of a warehouse share.
 //!
 //! This crate is internal: its API may change in any release, except where `metlog_sink` re-exports it.
 //!
-//! `open` opens the store of a URL, `files` writes durably to a directory, `late` names the markers of late objects,
-//! `stored` the notes of stored ones, `clock` records how far time has come in a directory,
-//! `parquet` has the settings that objects are written with, and `checksum` adds and checks their checksums. `secret` keeps
-//! credentials out of the errors of stores, and of everything else that the process connects to.
+//! | module | purpose |
+//! |---|---|
+//! | `open` | opens the store of a URL |
+//! | `files` | writes durably to a local directory |
+//! | `late`, `stored` | name the markers of late objects, and the notes of stored objects |
+//! | `clock` | detects leaps of the clock for a local directory |
+//! | `parquet` | has the settings that objects are written with |
+//! | `checksum` | adds and checks the checksums of objects |
+//! | `secret` | keeps credentials out of errors, for stores and all other connections |
 //!
-//! Listeners, compactors and queries share nothing but the store, so whatever one must tell another is an object there.
-//! This crate names those objects, so that the writer and the reader of each cannot disagree.
+//! Listeners, compactors and queries share nothing but the store, so they communicate through objects. This crate names
+//! these objects, so that a writer and a reader cannot disagree about a name.
 //!
 //! # Invariants
 //!
 //! - An object appears whole or not at all, in a directory too.
-//! - A marker or a note is written after the object that it names, so whoever sees it can also see the object.
+//! - A marker or a note is written after the object that it names, so whoever sees the marker can also see the object.
 //! - No credential appears in an error.
-//! - A listing has every object that it should, or fails. Its order is not relied on.
+//! - A listing is complete, or fails. No caller relies on the order of a listing.
 //!
 //! # Example
 //!
-//! At 12:30 a listener stores rows from 10:15. Readers no longer list that hour, because it is fully merged. So after
-//! the object, the listener writes an empty marker under [`late::key`]. The marker makes readers list the hour again,
-//! until a compactor has committed a manifest that knows the object, and has deleted the marker.
+//! At 12:30 a listener stores rows from 10:15. Readers no longer list that hour, because the hour is fully merged. So
+//! after the object, the listener writes an empty marker under [`late::key`]. The marker makes readers list the hour
+//! again, until a compactor has committed a manifest that knows the object, and has deleted the marker.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 mod address;
 pub mod checksum;
@@ -55,21 +60,23 @@ pub use remote::{REWRITE_PAUSE, Remote, UNHURRIED_BYTES_MIN, timeout};
 pub use settings::{credential_files, is_credential, is_location};
 pub use status::redact_stored_status;
 
-/// The first listener of a warehouse writes this before any row. By default, only such a warehouse keeps each row once:
-/// the readers and backups of an older one may rely on its originals.
+/// The key of an object that the first listener of a new warehouse writes before any row. By default, merged objects
+/// replace their originals only in a warehouse with this key, because the readers and backups of an older warehouse may
+/// rely on the originals.
 ///
-/// Nothing else tells it, so it lies in none of the directories that can be deleted and rebuilt.
+/// The key cannot be reconstructed, so it lies outside the directories that may be deleted and rebuilt.
 pub const ONE_COPY_KEY: &str = "_created-to-keep-one-copy";
 
-/// Where earlier releases wrote [`ONE_COPY_KEY`]. A compactor moves it.
+/// Where earlier releases wrote [`ONE_COPY_KEY`]. A compactor moves the object to the current key.
 pub const EARLIER_ONE_COPY_KEY: &str = "catalog/created-to-keep-one-copy";
 
 /// The listener name of the objects into which a compactor has sorted the rows of the unknown partition.
 pub const MOVED: &str = "metlog.moved";
 
-/// Below this, an empty object repeats the key of each object that a listener has stored, and a restored warehouse lacks.
+/// The directory in which listeners report objects that they have stored, but that a restored warehouse lacks. Each
+/// report is an empty object that repeats the missing key.
 pub const MISSING_KEY: &str = "_owners/.missing";
 
-/// Queries use a listing again for this long after it began. Their other caches are keyed by the versions in listings,
-/// so an erasure is complete once this time has passed.
+/// Queries reuse a listing for this long after the listing began. Every other cache of a query is keyed by the versions
+/// in listings, so erased rows are out of all results once this time has passed.
 pub const LISTING_REUSE_TIME: std::time::Duration = std::time::Duration::from_secs(5);

@@ -1,6 +1,7 @@
-//! The object store for a URL, where the writer puts objects and the reader finds them.
+//! Opens the object store that a URL names, and checks the store's options.
 //!
-//! The binary opens it once and hands it to both, since neither may know the other.
+//! The binary opens the store once, and hands it to both the sink and the query engine, which do not depend on each
+//! other.
 use crate::address::{self, Address, public_endpoint};
 use crate::error::StoreError;
 use crate::remote::{Connector, RETRY_TIME, Remote, S3Signer, redacted};
@@ -23,7 +24,7 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout per request to a remote store, unless the `timeout` option overrides it. For an upload, only the time
 /// without progress counts.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Retries of a request that got no response. One that is throttled is repeated for [`RETRY_TIME`] instead.
+/// Retries of a request that got no response. A throttled request is repeated for [`RETRY_TIME`] instead.
 const RETRIES_MAX: usize = 2;
 
 /// The supported remote stores.
@@ -62,14 +63,14 @@ const AZ_USUAL: &[&str] = &[
     "use_emulator",
     "use_azure_cli",
 ];
-/// Completes the settings of a store, so that one option can be tried alone.
+/// Dummy values for the required settings of a store, so that one option can be tried alone.
 const COMPLETE: [(&str, &str); 3] =
     [("AWS_ACCESS_KEY_ID", "x"), ("AWS_SECRET_ACCESS_KEY", "x"), ("AZURE_STORAGE_ACCOUNT_NAME", "x")];
 
 /// A warehouse's location.
 #[derive(Debug, Clone)]
 pub struct Store {
-    /// The store. For `file://` its root is the folder itself, so nothing outside can be named.
+    /// The store's client. For `file://` the client's root is the folder itself, so nothing outside can be named.
     pub objects: Arc<dyn ObjectStore>,
     /// The warehouse's path within the store.
     pub prefix: Path,
@@ -87,7 +88,7 @@ impl Store {
 /// A configuration error reported by the store's client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
-    /// The invalid option; `None`: something is missing, or the URL or the environment is wrong.
+    /// The invalid option, or `None` if a setting is missing, or the URL or the environment is wrong.
     pub option: Option<String>,
     /// What is wrong.
     pub message: String,
@@ -95,8 +96,8 @@ pub struct Fault {
 
 /// Opens the store of `url`; for `file://` the folder is created. A remote store is not contacted.
 ///
-/// `environment` is the process's: the store uses the `AWS_…`, `GOOGLE_…` or `AZURE_…` variables that it knows.
-/// `options` come from the configuration. They take precedence over the environment and have the same names in lower
+/// `environment` is the process's environment, from which the known `AWS_…`, `GOOGLE_…` or `AZURE_…` variables are
+/// used. `options` come from the configuration, and take precedence. An option has the name of its variable in lower
 /// case, with or without the prefix: `endpoint`, `region`, `access_key_id`, `allow_http`, `timeout`. An `http://`
 /// endpoint implies `allow_http`.
 ///
@@ -200,7 +201,7 @@ pub(crate) fn azure_builder(
     Ok(settings.fold(builder, |builder, (key, value)| builder.with_config(key, value)))
 }
 
-/// Credentials that are set for the store of `url` but that [`open_store`] does not use, as messages for an operator.
+/// Returns a warning for each credential that is set for the store of `url`, but that [`open_store`] does not use.
 pub fn warnings(url: &str, options: &[(String, String)], environment: &[(String, String)]) -> Vec<String> {
     let Some(Provider::S3) = provider_of(url.split(':').next().unwrap_or_default()) else { return Vec::new() };
     let settings = Settings::<AmazonS3ConfigKey>::new(&settings::S3, options, environment.iter().cloned());
@@ -210,7 +211,7 @@ pub fn warnings(url: &str, options: &[(String, String)], environment: &[(String,
 /// Checks that the store of `url` has this option.
 ///
 /// # Errors
-/// [`StoreError::Option`] if it does not.
+/// [`StoreError::Option`] if the option is unknown.
 pub fn check_option(url: &str, key: &str) -> Result<(), StoreError> {
     let scheme = url.split(':').next().unwrap_or_default();
     let name = key.to_ascii_lowercase();
@@ -224,7 +225,7 @@ pub fn check_option(url: &str, key: &str) -> Result<(), StoreError> {
     known.then_some(()).ok_or_else(unknown)
 }
 
-/// The common options of the store of `url`: candidates for a misspelt name.
+/// Returns the common options of the store of `url`, from which a correction for a misspelt name can be suggested.
 pub fn usual_options(url: &str) -> Vec<&'static str> {
     let own = match provider_of(url.split(':').next().unwrap_or_default()) {
         Some(Provider::S3) => S3_USUAL,
@@ -235,10 +236,10 @@ pub fn usual_options(url: &str) -> Vec<&'static str> {
     [own, USUAL].concat()
 }
 
-/// Every problem that would make [`open_store`] refuse a remote store.
+/// Returns every problem that would make [`open_store`] refuse a remote store.
 ///
-/// The store is not contacted. Credential files are read if an option or variable names them, as are Google's from its
-/// tools' default location. `file://` is not checked, since that would create the folder.
+/// The store is not contacted. Credential files are read if an option or variable names them, and Google's are also
+/// read from the default location of Google's tools. `file://` is not checked, since that would create the folder.
 pub fn faults(url: &str, options: &[(String, String)], environment: &[(String, String)]) -> Vec<Fault> {
     let mut faults = Vec::new();
     let mut left = options.to_vec();
@@ -249,14 +250,14 @@ pub fn faults(url: &str, options: &[(String, String)], environment: &[(String, S
             faults.push(Fault { option: None, message });
             break;
         };
-        // Without it the store may still be refused for another reason.
+        // Try again without the faulty option, since the store may also be refused for another reason.
         faults.push(Fault { option: Some(left.remove(at).0), message });
     }
     faults
 }
 
-/// Which option is at fault: one that causes the same error alone, such as an invalid value, or one whose removal fixes
-/// the error, such as half of a key pair.
+/// Returns the index of the option that is at fault: one that causes the same error alone, such as an invalid value, or
+/// one whose removal fixes the error, such as half of a key pair.
 fn blamed(url: &str, options: &[(String, String)], environment: &[(String, String)], message: &str) -> Option<usize> {
     let complete: Vec<_> = COMPLETE.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let said = |options: &[(String, String)]| refused(url, options, &complete).is_some_and(|said| said == message);

@@ -1,8 +1,9 @@
-//! How long an upload to a gateway or a store may take. Only stalling is limited, so a slow link delays an upload but
-//! never stops it.
+//! Limits how long an upload to a gateway or a store may stall. The total time is not limited, so a slow link delays an
+//! upload but never stops it.
 //!
-//! Progress shows only when the connection takes more of the body. Buffers in the kernel and in proxies take megabytes at
-//! once and then hide it, so a wait that turns out too short is doubled.
+//! Progress shows only when the connection takes more of the body. Buffers in the kernel and in proxies take megabytes
+//! at once, and show no progress while they drain. So each time an upload is given up, the next one may stall twice as
+//! long: with a limit of 30 s, the retries get 60 s, 120 s and so on. Successful uploads shrink the limit again.
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use reqwest::header::CONTENT_LENGTH;
@@ -16,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 /// The body is handed to the connection in pieces of this size.
 const PIECE_BYTES: usize = 16 << 10;
-/// The wait grows no further than a whole body takes at this rate.
+/// The limit grows by no more than the time that a whole body takes at this rate.
 const BYTES_PER_SECOND_MIN: usize = 100;
 /// The buffers between a sender and its peer are taken to hold no more than this.
 const BUFFERED_BYTES_MAX: usize = 8 << 20;
@@ -35,22 +36,22 @@ pub struct Patience {
 }
 
 impl Patience {
-    /// Gives up after `configured` without visible progress, until it [grows](Patience::grow).
+    /// Starts with a limit of `configured` without visible progress. The limit can [grow](Patience::grow).
     pub fn new(configured: Duration) -> Patience {
         Patience { configured, current: watch::Sender::new(configured), allows_for_buffers: false }
     }
 
-    /// Adds the configured wait once more for each MiB of a body that buffers may hide. That suits a sender that has no
-    /// other peer to turn to, and so gains nothing by giving up early.
+    /// Adds the limit once more for each MiB of a body that buffers may hide. This suits a sender that has no other
+    /// peer to turn to, and so gains nothing by giving up early.
     #[must_use]
     pub fn allowing_for_buffers(self) -> Patience {
         Patience { allows_for_buffers: true, ..self }
     }
 
-    /// Gives `request` its body, and runs `exchange` for as long as it makes progress.
+    /// Gives `request` its body, and runs `exchange` for as long as the upload makes progress.
     ///
     /// # Errors
-    /// If it makes none for too long.
+    /// If the upload makes no progress for too long.
     pub async fn send<T, E, F: Future<Output = Result<T, E>>>(
         &self,
         request: RequestBuilder,
@@ -88,7 +89,7 @@ impl Patience {
         }
     }
 
-    /// Waits longer from now on, because a body of this size has stalled.
+    /// Doubles the limit, up to a maximum, because a body of this size has stalled.
     pub fn grow(&self, bytes: usize) {
         let longest = self.configured + Duration::from_secs(bytes.div_ceil(BYTES_PER_SECOND_MIN) as u64);
         self.current.send_modify(|current| *current = longest.min(2 * *current));

@@ -11,19 +11,19 @@ const NEEDS_CONDITIONS: &str = "merging, `metlog delete`, saved reports and shar
 /// A way in which a store differs from what the warehouse needs.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Quirk {
-    /// It responds with 403 instead of 404.
+    /// The store responds with 403 instead of 404 for a missing object.
     #[error(
         "the store responds with 403 instead of 404 for a missing object, so that cannot be told from a denied read; \
          allow listing the whole bucket (s3:ListBucket without a prefix condition)"
     )]
     ForbidsMissing,
-    /// It writes although the condition in this header does not hold.
+    /// The store writes although the condition in this header does not hold.
     #[error("the store ignores the condition {0}, and overwrites objects; {NEEDS_CONDITIONS}")]
     IgnoresCondition(&'static str),
-    /// It fails a write with the condition in this header, for this reason.
+    /// The store fails a write with the condition in this header, for this reason.
     #[error("the store rejects writes with the condition {0}; {NEEDS_CONDITIONS}: {1}")]
     RejectsCondition(&'static str, String),
-    /// A listing lacks an object that has just been written, or has one that has just been deleted.
+    /// A listing lacks an object that has just been written, or has an object that has just been deleted.
     #[error("the store's listings do not show each write and delete at once, so queries can miss rows or repeat them")]
     StaleListings,
     /// A copy within the store fails or has other content, for this reason.
@@ -33,9 +33,9 @@ pub enum Quirk {
     CannotCopy(String),
 }
 
-/// Tries a store that is known to allow writing and deleting, with two objects in `_probe`.
+/// Probes a store with two temporary objects in `_probe`. The store must be known to allow writing and deleting.
 ///
-/// Offsets, delimiters, paging and bulk deletes are not tried here: the store's client checks those as it uses them.
+/// Offsets, delimiters, paging and bulk deletes are not probed here, because the store's client checks them during use.
 #[boxed]
 pub async fn quirks(store: &Store) -> Vec<Quirk> {
     if store.folder.is_some() {
@@ -47,13 +47,13 @@ pub async fn quirks(store: &Store) -> Vec<Quirk> {
     let is_forbidden = matches!(store.objects.get(&path).await, Err(Error::PermissionDenied { .. }));
     let conditions = try_conditions(store, &path).await.err();
     let others = if conditions.is_none() { try_copy_and_listings(store, &directory, &path, &copy).await } else { None };
-    // The check of permissions reports a store that does not delete.
+    // A failed delete is reported by the separate check of permissions.
     let _ = store.objects.delete(&path).await;
     is_forbidden.then_some(Quirk::ForbidsMissing).into_iter().chain(conditions).chain(others).collect()
 }
 
-/// Copies the object at `path`, and deletes the copy. A listener's credentials need not allow reading or listing, so
-/// a request that is denied shows nothing.
+/// Copies the object at `path`, deletes the copy, and checks that listings show both changes. A listener's credentials
+/// need not allow reading or listing, so a denied request is not a quirk.
 async fn try_copy_and_listings(store: &Store, directory: &Path, path: &Path, copy: &Path) -> Option<Quirk> {
     let read = async |path: &Path| store.objects.get(path).await?.bytes().await;
     let is_listed = async || {
@@ -76,7 +76,7 @@ async fn try_copy_and_listings(store: &Store, directory: &Path, path: &Path, cop
 }
 
 async fn try_conditions(store: &Store, path: &Path) -> Result<(), Quirk> {
-    // Each has its own content, because an entity tag may be a hash of that.
+    // Each write has different content, because an ETag may be a hash of the content.
     let put = |content: &'static str, mode: PutMode| store.objects.put_opts(path, content.into(), mode.into());
     let rejects = |header, error: Error| Quirk::RejectsCondition(header, error.to_string());
     let must_fail = |header, outcome| match outcome {

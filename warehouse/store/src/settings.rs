@@ -7,17 +7,18 @@ use object_store::gcp::GoogleConfigKey;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-/// How one kind of store is configured. Names are `object_store`'s; any of a setting's spellings matches.
+/// How one kind of store is configured. The names are `object_store`'s, and match any spelling of a setting.
 pub struct Rules {
     scheme: &'static str,
-    /// The prefix of its variables.
+    /// The prefix of the store's environment variables.
     prefix: &'static str,
     /// Standard variables that the client knows under another name.
     renamed: &'static [(&'static str, &'static str)],
     /// Settings that give the store's address, in the client's order of preference.
     addresses: &'static [&'static str],
-    /// The ways to authenticate, each with its settings; the first one selects it. The client has a fixed order of
-    /// preference among them, which would let a variable override an option.
+    /// The ways to authenticate, each as a list of settings whose first selects that way. If an option selects one way,
+    /// the variables of the other ways are dropped. Otherwise the client's fixed order of preference could let a
+    /// variable override an option.
     credentials: &'static [&'static [&'static str]],
 }
 
@@ -54,7 +55,7 @@ pub const AZ: Rules = Rules {
 /// Variables that choose an identity for AWS's own tools, but that the client does not read.
 const PROFILE_VARIABLES: [&str; 4] =
     ["AWS_PROFILE", "AWS_DEFAULT_PROFILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE"];
-/// Settings that the client skips unless the second is there too.
+/// Pairs of settings of which the client ignores the first unless the second is set too.
 const PAIRS: [(&str, &str); 3] = [
     ("aws_role_arn", "aws_web_identity_token_file"),
     ("aws_web_identity_token_file", "aws_role_arn"),
@@ -82,7 +83,7 @@ pub fn is_location(option: &str) -> bool {
     is_among(option, |rules| [rules.addresses, LOCATIONS].concat())
 }
 
-/// True if some kind of store takes the option for a spelling of one of its `names`.
+/// True if, for some kind of store, `option` is a spelling of one of the settings that `names` returns.
 fn is_among(option: &str, names: fn(&Rules) -> Vec<&'static str>) -> bool {
     fn has<K: FromStr + PartialEq>(names: &[&str], option: &str) -> bool {
         let Ok(wanted) = option.to_ascii_lowercase().parse::<K>() else { return false };
@@ -93,8 +94,8 @@ fn is_among(option: &str, names: fn(&Rules) -> Vec<&'static str>) -> bool {
         || has::<AzureConfigKey>(&names(&AZ), option)
 }
 
-/// The named files with credentials that are read only when a store is opened. Those are Google's: the other clients
-/// read theirs again whenever a token expires.
+/// Returns the configured credential files that are read only when a store is opened. These are Google's: the other
+/// clients read their files again whenever a token expires.
 pub fn credential_files(
     options: &[(String, String)],
     environment: impl IntoIterator<Item = (String, String)>,
@@ -135,12 +136,13 @@ impl<K: FromStr + PartialEq> Settings<K> {
         Ok(settings)
     }
 
-    /// An empty variable counts as unset, as when a Compose file passes on one that the host lacks.
+    /// Reads the store's variables. An empty variable counts as unset, because a Compose file passes on an empty value
+    /// for a variable that the host lacks.
     fn from_environment(rules: &Rules, environment: impl IntoIterator<Item = (String, String)>) -> Settings<K> {
         let mut settings = Vec::new();
         for (name, value) in environment.into_iter().filter(|(_, value)| !value.is_empty()) {
             if let Some((_, option)) = rules.renamed.iter().find(|(variable, _)| *variable == name) {
-                // First, so that the variable with the client's own name wins.
+                // Insert at the front, so that a variable with the client's own name wins.
                 settings.splice(..0, option.parse().ok().map(|key| (key, value)));
             } else if name.starts_with(rules.prefix) {
                 register_option(&name, &value);
@@ -169,7 +171,8 @@ impl<K: FromStr + PartialEq> Settings<K> {
         }
     }
 
-    /// What is set for S3 but has no effect, so that requests are made as someone else.
+    /// Returns a warning for each S3 setting that has no effect, so that requests are made under an unexpected
+    /// identity.
     pub fn ignored_by_s3(&self, environment: &[(String, String)]) -> Vec<String> {
         let has = |name: &str| self.get(name).is_some();
         let source = if has("access_key_id") {
@@ -199,7 +202,7 @@ impl<K: FromStr + PartialEq> Settings<K> {
 
 #[cfg(test)]
 mod tests {
-    //! These inspect builders. Only the last test makes requests, to its own server.
+    //! These tests inspect builders. Only the last test makes requests, to a server that it starts.
     use crate::open::{azure_builder, gcs_builder, open_store, s3_builder, warnings};
     use axum::http::HeaderMap;
     use axum::routing::{get, put};
@@ -305,7 +308,7 @@ mod tests {
         let identity = format!("{server}/token");
         let options = [("account_name", "a"), ("endpoint", &server)];
         let environment = [("IDENTITY_ENDPOINT", &*identity)];
-        // Before any request: without these two, the client would turn to its default addresses.
+        // Check before any request: without these two settings, the client would contact its default addresses.
         assert_eq!(azure(&options, &environment, "msi_endpoint").as_ref(), Some(&identity));
         assert_eq!(azure(&options, &environment, "endpoint").as_ref(), Some(&server));
         let store = open_store("az://container", &owned(&options), owned(&environment)).unwrap();

@@ -1,13 +1,15 @@
-//! The memory that rows take. Arrow's own measures charge a slice for all that it is cut from, and count a buffer once
-//! for each column that shares it.
+//! Measures the memory that rows take.
+//!
+//! Arrow's own measures are too high for this purpose: they charge a slice for the whole array that it was cut from,
+//! and count a shared buffer once for each column.
 use arrow::array::{Array, AsArray, RecordBatch};
 
-/// The bytes of a batch's rows alone.
+/// Returns the bytes that a batch's rows use, without the unused parts of shared buffers.
 pub fn batch_bytes(batch: &RecordBatch) -> usize {
     batch.columns().iter().map(|column| slice_bytes(column.as_ref())).sum()
 }
 
-/// The bytes of an array's rows alone.
+/// Returns the bytes that an array's rows use, without the unused parts of shared buffers.
 pub fn slice_bytes(array: &dyn Array) -> usize {
     if let Some(list) = array.as_list_opt::<i32>() {
         items_bytes(list.value_offsets(), list.values().as_ref())

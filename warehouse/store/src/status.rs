@@ -1,4 +1,4 @@
-//! Removes credentials from the compactor's stored status, where earlier releases recorded errors as they were.
+//! Removes credentials from the compactor's stored status, in which earlier releases recorded errors unredacted.
 use crate::Store;
 use crate::checksum::{add_to_json, check_json};
 use crate::secret::redact;
@@ -7,7 +7,8 @@ use serde_json::Value;
 
 const KEY: &str = "catalog/status.json";
 
-/// Rewrites the status if its error has a credential, unless a compactor replaces it meanwhile.
+/// Rewrites the stored status if its error contains a credential. The write is conditional, so a newer status from a
+/// compactor is never overwritten.
 ///
 /// # Errors
 /// If the status cannot be read or written.

@@ -1,14 +1,21 @@
-//! Notes of what a listener has stored, so that an object is missed even if it is lost before any pass has listed it.
+//! Notes of what a listener has stored, so that the loss of an object is noticed even before any pass has listed it.
 //!
-//! A note is an empty object, `<listener>-<segment>-<table>@<hour>-…`, that is written after the objects that it names.
-//! A compactor deletes it once the catalog expects them all.
+//! A note is an empty object whose name lists the objects of one segment. Hours are counted from 1970:
+//!
+//! ```text
+//! _owners/.stored/web-7-messages@490000-metrics@490000    segment 7 of `web` has objects in two tables
+//! ```
+//!
+//! The listener writes the note after the objects. A compactor deletes the note once the catalog expects all the
+//! objects.
 use metlog_model::object_path::{ObjectPath, Partition, is_listener_name};
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, TIMESTAMP_END};
 
-/// The directory of the notes. It cannot clash with a listener's claim, since no listener's name begins with a dot.
+/// The directory of the notes. The name cannot clash with a listener's claim, since no listener's name begins with a
+/// dot.
 pub const DIRECTORY: &str = "_owners/.stored";
-/// A note's name lists at most this many places, which keeps it within what file systems allow.
+/// A note lists at most this many objects, which keeps its name within the length that file systems allow.
 const PLACES_MAX: usize = 6;
 const UNKNOWN: &str = "unknown";
 
@@ -21,7 +28,8 @@ pub fn keys(listener: &str, segment: u64, places: &[(Table, Partition)]) -> Vec<
     names.map(|places| format!("{DIRECTORY}/{listener}-{segment}{places}")).collect()
 }
 
-/// The objects that a note's file name lists; `None` if it is no note, or has a table of a newer release.
+/// Parses a note's file name into the listed objects. Returns `None` for any other name, and for a note that names a
+/// table of a newer release.
 pub fn objects(name: &str) -> Option<Vec<ObjectPath>> {
     let mut parts = name.split('-');
     let listener = parts.next().filter(|name| is_listener_name(name))?;

@@ -1,4 +1,4 @@
-//! The checksum of an Avro container file: the first entry of its header, with the CRC32C of all that follows it.
+//! The checksum of an Avro container file. The first metadata entry of the header holds the CRC32C of all later bytes.
 use super::{Damage, Integrity};
 use bytes::Bytes;
 
@@ -10,19 +10,19 @@ fn entry(rest: &[u8]) -> Vec<u8> {
     [&ENTRY[..], format!("{:08x}", crc32c::crc32c(rest)).as_bytes()].concat()
 }
 
-/// A finished file with a checksum.
+/// Adds a checksum to a finished Avro file.
 ///
 /// # Errors
-/// If it is not Avro.
+/// If the file is not Avro.
 pub fn add_to_avro(file: &[u8]) -> Result<Bytes, Damage> {
     let rest = file.strip_prefix(MAGIC).ok_or(Damage::NotAvro)?;
     Ok([&MAGIC[..], &entry(rest), rest].concat().into())
 }
 
-/// Checks a stored file.
+/// Checks a stored Avro file against its checksum.
 ///
 /// # Errors
-/// If it does not match its checksum, or does not begin like Avro.
+/// If the file does not match its checksum, or does not begin like Avro.
 pub fn check_avro(file: &[u8]) -> Result<Integrity, Damage> {
     let header = file.strip_prefix(MAGIC).and_then(|header| header.split_at_checked(ENTRY.len() + 8));
     let (stored, rest) = header.ok_or(Damage::NotAvro)?;

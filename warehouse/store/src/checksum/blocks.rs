@@ -1,4 +1,5 @@
-//! The checksums of a Parquet object, which lie before its footer, where no offset points.
+//! The checksums of a Parquet object. They lie just before the footer, where no offset points, so other readers skip
+//! them.
 //!
 //! ```text
 //! body      `PAR1`, pages, Bloom filters, page index, and whatever else precedes the checksums
@@ -7,8 +8,9 @@
 //! footer    Parquet's own, with its length and `PAR1`
 //! ```
 //!
-//! Numbers are little-endian. Parquet's page checksums would cover neither headers, indexes nor the footer. The footer
-//! does not mention these, because programs that rewrite a file copy its key-values.
+//! Numbers are little-endian. Parquet's own page checksums would cover neither headers, indexes nor the footer. The
+//! footer does not refer to the table, because a program that rewrites the file would copy the footer's key-values, and
+//! leave a stale reference.
 use super::footer::Footer;
 use super::{Damage, Integrity};
 use bytes::Bytes;
@@ -18,10 +20,11 @@ use parquet::errors::ParquetError;
 use std::borrow::Cow;
 use std::ops::Range;
 
-/// A read is rounded out to whole blocks, and the table takes a 2,048th of the object.
+/// The bytes that one checksum covers. A read is rounded out to whole blocks, and the table takes 1/2,048 of the
+/// object.
 const BLOCK_BYTES: u64 = 8 << 10;
-/// The bytes that name the format of the checksums. Anything that matches half of them counts as a damaged mark, so
-/// another format needs a very different one.
+/// The bytes that name the format of the checksums. Any bytes that match half of the mark count as a damaged mark, so
+/// another format needs a very different mark.
 const MARK: &[u8; 16] = b"metlog:crc32c:1\0";
 const CHECKSUM_BYTES: u64 = 4;
 const LOCATOR_BYTES: u64 = 8 + CHECKSUM_BYTES + MARK.len() as u64;
@@ -29,7 +32,8 @@ const MAGIC: &[u8; 4] = b"PAR1";
 /// The footer's length, and the magic number.
 const ENDING_BYTES: u64 = 8;
 
-/// What checks ranges of one object. For an object without checksums, which is the default, every range passes.
+/// The checksums of one object, with which any range can be checked. The default stands for an object without
+/// checksums, and lets every range pass.
 #[derive(Debug, Clone, Default)]
 pub struct Checksums(Option<Blocks>);
 
@@ -42,16 +46,16 @@ struct Blocks {
     of_rest: u32,
 }
 
-/// What the last bytes of an object tell.
+/// The outcome of checking the last bytes of an object.
 #[derive(Debug)]
 pub enum Tail {
-    /// They hold its footer, and are intact.
+    /// The bytes hold the whole footer, and are intact.
     Checked(Checksums),
-    /// The footer is longer. A tail from this place on is enough.
+    /// The bytes do not hold the whole footer. The caller must read again from this offset.
     StartsAt(u64),
 }
 
-/// Where the tail of an object starts that has its checksums, and this many of the last bytes besides them.
+/// Returns the offset from which to read an object of this size, to get the last `bytes` bytes plus the checksums.
 pub fn tail_start(size: u64, bytes: u64) -> u64 {
     let start = size.saturating_sub(bytes.max(ENDING_BYTES).saturating_add(table_bytes(size) + LOCATOR_BYTES));
     start - start % BLOCK_BYTES
@@ -61,13 +65,13 @@ fn table_bytes(body_size: u64) -> u64 {
     body_size.div_ceil(BLOCK_BYTES) * CHECKSUM_BYTES
 }
 
-/// The size of the footer and its ending, according to the ending.
+/// Returns the size of the footer including its ending, as the ending states it.
 fn footer_bytes(tail: &[u8]) -> Result<u64, Damage> {
     let length = tail.strip_suffix(MAGIC).and_then(|rest| rest.last_chunk()).ok_or(Damage::NoFooter)?;
     Ok(u64::from(u32::from_le_bytes(*length)) + ENDING_BYTES)
 }
 
-/// The bytes before the footer, and the footer without its ending.
+/// Splits a tail into the bytes before the footer, and the footer without its ending.
 fn split_footer(tail: &[u8]) -> Result<(&[u8], &[u8]), Damage> {
     let start = (tail.len() as u64).checked_sub(footer_bytes(tail)?).ok_or(Damage::NoFooter)?;
     Ok(tail[..tail.len() - ENDING_BYTES as usize].split_at(start as usize))
@@ -81,7 +85,7 @@ impl Checksums {
     /// Checks the last bytes of an object of this size, which must begin at a [`tail_start`].
     ///
     /// # Errors
-    /// If they are damaged.
+    /// If the bytes are damaged.
     pub fn of_tail(tail: &[u8], size: u64) -> Result<Tail, Damage> {
         let found = Checksums::of_footer(tail, size)?;
         if let Tail::Checked(checksums) = &found {
@@ -90,11 +94,11 @@ impl Checksums {
         Ok(found)
     }
 
-    /// Checks the footer and the checksums in an object's last bytes. Unlike [`Checksums::of_tail`], it does not check
-    /// the blocks of the body that those bytes include.
+    /// Checks the footer and the table of checksums in an object's last bytes, but not the blocks of the body that
+    /// `tail` includes.
     ///
     /// # Errors
-    /// If those are damaged.
+    /// If the footer or the table is damaged.
     pub fn of_footer(tail: &[u8], size: u64) -> Result<Tail, Damage> {
         let start = size.checked_sub(tail.len() as u64).ok_or(Damage::NoFooter)?;
         let footer_bytes = footer_bytes(tail)?;
@@ -105,7 +109,7 @@ impl Checksums {
         }
         let (before, footer) = split_footer(tail)?;
         if !ends_in_mark(before) {
-            // A wrong length hides the mark, but then this is no footer.
+            // A damaged footer length also hides the mark, but the supposed footer then fails to parse.
             return Footer::parse(footer).map(|_| Tail::Checked(Checksums(None))).ok_or(Damage::NoFooter);
         }
         let damage = Damage::Mismatch { start: footer_start.saturating_sub(LOCATOR_BYTES), end: size };
@@ -119,12 +123,12 @@ impl Checksums {
         }
     }
 
-    /// What a range that passes the check is known to be: verified, or merely without a checksum.
+    /// Whether a range that passes the check has been verified, or merely has no checksum.
     pub fn integrity(&self) -> Integrity {
         if self.0.is_some() { Integrity::Verified } else { Integrity::NoChecksum }
     }
 
-    /// The bytes to read so that a range can be checked.
+    /// Rounds a range out to whole blocks, which are the bytes that must be read to check the range.
     pub fn cover(&self, range: &Range<u64>) -> Range<u64> {
         match &self.0 {
             Some(blocks) if !range.is_empty() => blocks.at(range.start).0.start..blocks.at(range.end - 1).0.end,
@@ -135,7 +139,7 @@ impl Checksums {
     /// Checks the bytes of a [`Checksums::cover`], which start at `start`.
     ///
     /// # Errors
-    /// If they are damaged.
+    /// If the bytes are damaged.
     pub fn check(&self, mut start: u64, mut bytes: &[u8]) -> Result<(), Damage> {
         let Some(blocks) = &self.0 else { return Ok(()) };
         while !bytes.is_empty() {
@@ -149,14 +153,15 @@ impl Checksums {
         Ok(())
     }
 
-    /// The memory that it holds.
+    /// The memory that the checksums take, in bytes.
     pub fn memory_bytes(&self) -> usize {
         size_of::<Checksums>() + self.0.as_ref().map_or(0, |blocks| size_of_val(&*blocks.of_body))
     }
 }
 
 impl Blocks {
-    /// Decodes a tail that begins at `start` of its object, and has its footer at `footer_at`; `None` if it is damaged.
+    /// Decodes the checksums in a tail that begins at offset `start` of its object. `footer_at` is the footer's offset
+    /// in the tail. Returns `None` if the checksums or the footer are damaged.
     fn decode(tail: &[u8], start: u64, footer_at: usize) -> Option<Blocks> {
         let (covered, stored) = tail[..footer_at].split_at(footer_at.checked_sub(MARK.len())?).0.split_last_chunk()?;
         let (before, body_size) = covered.split_last_chunk()?;
@@ -172,7 +177,7 @@ impl Blocks {
         })
     }
 
-    /// The block that has a byte, and its checksum.
+    /// Returns the range and the checksum of the block that contains the offset `place`.
     fn at(&self, place: u64) -> (Range<u64>, u32) {
         if place >= self.body_size {
             return (self.body_size..self.size, self.of_rest);
@@ -182,10 +187,10 @@ impl Blocks {
     }
 }
 
-/// Checks a whole object.
+/// Checks a whole Parquet object against its checksums.
 ///
 /// # Errors
-/// If it is damaged, truncated or empty.
+/// If the object is damaged, truncated or empty.
 pub fn check_parquet(object: &[u8]) -> Result<Integrity, Damage> {
     Ok(Checksums::of_object(object)?.integrity())
 }
@@ -193,17 +198,18 @@ pub fn check_parquet(object: &[u8]) -> Result<Integrity, Damage> {
 /// A block of an object's body that does not match its checksum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DamagedBlock {
-    /// Its place in the object.
+    /// The block's range in the object.
     pub bytes: Range<u64>,
-    /// The one bit whose flipping makes it match again, if there is one, counted from the start of the object and from
-    /// the lowest bit of each byte. Damage of any other kind looks like that in one of 65,536 cases.
+    /// The single bit that must be flipped to make the block match again, if there is one. Bits are counted from the
+    /// start of the object, and from the lowest bit of each byte. Other damage looks like one flipped bit in 1 of
+    /// 65,536 cases.
     pub flipped_bit: Option<u64>,
 }
 
-/// The damaged blocks of a whole object; none if it has no checksums.
+/// Returns the damaged blocks of a whole object. An object without checksums has none.
 ///
 /// # Errors
-/// If its footer or its checksums are damaged, so that nothing can be said of its blocks.
+/// If the footer or the checksums are damaged, so that the blocks cannot be checked.
 pub fn damaged_blocks(object: &[u8]) -> Result<Vec<DamagedBlock>, Damage> {
     let Tail::Checked(Checksums(Some(blocks))) = Checksums::of_footer(object, object.len() as u64)? else {
         return Ok(Vec::new());
@@ -216,8 +222,10 @@ pub fn damaged_blocks(object: &[u8]) -> Result<Vec<DamagedBlock>, Damage> {
     Ok((0..blocks.body_size).step_by(BLOCK_BYTES as usize).filter_map(damaged).collect())
 }
 
-/// A CRC is linear: flipping a bit changes it by a value that depends only on how many bits follow, and within a block
-/// no two bits have the same value. Each step of the CRC's division gives the value of the next earlier bit.
+/// Finds the bit of a block whose flipping would change the block's CRC by `difference`.
+///
+/// A CRC is linear: flipping a bit changes the CRC by a value that depends only on how many bits follow, and within a
+/// block no two bits have the same value. Each step of the CRC's division gives the value of the next earlier bit.
 fn flipped_bit(block: &Range<u64>, difference: u32) -> Option<u64> {
     const POLYNOMIAL: u32 = 0x82f6_3b78;
     let mut change = 1_u32;
@@ -227,10 +235,10 @@ fn flipped_bit(block: &Range<u64>, difference: u32) -> Option<u64> {
     })
 }
 
-/// A finished Parquet file with checksums, and with these key-values in its footer, in place of any with the same keys.
+/// Adds checksums to a finished Parquet file. `key_values` are added to the footer, and replace any with the same keys.
 ///
 /// # Errors
-/// If it is not Parquet, or already has checksums and does not match them.
+/// If the file is not Parquet, or already has checksums and does not match them.
 pub fn add_to_parquet(object: impl Into<Vec<u8>>, key_values: &[(&str, &str)]) -> Result<Bytes, Damage> {
     let mut object = object.into();
     let (before, footer) = split_footer(&object)?;
@@ -247,21 +255,21 @@ pub fn add_to_parquet(object: impl Into<Vec<u8>>, key_values: &[(&str, &str)]) -
     table.extend((body_size as u64).to_le_bytes());
     let checksum = [&table[..], MARK, &footer].into_iter().fold(0, crc32c_append);
     let rest = [&table[..], &checksum.to_le_bytes(), MARK, &footer].concat();
-    // Growing as usual would double the memory of a large object.
+    // A `Vec`'s usual growth would double the memory of a large object.
     object.reserve_exact(rest.len());
     object.extend(rest);
     Ok(object.into())
 }
 
-/// The file that a writer has written, with checksums.
+/// Finishes a writer's file, and adds checksums.
 ///
 /// # Errors
-/// If its last rows cannot be encoded.
+/// If the last rows cannot be encoded.
 pub fn finish_parquet(writer: ArrowWriter<Vec<u8>>) -> Result<Bytes, ParquetError> {
     Ok(add_to_parquet(writer.into_inner()?, &[])?)
 }
 
-/// An object as a release without checksums would have written it. A damaged one stays as it is.
+/// Strips the checksums from an object. A damaged object is returned unchanged.
 pub fn without_checksums(object: &[u8]) -> Cow<'_, [u8]> {
     match (Checksums::of_object(object), split_footer(object)) {
         (Ok(Checksums(Some(blocks))), Ok((before, _))) => {
@@ -271,7 +279,7 @@ pub fn without_checksums(object: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
-/// The key-values in the footer of an object, or of a tail that has its footer. It compares no checksum.
+/// Returns the key-values in the footer of an object, or of a tail that has the footer. No checksum is compared.
 ///
 /// # Errors
 /// If there is no well-formed footer.

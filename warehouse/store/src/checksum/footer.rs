@@ -1,7 +1,7 @@
-//! Reads and edits the key-values of a Parquet footer, and leaves its other bytes as they are.
+//! Reads and edits the key-values of a Parquet footer, and leaves the footer's other bytes unchanged.
 //!
-//! A footer is a struct in Thrift's compact protocol. The `parquet` crate can only encode one anew, without the fields
-//! that it does not know, and panics on some damaged ones.
+//! A footer is a struct in Thrift's compact protocol. The `parquet` crate is not used here, because it can only encode
+//! a whole footer anew, drops unknown fields, and panics on some damaged footers.
 use metlog_model::wire::varint;
 
 const STOP: u8 = 0;
@@ -16,8 +16,8 @@ const BINARY: u8 = 8;
 const LIST: u8 = 9;
 const STRUCT: u8 = 12;
 
-/// The IDs and kinds of the version, the schema, the number of rows and the row groups. IDs are stored as differences, so
-/// only the kinds tell a footer from one that lacks its first field.
+/// The IDs and kinds of the required fields: the version, the schema, the number of rows and the row groups. IDs are
+/// stored as differences, so a footer that has lost its first field has valid IDs, and only the kinds reveal the loss.
 const REQUIRED: [(i16, u8); 4] = [(1, I32), (2, LIST), (3, I64), (4, LIST)];
 /// The field `key_value_metadata` of `FileMetaData`, and the fields of each of its items.
 const KEY_VALUES: i16 = 5;
@@ -65,7 +65,7 @@ impl<'b> Footer<'b> {
         (0..count).map(item).collect()
     }
 
-    /// Its bytes with these key-values, in place of any with the same keys.
+    /// Encodes the footer with the `added` key-values, which replace any with the same keys.
     pub(super) fn with_key_values(self, added: &[(&str, &str)]) -> Option<Vec<u8>> {
         let stored = self.key_values()?;
         let stored = stored.iter().map(|(key, value)| (key.as_str(), value.as_str()));
@@ -119,7 +119,7 @@ fn binary(text: &str) -> Vec<u8> {
     bytes
 }
 
-/// What is left to decode. Each method gives `None` if that is malformed.
+/// The bytes that are left to decode. Each method returns `None` if the bytes are malformed.
 struct Input<'b>(&'b [u8]);
 
 impl<'b> Input<'b> {
@@ -147,7 +147,7 @@ impl<'b> Input<'b> {
         Some((size, header & 0x0f))
     }
 
-    /// Shows each field of a struct to `visit`.
+    /// Decodes a struct, and passes each field to `visit`.
     fn fields(&mut self, depth: usize, visit: &mut dyn FnMut(Field<'b>)) -> Option<()> {
         let mut id: i16 = 0;
         loop {

@@ -1,7 +1,8 @@
-//! The checksum of a JSON document: a last line with the 32 bits of its CRC32C, as spaces for 0 and tabs for 1.
+//! The checksum of a JSON document: a last line with the 32 bits of the document's CRC32C, as spaces for 0 and tabs for
+//! 1.
 //!
-//! A field would not fit into an array or a map, and a program that edits the document would keep it, stale. White space
-//! is skipped by every parser, and dropped by every rewrite.
+//! A checksum field would not fit into an array or a map, and would go stale if a program edited the document. White
+//! space is skipped by every parser, and dropped by every rewrite.
 use super::{Damage, Integrity};
 use bytes::Bytes;
 use serde::Serialize;
@@ -10,15 +11,15 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 /// Why a stored document cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum JsonError {
-    /// It is malformed, or of another format.
+    /// The document is malformed, or of another format.
     #[error(transparent)]
     Unexpected(#[from] serde_json::Error),
-    /// It does not match its checksum.
+    /// The document does not match its checksum.
     #[error(transparent)]
     Damaged(#[from] Damage),
 }
 
-/// A document with a checksum. Its maps must have texts or numbers as keys.
+/// Serializes a value as JSON with a checksum. Any maps in the value must have strings or numbers as keys.
 pub fn encode_json(value: &impl Serialize) -> Bytes {
     add_to_json(serde_json::to_vec(value).unwrap_or_default())
 }
@@ -26,7 +27,7 @@ pub fn encode_json(value: &impl Serialize) -> Bytes {
 /// Parses and checks a stored document.
 ///
 /// # Errors
-/// If it is damaged, or of another format.
+/// If the document is damaged, or of another format.
 pub fn decode_json<T: DeserializeOwned>(stored: &[u8]) -> Result<T, JsonError> {
     let value = serde_json::from_slice(stored)?;
     check_json(stored)?;
@@ -39,7 +40,7 @@ fn line(document: &[u8]) -> impl Iterator<Item = u8> + use<> {
     [b'\n'].into_iter().chain(bits).chain([b'\n'])
 }
 
-/// The document with a checksum, in place of any white space at its end.
+/// Appends a checksum to a document, in place of any trailing white space.
 pub fn add_to_json(document: impl Into<Vec<u8>>) -> Bytes {
     let mut document = document.into();
     document.truncate(document.trim_ascii_end().len());
@@ -47,10 +48,10 @@ pub fn add_to_json(document: impl Into<Vec<u8>>) -> Bytes {
     document.into()
 }
 
-/// Checks a stored document, which can then be parsed as it is.
+/// Checks a stored document. The checksum need not be removed before parsing.
 ///
 /// # Errors
-/// If it does not match its checksum, or has none and is not JSON.
+/// If the document does not match its checksum, or has no checksum and is not JSON.
 pub fn check_json(stored: &[u8]) -> Result<Integrity, Damage> {
     let (document, space) = stored.split_at(stored.trim_ascii_end().len());
     if !space.contains(&b' ') && !space.contains(&b'\t') {

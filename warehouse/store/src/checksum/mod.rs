@@ -1,8 +1,9 @@
 //! The checksums of stored objects, in places that other engines and earlier releases skip.
 //!
-//! They are added to finished bytes, so they depend on no encoder, and equal bytes get equal checksums.
+//! Checksums are added to finished bytes, so they depend on no encoder, and equal bytes get equal checksums.
 //!
-//! **Invariant.** No flipped bit makes an object with checksums pass, not even as one without them.
+//! **Invariant.** An object with checksums never passes the check with one flipped bit, not even by being mistaken for
+//! an object without checksums.
 mod avro;
 mod blocks;
 mod footer;
@@ -22,30 +23,30 @@ use parquet::errors::ParquetError;
 /// What is known of an object in which no damage was found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Integrity {
-    /// It matches its checksums.
+    /// The object matches its checksums.
     Verified,
-    /// An earlier release or another program wrote it. If it is Parquet or JSON, its footer or text is well formed.
+    /// An earlier release or another program wrote the object. A Parquet footer or a JSON text is at least well formed.
     NoChecksum,
 }
 
 /// What is wrong with an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Damage {
-    /// Some of its bytes have changed.
+    /// Some of the object's bytes have changed.
     #[error("bytes {start} to {end} do not match their checksum")]
     Mismatch {
         /// The first byte that the checksum covers.
         start: u64,
-        /// The byte after the last.
+        /// The first byte after the range that the checksum covers.
         end: u64,
     },
-    /// It is truncated, or its footer is malformed.
+    /// The Parquet object is truncated, or its footer is malformed.
     #[error("it does not end in a Parquet footer")]
     NoFooter,
-    /// It is truncated or malformed.
+    /// The JSON document is truncated or malformed.
     #[error("it is not valid JSON")]
     NotJson,
-    /// It is truncated, or its first bytes have changed.
+    /// The Avro file is truncated, or its first bytes have changed.
     #[error("it does not begin with an Avro header")]
     NotAvro,
 }

@@ -36,7 +36,7 @@ fn checked(tail: &[u8], size: u64) -> Checksums {
     }
 }
 
-/// Shows `check` the bytes with each of these bits flipped in turn.
+/// Calls `check` once for each of `bits`, with that bit flipped.
 fn flip_each(bytes: &[u8], bits: impl Iterator<Item = usize>, check: impl Fn(&[u8], usize)) {
     let mut bytes = bytes.to_vec();
     for bit in bits {

@@ -3,7 +3,7 @@ use parquet::basic::{Compression, ZstdLevel};
 use parquet::errors::ParquetError;
 use std::time::Duration;
 
-/// How objects are written. Where they go is a [`crate::Store`].
+/// How objects are written. A [`crate::Store`] says where objects go.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// zstd level, 1 to 22, or [`Config::SNAPPY`] or [`Config::LZ4`]. Level 1 compresses text to within a few percent of
@@ -11,8 +11,8 @@ pub struct Config {
     pub compression_level: i32,
     /// Rows per row group, the unit that a reader skips or reads.
     pub row_group_rows: usize,
-    /// Timeout for storing one object; exceeding it is a retryable error. An upload of 32 KiB or more to a remote store
-    /// is instead given up only when it stalls.
+    /// Timeout for storing one object, after which the write is retried. An upload of 32 KiB or more to a remote store
+    /// has no such limit, and is given up only when it stalls.
     pub put_timeout: Duration,
 }
 

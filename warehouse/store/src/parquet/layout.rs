@@ -18,13 +18,15 @@ const BOUND_BYTES_MAX: usize = 64;
 const DICTIONARY_BYTES_MAX: usize = 256 * 1024;
 /// The Bloom filter false positive rate.
 const BLOOM_FALSE_SHARE: f64 = 0.01;
-/// Initial capacity of a label's Bloom filter, in distinct values; it is later folded down to the size needed.
+/// Initial capacity of a label's Bloom filter, in distinct values. The filter is later folded down to the size needed.
 const LABEL_VALUES_MAX: u64 = 16 * 1024;
 /// Rows per page in multi-hour objects, so that readers can skip most of the object by time.
 const STRAY_PAGE_ROWS: usize = 1_024;
-/// Rows of a page in a table with a key. The rows of one key are scattered, and each costs a page of every column.
+/// Rows per page in a table with a key column. Pages are small because the rows of one key are scattered, and a lookup
+/// decodes a page of every column for each row.
 const KEYED_PAGE_ROWS: usize = 4 * 1_024;
-/// The dictionary of a key has room for all keys of a segment, so that a lookup decompresses each once, not once per row.
+/// The dictionary of a key column has room for all keys of a segment, so that a lookup decompresses each key once, not
+/// once per row.
 const KEY_DICTIONARY_BYTES_MAX: usize = 1_280 * 1024;
 
 /// An object's sort columns, as named in the table.
@@ -126,7 +128,7 @@ mod tests {
     use super::*;
     use metlog_model::table::Table;
 
-    /// Guarantees: each Parquet leaf of a table's columns gets its own encoding, never another leaf's.
+    /// Each Parquet leaf of a table's columns must get its own encoding, never another leaf's.
     #[test]
     fn every_leaf_has_its_encoding() {
         for table in Table::ALL {

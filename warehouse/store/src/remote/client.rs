@@ -1,5 +1,7 @@
-//! The store that callers get. Its errors have no credentials but keep their kinds, which callers branch on. Its
-//! listings, deletes and copies are complete when they return, whatever the store's habits.
+//! Wraps the client of a remote store, so that all stores behave alike.
+//!
+//! Errors lose their credentials but keep their kinds, which callers branch on. Listings, deletes and copies are
+//! complete when they return, even on a store that would otherwise leave some work undone.
 use super::listings::{Offsets, list_level};
 use super::retry::Retries;
 use crate::class::mentions;
@@ -25,7 +27,7 @@ const CONCURRENT_BULKS: usize = 20;
 const TRANSIENT_CODES: [&str; 6] =
     ["code: InternalError", "code: SlowDown", "code: ServiceUnavailable", "code: 429", "code: 500", "code: 503"];
 
-/// The error with its causes as one text, without credentials.
+/// Flattens the causes of an error into one text without credentials. The error keeps its kind.
 pub fn redacted(mut error: Error) -> Error {
     if let Error::Generic { source, .. }
     | Error::NotFound { source, .. }
@@ -41,11 +43,11 @@ pub fn redacted(mut error: Error) -> Error {
     error
 }
 
-/// The client of a remote store. It can be replaced by one with other credentials while the store is in use.
+/// The client of a remote store. The inner client can be replaced while the store is in use, to renew credentials.
 pub struct Remote {
     client: RwLock<Arc<dyn ObjectStore>>,
     offsets: Arc<Offsets>,
-    /// True for Azure, whose copies may still be pending when it responds.
+    /// True for Azure, where a copy may still be pending when the response arrives.
     copies_in_background: bool,
 }
 
@@ -54,7 +56,8 @@ impl Remote {
         Remote { client: RwLock::new(client), offsets: Arc::default(), copies_in_background }
     }
 
-    /// Makes all later requests as `other` does. Those in progress, uploads included, keep their credentials.
+    /// Uses the client of `other` for all later requests. Requests in progress, uploads included, keep their
+    /// credentials.
     pub fn replace(&self, other: &Remote) {
         let client = other.client();
         *self.client.write() = client;
@@ -65,7 +68,7 @@ impl Remote {
     }
 }
 
-/// Deletes objects, and tries those again that the store could not delete for the moment.
+/// Deletes objects in bulk, and retries the keys for which the store reports a transient error.
 async fn delete_all(client: Arc<dyn ObjectStore>, paths: Vec<Result<Path>>) -> Vec<Result<Path>> {
     let mut pending: Vec<(usize, Path)> =
         paths.iter().enumerate().filter_map(|(at, path)| Some((at, path.as_ref().ok()?.clone()))).collect();
@@ -74,7 +77,7 @@ async fn delete_all(client: Arc<dyn ObjectStore>, paths: Vec<Result<Path>>) -> V
     loop {
         let sent: Vec<Result<Path>> = pending.iter().map(|(_, path)| Ok(path.clone())).collect();
         let results: Vec<Result<Path>> = client.delete_stream(stream::iter(sent).boxed()).collect().await;
-        // A request that fails as a whole gives one error for all its keys, and has had its retries.
+        // A request that fails as a whole gives one error for all keys, and the transport has already retried it.
         if results.len() != pending.len() {
             return outcomes.into_iter().filter(Result::is_err).chain(results).collect();
         }
@@ -88,7 +91,7 @@ async fn delete_all(client: Arc<dyn ObjectStore>, paths: Vec<Result<Path>>) -> V
     }
 }
 
-/// Waits while the target of a copy is empty, as it is in Azure until the copy is finished.
+/// Waits while the target of a copy is empty. In Azure, the target stays empty until the copy is finished.
 async fn wait_for_copy(client: &dyn ObjectStore, from: &Path, to: &Path) -> Result<()> {
     let mut retries = Retries::new();
     while client.head(to).await?.size == 0 && client.head(from).await?.size > 0 {
@@ -100,7 +103,7 @@ async fn wait_for_copy(client: &dyn ObjectStore, from: &Path, to: &Path) -> Resu
     Ok(())
 }
 
-/// The client's own output has its keys.
+/// Omits the inner client, whose own `Debug` output includes secret keys.
 impl fmt::Debug for Remote {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Remote").finish_non_exhaustive()

@@ -1,7 +1,8 @@
 //! Deletes objects one by one on a store that lacks S3's `DeleteObjects` or Azure's Blob Batch.
 //!
-//! `object_store` sends even a single delete as such a bulk request, and has no switch for that. So a request that the
-//! store does not understand is taken apart here, and gets the response that the store would have given.
+//! `object_store` sends even a single delete as a bulk request, and has no option to turn that off. So if the store
+//! does not understand a bulk request, this module sends one `DELETE` for each key, and makes up the bulk response that
+//! `object_store` expects.
 use futures::{StreamExt, stream};
 use object_store::CredentialProvider;
 use object_store::aws::{AwsAuthorizer, AwsCredential};
@@ -12,20 +13,23 @@ use reqwest::{Method, StatusCode};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-/// The client sends up to 20 bulk requests at a time.
+/// The single deletes in flight for one bulk request. The number is low because the client sends up to 20 bulk requests
+/// at a time.
 const CONCURRENT_DELETES: usize = 4;
-/// How stores reject a request that they do not have. A missing permission would be missing for single deletes too.
+/// The statuses with which stores reject an operation that they do not implement. 403 is not among these, because
+/// single deletes would lack the permission too.
 const UNSUPPORTED: [u16; 6] = [400, 404, 405, 409, 411, 501];
-/// What S3's signatures escape in a key.
+/// The characters that S3's signatures escape in a key.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 const XML_ENTITIES: [(&str, &str); 5] =
     [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&apos;", "'"), ("&amp;", "&")];
-/// The client takes every object for deleted that a response does not list as failed.
+/// A successful response for any set of keys: the client counts every key as deleted that is not listed as failed.
 const S3_DELETED: &str = "<DeleteResult><Deleted><Key>all</Key></Deleted></DeleteResult>";
 const AZURE_DELETED: &str =
     "--all\r\nContent-ID: 0\r\n\r\nHTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n--all--\r\n";
 
-/// The source of an S3 store's credentials, which has a client of its own and so must not be kept alive by one.
+/// The source of an S3 store's credentials. The reference is weak because the source owns an HTTP client, which would
+/// otherwise keep the source alive in a cycle.
 pub type S3Signer = Weak<dyn CredentialProvider<Credential = AwsCredential>>;
 
 #[derive(Debug, Clone, Copy)]
@@ -64,7 +68,8 @@ impl Deletes {
         Deletes { signer, lacks_bulk: AtomicBool::new(false) }
     }
 
-    /// Sends any request.
+    /// Sends a request, and falls back to single deletes if the request is a bulk delete that the store does not
+    /// support.
     pub async fn execute(&self, client: &HttpClient, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let kind = match request.uri().query().filter(|_| request.method() == Method::POST) {
             Some("delete") => Bulk::S3,
@@ -94,7 +99,8 @@ impl Deletes {
         Ok(response)
     }
 
-    /// The deletes are signed if the bulk request is, and for its region.
+    /// Turns an S3 bulk request into single deletes. If the bulk request is signed, the deletes are signed for the same
+    /// region.
     async fn s3_deletes(&self, bulk: &HttpRequest) -> Result<Vec<HttpRequest>, HttpError> {
         // `AWS4-HMAC-SHA256 Credential=KEY/DATE/REGION/s3/aws4_request, …`
         let scope = bulk.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.split(',').next());
@@ -119,7 +125,8 @@ impl Deletes {
     }
 }
 
-/// The parts of a batch are complete requests, each with its own authorization.
+/// Turns an Azure batch into single deletes. The parts of a batch are complete requests, each with its own
+/// authorization.
 fn azure_deletes(batch: &HttpRequest) -> Result<Vec<HttpRequest>, HttpError> {
     let (container, body) = target_and_body(batch);
     let own_path = batch.uri().path().trim_end_matches('/');
@@ -141,7 +148,7 @@ fn azure_deletes(batch: &HttpRequest) -> Result<Vec<HttpRequest>, HttpError> {
     body.split("\r\nDELETE ").skip(1).map(of_part).collect()
 }
 
-/// Sends one delete. Returns its response unless the object is gone.
+/// Sends one delete. Returns `None` if the object is gone afterwards, or else the response.
 async fn failure_of(client: HttpClient, delete: HttpRequest) -> Result<Option<HttpResponse>, HttpError> {
     let (head, body) = client.execute(delete).await?.into_parts();
     let body = body.bytes().await?;

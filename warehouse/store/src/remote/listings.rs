@@ -1,9 +1,9 @@
 //! Makes listings mean the same on every store, or fail.
 //!
 //! Stores differ most in listings from an offset. SeaweedFS skips a directory that the offset names, Google's and
-//! Azure's stores may include the offset itself, some ignore it, and OneLake has returned nothing at all. So an offset
-//! is sent only once the store has shown, on the same directory, that it leaves out no later key. That probe only
-//! lists, so it works with any credentials.
+//! Azure's stores may include the offset itself, some stores ignore the offset, and OneLake has returned nothing at
+//! all. So an offset is sent only once a probe of the same directory has shown that the store leaves out no later key.
+//! The probe only lists, and so needs no further permissions.
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::{DELIMITER, Path};
@@ -15,11 +15,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A directory with fewer objects is listed whole, which costs no more than listing a part of it.
+/// A directory with fewer objects is listed whole, which costs no more than a listing from an offset.
 const SAMPLE_OBJECTS: usize = 100;
-/// The probe looks for the keys of its sample among this many.
+/// The probe fails unless the keys of its sample appear among this many listed objects.
 const PROBED_OBJECTS_MAX: usize = 1_000;
-/// A failed probe is repeated after this long, because a key that was deleted meanwhile also fails it.
+/// A failed probe is repeated after this long, because a probe also fails if a key is deleted while it runs.
 const DISTRUST_TIME: Duration = Duration::from_secs(10 * 60);
 
 type Listing = BoxStream<'static, Result<ObjectMeta>>;
@@ -69,8 +69,8 @@ impl Offsets {
     }
 }
 
-/// Tries each kind of offset that callers use, on keys that a plain listing has shown: one among files, one between
-/// directories, and one inside a directory that does not exist.
+/// Checks whether listings from an offset return the later keys of `sample`, which is from a plain listing. Each kind
+/// of offset that callers use is tried: among files, between directories, and inside a directory that does not exist.
 async fn probe(client: &dyn ObjectStore, directory: &Path, sample: Vec<ObjectMeta>) -> Verdict {
     let keys: BTreeSet<Path> = sample.into_iter().map(|object| object.location).collect();
     let distrusted = Verdict::Distrusted { until: Instant::now() + DISTRUST_TIME };
@@ -105,7 +105,8 @@ fn just_before(offset: &Path) -> Path {
     Path::parse(text).unwrap_or_default()
 }
 
-/// Lists the objects after `offset` without sending it, and skips the directories that lie wholly before it.
+/// Lists the objects after `offset` for a store whose offsets are not trusted. Descends the directories, and skips any
+/// that lie wholly before the offset.
 fn walk(client: Arc<dyn ObjectStore>, directory: Path, offset: Path) -> Listing {
     let listings = async move {
         let ListResult { common_prefixes, objects } = list_level(&*client, Some(&directory)).await?;
@@ -139,8 +140,8 @@ pub async fn list_level(client: &dyn ObjectStore, directory: Option<&Path>) -> R
     Ok(ListResult { common_prefixes: directories.into_iter().collect(), objects })
 }
 
-/// What is wrong with a page of an S3 listing, if its reader would miss objects or never finish. `query` is the
-/// request's.
+/// Returns what is wrong with a page of an S3 listing, if the client would miss objects or never finish. `query` is the
+/// query string of the request.
 pub fn paging_fault(query: &str, page: &str) -> Option<&'static str> {
     let next = element(page, "NextContinuationToken").filter(|token| !token.is_empty());
     let mut parameters = url::form_urlencoded::parse(query.as_bytes());

@@ -1,5 +1,5 @@
-//! What is added to the client of a remote store: errors without credentials, retries by time, listings that mean the
-//! same everywhere, deletes on stores without bulk delete, and uploads over slow links.
+//! Additions to the client of a remote store: errors without credentials, retries for a limited time, listings that
+//! mean the same everywhere, deletes on stores without bulk delete, and uploads over slow links.
 mod client;
 mod deletes;
 mod listings;

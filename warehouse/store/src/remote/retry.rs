@@ -1,7 +1,7 @@
-//! Repeats a request for as long as the store asks for patience, within the caller's deadline.
+//! Retries a request that the store throttles or fails for the moment, within the caller's deadline.
 //!
-//! The client of `object_store` has one rule for all failures. Its two quick retries suit a store that cannot be
-//! reached, which should be reported at once, whereas a store that throttles needs seconds.
+//! The client of `object_store` has one rule for all failures. Two quick retries suit an unreachable store, which
+//! should be reported at once, but a store that throttles needs seconds.
 use metlog_runtime::backoff::Backoff;
 use std::cell::Cell;
 use std::time::Duration;
@@ -35,7 +35,7 @@ fn current_deadline() -> Option<Instant> {
     DEADLINE.try_with(|deadline| *deadline).ok().flatten()
 }
 
-/// Runs a write, and also returns whether any attempt at it may have taken effect without saying so.
+/// Runs a write. Also returns true if any attempt may have taken effect although it did not report success.
 pub async fn watch_for_doubt<T>(write: impl Future<Output = T>) -> (T, bool) {
     IS_IN_DOUBT.scope(Cell::new(false), async { (write.await, IS_IN_DOUBT.with(Cell::get)) }).await
 }
@@ -58,7 +58,8 @@ impl Retries {
         Retries { backoff: BACKOFF, end: None }
     }
 
-    /// Waits for the next attempt, for `at_least` if there is that much time. Returns false if the time is up.
+    /// Waits before the next attempt, for `at_least` or more if that much time is left. Returns false if the time is
+    /// up.
     pub async fn wait(&mut self, at_least: Duration) -> bool {
         let now = Instant::now();
         let end = *self.end.get_or_insert(now + RETRY_TIME);

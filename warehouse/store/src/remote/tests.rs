@@ -105,7 +105,7 @@ async fn store_without_bulk_delete_gets_single_deletes() {
     }
 }
 
-/// How a store answers a listing from an offset: whether it returns a key.
+/// Decides whether a mock store returns a key in a listing from an offset.
 type OffsetRule = fn(key: &str, offset: &str) -> bool;
 
 /// Six objects in each hour of two days, and one without an hour.
@@ -179,7 +179,7 @@ async fn retries_end_in_time_for_the_caller_to_get_the_stores_error() {
 
 #[tokio::test]
 async fn errors_fall_into_three_classes() {
-    // The key is the response.
+    // The requested key spells out the status and the error code to respond with.
     let (server, _) = serve(|request| {
         let (status, code) = request.uri().path().rsplit('/').next().unwrap().split_once('-').unwrap();
         (status.parse().unwrap(), format!("<Error><Code>{code}</Code></Error>"))

@@ -1,4 +1,6 @@
-//! The HTTP client beneath a remote store. Only here are short-lived credentials, such as a role's, ever seen.
+//! The HTTP client beneath a remote store, which retries transient failures and masks credentials in error responses.
+//!
+//! The masking happens here because no other layer sees short-lived credentials, such as an assumed role's.
 use super::deletes::{Deletes, S3Signer};
 use super::listings::paging_fault;
 use super::retry::{REWRITE_PAUSE, Retries, note_doubt};
@@ -17,14 +19,14 @@ use std::time::Duration;
 
 /// The statuses after which Amazon, Google and Microsoft all advise waiting and trying again.
 const TRANSIENT_STATUSES: [u16; 6] = [408, 429, 500, 502, 503, 504];
-/// The codes with which S3 says the same under other statuses: a conditional write has raced with another, or KMS
+/// S3's codes for transient failures that come with other statuses: a conditional write has raced with another, or KMS
 /// throttles.
 const TRANSIENT_CODES: [&str; 3] = ["ConditionalRequestConflict", "OperationAborted", "KMS.ThrottlingException"];
 
 /// Makes the clients for a store and for its source of credentials.
 #[derive(Debug, Clone, Default)]
 pub struct Connector {
-    /// Set once an S3 store is built.
+    /// The source of credentials for signing single deletes. Set once an S3 store is built.
     pub signer: Arc<OnceLock<S3Signer>>,
 }
 
@@ -67,7 +69,7 @@ impl HttpService for Transport {
                 note_doubt();
             }
             let (head, body) = response.into_parts();
-            // The status says more than a failure to read the rest.
+            // If the body cannot be read, the status is still more useful than the read error.
             let body = body.bytes().await.unwrap_or_default();
             let body = String::from_utf8_lossy(&body);
             let is_transient = TRANSIENT_STATUSES.contains(&head.status.as_u16())
@@ -79,15 +81,15 @@ impl HttpService for Transport {
     }
 }
 
-/// How long the store wants to be left alone. Google's responds with 429 to a second change of an object within a
-/// second.
+/// Returns how long the store wants the client to wait. Without `Retry-After`, a 429 for a write is taken to be
+/// Google's limit of one change to an object per second.
 fn requested_wait(request: &HttpRequest, status: StatusCode, headers: &HeaderMap) -> Duration {
     let seconds = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
     let is_rewrite = status == StatusCode::TOO_MANY_REQUESTS && !request.method().is_safe();
     seconds.map_or(if is_rewrite { REWRITE_PAUSE } else { Duration::ZERO }, Duration::from_secs)
 }
 
-/// Fails for a page of a listing that the client would take for the last one, or ask for again and again.
+/// Fails for a page of a listing that the client would wrongly take for the last page, or would request for ever.
 async fn check_paging(request: &HttpRequest, response: HttpResponse) -> Result<HttpResponse, HttpError> {
     let Some(query) = request.uri().query().filter(|query| query.contains("list-type=2")) else { return Ok(response) };
     let (head, body) = response.into_parts();

@@ -1,7 +1,8 @@
-//! Sends the requests that have a large body, for as long as they make progress.
+//! Sends requests with a large body, and limits only how long they may stall.
 //!
 //! The client of `object_store` limits the total time of a request, and does not show how much of a body has been sent.
-//! So these requests, which it has already signed, go through a second client with the same connection options.
+//! So a large request is signed by `object_store`, and then sent through a second client with the same connection
+//! options.
 use crate::patience::{Patience, Stalled};
 use http_body_util::BodyExt;
 use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse};
@@ -12,13 +13,14 @@ use std::io;
 use std::time::Duration;
 use tokio::sync::OnceCell;
 
-/// A body of this size or more has no time limit in all. A smaller one needs only a kilobyte a second.
+/// A body of this size or more has no limit on its total time. A smaller body meets the default limit at about a
+/// kilobyte a second.
 pub const UNHURRIED_BYTES_MIN: usize = 32 << 10;
 
 #[derive(Debug)]
 pub struct Uploads {
     options: ClientOptions,
-    /// Built for the first upload, since that loads the system's certificates, and readers never need it.
+    /// Built at the first upload, because building a client loads the system's certificates, and readers never upload.
     client: OnceCell<Client>,
     patience: Patience,
 }
@@ -60,7 +62,8 @@ fn build_client(options: &ClientOptions) -> reqwest::Result<Client> {
     builder.build()
 }
 
-/// The kind decides whether `object_store` repeats the request. The URL is left out, since it may hold a signature.
+/// Converts an error for `object_store`, which decides by the kind whether to retry. The URL is left out, since it may
+/// hold a signature.
 fn http_error(error: reqwest::Error) -> HttpError {
     let kind = if error.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Interrupted };
     HttpError::new(kind, error.without_url())
@@ -88,7 +91,7 @@ impl Uploads {
         let (mut head, body) = request.into_parts();
         let body = body.collect().await?.to_bytes();
         let length = body.len();
-        // It is set again together with the body.
+        // `Patience::send` sets this header again together with the body.
         head.headers.remove(CONTENT_LENGTH);
         let request = client.request(head.method, head.uri.to_string()).headers(head.headers);
         match self.patience.send(request, body, exchange).await {

@@ -1,8 +1,13 @@
-//! Keeps credentials out of errors and logs: the one place that decides what is a credential, and removes it.
+//! Keeps credentials out of errors and logs. This is the only module that decides what is a credential.
 //!
-//! Whatever takes a credential registers it for the whole process. Whatever turns a failure into text calls [`redact`],
-//! which removes the registered values wherever they appear, since a server may echo them. It also removes what looks
-//! like a credential, which covers those that another process, or an earlier release, has put into a text.
+//! Code that receives a credential registers it for the whole process. Code that turns a failure into text calls
+//! [`redact`], which removes the registered values wherever they appear, since a server may echo them. [`redact`] also
+//! removes anything that looks like a credential, because another process or an earlier release may have written the
+//! text:
+//!
+//! ```text
+//! GET /c/k?sp=r&sig=Ab1&x=1    becomes    GET /c/k?sp=r&sig=***&x=1
+//! ```
 mod shapes;
 #[cfg(test)]
 mod tests;
@@ -42,7 +47,7 @@ pub fn register_url(url: &str) {
     with_registry(|secrets| secrets.add_webhook(url));
 }
 
-/// The text without credentials.
+/// Returns the text with a mask in place of each registered or recognisable credential.
 pub fn redact(text: &str) -> String {
     shapes::mask(&REGISTERED.read().mask(text))
 }

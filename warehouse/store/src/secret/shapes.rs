@@ -1,14 +1,14 @@
-//! Credentials that are recognised by their place: in URLs, after `Bearer`, and in the error documents of S3.
+//! Masks credentials that are recognised by their context: in URLs, after `Bearer`, and in the error documents of S3.
 use super::MASK;
 use super::values::is_ordinary;
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
 
-/// Parameters that say what a request to a store was for.
+/// Query parameters that stay visible, because they show what a request to a store was for.
 const PUBLIC_PARAMETERS: &[&str] =
     &["comp", "delete", "delimiter", "list-type", "partNumber", "prefix", "restype", "uploads"];
 
-/// No match includes a quote or a backslash, so that JSON stays valid.
+/// The patterns of credentials. No match includes a quote or a backslash, so that masked JSON stays valid.
 const SHAPES: &str = r#"(?x)
     (?<url> [a-zA-Z][a-zA-Z0-9+]*:// [^\s"<>`\\]* [^\s"<>`\\:,.;)'] )
   | (?<scheme> (?-u:\b) (?:Bearer|Basic|SharedKey) \x20 ) (?<credential> [[:alnum:]+/=._~:-]+ )
@@ -35,7 +35,7 @@ impl UrlParts<'_> {
         let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + 3));
         let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
         let port = authority.rsplit_once(':').map(|(_, port)| port).filter(|port| !port.contains(['@', ']']));
-        // A bucket has no port, so there even digits are the start of a password.
+        // A bucket has no port, so in a bucket's URL even digits after a colon are the start of a password.
         let is_bucket = ["s3://", "s3a://", "gs://", "az://", "azure://"].contains(&scheme);
         let is_cut_in_password = port.is_some_and(|port| is_bucket || port.parse::<u16>().is_err());
         let (user, rest) = match if is_cut_in_password { rest } else { authority }.rfind('@') {
@@ -47,7 +47,7 @@ impl UrlParts<'_> {
     }
 }
 
-/// A warehouse's URL without a password or a query, which no store reads from there. The result is safe to show and store.
+/// Returns a warehouse's URL without a password or a query, which no store uses. The result is safe to show and store.
 pub fn without_credentials(url: &str) -> String {
     let UrlParts { scheme, user, location, .. } = UrlParts::of(url);
     match scheme {
@@ -64,7 +64,7 @@ fn mask_url(url: &str) -> String {
     let UrlParts { scheme, user, location, query } = UrlParts::of(url);
     let parameter = |parameter: &str| match parameter.split_once('=') {
         _ if parameter.split('=').next().is_some_and(|name| PUBLIC_PARAMETERS.contains(&name)) => parameter.to_owned(),
-        // What ends with `=` may be a token in Base64.
+        // A parameter that ends with `=` may be a token in Base64, and is then masked whole.
         Some((name, value)) if !value.trim_matches('=').is_empty() => format!("{name}={MASK}"),
         _ => MASK.to_owned(),
     };

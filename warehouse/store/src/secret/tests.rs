@@ -1,4 +1,4 @@
-//! What is removed from a text, and what stays.
+//! Tests of which parts of a text are masked as credentials, and which parts stay.
 use super::*;
 
 fn masked(add: impl Fn(&mut Secrets), text: &str) -> String {

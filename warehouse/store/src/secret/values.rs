@@ -1,4 +1,7 @@
-//! Known credentials: which parts of a setting are secret, and how to find them in a text that has encoded them.
+//! A set of known credentials: which parts of a setting are secret, and how to find them in a text.
+//!
+//! A server that echoes a credential often escapes it. So a credential is also searched for by its runs of letters and
+//! digits, with any punctuation in between: `Ab+c/d&e` is found in `Ab%2Bc%2Fd%26e` and in `Ab+c\/d&amp;e`.
 use super::MASK;
 use super::shapes::UrlParts;
 use base64::Engine;
@@ -6,25 +9,25 @@ use base64::prelude::BASE64_STANDARD;
 use percent_encoding::percent_decode_str;
 use regex::Regex;
 
-/// Shorter values are not searched for: they are in most texts.
+/// Shorter values are not searched for, because they occur in most texts.
 const BYTES_MIN: usize = 4;
 /// Shorter values are found only as whole words.
 const DISTINCT_BYTES: usize = 8;
 /// The longest run of lower-case letters that is taken for an ordinary word.
 const WORD_BYTES_MAX: usize = 15;
-/// How the names of options, headers and parameters with credentials end.
+/// The suffixes of the names of options, headers and parameters that hold credentials.
 #[rustfmt::skip]
 const SECRET_NAMES: &[&str] = &[
     "key", "key_base64", "key.pem", "token", "secret", "password", "passphrase", "sig", "auth", "authorization", "cookie",
     "assertion", "identity-header", "jaas.config", "oauthbearer.config",
 ];
-/// How the names of options end that say whose a credential is.
+/// The suffixes of the names of options that identify the owner of a credential.
 const IDENTITY_NAMES: &[&str] = &["key_id", "username"];
 const PUBLIC_HEADERS: &[&str] = &["accept", "content-type", "host", "user-agent"];
-/// Any run of characters besides letters and digits, as it is or as URLs, XML and JSON escape it.
+/// Matches any run of characters other than letters and digits, whether plain or escaped as in URLs, XML or JSON.
 const PUNCTUATION: &str = r"(?:%(?:25)?[[:xdigit:]]{2}|&#?[[:alnum:]]+;|\\u[[:xdigit:]]{4}|\\[nrt]|[^[:alnum:]])+";
 
-/// A set of credentials, longest first, so that one which contains another is removed whole.
+/// A set of credentials, longest first, so that a credential which contains another is masked whole.
 pub struct Secrets(Vec<String>);
 
 fn ends_with_any(name: &str, endings: &[&str]) -> bool {
@@ -32,7 +35,7 @@ fn ends_with_any(name: &str, endings: &[&str]) -> bool {
     endings.iter().any(|ending| name.ends_with(ending))
 }
 
-/// True for what is too short or too regular to be a generated credential: `v2`, `alerts`, `2022-11-02`.
+/// True for a value that is too short or too regular to be a generated credential: `v2`, `alerts`, `2022-11-02`.
 pub(super) fn is_ordinary(value: &str) -> bool {
     let is_word = value.len() <= WORD_BYTES_MAX && value.bytes().all(|byte| byte.is_ascii_lowercase());
     let is_date = value.find('-') == Some(4) && value.bytes().all(|byte| b"0123456789-:.TZ".contains(&byte));
@@ -57,7 +60,7 @@ impl Secrets {
         }
     }
 
-    /// Adds what may or may not be a credential.
+    /// Adds a value that may or may not be a credential, unless the value looks like an ordinary word or date.
     fn add_unless_ordinary(&mut self, value: &str) {
         if !is_ordinary(&decoded(value)) {
             self.add(value);
@@ -73,7 +76,8 @@ impl Secrets {
         } else if ends_with_any(name, IDENTITY_NAMES) {
             self.add_unless_ordinary(value);
         }
-        // A service account, even where its file's path was expected.
+        // Google's service account key is JSON. Check every option, since users also paste the key where a path is
+        // expected.
         if let Ok(serde_json::Value::Object(fields)) = serde_json::from_str(value) {
             self.add(value);
             fields.iter().for_each(|(name, field)| self.add_option(name, field.as_str().unwrap_or_default()));
@@ -143,7 +147,8 @@ fn mask_word(text: &str, secret: &str) -> String {
     masked + &text[done..]
 }
 
-/// Escaping leaves letters and digits as they are, so a pattern is compiled only for a text that has all of them.
+/// Masks the escaped forms of `secret`. Escaping leaves letters and digits unchanged, so the costly pattern is compiled
+/// only for a text that contains all the secret's alphanumeric runs.
 fn mask_escaped(text: String, secret: &str) -> String {
     let runs: Vec<&str> = secret.split(|c: char| !c.is_ascii_alphanumeric()).filter(|run| !run.is_empty()).collect();
     if runs.concat().len() < BYTES_MIN || !runs.iter().all(|run| text.contains(run)) {
