@@ -1,7 +1,14 @@
-//! A column of texts as a dictionary and a code for each row, so that a condition is tested once for each distinct value.
+//! A column of texts as a dictionary and a code for each row, so that a condition is tested once for each distinct
+//! value.
 //!
-//! Stored, it is its decompressed size and a zstd frame: the number of values, their lengths, their bytes, and the codes,
-//! with the low bytes of all codes first.
+//! ```text
+//! rows     "GET", null, "PUT", "GET"
+//! values   null, "GET", "PUT"
+//! codes    1, 0, 2, 1
+//! ```
+//!
+//! A stored column is its decompressed size followed by a zstd frame. The frame has the number of values, their
+//! lengths, their bytes, and the codes, with the low bytes of all codes first.
 use arrow::array::{ArrayRef, StringArray};
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use std::sync::Arc;
@@ -12,13 +19,13 @@ const ZSTD_LEVEL: i32 = 1;
 /// Values of consecutive rows.
 #[derive(Debug)]
 pub struct Column {
-    /// The values that the codes refer to. If they are texts, the first is null.
+    /// The values that the codes refer to. In a column of texts, the first value is null.
     pub values: ArrayRef,
-    /// For each row, a place in `values`.
+    /// For each row, an index into `values`.
     pub codes: Vec<u32>,
 }
 
-/// The bytes of a code, given the number of values besides null.
+/// The number of bytes per code, given the number of values besides null.
 fn code_bytes(values: usize) -> usize {
     (values.max(1).ilog2() / 8 + 1) as usize
 }
@@ -34,7 +41,7 @@ pub(super) fn decompress(bytes: &[u8]) -> Option<Vec<u8>> {
     zstd::bulk::decompress(frame, u32::from_le_bytes(*size) as usize).ok()
 }
 
-/// A column before it is compressed.
+/// Serializes a column, without compressing it.
 pub(super) fn encode(values: &[&[u8]], codes: &[u32]) -> Vec<u8> {
     let mut content = (values.len() as u32).to_le_bytes().to_vec();
     content.extend(values.iter().flat_map(|value| (value.len() as u32).to_le_bytes()));

@@ -1,18 +1,21 @@
-//! What the [tally](crate::tally) of each table tells rows apart by: all that the web UI's pages group and filter by.
+//! The columns and fields by which the [tally](crate::tally) of each table counts rows. The lists have everything that
+//! the web UI's pages group and filter by.
 //!
-//! Readers take this from each tally, so the lists may change. A page that needs something else reads the rows.
+//! Each tally names its own dimensions, so the lists may change between releases. A page that needs another dimension
+//! reads the rows instead.
 use crate::tally::Detail;
 
-/// A column, or a key of a map.
+/// A column, or a key of a map, by which a tally counts rows.
 #[derive(Debug, Clone, Copy)]
 pub struct Dimension {
     /// The name of the table's column.
     pub column: &'static str,
     /// The key, if that column has maps.
     pub key: Option<&'static str>,
-    /// How much of its values is kept.
+    /// How much of each value is kept.
     pub detail: Detail,
-    /// True if it describes what a span calls. A server's span uses the same keys for its callers, who are too many.
+    /// True if the key describes what a span calls. The value is ignored in server spans, which use the same keys for
+    /// their callers, and would make too many groups.
     pub is_of_callee: bool,
 }
 
@@ -28,19 +31,20 @@ const fn callee(key: &'static str) -> Dimension {
     Dimension { is_of_callee: true, ..entry("attributes", key) }
 }
 
-/// For each table, the most important first: a dimension is left out if it would make too many groups.
+/// The dimensions of each table, with the most important first. A dimension is left out of a tally if it would make too
+/// many groups.
 pub const OF_TABLES: [&[Dimension]; 2] = [MESSAGES, SPANS];
 
 const MESSAGES: &[Dimension] = &[
     column("severity"),
     column("logger"),
     entry("fields", "service.name"),
-    // The environment.
+    // The names under which shippers report the environment.
     entry("fields", "resource.deployment.environment.name"),
     entry("fields", "resource.deployment.environment"),
     entry("fields", "service.environment"),
     entry("fields", "namespace"),
-    // The version.
+    // The names under which shippers report the service's version.
     entry("fields", "service.version"),
     entry("fields", "resource.service.version"),
     entry("fields", "label.app.kubernetes.io/version"),

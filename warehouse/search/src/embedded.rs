@@ -1,7 +1,11 @@
-//! The index inside a Parquet object: a section after each row group, and a key-value that says where they are.
+//! The index inside a Parquet object: a section after each row group, and a key-value in the footer that locates them.
 //!
-//! A section is a whole index with one [`Section`]. It knows neither its own place nor that of its rows, so it is copied
-//! with its row group unchanged.
+//! ```text
+//! row group 0 | section 0 | row group 1 | section 1 | … | footer
+//! ```
+//!
+//! Each section is a complete index with one [`Section`]. A section records neither its own offset nor that of its
+//! rows, so it can be copied into another object together with its row group, unchanged.
 use crate::column::{self, compress};
 use crate::numbers::{self, Bounds};
 use crate::postings::Postings;
@@ -12,12 +16,12 @@ use std::collections::BTreeSet;
 use std::io::Result;
 use std::ops::Range;
 
-/// The footer's key for the index. Its value is a JSON array with an item for each row group: null, or where its
-/// section starts, where the directory in that starts, and where the section ends.
+/// The footer's key for the index. The value is a JSON array with an item for each row group: either null, or the
+/// offsets of the section's start, the section's directory, and the section's end.
 pub const KEY: &str = "metlog.index";
-/// The rows of a block, and of a page of messages.
+/// The rows per block, which is also the rows per page of messages, so that a search skips whole pages.
 pub const BLOCK_ROWS: usize = 2_048;
-/// The column of spans whose values have the keys of items.
+/// The column of spans whose values are indexed whole, like the items of a list.
 pub const TRACE_ID: &str = "trace_id";
 /// Names the format, which includes the hash functions of `keys` and the rules of `shape` and `fields`.
 const MAGIC: &[u8; 4] = b"MLS3";
@@ -32,14 +36,15 @@ pub struct Place {
 }
 
 impl Place {
-    /// The place of a section that is stored at `start`; `None` if the bytes are no section.
+    /// Returns the place of a section that is stored at the offset `start`; `None` if the bytes are not a section.
     pub fn of(section: &[u8], start: u64) -> Option<Place> {
         let end = start + section.len() as u64;
         let directory = Directory::locate_before(MAGIC, section, section.len() as u64)?;
         Some(Place { section: start..end, directory: start + directory.start..end })
     }
 
-    /// The directory of the row group with these rows. Its ranges are then places in the object.
+    /// Decodes the directory of the row group with these rows. The ranges that the result gives are offsets in the
+    /// object.
     pub fn decode(&self, directory: &[u8], rows: Range<usize>) -> Option<Directory> {
         let (part, _length) = directory.strip_suffix(MAGIC)?.split_last_chunk::<4>()?;
         let mut directory = Directory::decode(part, self.directory.start - self.section.start)?;
@@ -51,7 +56,7 @@ impl Place {
     }
 }
 
-/// For each row group, the place of its section if it has one.
+/// Reads from the footer the place of each row group's section; `None` for a row group without one.
 pub fn places(footer: &ParquetMetaData) -> Vec<Option<Place>> {
     let entry = footer.file_metadata().key_value_metadata().into_iter().flatten().find(|entry| entry.key == KEY);
     let stored: Option<Vec<Option<[u64; 3]>>> = entry.and_then(|it| serde_json::from_str(it.value.as_ref()?).ok());
@@ -63,13 +68,13 @@ pub fn places(footer: &ParquetMetaData) -> Vec<Option<Place>> {
     stored.filter(|it| it.len() == groups).unwrap_or_else(|| vec![None; groups]).into_iter().map(place).collect()
 }
 
-/// The value of [`KEY`].
+/// Formats the places of an object's sections as the value of [`KEY`].
 pub fn describe(places: &[Option<Place>]) -> String {
     let offsets = |place: &Place| vec![place.section.start, place.directory.start, place.section.end];
     serde_json::Value::from_iter(places.iter().map(|place| place.as_ref().map(offsets))).to_string()
 }
 
-/// True if a section is for this many rows, and every part of it matches its checksum.
+/// True if a section is for this many rows, and all its parts match their checksums.
 pub fn is_intact(section: &[u8], rows: usize) -> bool {
     let decode = |place: Place| place.decode(&section[place.directory.start as usize..], 0..rows);
     Place::of(section, 0).and_then(decode).is_some_and(|directory| directory.has_intact_parts(section))
@@ -84,7 +89,7 @@ pub enum CodesOf {
     Streams,
 }
 
-/// Puts a section together.
+/// Encodes the section of one row group, a part at a time.
 #[derive(Debug)]
 pub struct Builder {
     bytes: Vec<u8>,
@@ -133,7 +138,8 @@ impl Builder {
         Ok(())
     }
 
-    /// Adds a [`MapSummary`]. If the map has columns by stream, `streams` has their number and that of each row.
+    /// Adds a [`MapSummary`]. If the map has columns by stream, `streams` has the number of streams and each row's
+    /// stream.
     pub fn map(
         &mut self,
         name: &str,
@@ -147,13 +153,13 @@ impl Builder {
         Ok(())
     }
 
-    /// Adds the tally of all its rows.
+    /// Adds the tally of all rows in the section.
     pub fn tally(&mut self, tally: Tally) -> Result<()> {
         self.section.tally = Some(append_part(&mut self.bytes, &tally.encode()?));
         Ok(())
     }
 
-    /// The section, given the columns whose keys are in `postings`.
+    /// Returns the encoded section. `indexed` names the columns whose keys are in `postings`.
     pub fn finish(mut self, indexed: Vec<String>, postings: Postings) -> Result<Vec<u8>> {
         self.section.buckets.push(self.bytes.len() as u64);
         let blocks = self.section.rows.len().div_ceil(BLOCK_ROWS);

@@ -1,5 +1,7 @@
-//! The fields that a search finds without being told their keys: those that describe an exception, and those that hold
-//! an ID. Indexes store what these rules select, so a change of them is a new format of the index.
+//! The fields that a search finds without being told their keys: fields that describe an exception, and fields that
+//! hold an ID.
+//!
+//! Indexes store what these rules select, so changing a rule requires a new format of the index.
 use arrow::array::{Array, AsArray, MapArray, StringArray, StringBuilder};
 use std::ops::Range;
 
@@ -25,8 +27,8 @@ pub fn is_exception_key(key: &[u8]) -> bool {
     EXCEPTION_KEYS.iter().any(|name| name.as_bytes().eq_ignore_ascii_case(first))
 }
 
-/// For each row, the values of its exception fields; empty if it has none. `None` unless the column has maps of texts,
-/// or lists of events with such attributes.
+/// Joins the values of each row's exception fields; a row without any gets the empty text. Returns `None` unless the
+/// column has maps of texts, or lists of events with such attributes.
 pub fn exception_texts(column: &dyn Array) -> Option<StringArray> {
     let Some(events) = column.as_list_opt::<i32>() else {
         return join(column.as_map_opt()?, column, |row| row..row + 1);

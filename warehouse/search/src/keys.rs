@@ -1,9 +1,17 @@
-//! The keys under which the index knows a block's values. They are stored, so they must never change.
+//! The keys, or hashes, under which the index records a block's values. Keys are stored, so they must never change.
 //!
-//! A text has a key for each of its *minimizers*: of the 8-grams in any 16 consecutive bytes, the one with the least hash.
-//! The choice depends on nothing outside those bytes, so a text has all keys of each of its substrings.
+//! To support substring searches, a text has a key for each of its *minimizers*. In every window of 16 bytes, the
+//! minimizer is the 8-byte substring with the least hash:
 //!
-//! An embedded index has only the minimizers within IDs. An ID in a substring is part of one in the text, so the same holds.
+//! ```text
+//! window       3b67191e8eac21e4
+//! candidates   3b67191e, b67191e8, 67191e8e, … 8eac21e4
+//! ```
+//!
+//! The choice depends on nothing outside the window, so a text has all the keys of each of its substrings.
+//!
+//! An embedded index has only the minimizers within IDs. An ID in a substring is part of an ID in the whole text, so
+//! the same guarantee holds.
 use crate::shape::Scanner;
 use twox_hash::XxHash64;
 
@@ -22,7 +30,7 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// For the column with this name.
+    /// Creates the key maker for the column with this name. The name seeds the hashes, so each column has its own keys.
     pub fn of(column: &str) -> Keys {
         Keys::with_seed(XxHash64::oneshot(0, column.as_bytes()))
     }
@@ -41,13 +49,14 @@ impl Keys {
         self.under(name).item(value)
     }
 
-    /// The maker of keys for a map's entries with this name: its [`Keys::item`] gives the key for a value.
+    /// Returns a key maker for the map entries with this name, whose [`Keys::item`] equals [`Keys::entry`] without
+    /// hashing the name again.
     #[doc(hidden)]
     pub fn under(&self, name: &str) -> Keys {
         Keys::with_seed(self.item(name.split_once('#').map_or(name, |(name, _)| name)))
     }
 
-    /// Passes the keys of a text to `add`. They ignore the case of ASCII letters.
+    /// Passes the keys of a text to `add`. The keys ignore the case of ASCII letters.
     pub fn text(&mut self, text: &str, add: impl FnMut(u64)) {
         self.minimizers(with_ascii_letters(text).as_deref().unwrap_or(text).as_bytes(), add);
     }
@@ -71,12 +80,12 @@ impl Keys {
         self.hashes.extend(self.folded.array_windows().map(hash));
         let hashes = &mut self.hashes[..];
         let Some(windows @ 1..) = hashes.len().checked_sub(WINDOW_GRAMS - 1) else { return };
-        // The least hash of a window is the least of its three thirds, which neighbouring windows share.
+        // A window has nine hashes. Computing the minimum of each three first lets neighbouring windows share the work.
         const THIRD: usize = WINDOW_GRAMS / 3;
         for at in 0..hashes.len() - (THIRD - 1) {
             hashes[at] = hashes[at].min(hashes[at + 1]).min(hashes[at + 2]);
         }
-        // Without a branch, since nothing predicts when the least changes.
+        // Drop repeated minimizers without a branch, which the CPU could not predict.
         let mut kept = 0;
         let mut last = 0;
         for at in 0..windows {
@@ -89,14 +98,14 @@ impl Keys {
     }
 }
 
-/// The Kelvin sign and the long s are the only other characters that `ilike` matches with ASCII letters. `None` if a text
-/// has neither.
+/// Replaces the Kelvin sign and the long s, the only non-ASCII characters that `ilike` matches with ASCII letters.
+/// Returns `None` if the text has neither.
 fn with_ascii_letters(text: &str) -> Option<String> {
     let has_any = !text.is_ascii() && (text.contains('\u{212a}') || text.contains('\u{17f}'));
     has_any.then(|| text.replace('\u{212a}', "k").replace('\u{17f}', "s"))
 }
 
-/// The finalizer of SplitMix64: least hashes are small, and keys must be uniform.
+/// The finalizer of SplitMix64. A minimizer's hash tends to be small, but keys must be uniformly distributed.
 fn mix(value: u64) -> u64 {
     let value = (value ^ value >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let value = (value ^ value >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -1,24 +1,31 @@
 //! The search index, which says which blocks of rows may match, repeats some values as columns, and has a [`tally`].
 //!
-//! It is a series of *parts*, each ending in a checksum, then the [`Directory`] as one more part, its length in four bytes,
-//! and four that name the format. Numbers are little-endian. An object has one for each row group inside it; earlier
-//! releases wrote one for all rows beside it.
+//! An index is stored as a series of *parts*, each ending in a checksum. Numbers are little-endian.
 //!
-//! [`hybrid`] is the encoding of Parquet's pages that the writer and searches share.
+//! ```text
+//! parts       columns, a tally, and buckets of keys
+//! directory   one more part, which says where the others are
+//! ending      the directory's length, 4 bytes; the name of the format, 4 bytes
+//! ```
 //!
-//! This crate does no I/O: it names ranges and decodes their bytes, and gives `None` for bytes that are damaged.
+//! An object contains one index for each row group. Earlier releases wrote a single index for all rows, in a separate
+//! file beside the object. [`hybrid`] is the encoding of Parquet's pages that the writer and searches share.
+//!
+//! This crate does no I/O. Callers ask which byte range to read, and pass the bytes back for decoding, which returns
+//! `None` if the bytes are damaged.
 //!
 //! # Invariants
 //!
-//! - The index only rules rows out. A block that it leaves in may still have no match, so the query checks the rows.
-//! - Keys are stored, so the way that they are computed never changes.
-//! - No part is used before its checksum has been compared. Without the index, a search is slower but finds the same.
+//! - The index only rules rows out. A remaining block may still have no match, so the query checks the rows.
+//! - Keys are stored, so the way in which keys are computed never changes.
+//! - No part is used before its checksum has been compared. Without the index, a search is slower but finds the same
+//!   rows.
 //!
 //! # Example
 //!
-//! A row has the payload `took 35 ms`. Its [`shape`] is `took 0 ms`, which it shares with all lines that differ only in
-//! their numbers. A search for `took` looks through the few distinct shapes instead of all payloads, and reads only the
-//! rows whose shape has the word.
+//! A row has the payload `took 35 ms`. The row's [`shape`] is `took 0 ms`, as for all lines that differ only in their
+//! numbers. A search for `took` looks through the few distinct shapes instead of all payloads, and reads only the rows
+//! whose shape has the word.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 mod column;
 pub mod dimensions;
@@ -46,29 +53,29 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use tally::Tally;
 
-/// Ends the index that lies beside an object.
+/// The last bytes of an index that is stored in a separate file.
 const MAGIC: &[u8; 4] = b"MLS2";
 /// The column whose substrings are indexed.
 pub const TEXT: &str = "payload";
-/// The rows of a block, which is what a search can skip, in an index beside its object.
+/// The rows per block in an index that is stored in a separate file. A block is the unit that a search can skip.
 pub const BLOCK_ROWS: usize = 1_024;
-/// Fewer rows are scanned as fast as an index is read.
+/// The fewest rows that get an index. Scanning fewer rows is as fast as reading an index.
 #[doc(hidden)]
 pub const ROWS_MIN: usize = 2_048;
 
 /// What an index holds, and where.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Directory {
-    /// The columns whose [`keys`] it has.
+    /// The names of the columns whose [`keys`] are in the index.
     pub indexed: Vec<String>,
-    /// They cover the object's rows, in order.
+    /// The sections, which together cover the object's rows, in order.
     pub sections: Vec<Section>,
 }
 
-/// The index of consecutive rows. Sections bound the memory of writers and readers.
+/// The index of a range of consecutive rows. Dividing an index into sections bounds the memory of writers and readers.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Section {
-    /// Their places in the object.
+    /// The rows that the section covers, counted from the start of the object.
     pub rows: Range<usize>,
     /// Keys are reduced to fingerprints below this number.
     fingerprints: u64,
@@ -80,7 +87,7 @@ pub struct Section {
     maps: Vec<MapSummary>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tally: Option<Range<u64>>,
-    /// Its place in its object, if it is embedded. Stored ranges count from there.
+    /// The section's offset in its object, if the section is embedded. The stored ranges are relative to this offset.
     #[serde(skip)]
     start: Option<u64>,
 }
@@ -89,11 +96,12 @@ pub struct Section {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct MapSummary {
     name: String,
-    /// True if a row has an exception text. Those texts have the keys that they would have in [`TEXT`].
+    /// True if any row has an exception text. Exception texts are indexed with the same keys as texts in [`TEXT`].
     pub has_exceptions: bool,
     /// The map's keys under which any row has an ID; `None` if there are too many.
     pub id_keys: Option<BTreeSet<String>>,
-    /// The column whose codes are the rows' streams. Rows of one stream share some fields, such as a pod's labels.
+    /// The range of the column that gives each row's stream. Rows of one stream share some fields, such as a pod's
+    /// labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     streams: Option<Range<u64>>,
 }
@@ -107,7 +115,7 @@ struct StoredColumn {
     /// The least and the greatest value, if all values are numbers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     bounds: Option<numbers::Bounds>,
-    /// True if it has a code for each stream instead of each row.
+    /// True if the column has a code for each stream instead of each row.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_by_stream: bool,
 }
@@ -117,7 +125,7 @@ fn find<'c>(columns: &'c [StoredColumn], name: &str, key: Option<&str>) -> Optio
 }
 
 impl Directory {
-    /// Where the directory is in an index of this size, given the index's last bytes.
+    /// Returns the range of the directory in an index of this size, given the index's last bytes.
     pub fn locate(tail: &[u8], size: u64) -> Option<Range<u64>> {
         Directory::locate_before(MAGIC, tail, size)
     }
@@ -128,7 +136,7 @@ impl Directory {
         Some(end.checked_sub(length.into())?..end)
     }
 
-    /// Decodes the bytes that start at `start`.
+    /// Decodes a directory whose bytes are at the offset `start` in the index.
     pub fn decode(bytes: &[u8], start: u64) -> Option<Directory> {
         serde_json::from_slice(verified(bytes, start)?).ok()
     }
@@ -146,18 +154,19 @@ impl Directory {
 }
 
 impl Section {
-    /// The number of its blocks. The last may be short.
+    /// The number of blocks in the section. The last block may be short.
     pub fn blocks(&self) -> usize {
         self.rows.len().div_ceil(self.block_rows())
     }
 
-    /// The rows of a block.
+    /// The number of rows per block.
     #[doc(hidden)]
     pub fn block_rows(&self) -> usize {
         if self.is_embedded() { embedded::BLOCK_ROWS } else { BLOCK_ROWS }
     }
 
-    /// True if it is inside its object. Texts then have only the keys of their IDs.
+    /// True if the section is stored inside its object. Such a section has keys only for the IDs in a text, not for the
+    /// whole text.
     #[doc(hidden)]
     pub fn is_embedded(&self) -> bool {
         self.start.is_some()
@@ -172,25 +181,26 @@ impl Section {
         verified(part, start.checked_sub(self.start.unwrap_or(0))?)
     }
 
-    /// The bytes that [`Section::blocks_with`] needs for a key.
+    /// The byte range that must be read and passed to [`Section::blocks_with`] to look up a key.
     pub fn bucket(&self, key: u64) -> Option<Range<u64>> {
         let bucket = postings::bucket(postings::fingerprint(key, self.fingerprints));
         Some(self.placed(&(*self.buckets.get(bucket)?..*self.buckets.get(bucket + 1)?)))
     }
 
-    /// All blocks that have a key, and rarely others, in order.
+    /// Returns all blocks that have a key, in order. Rarely, the result also has a block without the key.
     pub fn blocks_with(&self, key: u64, bucket: &[u8]) -> Option<Vec<usize>> {
         let bucket = self.verified(bucket, self.bucket(key)?.start)?;
         postings::find(bucket, postings::fingerprint(key, self.fingerprints), self.blocks())
     }
 
-    /// The bytes of the column with a map's values for a key. A text has its [`shape`]s without a key, and a map its
-    /// exception texts.
+    /// The byte range of the column with a map's values for a key. Without a key, the result is the [`shape`]s of a
+    /// text column, or the exception texts of a map.
     pub fn column(&self, name: &str, key: Option<&str>) -> Option<Range<u64>> {
         find(&self.columns, name, key).map(|it| self.placed(&it.bytes))
     }
 
-    /// The bytes that [`Section::decode_by_stream`] needs besides those of a column, if the column is by stream.
+    /// If a column has a code for each stream, returns the byte range of the rows' streams, which
+    /// [`Section::decode_by_stream`] needs too.
     #[doc(hidden)]
     pub fn streams(&self, name: &str, key: &str) -> Option<Range<u64>> {
         find(&self.columns, name, Some(key)).filter(|column| column.is_by_stream)?;
@@ -202,18 +212,19 @@ impl Section {
         self.maps.iter().find(|map| map.name == name)
     }
 
-    /// The bytes of the column with a map's values for a key as numbers. A key has at most one of the two columns.
+    /// The byte range of the column with a map's values for a key as numbers. A key has either a column of numbers or a
+    /// column of texts, never both.
     pub fn numbers(&self, name: &str, key: &str) -> Option<Range<u64>> {
         find(&self.numbers, name, Some(key)).map(|it| self.placed(&it.bytes))
     }
 
-    /// The least and the greatest of a map's values for a key, if it has a column and all of them are numbers.
+    /// The least and the greatest of a map's values for a key, if the key has a column and all values are numbers.
     pub fn bounds(&self, name: &str, key: &str) -> Option<[f64; 2]> {
         let column = find(&self.columns, name, Some(key)).or_else(|| find(&self.numbers, name, Some(key)))?;
         column.bounds.map(numbers::Bounds::get)
     }
 
-    /// The bytes of its [`Tally`], if it has one.
+    /// The byte range of the section's [`Tally`], if there is one.
     pub fn tally(&self) -> Option<Range<u64>> {
         self.tally.as_ref().map(|stored| self.placed(stored))
     }
@@ -233,8 +244,8 @@ impl Section {
         Column::decode(self.verified(bytes, start)?, self.rows.len())
     }
 
-    /// Decodes a column that has a code for each stream into one with a code for each row. `streams` is the decoded
-    /// column of its [`Section::streams`].
+    /// Decodes a column that has a code for each stream, and expands it to a code for each row. `streams` is the
+    /// decoded column at [`Section::streams`].
     #[doc(hidden)]
     pub fn decode_by_stream(&self, bytes: &[u8], start: u64, mut streams: Column) -> Option<Column> {
         let Column { values, codes } = Column::decode(self.verified(bytes, start)?, streams.values.len())?;
@@ -243,7 +254,7 @@ impl Section {
     }
 }
 
-/// True if every part of a whole index that lies beside its object matches its checksum.
+/// Checks a whole index that is stored in a separate file. True if every part matches its checksum.
 pub fn is_intact(index: &[u8]) -> bool {
     let place = Directory::locate(index, index.len() as u64);
     let directory = place.and_then(|range| Directory::decode(part(index, &range)?, range.start));
@@ -254,7 +265,7 @@ fn part<'i>(index: &'i [u8], range: &Range<u64>) -> Option<&'i [u8]> {
     index.get(range.start as usize..range.end as usize)
 }
 
-/// The checksum of a part. It covers the part's place too, so that bytes from another place do not pass.
+/// The checksum of a part. The part's offset is included, so that intact bytes from another offset do not pass.
 fn checksum(content: &[u8], start: u64) -> [u8; 4] {
     crc32c::crc32c_append(crc32c::crc32c(&start.to_le_bytes()), content).to_le_bytes()
 }

@@ -1,6 +1,7 @@
 //! A column of numbers, for a field whose values are too many and too long for a dictionary, and the bounds of a field.
 //!
-//! Stored, it is compressed like a column of texts: a `double` for each row, NaN for null, with the low bytes of all first.
+//! The column has a `double` for each row, with NaN for null. The low bytes of all rows come first, and the whole is
+//! compressed like a column of texts.
 use super::column::{Column, decompress};
 use arrow::array::Float64Array;
 use arrow::buffer::NullBuffer;
@@ -9,20 +10,21 @@ use arrow::datatypes::Float64Type;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// From here on a `double` lacks some integers, and a number is more likely an ID than a measurement.
+/// From this magnitude on, a `double` cannot represent every integer, and a number is more likely an ID than a
+/// measurement.
 const MAGNITUDE_MAX: f64 = (1_u64 << 53) as f64;
 
-/// What `cast(text as double)` gives, if a column of numbers can hold it.
+/// Parses a text like `cast(text as double)`. Returns `None` for a value that a column of numbers cannot hold.
 pub fn parse(text: &str) -> Option<f64> {
     Float64Type::parse(text).filter(|number| number.abs() < MAGNITUDE_MAX)
 }
 
-/// The least and the greatest number, as bits: JSON would round them.
+/// The least and the greatest number, stored as bits because JSON would round them.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Bounds([u64; 2]);
 
 impl Bounds {
-    /// `None` if there is no text, or one is not a number.
+    /// Returns the bounds of the texts as numbers; `None` if there is no text, or one is not a number.
     pub(super) fn of_texts<'t>(texts: impl Iterator<Item = &'t str>) -> Option<Bounds> {
         Bounds::of(texts.map(parse).collect::<Option<Vec<f64>>>()?.into_iter())
     }
@@ -36,7 +38,7 @@ impl Bounds {
     }
 }
 
-/// A column before it is compressed. Code 0 is null, and 1 the first value.
+/// Serializes a column, without compressing it. Code 0 is null, and 1 the first value.
 pub(super) fn encode(values: &[f64], codes: &[u32]) -> Vec<u8> {
     let bits = |code: &u32| code.checked_sub(1).map_or(f64::NAN, |at| values[at as usize]).to_bits();
     let bits: Vec<u64> = codes.iter().map(bits).collect();

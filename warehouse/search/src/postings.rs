@@ -1,11 +1,18 @@
-//! Which blocks have which keys, in about two bytes for each pair.
+//! The postings of a section: which blocks have which keys, in about two bytes for each pair.
 //!
-//! Keys are reduced to fingerprints, and these are cut into buckets of a few KiB, so that a lookup reads one. A bucket
-//! is a series of Rice codes: its number of fingerprints and, for each, the gap before it, its number of blocks, and the
-//! gap before each block.
+//! Keys are reduced to *fingerprints*, small numbers that keep the order of the keys. The range of fingerprints is cut
+//! into buckets of a few KiB, so that a lookup reads a single bucket. A bucket is a series of Rice codes, and stores
+//! gaps instead of absolute numbers:
+//!
+//! ```text
+//! postings   fingerprint 5 in blocks 0 and 3; fingerprint 9 in block 2
+//! bucket     2           the number of fingerprints
+//!            5 1 0 2     the fingerprints skipped, the number of blocks less one, the blocks skipped before each
+//!            3 0 2       the same for fingerprint 9
+//! ```
 use std::num::NonZeroU64;
 
-/// A key that no block has shares its fingerprint with another once in this many lookups.
+/// The size of the range of fingerprints for each key. One in this many lookups of an absent key finds a false match.
 const FINGERPRINTS_PER_KEY: u64 = 32;
 const GAP_BITS: u32 = 4;
 const BUCKET_FINGERPRINTS: u64 = 32 * 1_024;
@@ -19,7 +26,7 @@ const RADIX_BITS: u32 = 11;
 #[derive(Debug)]
 pub struct Postings {
     all: Vec<u64>,
-    /// Catches most repetitions of a key within a block.
+    /// A direct-mapped cache of recent postings, which filters out most repetitions of a key within a block.
     recent: Vec<Option<NonZeroU64>>,
 }
 
@@ -35,7 +42,7 @@ impl Postings {
     pub fn add(&mut self, key: u64, block: usize) {
         let posting = posting(key, block);
         let last = std::mem::replace(&mut self.recent[key as usize % RECENT_POSTINGS], NonZeroU64::new(posting));
-        // Cheaper than a branch that goes either way.
+        // Push and then drop a duplicate, which is cheaper than an unpredictable branch.
         self.all.push(posting);
         self.all.truncate(self.all.len() - usize::from(last.is_some_and(|last| last.get() == posting)));
     }
@@ -47,7 +54,8 @@ impl Postings {
     }
 }
 
-/// Keys are uniform, so their highest bits leave little for comparisons to do.
+/// Sorts by the highest 22 bits with a radix sort, and then by comparison. Keys are uniformly distributed, so the
+/// comparisons have little left to do.
 fn sort(postings: &mut [u64]) {
     fn pass(from: &[u64], to: &mut [u64], shift: u32) {
         let digit = |posting: u64| (posting >> shift) as usize % (1 << RADIX_BITS);
@@ -126,7 +134,7 @@ pub(super) fn encode(postings: &mut [u64], blocks: usize, mut write: impl FnMut(
     fingerprints
 }
 
-/// The blocks of a fingerprint, given its bucket.
+/// Returns the blocks of a fingerprint, given the bytes of its bucket; `None` if the bucket is malformed.
 pub(super) fn find(bucket: &[u8], fingerprint: u64, blocks: usize) -> Option<Vec<usize>> {
     let mut bits = BitReader { bytes: bucket, at: 0 };
     let mut next = 0;
@@ -155,7 +163,7 @@ pub(super) fn find(bucket: &[u8], fingerprint: u64, blocks: usize) -> Option<Vec
 #[derive(Default)]
 struct BitWriter {
     bytes: Vec<u8>,
-    /// Fewer than 32 bits that are not in `bytes` yet, and their number.
+    /// The bits that are not in `bytes` yet. `length` is their number, which is below 32.
     pending: u64,
     length: u64,
 }
@@ -190,7 +198,7 @@ struct BitReader<'b> {
 }
 
 impl BitReader<'_> {
-    /// At least the next 57 bits; zeros after the last.
+    /// Returns at least the next 57 bits, padded with zeros at the end of the input.
     fn peek(&self) -> Option<u64> {
         let rest = self.bytes.get(self.at / 8..)?;
         let word = match rest.first_chunk() {

@@ -1,25 +1,32 @@
 //! The *shape* of a text: the text with `0` in place of each number and hexadecimal ID.
 //!
-//! Millions of log lines have a few thousand shapes. A search for words finds in those exactly what it would in the lines.
+//! ```text
+//! text    order 7f3a paid in 35ms
+//! shape   order 0 paid in 0ms
+//! ```
 //!
-//! A word is a run of letters and digits. One that is all hexadecimal and has a digit is replaced whole; in any other,
-//! each run of digits is.
+//! Millions of log lines have only a few thousand shapes, and a search for ordinary words matches a shape exactly when
+//! it matches the shape's lines.
+//!
+//! A word is a run of letters and digits. A word that is all hexadecimal and has a digit is replaced whole. In any
+//! other word, each run of digits is replaced.
 use metlog_model::wire::short::append;
 
-/// Classes of bytes, as places in [`Masks`].
+/// The classes of bytes, as indexes into [`Masks`].
 const DIGIT: usize = 0;
 const HEX: usize = 1;
 const WORD: usize = 2;
 const ID: usize = 3;
-/// A shorter run is no ID.
+/// A run of fewer bytes does not count as an ID.
 const ID_BYTES_MIN: usize = 16;
-/// A shorter fragment rules out few shapes.
+/// A shorter fragment rules out too few shapes to be worth searching for.
 const FRAGMENT_BYTES_MIN: usize = 3;
 
 /// For each class, a bit for each of 64 bytes.
 type Masks = [u64; 4];
 
-/// The classes of each byte, 16 bits apart, so that shifting collects those of 16 bytes in one number.
+/// The classes of each byte as bits that lie 16 apart, so that shifting and adding collects the classes of 16 bytes in
+/// one number.
 static CLASSES: [u64; 256] = {
     let mut classes = [0; 256];
     let mut at = 0;
@@ -35,7 +42,8 @@ static CLASSES: [u64; 256] = {
     classes
 };
 
-/// Includes all of UTF-8's longer characters, because some of them match ASCII letters when case is ignored.
+/// True for a byte of a word. All non-ASCII characters count, because some of them match ASCII letters when case is
+/// ignored.
 const fn is_of_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || !byte.is_ascii()
 }
@@ -54,13 +62,13 @@ fn masks_of(bytes: &[u8; 64]) -> Masks {
 /// Finds the shape and the IDs of a text in one pass.
 #[derive(Debug, Default)]
 pub(crate) struct Scanner {
-    /// They end with a byte of no class.
+    /// The classes of the text's bytes. At least one byte of no class follows the text, so that every run ends.
     masks: Vec<Masks>,
 }
 
 impl Scanner {
-    /// Replaces `shape` with that of `text`. Shows `on_id` each run of at least [`ID_BYTES_MIN`] ASCII letters, digits,
-    /// `-` and `_` that has a digit.
+    /// Replaces `shape` with the shape of `text`. Calls `on_id` with each ID: a run of at least [`ID_BYTES_MIN`] ASCII
+    /// letters, digits, `-` and `_` that has a digit.
     #[inline]
     pub(crate) fn scan(&mut self, text: &[u8], shape: &mut Vec<u8>, mut on_id: impl FnMut(&[u8])) {
         self.classify(text);
@@ -109,7 +117,7 @@ impl Scanner {
         }
     }
 
-    /// The first byte from `at` on that is not of a class.
+    /// Returns the offset of the first byte from `at` on that is not of `class`.
     #[inline(always)]
     fn run_end(&self, class: usize, mut at: usize) -> usize {
         loop {
@@ -120,7 +128,7 @@ impl Scanner {
         }
     }
 
-    /// The first byte of the run of a class that `at` is in.
+    /// Returns the offset at which the run of `class` that contains `at` begins.
     #[inline(always)]
     fn run_start(&self, class: usize, mut at: usize) -> usize {
         loop {
@@ -137,8 +145,8 @@ fn may_be_id(word: &[u8]) -> bool {
     !word.is_empty() && word.iter().all(u8::is_ascii_hexdigit)
 }
 
-/// True if this literal occurs in a shape wherever it occurs in the text, and nowhere else, with or without regard to case.
-/// It then has no digit, and neither of its ends can be a piece of a hexadecimal ID.
+/// True if searching shapes for this literal gives the same matches as searching texts, with or without regard to case.
+/// That holds if the literal has no digit, and neither of its ends can be a piece of a hexadecimal ID.
 pub fn preserves(literal: &str) -> bool {
     let words = || literal.as_bytes().split(|byte| !is_of_word(*byte));
     !literal.bytes().any(|byte| byte.is_ascii_digit())
@@ -158,7 +166,7 @@ pub fn fragments(literal: &str) -> impl Iterator<Item = &str> {
 mod tests {
     use super::*;
 
-    /// The rules as they are stated, a word at a time.
+    /// A simple reference implementation of the rules, which works a word at a time.
     fn shape_of(text: &[u8]) -> Vec<u8> {
         let of_word = |word: &[u8]| match may_be_id(word) && word.iter().any(u8::is_ascii_digit) {
             true => vec![b'0'],

@@ -1,31 +1,31 @@
-//! The tally of a row group: its rows counted by minute, labels and well-known fields.
+//! The tally of a row group: the rows counted by minute, labels and well-known fields.
 //!
-//! Say 100,000 messages of one minute come from 40 services. A chart by service and minute then reads the 40 groups of
-//! their tally, and none of the messages. A tally names the columns that it has, so writers may choose others later.
+//! Say 100,000 messages of one minute come from 40 services. A chart by service and minute then reads the tally's 40
+//! groups, and none of the messages. A tally names its own columns, so later writers may choose others.
 //!
-//! Stored, it is its decompressed size and a zstd frame with the [`Tally`] in postcard's encoding. That has no field
-//! names, so these types never change.
+//! A stored tally is its decompressed size followed by a zstd frame with the [`Tally`] in postcard's encoding. That
+//! encoding has no field names, so the types in this module must never change.
 use crate::column::{compress, decompress};
 use serde::{Deserialize, Serialize};
 
-/// The steps of [`duration_bucket`] from one power of two to the next, in 64ths. Each is less than a tenth above the
-/// one before.
+/// The steps of [`duration_bucket`] from one power of two to the next, in 64ths. Each step is less than a tenth above
+/// the one before.
 const STEPS: [i64; 8] = [64, 70, 76, 83, 91, 99, 108, 117];
 
-/// The names of the spans with which Node begins a trace for a new connection. They tell such traces from requests,
-/// also where the other names are too many to count by.
+/// The names of the spans with which Node.js begins a trace for a new connection. A tally counts by these names even if
+/// the other names are too many, so that such traces can be told from requests.
 pub const CONNECTION_NAMES: [&str; 3] = ["tcp.connect", "tls.connect", "dns.lookup"];
 
-/// Groups of rows that are alike. Each list has an item for each group.
+/// Groups of rows that are alike. `counts` and the following lists have one item for each group.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Tally {
     /// What the rows of a group have in common, besides their minute.
     pub columns: Vec<TallyColumn>,
     /// The number of rows.
     pub counts: Vec<u32>,
-    /// The time of the earliest row, in µs. It is stored as the difference from the previous group's.
+    /// The time of the earliest row, in µs. Encoded as the difference from the previous group's.
     pub earliest: Vec<i64>,
-    /// The time of the latest row. It is stored as the difference from the earliest.
+    /// The time of the latest row, in µs. Encoded as the difference from `earliest`.
     pub latest: Vec<i64>,
     /// The sum of `duration_nanos`; `None` for rows without one, and in a tally without that column.
     pub durations: Vec<Option<i128>>,
@@ -38,18 +38,18 @@ pub struct TallyColumn {
     pub name: String,
     /// The key, if that column has maps.
     pub key: Option<String>,
-    /// What the values tell about those of the rows.
+    /// How much of the rows' values is kept in `values`.
     pub detail: Detail,
     /// The distinct values.
     pub values: Vec<Value>,
-    /// For each group, a place in `values`. Empty if there is only one value.
+    /// For each group, an index into `values`. Empty if there is only one value.
     pub codes: Vec<u32>,
 }
 
-/// How much of a value is kept. A stored value stands in for all that agree with it in this respect.
+/// How much of a value is kept. A stored value stands for all values that are equal in this respect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Detail {
-    /// All of it.
+    /// The whole value.
     Whole,
     /// Whether a text is empty.
     Emptiness,
@@ -87,7 +87,7 @@ pub fn authority(url: &str) -> &str {
 }
 
 impl TallyColumn {
-    /// The place in `values` of a group's value.
+    /// The index in `values` of a group's value.
     pub fn code(&self, group: usize) -> u32 {
         self.codes.get(group).copied().unwrap_or(0)
     }
@@ -108,7 +108,7 @@ impl Tally {
         compress(&postcard::to_stdvec(&self).map_err(std::io::Error::other)?)
     }
 
-    /// `None` unless the bytes are a tally of so many rows.
+    /// Decodes a stored tally. Returns `None` if the bytes are malformed, or the counts do not add up to `rows`.
     pub(crate) fn decode(bytes: &[u8], rows: usize) -> Option<Tally> {
         let mut tally: Tally = postcard::from_bytes(&decompress(bytes)?).ok()?;
         let mut previous = 0;

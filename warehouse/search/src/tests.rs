@@ -1,4 +1,5 @@
-//! What is stored never changes, and substrings keep their keys. `metlog-writer` tests whole sections.
+//! Tests that stored keys and rules never change, and that substrings keep their keys. Whole sections are tested in
+//! `metlog-writer`.
 use super::keys::Keys;
 use super::*;
 use rand::rngs::SmallRng;

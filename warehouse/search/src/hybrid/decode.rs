@@ -1,15 +1,15 @@
 //! Reads levels and dictionary indices from a page.
 //!
-//! Each function takes `count` numbers of `width` bits, and gives `None` if the bytes do not have them.
+//! Each function decodes `count` numbers of `width` bits, and returns `None` if the bytes are too short or malformed.
 use metlog_model::wire::varint;
 
 enum Run<'b> {
     Repeated(u32),
-    /// The bytes from the start of the run, which may go on beyond its end.
+    /// The bytes from the start of the run to the end of the input, which may be beyond the end of the run.
     Packed(&'b [u8]),
 }
 
-/// Up to eight bytes, as a number.
+/// Reads the first eight bytes as a little-endian number, padding shorter input with zeros.
 #[inline]
 fn word(bytes: &[u8]) -> u64 {
     match bytes.first_chunk() {
@@ -18,7 +18,7 @@ fn word(bytes: &[u8]) -> u64 {
     }
 }
 
-/// Visits each run with the places of its numbers.
+/// Calls `visit` with each run, and the start and end index of the run's numbers.
 fn runs(mut bytes: &[u8], width: usize, count: usize, mut visit: impl FnMut(Run<'_>, usize, usize)) -> Option<()> {
     if width == 0 {
         visit(Run::Repeated(0), 0, count);
@@ -65,7 +65,7 @@ pub fn unpack(bytes: &[u8], width: usize, count: usize, numbers: &mut Vec<u32>) 
     })
 }
 
-/// Visits each number with how often it is repeated. Equal ones may follow each other.
+/// Calls `visit` with each number and its count of repetitions. Consecutive calls may have the same number.
 pub fn each_run(bytes: &[u8], width: usize, count: usize, mut visit: impl FnMut(u32, usize)) -> Option<()> {
     let mask = (width <= 32).then(|| (1_u64 << width) - 1)?;
     runs(bytes, width, count, |run, start, end| match run {

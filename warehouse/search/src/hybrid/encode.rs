@@ -15,8 +15,8 @@ impl Lengths {
         }
     }
 
-    /// Moves them into a page as repetition and definition levels, and returns the number of levels. An empty list
-    /// has the definition level `empty`, and each string has `present`.
+    /// Writes the lengths into a page as repetition and definition levels, clears them, and returns the number of
+    /// levels. An empty list gets the definition level `empty`, and each string gets `present`.
     pub fn write(&mut self, empty: u8, present: u8, page: &mut Vec<u8>) -> usize {
         with_length(page, |page| self.write_repetition(page));
         with_length(page, |page| {
@@ -27,7 +27,7 @@ impl Lengths {
         levels(&std::mem::take(&mut self.0))
     }
 
-    /// A bit for each level: 0 starts a row.
+    /// Writes one bit for each level: 0 starts a row, and 1 continues the row's list.
     fn write_repetition(&self, page: &mut Vec<u8>) {
         if self.0.iter().all(|(length, _)| *length <= 1) {
             return repeated(levels(&self.0), &[0], page);
@@ -48,8 +48,8 @@ fn levels(lengths: &[(usize, usize)]) -> usize {
     lengths.iter().map(|(length, rows)| length.max(&1) * rows).sum()
 }
 
-/// Appends dictionary indices, preceded by their width. Widths divide a byte or fill bytes: no index straddles a byte
-/// unevenly, so zstd finds repeated rows.
+/// Appends dictionary indices, preceded by their width. The width is rounded up to 1, 2 or 4 bits or to whole bytes, so
+/// that repeated indices give repeated bytes, which zstd can compress.
 pub fn write_indices(indices: &[u32], page: &mut Vec<u8>) {
     let (any, all) = indices.iter().fold((0, u32::MAX), |(any, all), index| (any | index, all & index));
     let bits = (u32::BITS - any.leading_zeros()) as usize;

@@ -1,11 +1,11 @@
 //! Parquet's hybrid of run lengths and bit packing, in which a data page stores its levels and its dictionary indices.
 //!
-//! The writer encodes pages with it, and a search decodes them without building Arrow arrays. The two halves are kept
-//! together because each must agree with the other, and the engine does not depend on the writer.
+//! The writer encodes pages with this module, and a search decodes pages without building Arrow arrays. The encoder and
+//! the decoder are both here because they must agree, and the engine does not depend on the writer.
 //!
 //! The numbers of a page all have the same `width` in bits, and are stored as a sequence of runs. A run begins with a
-//! varint. If that is even, half of it says how often the one number after it is repeated. If it is odd, half of it
-//! counts the groups of eight numbers that follow, packed from the lowest bit. With a width of 2:
+//! varint `n`. If `n` is even, one number follows, which is repeated `n / 2` times. If `n` is odd, `n / 2` groups of
+//! eight numbers follow, packed from the lowest bit. With a width of 2:
 //!
 //! ```text
 //! 0x06 0x01          1, 1, 1

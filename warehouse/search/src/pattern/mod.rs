@@ -1,21 +1,26 @@
 //! Turns a log message into its pattern, by masking the parts that vary between messages of the same statement.
 //!
-//! A pattern depends on its message alone, unlike the templates that Drain learns as it reads. It is therefore the same
-//! in every time range, on every server and for every reader, and it can be used in a filter. It is made from the
-//! message's shape, so an index that has the shapes has the patterns too.
+//! | message | pattern |
+//! |---|---|
+//! | `dial tcp 10.0.0.7:5432: refused` | `dial tcp <*>: refused` |
+//! | `user=ann request_id=xyz level=error` | `user=<*> request_id=<*> level=error` |
+//!
+//! A pattern depends on its message alone, unlike the templates that the Drain algorithm learns as it reads. A message
+//! therefore has the same pattern in every time range, on every server and for every reader, and a filter can name the
+//! pattern. Patterns are made from shapes, so an index that has the shapes has the patterns too.
 #[cfg(test)]
 mod tests;
 
 use crate::shape::Scanner;
 use arrow::array::{Array, StringArray, StringBuilder};
 
-/// The key of the patterns among the columns of a text, in the indexes of earlier releases. Nothing reads those.
+/// The key under which the indexes of earlier releases stored a column of patterns. Nothing reads that column.
 pub const KEY: &str = "pattern";
 /// Stands for one or more variable parts.
 const MASK: &str = "<*>";
-/// A longer pattern keeps this many bytes of its start and of its end, where some stack traces name the error.
+/// A long pattern keeps this many bytes of both its start and its end, because some stack traces name the error last.
 const END_BYTES: usize = 250;
-/// Variable parts with only these between them are one: lists, times, `host:port`.
+/// Variable parts with only these characters between them get a single mask: lists, times, `host:port`.
 const SEPARATORS: &[u8] = b" ,:;|/.+-";
 
 /// The pattern of each text.
@@ -31,14 +36,15 @@ pub fn write(text: &str, pattern: &mut String) {
     Finder::default().pattern(text).clone_into(pattern);
 }
 
-/// True if the pattern of a shape is not that of its texts: a digit in a word such as `S3Exception` is kept.
+/// True if a pattern that was made from a shape may be wrong, so that the text itself is needed. A pattern keeps the
+/// digit in a word such as `S3Exception`, which the shape has replaced by 0.
 #[doc(hidden)]
 pub fn needs_text(pattern_of_shape: &str) -> bool {
     pattern_of_shape.contains('0')
 }
 
-/// Finds the patterns of texts. It remembers the last shape: stored rows are sorted by it, and a failure often repeats
-/// its message.
+/// Finds the patterns of texts. The pattern of the last shape is cached, because stored rows are sorted by shape, and a
+/// failure often repeats its message.
 #[derive(Default)]
 struct Finder {
     scanner: Scanner,
@@ -103,7 +109,8 @@ fn mask(text: &str, pattern: &mut String) {
     }
 }
 
-/// Appends text with each run of white space as one space: programs pad their columns, and a filter is a single line.
+/// Appends text with each run of white space as one space, because programs pad their columns, and a pattern must fit
+/// into a one-line filter.
 fn copy(text: &str, pattern: &mut String) {
     let bytes = text.as_bytes();
     let mut start = 0;
@@ -118,7 +125,8 @@ fn copy(text: &str, pattern: &mut String) {
     pattern.push_str(&text[start..]);
 }
 
-/// The length of an optional restatement after a variable part, as in `2048 bytes (2 KB)` or `10.0.0.1 (a.example.com)`.
+/// Returns the length of a restatement after a variable part, as in `2048 bytes (2 KB)` or `10.0.0.1 (a.example.com)`,
+/// or 0 if there is none.
 fn remark(rest: &[u8]) -> usize {
     let Some(inside) = rest.strip_prefix(b" (") else { return 0 };
     let Word { length, is_variable } =
@@ -129,8 +137,8 @@ fn remark(rest: &[u8]) -> usize {
     unit.map_or(0, |end| " (".len() + length + end + 1)
 }
 
-/// True for an ASCII letter, a digit or `_`. Other scripts are copied as they are, since some have no spaces between a
-/// number and the words around it.
+/// True for an ASCII letter, a digit or `_`. Other scripts are never masked, since some have no spaces between a number
+/// and the surrounding words.
 fn is_letter_or_digit(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_'
 }
@@ -148,11 +156,11 @@ fn starts_word(bytes: &[u8]) -> bool {
 /// A word of a text.
 struct Word {
     length: usize,
-    /// True if it looks like a number, an ID or an address.
+    /// True if the word looks like a number, an ID or an address.
     is_variable: bool,
 }
 
-/// The word that `bytes` start with.
+/// Measures and classifies the word at the start of `bytes`.
 fn scan(bytes: &[u8]) -> Word {
     let letters = bytes.iter().take_while(|byte| byte.is_ascii_alphabetic()).count();
     let mut length = letters.max(1);
@@ -199,7 +207,8 @@ fn scan(bytes: &[u8]) -> Word {
     Word { length, is_variable }
 }
 
-/// The length of the IPv6 or MAC address that `bytes` start with. Some of its groups may have no digit.
+/// The length of the IPv6 or MAC address at the start of `bytes`. Addresses need their own rule because a group such as
+/// `ff` has no digit.
 fn hexadecimal_address(bytes: &[u8]) -> Option<usize> {
     const BYTES_MAX: usize = 48;
     let run = bytes.iter().take(BYTES_MAX).take_while(|byte| byte.is_ascii_hexdigit() || **byte == b':').count();
@@ -219,7 +228,7 @@ fn is_host(word: &[u8], rest: &[u8]) -> bool {
         || matches!(last, b"com" | b"net" | b"org" | b"edu" | b"gov" | b"io" | b"dev" | b"local" | b"internal" | b"svc")
 }
 
-/// Units that programs choose by the size of the number before them.
+/// True for a unit that programs choose by the size of the number, and that must therefore be masked with the number.
 fn is_unit(word: &[u8]) -> bool {
     matches!(
         word,
@@ -238,7 +247,8 @@ fn is_in_date(word: &[u8], rest: &[u8]) -> bool {
     next.first().is_some_and(u8::is_ascii_digit) || next.get(..3).is_some_and(is_name)
 }
 
-/// True for a name or ID that looks like any word, and is known by what surrounds it.
+/// True for a name or ID that looks like an ordinary word, but is recognised by its context. `before` is the previous
+/// word, `between` the text up to the value, and `rest` the text after the value.
 fn is_named_value(before: &[u8], between: &[u8], rest: &[u8]) -> bool {
     const KEYS: [&str; 10] =
         ["id", "user", "username", "login", "account", "host", "hostname", "session", "token", "key"];

@@ -1,4 +1,4 @@
-//! What is masked, what is kept, and the bounds on a pattern.
+//! Tests of which parts of a message are masked, which are kept, and how long a pattern can be.
 use super::*;
 use proptest::prelude::*;
 
