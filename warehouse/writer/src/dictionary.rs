@@ -30,7 +30,7 @@ struct Entry {
     start: u32,
     end: u32,
     hash: u64,
-    /// The last data page that looked it up.
+    /// The number of the last data page that looked up the string.
     page: usize,
 }
 

@@ -1,4 +1,5 @@
-//! Writes one object: cuts rows into row groups, copies those of other objects, and records where their indexes are.
+//! Writes one object: cuts rows into row groups, copies the row groups of other objects, and records where each group's
+//! index is.
 use crate::encode::Compressor;
 use crate::group::{self, Arrangement};
 use crate::order::{Run, by_time, split};
@@ -22,10 +23,11 @@ use parquet::file::page_index::column_index::ColumnIndexMetaData;
 use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 
-/// Times that are out of order have large differences, so a dictionary is smaller while they repeat.
+/// The size limit of a time column's dictionary. Sorting by shape puts times out of order, which makes their
+/// differences large, so a dictionary is smaller as long as times repeat.
 const TIME_DICTIONARY_BYTES: usize = 32 << 10;
 
-/// Writes one Parquet object in memory. After an error it is of no further use.
+/// Writes one Parquet object in memory. After an error, the writer must be dropped.
 pub struct Writer {
     file: SerializedFileWriter<Vec<u8>>,
     factory: ArrowRowGroupWriterFactory,
@@ -33,14 +35,14 @@ pub struct Writer {
     compressor: Compressor,
     arrangement: Arrangement,
     is_detailed: bool,
-    /// For each row group, the place of its section of the index, if it has one.
+    /// For each row group, the place of its section of the index, if there is one.
     sections: Vec<Option<Place>>,
 }
 
-/// The footer of a whole object, with all that [`Writer::copy`] carries over.
+/// Parses the footer of a whole object, including all the metadata that [`Writer::copy`] needs.
 ///
 /// # Errors
-/// If it is not Parquet.
+/// If the object is not Parquet.
 pub fn footer(object: &Bytes) -> Result<ParquetMetaData> {
     ParquetMetaDataReader::new()
         .with_page_index_policy(PageIndexPolicy::Optional)
@@ -49,7 +51,7 @@ pub fn footer(object: &Bytes) -> Result<ParquetMetaData> {
 }
 
 impl Writer {
-    /// Keeps rows in the order that they are given in.
+    /// Creates a writer that keeps rows in the given order.
     ///
     /// # Errors
     /// If `properties` have a codec that objects do not use, or Parquet does not support a column.
@@ -62,16 +64,17 @@ impl Writer {
         Ok(Writer { file, factory, schema, compressor, arrangement, is_detailed: false, sections: Vec::new() })
     }
 
-    /// Tells readers as much about sorted strings as the `parquet` crate does. Repeats are stored as runs, from which
-    /// PromQL finds each series' rows. A column with bounds also records whether they ascend, and each page's unpacked
-    /// size, by which readers size their batches.
+    /// Makes the writer record as much about sorted strings as the `parquet` crate does.
+    ///
+    /// Repeated strings are stored as runs, from which PromQL finds each series' rows. A column with bounds also
+    /// records whether the bounds ascend, and each page's unpacked size, by which readers size their batches.
     #[must_use]
     pub fn with_details(self) -> Writer {
         Writer { is_detailed: true, ..self }
     }
 
-    /// Writes a table's objects with an index. Messages are cut into row groups by time, and each is sorted by logger,
-    /// shape, stream and time. The rows of other tables must be given in the table's order.
+    /// Creates a writer for a table's objects with an index. Messages are cut into row groups by time, and each group
+    /// is sorted by logger, shape, stream and time. The rows of other tables must be given in the table's order.
     ///
     /// # Errors
     /// If zstd does not support the compression level.
@@ -113,7 +116,7 @@ impl Writer {
         let rows_max = self.file.properties().max_row_group_row_count().unwrap_or(usize::MAX);
         let group_rows = match self.arrangement {
             Arrangement::Plain => rows_max,
-            // A short last row group would compress badly, and might get no index.
+            // Make the row groups equally large. A short last group would compress badly, and might get no index.
             _ => rows.div_ceil(rows.div_ceil(rows_max).max(1)),
         };
         for runs in split(runs, group_rows) {
@@ -126,8 +129,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Copies a row group of a whole object byte for byte, with its page index, Bloom filters and section. `footer` comes
-    /// from [`footer`]. The caller has compared the object with its checksums.
+    /// Copies a row group of a whole object byte for byte, with the group's page index, Bloom filters and section.
+    /// `footer` comes from [`footer`]. The caller must have checked the object against its checksums.
     ///
     /// # Errors
     /// If the object has other columns, or is shorter than its footer says.
@@ -149,7 +152,8 @@ impl Writer {
         copy.close()?;
         let place = embedded::places(footer).swap_remove(group);
         let section = place.and_then(|place| object.get(place.section.start as usize..place.section.end as usize));
-        // A program that rewrites an object may keep its key-values, which then point at anything.
+        // Check the section, because another program may have rewritten the object and kept the key-value with the old
+        // offsets.
         self.add_section(section.filter(|section| embedded::is_intact(section, source.num_rows() as usize)))
     }
 
@@ -158,23 +162,24 @@ impl Writer {
         Ok(self.file.write_all(section.unwrap_or_default())?)
     }
 
-    /// Makes room for this many more bytes. A buffer that doubles instead takes up to three times the object's size.
+    /// Makes room for this many more bytes. Without this call the buffer grows by doubling, which can take three times
+    /// the object's size.
     pub fn reserve(&mut self, bytes: usize) {
         self.file.inner_mut().reserve_exact(bytes);
     }
 
-    /// The size so far.
+    /// The number of bytes written so far.
     pub fn bytes_written(&self) -> usize {
         self.file.bytes_written()
     }
 
-    /// The rows so far.
+    /// The number of rows written so far.
     pub fn rows_written(&self) -> u64 {
         self.file.flushed_row_groups().iter().map(|group| group.num_rows().unsigned_abs()).sum()
     }
 
-    /// The object, with checksums, and with these key-values in its footer. The place of another object's index is left
-    /// out of them.
+    /// Returns the finished object, with checksums, and with these key-values in the footer. A key-value that locates
+    /// another object's index is left out.
     ///
     /// # Errors
     /// If Parquet refuses the footer, which would be a bug.

@@ -24,14 +24,14 @@ const GATHERED_ROWS: usize = 4 * 1024;
 /// Runs of this many rows on average are written as slices, without copying.
 const SLICED_ROWS: usize = 256;
 
-/// What is done to the rows of a row group, unless they are fewer than [`ROWS_MIN`].
+/// Whether the rows of a row group are indexed and sorted. A group of fewer than [`ROWS_MIN`] rows is always plain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Arrangement {
-    /// Nothing.
+    /// The rows keep their order, and get no index.
     Plain,
-    /// They are indexed.
+    /// The rows keep their order, and get an index.
     Indexed,
-    /// They are indexed, and sorted by [`Index::sort`].
+    /// The rows are sorted by [`Index::sort`], and get an index.
     ByShape,
 }
 
@@ -54,7 +54,8 @@ impl<'b> Input<'b> {
         Input { columns, batches: sources.len(), runs }
     }
 
-    /// Adds the row group to a file, and returns its section of the index. `writers` has one for each leaf.
+    /// Adds the row group to a file, and returns the group's section of the index. `writers` has one writer for each
+    /// leaf.
     pub fn write(
         mut self,
         arrangement: Arrangement,
@@ -102,10 +103,12 @@ impl<'b> Input<'b> {
         Ok(section)
     }
 
-    /// Numbers the fields of maps where that is needed, puts the rows in their final order, and returns their section.
+    /// Numbers the fields of maps where needed, puts the rows in their final order, and returns the section of the
+    /// index.
     fn arrange(&mut self, arrangement: Arrangement) -> Result<Option<Vec<u8>>, ParquetError> {
         let is_indexed = arrangement != Arrangement::Plain;
-        // Only the numbering reads a batch that holds its shared fields once.
+        // A compact batch holds the shared fields of a stream only once. Only `Maps` can read that form, so such a
+        // column is numbered even without an index.
         let is_numbered = |column: &index::Column<'_>| {
             *column.field.data_type() == map_type()
                 && (is_indexed || column.arrays.iter().any(|array| array.as_struct_opt().is_some()))
@@ -132,7 +135,7 @@ fn leaves_of(column: usize, schema: &SchemaDescriptor) -> Vec<ColumnDescPtr> {
     leaves.map(|leaf| schema.column(leaf)).collect()
 }
 
-/// The batches that take part, which may be few of many, and the runs renumbered to match.
+/// Returns the batches that `runs` use, which may be few of many, and the runs renumbered to index that list.
 fn used(batches: usize, runs: &[Run]) -> (Vec<usize>, Vec<Run>) {
     let mut used = Vec::new();
     let mut places = vec![None; batches];
@@ -150,7 +153,7 @@ fn used(batches: usize, runs: &[Run]) -> (Vec<usize>, Vec<Run>) {
 /// Rows that are handed to the `parquet` crate together.
 enum Piece {
     Sliced(Vec<Run>),
-    /// Each row is an index into `sources`, which are batches, and its row there.
+    /// Each of `rows` is an index into `sources`, which lists batches, and a row number in that batch.
     Gathered {
         sources: Vec<usize>,
         rows: Vec<(usize, usize)>,
@@ -167,7 +170,7 @@ impl Piece {
         Piece::Gathered { sources, rows }
     }
 
-    /// The batch of each row, and the row's place there.
+    /// The batch of each row, and the row's index in that batch.
     fn places(&self) -> Vec<(usize, usize)> {
         match self {
             Piece::Sliced(runs) => runs.iter().flat_map(|run| run.rows.clone().map(|row| (run.batch, row))).collect(),
@@ -180,11 +183,13 @@ impl Piece {
 struct Column<'b> {
     field: &'b Field,
     arrays: Vec<&'b dyn Array>,
-    /// By leaf and batch, if [`encode::strings`] can encode it.
+    /// The strings by leaf and batch, if [`encode::strings`] can encode the column.
     strings: Option<Vec<Vec<Leaf<'b>>>>,
-    /// If all rows are equal, as in most columns of a span, its longest array. Any rows of that can then be written.
+    /// The longest array, if all rows are equal, as in most columns of spans. Any rows of that array can then be
+    /// written without gathering.
     constant: Option<&'b dyn Array>,
-    /// By batch, if the rows of any batch share their texts. The `parquet` crate is given copies of such texts.
+    /// The texts by batch, if the rows of any batch share their texts. The `parquet` crate is given copies of such
+    /// texts.
     shared_texts: Option<Vec<TextColumn<'b>>>,
 }
 

@@ -1,4 +1,7 @@
-//! Numbers the distinct sort keys of some batches. Rows that share their texts cost one lookup for each series.
+//! Numbers the distinct sort keys of some batches, so that rows can be sorted as integers.
+//!
+//! In a compact batch of samples, the rows of a series share their texts, so a key is looked up once for each series
+//! instead of once for each row.
 use arrow::array::{ArrayRef, AsArray, RecordBatch, UInt32Array};
 use arrow::compute::take;
 use arrow::datatypes::UInt32Type;
@@ -19,7 +22,7 @@ pub struct Keys {
     series: Vec<Series>,
 }
 
-/// The series that some batches share.
+/// The table of series that some compact batches share.
 struct Series {
     /// Each key column's dictionary.
     texts: Vec<ArrayRef>,
@@ -28,7 +31,7 @@ struct Series {
 }
 
 impl Keys {
-    /// `model` is any batch of the key columns.
+    /// Starts with no keys. `model` is any batch of the key columns, and supplies only their types.
     pub fn new(model: &RecordBatch) -> Result<Keys, ArrowError> {
         let model = expand(&model.slice(0, 0))?;
         let field = |column: &ArrayRef| SortField::new_with_options(column.data_type().clone(), ORDER);
@@ -36,7 +39,7 @@ impl Keys {
         Ok(Keys { converter, numbers: HashMap::new(), series: Vec::new() })
     }
 
-    /// The number of each row's key. The batch has only the key columns, and may be compact.
+    /// Returns the number of each row's key. The batch must have only the key columns, and may be compact.
     pub fn number_rows(&mut self, batch: &RecordBatch) -> Result<Vec<u32>, ArrowError> {
         let Some((indexes, texts)) = shared_series(batch) else { return self.look_up(expand(batch)?.columns()) };
         let is_same = |known: &Series| known.texts.iter().zip(&texts).all(|(a, b)| Arc::ptr_eq(a, b));

@@ -2,22 +2,22 @@
 //!
 //! This crate is internal: its API may change in any release.
 //!
-//! [`order`] sorts rows without moving them, `group` writes one row group, `encode` its strings, and `index` builds its
-//! section of the search index. [`Writer`] puts row groups together, new ones and copied ones.
+//! [`order`] sorts rows without moving them, `group` writes one row group, `encode` encodes string columns, and `index`
+//! builds a row group's section of the search index. [`Writer`] assembles an object from new and copied row groups.
 //!
-//! Most of the cost of writing logs is in their strings, and most of those repeat. So the writer first gives each
-//! distinct field a number, and then sorts, indexes and encodes the numbers. The rows themselves never move.
+//! Most of the cost of writing logs is in the strings, and most strings repeat. So the writer first gives each distinct
+//! field a number, and then sorts, indexes and encodes the numbers. The rows themselves never move.
 //!
 //! # Invariants
 //!
-//! - An object is ordinary Parquet. Other engines read it without knowing of its index.
+//! - An object is ordinary Parquet, which other engines read without knowing of the index.
 //! - A row group's section of the index depends on nothing outside that group, so the two can be copied unchanged.
 //!
 //! # Example
 //!
 //! Two pods log by turns, and each row has its pod's five labels. In an indexed object, the writer finds that the rows
-//! form two *streams*, sets of rows that share some fields, and sorts them by logger, shape and stream. Like lines then
-//! lie together and compress well, and the index holds each label once for its stream instead of once for each row.
+//! form two *streams*, sets of rows that share some fields, and sorts the rows by logger, shape and stream. Similar
+//! lines then lie together and compress well, and the index holds each label once per stream instead of once per row.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 mod dictionary;
 mod encode;

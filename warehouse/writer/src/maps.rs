@@ -1,7 +1,13 @@
-//! A column of maps as lists of numbers, one number for each distinct field.
+//! A column of maps as lists of numbers, with one number for each distinct *field*, a pair of a key and a value.
 //!
-//! Only this reads the column's strings: those of a shared stream once for each batch, and those that repeat the previous
-//! row's without hashing them. Sorting, indexing and encoding work on the numbers.
+//! ```text
+//! rows      {pod: a, n: 1}, {pod: a, n: 2}
+//! fields    0: pod=a, 1: n=1, 2: n=2
+//! numbers   [0, 1], [0, 2]
+//! ```
+//!
+//! Sorting, indexing and encoding all work on the numbers, so only this module looks up the strings of each row. A
+//! shared stream's fields are looked up once for each batch, and a field that repeats the previous row's is not hashed.
 use crate::rows::Rows;
 use arrow::array::{Array, AsArray, MapArray, StringArray};
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
@@ -12,16 +18,16 @@ use std::hash::BuildHasher;
 /// A distinct key.
 pub struct Key<'a> {
     pub name: &'a str,
-    /// Places in [`Maps::fields`].
+    /// The key's fields, as indexes into [`Maps::fields`].
     pub fields: Vec<u32>,
 }
 
 /// A distinct key and value.
 pub struct Field<'a> {
     pub value: &'a str,
-    /// A place in [`Maps::keys`].
+    /// The field's key, as an index into [`Maps::keys`].
     pub key: u32,
-    /// How often it occurs.
+    /// How often the field occurs in the rows.
     pub count: u32,
 }
 
@@ -39,7 +45,7 @@ impl<T: Copy> Lists<T> {
         Lists { items: Vec::with_capacity(items), starts }
     }
 
-    /// Adds to the list that [`Lists::end`] will end.
+    /// Adds an item to the current list, which [`Lists::end`] ends.
     #[inline(always)]
     pub fn push(&mut self, item: T) {
         self.items.push(item);
@@ -68,7 +74,7 @@ impl<T: Copy> Lists<T> {
 pub struct Maps<'a> {
     pub keys: Vec<Key<'a>>,
     pub fields: Vec<Field<'a>>,
-    /// For each row, places in `fields`.
+    /// Each row's fields, as indexes into `fields`.
     pub rows: Lists<u32>,
 }
 
@@ -103,7 +109,8 @@ struct Numbering<'a> {
     keys: Vec<Key<'a>>,
     fields: Vec<Field<'a>>,
     by_name: HashMap<&'a str, u32>,
-    /// For each key, its fields but the first. Most keys have few values, and their tables stay in the CPU's cache.
+    /// For each key, a table of all its fields but the first. Most keys have few values, so these tables stay in the
+    /// CPU's cache.
     by_value: Vec<HashTable<HashedField>>,
     hasher: DefaultHashBuilder,
 }
@@ -115,7 +122,7 @@ struct HashedField {
 }
 
 impl<'a> Numbering<'a> {
-    /// `guess` is a field that probably has the same key, and perhaps the same value.
+    /// Returns the number of a field. `guess` is a field that probably has the same key, and perhaps the same value.
     #[inline(always)]
     fn number(&mut self, name: &'a str, value: &'a str, guess: Option<u32>) -> u32 {
         if let Some(guess) = guess {
@@ -146,7 +153,8 @@ impl<'a> Numbering<'a> {
         }
         let field = self.fields.len() as u32;
         self.fields.push(Field { value, key, count: 0 });
-        // Where keys are IDs, nearly all have one value, and need no table.
+        // A key's first field stays out of the table. Where keys are IDs, nearly all keys have one value, and so
+        // allocate none.
         if !of_key.is_empty() {
             by_value.insert_unique(widened(hash), HashedField { field, hash }, |it| widened(it.hash));
         }
@@ -156,7 +164,8 @@ impl<'a> Numbering<'a> {
 }
 
 impl<'a> Maps<'a> {
-    /// The rows by their numbers, given the column of each batch. `None` unless it has maps of texts without nulls.
+    /// Numbers the fields of a column, given its array in each batch. The result's rows are in the order of their
+    /// numbers. Returns `None` unless the column has maps of texts without nulls.
     pub fn of(columns: &[&'a dyn Array], rows: &Rows) -> Option<Maps<'a>> {
         let mut numbering = Numbering::default();
         let mut lists = Lists::with_capacity(rows.len(), 0);

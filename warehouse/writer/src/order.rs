@@ -1,4 +1,7 @@
-//! Row ordering, expressed as runs of rows that are already contiguous.
+//! Sorts rows without moving them. An order is a list of *runs*, ranges of rows that already lie together in a batch.
+//!
+//! For example, if batch 0 has the times 1, 2 and 5, and batch 1 has 3 and 4, the order by time is three runs: rows 0
+//! and 1 of batch 0, both rows of batch 1, and row 2 of batch 0.
 use crate::keys::Keys;
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::TimestampMicrosecondType;
@@ -9,9 +12,9 @@ use std::ops::Range;
 /// Rows that are consecutive both in their batch and in sort order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Run {
-    /// A place among the batches.
+    /// The index of the batch.
     pub batch: usize,
-    /// Places in that batch.
+    /// The indexes of the rows in that batch.
     pub rows: Range<usize>,
 }
 
@@ -42,7 +45,7 @@ fn is_sorted(batches: &[&[i64]]) -> bool {
     })
 }
 
-/// One run per batch and hour.
+/// Returns one run per batch and hour, for rows that are sorted already.
 fn as_they_came(batches: &[&[i64]]) -> Vec<(Hour, Run)> {
     let mut runs = Vec::new();
     for (batch, times) in batches.iter().enumerate() {
@@ -78,7 +81,7 @@ fn sorted(batches: &[&[i64]]) -> Vec<(Hour, Run)> {
     runs
 }
 
-/// Splits runs into parts of `rows_max` rows, and a rest.
+/// Splits runs into parts of `rows_max` rows each, except for the last part.
 pub(crate) fn split(runs: &[Run], rows_max: usize) -> Vec<Vec<Run>> {
     let mut parts = Vec::new();
     let mut part = Vec::new();
@@ -99,7 +102,7 @@ pub(crate) fn split(runs: &[Run], rows_max: usize) -> Vec<Vec<Run>> {
     parts
 }
 
-/// A row's rank, its batch, and its place there.
+/// A row's rank, the index of its batch, and its index in that batch.
 type RankedRow = (u32, u32, u32);
 
 /// The rank of every row's sort key among the distinct keys of a table's batches.
@@ -110,7 +113,8 @@ pub struct Ranks {
     ranks: Vec<Vec<u32>>,
     /// The number of distinct keys.
     distinct: usize,
-    /// The order ends with the time column. It is left out of the key, since [`by_time`] has sorted by it already.
+    /// True if the order ends with the time column. That column is left out of the key, since [`by_time`] has already
+    /// sorted by time.
     ends_with_time: bool,
 }
 

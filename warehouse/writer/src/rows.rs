@@ -1,9 +1,12 @@
-//! Numbers the rows of a row group as they lie in memory, so that they can be read in that order and written in another.
+//! Numbers the rows of a row group in the order in which they lie in memory.
+//!
+//! The writer reads rows in the order of these numbers, which suits the CPU's cache, and keeps the order in which the
+//! rows are written as a separate list of numbers.
 use crate::order::Run;
 
 /// The rows of one row group: where each lies in memory, and the order in which they are written.
 pub struct Rows {
-    /// The batch and the row there, by number.
+    /// For each row number, the batch and the index in that batch.
     places: Vec<(u32, u32)>,
     /// The numbers, in the order that the rows are written in.
     pub order: Vec<u32>,
@@ -25,7 +28,7 @@ fn sort_by_rank(numbers: &mut Vec<u32>, ranks: &[u32]) {
 }
 
 impl Rows {
-    /// In the order of `runs`.
+    /// Numbers the rows of `runs`. The order of writing starts as the order of `runs`.
     pub fn new(runs: &[Run]) -> Rows {
         let places = runs.iter().flat_map(|run| run.rows.clone().map(|row| (run.batch as u32, row as u32)));
         let (batches, rows): (Vec<u32>, Vec<u32>) = places.unzip();
@@ -41,25 +44,25 @@ impl Rows {
         self.places.len()
     }
 
-    /// The batch of a row, and its place there.
+    /// The batch of a row, and the row's index in that batch.
     #[inline]
     pub fn place(&self, number: u32) -> (usize, usize) {
         let (batch, row) = self.places[number as usize];
         (batch as usize, row as usize)
     }
 
-    /// Each batch with its rows, by their numbers.
+    /// Each batch with the indexes of its rows, in the order of the row numbers.
     pub fn by_batch(&self) -> impl Iterator<Item = (usize, impl Iterator<Item = usize>)> {
         let batches = self.places.chunk_by(|a, b| a.0 == b.0);
         batches.map(|places| (places[0].0 as usize, places.iter().map(|(_, row)| *row as usize)))
     }
 
-    /// Stably sorts by a rank for each number.
+    /// Stably sorts the order of writing. `ranks` has a rank for each row number.
     pub fn sort(&mut self, ranks: &[u32]) {
         sort_by_rank(&mut self.order, ranks);
     }
 
-    /// A value for each number, in the order that the rows are written in.
+    /// Rearranges `values`, which has one value for each row number, into the order of writing.
     pub fn ordered(&self, values: &[u32]) -> Vec<u32> {
         self.order.iter().map(|number| values[*number as usize]).collect()
     }

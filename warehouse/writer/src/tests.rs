@@ -1,4 +1,5 @@
-//! Messages are sorted and read back whole; their index finds every block with a match, and survives being copied.
+//! Tests that messages are sorted and read back whole, and that the index finds every block with a match, also after
+//! being copied.
 use super::*;
 use arrow::array::{AsArray, RecordBatch};
 use arrow::compute::{concat_batches, sort_to_indices, take_record_batch};
@@ -35,7 +36,8 @@ fn line(row: usize) -> &'static str {
     ["closed", "opened", "waits for"][row % 3]
 }
 
-/// Its `pid` is its number. The pods take turns, and the labels of every other one come first.
+/// A message whose `pid` is its row number. The pods take turns, and every other pod has its labels before its own
+/// fields.
 fn message(row: usize) -> Message {
     let pod = pod(row);
     let mut own = vec![("id".into(), id(ROWS + row))];
@@ -78,7 +80,7 @@ fn read(object: &Bytes) -> RecordBatch {
     concat_batches(&Table::Messages.schema(), &batches).unwrap()
 }
 
-/// The numbers of the rows, as they are stored.
+/// The row numbers of the messages, in stored order.
 fn numbers(object: &Bytes) -> Vec<usize> {
     read(object)["pid"].as_primitive::<Int64Type>().values().iter().map(|pid| *pid as usize).collect()
 }

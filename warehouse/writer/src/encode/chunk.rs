@@ -1,4 +1,5 @@
-//! Compresses the pages of a column chunk, and describes them to the `parquet` crate, which writes headers, indexes and footer.
+//! Compresses the pages of a column chunk, and describes them to the `parquet` crate, which writes headers, indexes and
+//! footer.
 use super::compressor::Compressor;
 use bytes::Bytes;
 use metlog_model::wire::varint;
@@ -23,7 +24,7 @@ const RUN_ROWS_MIN: usize = 4;
 /// The page being filled.
 #[derive(Default)]
 pub struct DataPage {
-    /// True if its strings are in `indices`, false if in `plain`.
+    /// True if the page's strings are in `indices`, false if they are in `plain`.
     pub is_indexed: bool,
     pub rows: usize,
     /// The bytes of the strings, counted once for each row.
@@ -38,7 +39,7 @@ impl DataPage {
         DataPage { is_indexed, ..DataPage::default() }
     }
 
-    /// An upper bound on the size of its values.
+    /// An upper bound on the encoded size of the page's values.
     #[inline(always)]
     pub fn bytes(&self) -> usize {
         self.plain.len() + size_of_val(self.indices.as_slice())
@@ -54,11 +55,11 @@ struct FinishedPage {
 
 struct BloomFilter {
     filter: Sbbf,
-    /// The rate of false positives that it is folded down to in the end.
+    /// The rate of false positives to which the filter is shrunk when the chunk is finished.
     false_positives: f64,
 }
 
-/// The finished pages of a column chunk, and what readers skip them by.
+/// The finished pages of a column chunk, with the bounds and the Bloom filter that let readers skip pages.
 pub struct Chunk<'a, 'c> {
     column: ColumnDescPtr,
     compression: Compression,
@@ -108,7 +109,8 @@ impl<'a, 'c> Chunk<'a, 'c> {
         self.pages.len()
     }
 
-    /// Must be called at least once for each distinct string of the page being filled.
+    /// Adds a string to the bounds and the Bloom filter. Must be called at least once for each distinct string of the
+    /// page being filled.
     #[inline(always)]
     pub fn observe(&mut self, value: &'a [u8]) {
         if let Some(BloomFilter { filter, .. }) = &mut self.bloom_filter {
@@ -122,7 +124,7 @@ impl<'a, 'c> Chunk<'a, 'c> {
         }
     }
 
-    /// Adds a page and leaves it empty.
+    /// Encodes and compresses a full page, and leaves `page` empty for reuse.
     pub fn add(&mut self, page: &mut DataPage) -> Result<(), ParquetError> {
         let mut encoded = std::mem::take(&mut self.encoded);
         encoded.clear();
@@ -162,7 +164,8 @@ impl<'a, 'c> Chunk<'a, 'c> {
         Ok(Bytes::copy_from_slice(&self.compressed))
     }
 
-    /// The chunk's bytes and metadata, given its plain dictionary page and the number of values in that.
+    /// Returns the chunk's bytes and metadata. `dictionary` is the uncompressed dictionary page, with `distinct`
+    /// values.
     pub fn finish(mut self, dictionary: &[u8], distinct: usize) -> Result<(Bytes, ColumnCloseResult), ParquetError> {
         let has_dictionary =
             self.pages.first().is_some_and(|FinishedPage { page, .. }| page.encoding() == Encoding::RLE_DICTIONARY);
@@ -233,7 +236,8 @@ impl<'a, 'c> Chunk<'a, 'c> {
 
     fn statistics(&self) -> Option<Statistics> {
         let (min, max) = self.bounds.as_ref()?.iter().copied().reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))?;
-        // Integers are constant here, so it does not matter that their bounds were compared as bytes.
+        // The bounds were compared as bytes, which is right for integers only because this module writes just constant
+        // ones.
         Some(match self.column.physical_type() {
             Type::INT32 => of_constant(i32::from_le_bytes(min.try_into().ok()?)).into(),
             Type::INT64 => of_constant(i64::from_le_bytes(min.try_into().ok()?)).into(),
@@ -268,7 +272,8 @@ fn write_runs(indices: &[u32], page: &mut Vec<u8>) {
     }
 }
 
-/// Old versions of Hive read only the deprecated bounds, so those are written too.
+/// The statistics of a constant column. Old versions of Hive read only the deprecated bounds, so both kinds are
+/// written.
 fn of_constant<T: Copy>(value: T) -> ValueStatistics<T> {
     ValueStatistics::new(Some(value), Some(value), None, Some(0), false).with_backwards_compatible_min_max(true)
 }

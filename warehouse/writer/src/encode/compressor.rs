@@ -9,6 +9,8 @@ pub enum Compressor {
 }
 
 impl Compressor {
+    /// Creates the compression context for a codec.
+    ///
     /// # Errors
     /// For a codec that objects do not use.
     pub fn new(compression: Compression) -> Result<Compressor, ParquetError> {
@@ -20,7 +22,7 @@ impl Compressor {
         }
     }
 
-    /// Replaces the content of `compressed`.
+    /// Compresses `bytes` into `compressed`, replacing the buffer's content.
     pub fn compress(&mut self, bytes: &[u8], compressed: &mut Vec<u8>) -> Result<(), ParquetError> {
         compressed.clear();
         match self {

@@ -1,12 +1,13 @@
-//! One view of the Arrow arrays that hold strings: a plain column, one whose rows share their texts, the items of a
-//! list, and the keys or values of a map.
+//! A uniform view of the strings in one Parquet leaf column, whichever Arrow array holds them: a plain column, a column
+//! whose rows share their texts, the items of a list, or the keys or values of a map.
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::DataType;
 use metlog_model::streams::TextColumn;
 use metlog_model::wire::short::equal;
 use std::ops::Range;
 
-/// If a batch has less than one row for this many shared strings, visiting its rows is quicker than scanning all.
+/// If a batch has less than one row for this many shared strings, visiting the rows is quicker than scanning all
+/// strings.
 const FEW_ROWS_NTH: usize = 4;
 
 /// The strings of one Parquet leaf in one batch.
@@ -14,25 +15,25 @@ const FEW_ROWS_NTH: usize = 4;
 pub struct Leaf<'a> {
     /// Where each row's strings start; `None` if every row has exactly one.
     entries: Option<&'a [i32]>,
-    /// Each row's place among the strings, if rows share them.
+    /// The index of each row's string, if rows share strings.
     indexes: Option<&'a [u32]>,
     offsets: &'a [i32],
     bytes: &'a [u8],
-    /// What every row holds, if they are all equal.
+    /// The content of every row, if all rows are equal.
     pub(super) constant: Option<Cell<'a>>,
 }
 
 /// The strings of one row.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Cell<'a> {
-    /// The offsets of the strings, of which there is one more than strings. The first corresponds to the start of
-    /// `bytes`.
+    /// The start offset of each string, and the end of the last. The first offset corresponds to the start of `bytes`.
     offsets: &'a [i32],
     pub bytes: &'a [u8],
 }
 
 impl<'a> Leaf<'a> {
-    /// The `nth` leaf of a column; `None` if it has nulls, or is not one of the shapes above.
+    /// Returns the `nth` leaf of a column; `None` if the column has nulls, or is of a kind that this module does not
+    /// know.
     pub fn of(column: &'a dyn Array, nth: usize) -> Option<Leaf<'a>> {
         if let Some(TextColumn { texts, indexes: indexes @ Some(_) }) = TextColumn::new(column) {
             let offsets = texts.value_offsets();
@@ -61,7 +62,7 @@ impl<'a> Leaf<'a> {
         Some(Leaf { constant: is_constant.then(|| leaf.cell(0)), ..leaf })
     }
 
-    /// The first of some rows, and how many rows from there on are known to equal it without comparing strings.
+    /// Returns the first of `rows`, and how many rows from there on are known to be equal without comparing strings.
     #[inline(always)]
     pub(super) fn first_run(&self, rows: Range<usize>) -> (Cell<'a>, usize) {
         match (self.constant, self.indexes) {
@@ -97,7 +98,7 @@ impl<'a> Leaf<'a> {
     }
 }
 
-/// What every row of every batch holds, if they are all equal.
+/// Returns the content of every row of every batch, if all rows are equal.
 pub(super) fn constant<'a>(batches: &[Leaf<'a>]) -> Option<Cell<'a>> {
     let first = batches.first()?.constant?;
     batches.iter().all(|leaf| leaf.constant.is_some_and(|cell| cell.equals(first))).then_some(first)

@@ -1,4 +1,4 @@
-//! The keys and the values of a column of maps, encoded from the numbers of their fields.
+//! Encodes the keys and the values of a column of maps, from the numbers that `Maps` has given to the fields.
 use super::chunk::{Chunk, DataPage};
 use super::{Compressor, Encoded};
 use crate::dictionary::{Dictionary, push_plain};
@@ -7,14 +7,15 @@ use parquet::errors::Result;
 use parquet::file::properties::WriterProperties;
 use parquet::schema::types::ColumnDescPtr;
 
-/// The largest dictionary. It is kept small because reading any row means decompressing it.
+/// The size limit of a dictionary. The limit is low because reading any row means decompressing the whole dictionary.
 const DICTIONARY_BYTES_MAX: usize = 2 << 20;
-/// Unless the dictionary is this many times smaller than the plain values, zstd does better with those.
+/// A dictionary is used only if it is this many times smaller than the plain values. Otherwise zstd does better on the
+/// plain values.
 const DICTIONARY_GAIN_MIN: usize = 4;
 /// Texts that occur this often come first in the dictionary, so that their indices differ in few bytes.
 const FREQUENT_COUNT: u32 = 16;
 
-/// Encodes both leaves, which must have neither bounds nor Bloom filters.
+/// Encodes the leaf of the keys and the leaf of the values. Neither may have bounds or a Bloom filter.
 pub fn maps(
     [keys, values]: [&ColumnDescPtr; 2],
     maps: &Maps<'_>,
@@ -30,7 +31,7 @@ pub fn maps(
     ])
 }
 
-/// A key or a value, and how often it occurs.
+/// A key or a value, with its number of occurrences.
 struct Text<'a> {
     text: &'a str,
     count: u32,
@@ -40,7 +41,7 @@ fn plain_bytes(text: &str) -> usize {
     size_of::<u32>() + text.len()
 }
 
-/// `place_of` gives the place of a field's text in `texts`.
+/// Encodes either the keys or the values. `place_of` maps a field's number to the index of its text in `texts`.
 fn leaf(
     column: &ColumnDescPtr,
     maps: &Maps<'_>,

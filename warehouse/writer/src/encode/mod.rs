@@ -1,7 +1,7 @@
-//! Column chunks of strings, lists of strings, maps and constant integers, encoded straight from unsorted batches.
+//! Encodes column chunks of strings, lists of strings, maps and constant integers, straight from unsorted batches.
 //!
-//! Most strings of a row equal those of the row before. The `parquet` crate would still copy, hash and look up each; here a
-//! repeated row costs one comparison.
+//! Most strings of a row equal the strings of the row before. The `parquet` crate would still copy, hash and look up
+//! each string, whereas here a repeated row costs one comparison.
 //!
 //! Only version 1 pages with `PLAIN` and `RLE_DICTIONARY` are written, which every reader knows. The `parquet` crate
 //! writes page headers, Bloom filters, indexes, the footer and all other columns, so a new table needs no change here.
@@ -27,7 +27,7 @@ use parquet::errors::ParquetError;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnDescPtr;
 
-/// Rows that are located before any of them is read, so that their cache misses overlap.
+/// This many rows are prefetched before any is encoded, so that their cache misses overlap.
 const LOCATED_ROWS: usize = 64;
 
 /// The pages of a column chunk, and their metadata.
@@ -65,7 +65,7 @@ pub fn strings(
     compressor: &mut Compressor,
 ) -> Result<Encoded, ParquetError> {
     let constant = leaf::constant(batches);
-    // No reader gains from skipping a part of one run.
+    // A column with a single value becomes one page, since no reader gains from skipping a part of it.
     let is_one_run = constant.is_some_and(|cell| cell.len() <= 1) && properties.dictionary_enabled(column.path());
     let block_rows = if is_one_run { usize::MAX } else { properties.data_page_row_count_limit() };
     let mut encoder = Encoder {
@@ -108,10 +108,11 @@ struct Encoder<'a, 'c> {
     chunk: Chunk<'a, 'c>,
     dictionary: Dictionary,
     page: DataPage,
-    /// The page's last row with any strings, whose indices end `page.indices`.
+    /// The page's last row that has any strings. That row's indices are at the end of `page.indices`.
     previous: Cell<'a>,
     is_nested: bool,
-    /// A page ends at each multiple of this many rows, even if the last one ended early.
+    /// A page ends at each multiple of this many rows, even if the previous page ended early, so that pages line up
+    /// with the blocks of the index.
     block_rows: usize,
     page_rows_max: usize,
     page_bytes_max: usize,
@@ -162,7 +163,7 @@ impl<'a> Encoder<'a, '_> {
         Ok(())
     }
 
-    /// Adds as many of the rows as suit the page, at least one, and returns their number.
+    /// Adds a row up to `times` times, as often as fits the page but at least once. Returns the number of rows added.
     #[inline(always)]
     fn push_indexed(&mut self, cell: Cell<'a>, times: usize) -> usize {
         let start = self.page.indices.len();

@@ -1,4 +1,4 @@
-//! Columns written here read back like those that the `parquet` crate writes, and have the same statistics.
+//! Tests that the columns of this encoder read back like the `parquet` crate's, and have the same statistics.
 use crate::Writer;
 use crate::order::Run;
 use arrow::array::{
@@ -15,7 +15,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use std::sync::Arc;
 
-/// Each row's strings joined, as a list and as a map, and their number as two integers.
+/// Builds a batch that holds each row's strings in five ways: joined, as a list, as a map, and counted in two integer
+/// types.
 fn batch(rows: &[Vec<String>], is_nullable: bool) -> RecordBatch {
     let mut lists = ListBuilder::new(StringBuilder::new());
     let mut maps = MapBuilder::new(None, StringBuilder::new(), StringBuilder::new());
@@ -63,7 +64,7 @@ fn check(batches: &[RecordBatch], runs: &[Run], layout: WriterProperties) {
     let mut writer = Writer::new(&schema, layout, false).unwrap();
     writer.write_runs(batches, runs).unwrap();
     let ours = writer.finish(&[]).unwrap();
-    // Skipping rows goes by the offset index.
+    // Skipping rows tests the offset index.
     for skipped in [0, places.len() / 2] {
         let selection = vec![RowSelector::skip(skipped), RowSelector::select(places.len() - skipped)];
         let found = reader(ours.clone()).with_row_selection(selection.into()).build().unwrap();

@@ -1,5 +1,7 @@
-//! Indexes a column of maps: the blocks of every field, a column for each key with few values, with numbers or with
-//! users, and exception texts.
+//! Indexes a column of maps.
+//!
+//! Every field gets postings, which say in which blocks the field occurs. A key also gets a column in the index if it
+//! has few distinct values, only numbers, or the names of users. The rows' exception texts get one more column.
 use super::streams::InferredStreams;
 use super::texts::Coded;
 use crate::maps::Maps;
@@ -11,32 +13,34 @@ use parquet::errors::Result;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-/// The most frequent keys get columns.
+/// The most keys that get a column. Frequent keys are preferred.
 const COLUMNS_MAX: usize = 64;
-/// A key needs a value in one of this many rows.
+/// A key gets a column only if at least one in this many rows has a value.
 const ROWS_PER_VALUE_MAX: usize = 128;
-/// A column of texts must not repeat the object, so it has few distinct values, and few of their bytes for each use.
+/// The limits for a column of texts, which must not duplicate the object: the number of distinct values, and the
+/// dictionary's bytes for each occurrence of the key.
 const DISTINCT_MAX: usize = 4_096;
 const DICTIONARY_BYTES_PER_VALUE: usize = 4;
-/// Charts count users over all rows, so these keys get a column however many values they have. Doing that for every key
-/// would store each request's ID twice.
+/// Charts count users over all rows, so these keys get a column however many values they have. Doing the same for every
+/// key would store each request's ID twice.
 const USER_KEYS: [&str; 4] = ["user", "user_id", "user.id", "enduser.id"];
-/// Values that are longer on average are documents about a user, not names.
+/// The limit on the dictionary's bytes for each occurrence of a user key. Longer values are documents, not names.
 const USER_BYTES_PER_VALUE: usize = 256;
-/// Every search for a word reads the distinct exception texts of a section, so they get a column only up to this size.
+/// Every search for a word reads the distinct exception texts of a section, so the texts get a column only up to this
+/// size.
 const EXCEPTION_BYTES_MAX: usize = 4 << 20;
-/// A search for an ID looks it up under each key that has IDs.
+/// The most keys with IDs that a section lists. A search for an ID costs one lookup for each such key.
 const ID_KEYS_MAX: usize = 64;
 
 /// A key that gets a column.
 struct Chosen {
     key: usize,
-    /// Its values, if they are too many for a column of texts.
+    /// The key's values as numbers, if there are too many for a column of texts.
     numbers: Option<Vec<f64>>,
     codes_of: CodesOf,
 }
 
-/// Adds the column `name`, whose rows and streams are in their final order.
+/// Indexes the column of maps called `name`. The rows of `maps` and `streams` must be in their final order.
 pub fn add(
     name: &str,
     maps: &Maps<'_>,
@@ -70,7 +74,7 @@ fn add_postings(name: &str, maps: &Maps<'_>, postings: &mut Postings) {
     let of_column = Keys::of(name);
     let of_keys: Vec<Keys> = maps.keys.iter().map(|key| of_column.under(key.name)).collect();
     let keys: Vec<u64> = maps.fields.iter().map(|field| of_keys[field.key as usize].item(field.value)).collect();
-    // For each field, the first block that it has not been added to.
+    // For each field, the block after the last one that has a posting, so that each block is added only once.
     let mut next_blocks = vec![0_u32; keys.len()];
     for (row, fields) in maps.rows.iter().enumerate() {
         let block = row / BLOCK_ROWS;
@@ -107,7 +111,8 @@ fn choose(maps: &Maps<'_>, streams: &InferredStreams) -> Vec<Chosen> {
     keys.into_iter().filter_map(column).take(COLUMNS_MAX).collect()
 }
 
-/// For each column, a code for each list of fields.
+/// Returns the codes of each chosen column, with one code for each of `lists`, which are the fields of rows or of
+/// streams.
 fn codes<'l>(maps: &Maps<'_>, columns: &[Chosen], lists: impl ExactSizeIterator<Item = &'l [u32]>) -> Vec<Vec<u32>> {
     if columns.is_empty() {
         return Vec::new();
@@ -120,7 +125,7 @@ fn codes<'l>(maps: &Maps<'_>, columns: &[Chosen], lists: impl ExactSizeIterator<
     }
     let mut codes = vec![vec![0; lists.len()]; columns.len()];
     for (at, fields) in lists.enumerate() {
-        // A row's first value counts, as in `map['key']`.
+        // Go backwards, so that the first value of a repeated key wins, as in `map['key']`.
         for (column, code) in fields.iter().rev().filter_map(|field| places[*field as usize]) {
             codes[usize::from(column)][at] = code;
         }
@@ -128,7 +133,7 @@ fn codes<'l>(maps: &Maps<'_>, columns: &[Chosen], lists: impl ExactSizeIterator<
     codes
 }
 
-/// Returns true if a row has an exception text.
+/// Indexes the rows' exception texts. Returns true if any row has one.
 fn add_exceptions(name: &str, maps: &Maps<'_>, section: &mut Builder, postings: &mut Postings) -> Result<bool> {
     let is_exception: Vec<bool> = maps.keys.iter().map(|key| is_exception_key(key.name.as_bytes())).collect();
     if !is_exception.contains(&true) {

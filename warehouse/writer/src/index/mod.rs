@@ -1,7 +1,8 @@
-//! Builds the section of the search index for one row group, and sorts messages by what it finds on the way.
+//! Builds the section of the search index for one row group, and sorts messages by the shapes and streams that are
+//! found on the way.
 //!
-//! [`texts`] finds shapes and IDs, [`streams`] the fields that rows share, and [`fields`] decides which get a column.
-//! [`tally`] counts the rows by minute and service.
+//! [`texts`] finds shapes and IDs, [`streams`] finds the fields that rows share, and [`fields`] decides which keys get
+//! a column. [`tally`] counts the rows by minute and service.
 mod fields;
 mod streams;
 mod tally;
@@ -29,17 +30,18 @@ pub struct Column<'a> {
     pub maps: Option<Maps<'a>>,
 }
 
-/// What is known about an indexed column.
+/// What a first pass has found out about an indexed column.
 enum Survey {
     Texts(Texts),
     Maps(InferredStreams),
-    /// Only postings: for trace IDs, tokens, and the attributes of events and links.
+    /// The column needs no first pass, and gets only postings: trace IDs, tokens, and the attributes of events and
+    /// links.
     Items,
 }
 
-/// What is known about a row group, with its rows by number.
+/// The index of a row group before the final order of rows is known. Rows are identified by their numbers in [`Rows`].
 pub struct Index {
-    /// One for each column.
+    /// One for each column; `None` for a column that is not indexed.
     surveys: Vec<Option<Survey>>,
     tally: Option<Tally>,
 }
@@ -61,12 +63,12 @@ fn survey(column: &Column<'_>, rows: &Rows) -> Option<Survey> {
 }
 
 impl Index {
-    /// A column with nulls, which metlog never writes, is left out.
+    /// Surveys the columns, and counts the tally. A column with nulls, which metlog never writes, is not indexed.
     pub fn new(columns: &[Column<'_>], rows: &Rows) -> Index {
         Index { surveys: columns.iter().map(|column| survey(column, rows)).collect(), tally: tally::of(columns, rows) }
     }
 
-    /// Stably sorts messages by logger, shape and stream. Like lines then compress together, and a word or a label
+    /// Stably sorts messages by logger, shape and stream. Similar lines then compress together, and a word or a label
     /// selects few pages.
     pub fn sort(&self, columns: &[Column<'_>], rows: &mut Rows) {
         for survey in self.surveys.iter().flatten() {
@@ -85,7 +87,7 @@ impl Index {
         }
     }
 
-    /// Builds the row group's section of the index. The columns' maps must be in the order of the rows by now.
+    /// Builds the row group's section of the index. The columns' maps must already be in the final order of the rows.
     pub fn finish(self, columns: &[Column<'_>], rows: &Rows) -> Result<Vec<u8>> {
         let mut section = Builder::new(rows.len());
         let mut postings = Postings::default();

@@ -1,17 +1,23 @@
 //! Finds the *streams* of a column of maps: rows that begin or end with the same fields, such as the labels of a pod.
 //!
+//! ```text
+//! id=17  pod=a image=x zone=1    one stream
+//! id=18  pod=b image=y zone=2    another stream
+//! id=19  pod=a image=x zone=1    the first stream again
+//! ```
+//!
 //! All rows start as one group. A group is split by the next field from either end, for as long as that leaves large
-//! groups. So the rows may be in any order, and need not say what they share.
+//! groups. So the rows may be in any order, and need not say which fields they share.
 use crate::maps::Maps;
 use crate::rows::Rows;
 
-/// A field that fewer rows of a group have does not split it.
+/// A field splits a group only if at least this many rows of the group have the field.
 const STREAM_ROWS_MIN: usize = 16;
-/// A stream has this many fields besides those that all rows share. Fewer are often equal by chance.
+/// A stream has at least this many fields besides the ones that all rows share. Fewer fields are often equal by chance.
 const STREAM_FIELDS_MIN: usize = 3;
 
-/// The streams of a row group, as its fields show them. Rows that are read back from an object no longer say which
-/// stream they arrived in, so the writer infers that.
+/// The streams of a row group. Rows that are read back from an object no longer say which stream they arrived in, so
+/// the writer infers the streams from the fields.
 pub struct InferredStreams {
     /// Each row's stream.
     pub of_rows: Vec<u32>,
@@ -39,7 +45,7 @@ impl Group {
         [&fields[..self.leading], &fields[fields.len() - self.trailing..]].concat()
     }
 
-    /// Counts the further fields that all its rows share.
+    /// Extends `leading` and `trailing` by the further fields that all rows of the group share.
     fn extend(&mut self, maps: &Maps<'_>) {
         let mut common = self.own(maps, self.rows[0]);
         for own in self.rows.iter().map(|row| self.own(maps, *row)) {
@@ -62,7 +68,8 @@ impl Group {
         self.leading += common.len();
     }
 
-    /// A group for each frequent field at one end, and one for all other rows; `None` if no field is frequent.
+    /// Splits the group into a part for each frequent field at one end, and a part for all other rows. Returns `None`
+    /// if no field is frequent.
     fn split(&self, maps: &Maps<'_>, end: impl Fn(&[u32]) -> Option<&u32>) -> Option<Vec<Group>> {
         let mut keyed = Vec::new();
         let mut others = Vec::new();
@@ -91,7 +98,7 @@ impl Group {
 }
 
 impl InferredStreams {
-    /// Stream 0 has the rows that belong to no other. There must be a row.
+    /// Infers the streams of `maps`, which must have at least one row. Stream 0 has the rows that belong to no other.
     pub fn of(maps: &Maps<'_>) -> InferredStreams {
         let mut all = Group { rows: (0..maps.rows.len() as u32).collect(), leading: 0, trailing: 0 };
         all.extend(maps);
@@ -110,7 +117,7 @@ impl InferredStreams {
         streams
     }
 
-    /// With the rows in the order that they are written in.
+    /// Puts `of_rows` into the order in which the rows are written.
     pub fn reordered(self, rows: &Rows) -> InferredStreams {
         InferredStreams { of_rows: rows.ordered(&self.of_rows), ..self }
     }

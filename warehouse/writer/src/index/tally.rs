@@ -1,4 +1,7 @@
-//! Makes the [`Tally`] of a row group. The rows are grouped by minute, and each [`Dimension`] then splits the groups.
+//! Makes the [`Tally`] of a row group.
+//!
+//! The rows are first grouped by minute. Each [`Dimension`] in turn then splits the groups, and is left out of the
+//! tally if that would make too many groups.
 use super::Column;
 use crate::maps::Maps;
 use crate::rows::Rows;
@@ -25,13 +28,13 @@ enum Cell<'a> {
 
 /// The values of a dimension.
 enum Cells<'a> {
-    /// No row has its key.
+    /// No row has the dimension's key.
     Absent,
     /// Gives the value of a row, by its number.
     ByRow(Box<dyn Fn(u32) -> Cell<'a> + 'a>),
 }
 
-/// Rows that no dimension so far tells apart.
+/// The rows, grouped by their values for the dimensions so far.
 #[derive(Clone)]
 struct Groups {
     /// Each row's group.
@@ -41,7 +44,8 @@ struct Groups {
 }
 
 impl Groups {
-    /// `None` if that makes too many groups. Rows that are like the first of their group stay in it, without hashing.
+    /// Splits the groups by the value that `cell` gives each row. Returns `None` if that makes too many groups. A row
+    /// with the same value as its group's first row stays in the group, which saves hashing.
     fn split<'a>(&self, cell: &dyn Fn(u32) -> Cell<'a>) -> Option<Groups> {
         let Groups { mut of_rows, mut firsts } = self.clone();
         let groups_max = of_rows.len() / GROUP_ROWS_MIN;
@@ -60,7 +64,7 @@ impl Groups {
         Some(Groups { of_rows, firsts })
     }
 
-    /// Numbers the groups in the order of their first rows, in which neighbours are alike and compress well.
+    /// Renumbers the groups in the order of their first rows. Neighbouring groups are then alike, and compress well.
     fn sorted(mut self) -> Groups {
         self.firsts.sort_unstable();
         let mut numbers = vec![0; self.firsts.len()];
@@ -92,7 +96,8 @@ impl Groups {
     }
 }
 
-/// A value that has this cell.
+/// Returns the value to store for a cell. The value is chosen so that reducing it to `detail` gives the same cell
+/// again.
 fn stand_in(cell: Cell<'_>, detail: Detail) -> Value {
     match cell {
         Cell::Null => Value::Null,
@@ -113,7 +118,7 @@ fn text_cell(text: &str, detail: Detail) -> Cell<'_> {
     })
 }
 
-/// The columns of a row group, whose maps have their rows by number.
+/// The columns of a row group. Their maps must not have been reordered yet, since rows are looked up by number.
 #[derive(Clone, Copy)]
 struct Source<'a> {
     columns: &'a [Column<'a>],
@@ -125,7 +130,8 @@ impl<'a> Source<'a> {
         self.columns.iter().find(|column| column.field.name() == name)
     }
 
-    /// Gives a column's value for the number of a row. `None` unless `downcast` takes all its arrays.
+    /// Returns a function from a row's number to its value in a column; `None` unless `downcast` accepts all the
+    /// column's arrays.
     fn values<A: ArrayAccessor + 'a>(
         self,
         name: &str,
@@ -138,7 +144,7 @@ impl<'a> Source<'a> {
         })
     }
 
-    /// `None` for a column of another type.
+    /// Returns the values of a dimension; `None` if the column is missing or has an unsupported type.
     fn cells(self, dimension: &Dimension) -> Option<Cells<'a>> {
         let Dimension { column: name, key, detail, .. } = *dimension;
         let column = self.column(name)?;
@@ -182,7 +188,7 @@ impl<'a> Source<'a> {
     }
 }
 
-/// `None` for a table without a tally, and for rows of too many minutes.
+/// Counts the rows of a row group. Returns `None` for a table without a tally, or if the rows span too many minutes.
 pub fn of(columns: &[Column<'_>], rows: &Rows) -> Option<Tally> {
     let source = Source { columns, rows };
     let dimensions = OF_TABLES.into_iter().find(|all| all.iter().all(|it| source.column(it.column).is_some()))?;

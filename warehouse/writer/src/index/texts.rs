@@ -10,15 +10,15 @@ use parquet::errors::Result;
 
 /// Shapes are worth sorting by and storing if the distinct ones take at most this fraction of the texts.
 const SHAPES_FRACTION: usize = 8;
-/// The first shapes are all new, so collecting them is given up early only once they exceed their fraction by this
-/// much.
+/// The first shapes are all new, so collecting shapes is abandoned early only once they exceed their fraction by this
+/// many bytes.
 const EXCESS_BYTES_MAX: usize = 1 << 20;
 
 /// Texts as a dictionary and a code for each row.
 #[derive(Default)]
 pub struct Coded {
     pub dictionary: Dictionary,
-    /// As in a column of the index: 0 for null, or one more than a place in the dictionary.
+    /// As in a column of the index: 0 for null, or one more than an index in the dictionary.
     pub codes: Vec<u32>,
 }
 
@@ -27,7 +27,7 @@ fn without_nulls(array: &dyn Array) -> Option<&StringArray> {
 }
 
 impl Coded {
-    /// `None` unless the column has texts without nulls.
+    /// Encodes a column. Returns `None` unless the column has texts without nulls.
     pub fn of(arrays: &[&dyn Array], rows: &Rows) -> Option<Coded> {
         let mut coded = Coded::default();
         for (batch, rows) in rows.by_batch() {
@@ -53,7 +53,7 @@ impl Coded {
     }
 }
 
-/// What the index needs of the payloads, with the rows by number.
+/// The keys and shapes of the payloads, by row number.
 pub struct Texts {
     keys: Lists<u64>,
     /// The shapes of the texts; `None` if too few rows share each.
@@ -61,7 +61,7 @@ pub struct Texts {
 }
 
 impl Texts {
-    /// `None` unless the column has texts without nulls.
+    /// Scans the payloads. Returns `None` unless the column has texts without nulls.
     pub fn of(arrays: &[&dyn Array], rows: &Rows) -> Option<Texts> {
         let mut of_text = Keys::of(TEXT);
         let mut keys = Lists::with_capacity(rows.len(), rows.len());
