@@ -14,9 +14,10 @@ pub use metlog_read::permissions::{Permissions, Permissions as Rights, Role};
 pub use metlog_read::service::OWNER_TAGS;
 pub use metlog_read::{Error, ErrorKind, Hot, decode_cold, filter, service};
 
-/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
+/// The version of Arrow in this crate's signatures. The version follows DataFusion's, so programs should use this path.
 pub use arrow;
-/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
+/// The version of `object_store` in this crate's signatures. The version follows DataFusion's, so programs should use
+/// this path.
 pub use object_store;
 
 use serde_json::Value;

@@ -2,16 +2,17 @@
 use axum::http::{HeaderName, HeaderValue, header};
 use axum::response::Response;
 
-/// What a document may load and do: its own files, nothing inline, nothing from elsewhere.
+/// The content security policy of the web UI: a page may load only this server's files, and nothing inline.
 pub const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; font-src 'self'; \
      connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-/// The policy for data responses: a browser that renders one as a document can do nothing with it.
+/// The content security policy of data responses, which allows nothing in case a browser renders one as a document.
 pub const API_POLICY: &str = "default-src 'none'; frame-ancestors 'none'; sandbox";
 
-/// Sets the headers for the page's own responses.
+/// Sets the security headers on a response of the web UI.
 pub async fn of_page(response: Response) -> Response {
-    // Under `no-referrer` a form is posted with `Origin: null`, and over plain HTTP nothing else shows where it is from.
+    // Not `no-referrer`, under which a form is posted with `Origin: null`. Over plain HTTP, no other header shows where
+    // the form is from.
     with_headers(response, PAGE_POLICY, "same-origin")
 }
 

@@ -1,9 +1,9 @@
-//! Users, and which rows they may see.
+//! Users, and which rows each user may see.
 //!
-//! [`Permissions`] travel with each query to the process that runs it and builds its catalogue. For a reader restricted to
-//! some loggers, the catalogue contains only tables that filter their rows (`query/engine/src/scan/restricted.rs`), so a plan only ever works
-//! on the remaining rows. A table that does not declare who owns its rows ([`Definition::owner`]) is omitted from such
-//! a catalogue.
+//! [`Permissions`] travel with each query to the process that runs the query and builds its catalogue of tables. For a
+//! reader who is restricted to some loggers, the catalogue has only tables that filter their rows
+//! (`query/engine/src/scan/restricted.rs`), so a plan never sees a hidden row. A table that does not declare who owns
+//! its rows ([`Definition::owner`]) is omitted from such a catalogue.
 //!
 //! [`Definition::owner`]: metlog_model::table::Definition::owner
 use crate::error::{Error, ErrorKind};
@@ -20,9 +20,9 @@ use std::collections::BTreeSet;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// Reads.
+    /// May read the rows of the permitted loggers.
     Reader,
-    /// Reads everything, including information about the server itself.
+    /// May read everything, including information about the server itself.
     Admin,
 }
 
@@ -33,7 +33,7 @@ pub struct Permissions {
     role: Role,
     /// `None` means all loggers.
     loggers: Option<BTreeSet<String>>,
-    /// Not a [`Role`], because programs match on those exhaustively.
+    /// Whether the user may save. This is a flag instead of a [`Role`], because programs match on roles exhaustively.
     #[serde(default)]
     can_edit: bool,
 }
@@ -109,7 +109,7 @@ impl Permissions {
         self.loggers.as_ref().is_none_or(|loggers| loggers.contains(logger))
     }
 
-    /// True if the series with this name and these tags is visible: one of its [services](service) is.
+    /// True if the series with this name and these tags is visible, because one of its [services](service) is.
     #[deprecated = "queries apply the permissions themselves"]
     pub fn sees_series<'a>(&self, name: &str, tags: impl IntoIterator<Item = (&'a str, &'a str)>) -> bool {
         let Some(loggers) = &self.loggers else { return true };
@@ -153,8 +153,10 @@ impl Permissions {
         filter_record_batch(batch, &self.mask(Owner::Column("logger"), batch)?)
     }
 
+    /// Checks that the user is an admin.
+    ///
     /// # Errors
-    /// [`ErrorKind::Forbidden`] for everybody but admins.
+    /// [`ErrorKind::Forbidden`] for everybody else.
     pub fn require_admin(&self) -> Result<(), Error> {
         if self.is_admin() {
             return Ok(());
@@ -189,7 +191,8 @@ pub fn columns_of(table: Table, owner: Owner) -> Vec<&'static str> {
     }
 }
 
-/// Callers of [`Permissions::filter`] may leave out `fields`, which only ever makes more rows visible.
+/// Returns the service of each message. Without `fields`, the logger is used, which is safe because `fields` can only
+/// make more rows visible.
 fn services_of_messages(batch: &RecordBatch) -> Result<StringArray, ArrowError> {
     let loggers = text(batch, "logger")?;
     Ok(match batch.column_by_name("fields") {
@@ -203,6 +206,6 @@ fn column<'b>(batch: &'b RecordBatch, name: &str) -> Result<&'b ArrayRef, ArrowE
 }
 
 fn text(batch: &RecordBatch, name: &str) -> Result<StringArray, ArrowError> {
-    // Handles dictionaries too.
+    // The cast also expands dictionaries.
     Ok(cast(column(batch, name)?, &DataType::Utf8)?.as_string::<i32>().clone())
 }

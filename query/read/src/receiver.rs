@@ -1,11 +1,12 @@
-//! The receivers of alerts as they are configured. Programs that evaluate no alerts read the same file.
+//! The configuration of alert receivers. The types are in this crate because programs that evaluate no alerts read the
+//! same configuration file.
 use serde::Serialize;
 use std::fmt;
 
-/// The receiver of rules that name none. `alert.webhook` configures it too.
+/// The name of the receiver for rules that name none. `alert.webhook` also configures this receiver.
 pub const DEFAULT_RECEIVER: &str = "default";
 
-/// What a receiver expects.
+/// The format in which a receiver expects alerts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ReceiverKind {
@@ -13,9 +14,9 @@ pub enum ReceiverKind {
     Webhook,
     /// Alertmanager's API.
     Alertmanager,
-    /// A message for an incoming webhook.
+    /// A message for an incoming webhook of Slack.
     Slack,
-    /// An event for the Events API v2.
+    /// An event for PagerDuty's Events API v2.
     PagerDuty,
     /// An adaptive card for the webhook of a workflow in Microsoft Teams.
     Teams,
@@ -26,11 +27,11 @@ pub enum ReceiverKind {
 /// How the connection to a mail server is encrypted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MailTls {
-    /// After the greeting. A server that does not offer it is sent nothing.
+    /// STARTTLS after the greeting. Nothing is sent to a server that does not offer STARTTLS.
     StartTls,
-    /// From the first byte.
+    /// TLS from the first byte.
     Implicit,
-    /// Not at all.
+    /// No encryption.
     None,
 }
 
@@ -39,7 +40,7 @@ pub enum MailTls {
 pub struct MailConfig {
     /// The mail server's name or IP address.
     pub host: String,
-    /// Its port.
+    /// The mail server's port.
     pub port: u16,
     /// How the connection is encrypted.
     pub tls: MailTls,
@@ -61,17 +62,17 @@ impl fmt::Debug for MailConfig {
 /// A receiver as it is configured.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ReceiverConfig {
-    /// What rules call it.
+    /// The name by which rules refer to the receiver.
     pub name: String,
-    /// `None` to tell it from the URL.
+    /// The format of the requests, or `None` to infer it from the URL.
     pub kind: Option<ReceiverKind>,
-    /// Its address. That of an Alertmanager need not have the API's path.
+    /// The receiver's URL. For an Alertmanager, the API's path may be left out.
     pub url: String,
-    /// Sent with each request.
+    /// The headers that are sent with each request.
     pub headers: Vec<(String, String)>,
     /// PagerDuty's integration key; empty for other kinds.
     pub routing_key: String,
-    /// For mail, which uses none of the three fields above.
+    /// The settings of a mail receiver, which ignores `url`, `headers` and `routing_key`.
     pub mail: Option<MailConfig>,
 }
 

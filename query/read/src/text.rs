@@ -1,4 +1,4 @@
-//! Received text that is safe to show.
+//! Makes received text safe to display, by escaping characters that could control a terminal or disguise the text.
 
 /// Escapes control characters (`\n`, `\u{1b}`) and bidirectional overrides (`\u{202e}`), so that text is displayed in
 /// the order it is stored.

@@ -1,11 +1,11 @@
-//! Where to look for what a failed query has asked for: in a field, in a function, or in another language.
+//! Hints for the error of a failed query: a missing column may be a field or a function, and bad SQL may be PromQL.
 use super::Error;
 use metlog_model::sql;
 
-/// A column that the web UI and filters have, but SQL computes.
+/// A column that the web UI and filters offer, but that SQL must compute with a function.
 struct Computed {
     name: &'static str,
-    /// A column by which its table is known.
+    /// A real column that identifies the table for which the expression is meant.
     beside: &'static str,
     sql: &'static str,
 }
@@ -17,28 +17,29 @@ const COMPUTED: [Computed; 4] = [
     Computed { name: "pattern", beside: "payload", sql: "log_pattern(payload)" },
 ];
 
-/// The tables' maps, each with what one of its entries is called.
+/// The tables' map columns, each with the word for one of its entries.
 const MAPS: [(&str, &str); 4] =
     [("fields", "a field"), ("attributes", "an attribute"), ("tags", "a tag"), ("labels", "a label")];
 
-/// Words of which every SQL statement has one, and PromQL as a rule has none.
+/// Every SQL statement has one of these words, and PromQL as a rule has none.
 const SQL_WORDS: [&str; 6] = ["select", "from", "show", "describe", "explain", "values"];
 
-/// The expression for a missing column that is computed from these `columns`.
+/// Returns the SQL expression for the missing column `name`, if it can be computed from a table with these `columns`.
 pub fn computed(name: &str, columns: &[&str]) -> Option<&'static str> {
     COMPUTED.iter().find(|it| it.name == name && columns.contains(&it.beside)).map(|it| it.sql)
 }
 
-/// The end of a message about a missing column, if one of the `columns` is a map that may have it as a key.
+/// Returns a hint to append to a message about a missing column, if one of `columns` is a map that may have `name` as a
+/// key.
 pub fn as_key(name: &str, columns: &[&str]) -> Option<String> {
     let (map, entry) = MAPS.iter().find(|(map, _)| columns.contains(map))?;
     Some(format!("; for {entry}, write {map}[{}]", sql::string(name)))
 }
 
-/// A syntax error, with a hint if the text may be PromQL.
+/// Adds a hint to a syntax error if the query's text may be PromQL.
 pub fn if_promql(error: Error, text: &str) -> Error {
     let is_sql_word = |word: &str| SQL_WORDS.iter().any(|known| known.eq_ignore_ascii_case(word));
-    // The names of labels and their values can be any words.
+    // Look only before the first brace or quote, because the names and values of labels can be any words.
     let mut words = text.split(['{', '"']).next().unwrap_or_default().split([' ', '\t', '\r', '\n', '(']);
     if error.position.is_none() || words.any(is_sql_word) {
         return error;

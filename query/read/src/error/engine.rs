@@ -63,7 +63,7 @@ impl From<DataFusionError> for Error {
     }
 }
 
-/// True if a query has exceeded a limit, whatever its rows' values.
+/// True if the query failed by exceeding a limit, rather than because of a value in its rows.
 pub fn is_limit(error: &DataFusionError) -> bool {
     match root_of(error) {
         DataFusionError::External(inner) => inner.downcast_ref().is_some_and(|it: &Error| it.kind == ErrorKind::Limit),

@@ -1,5 +1,6 @@
-//! Rephrases DataFusion errors in the user's terms: what is wrong with the query, not where the engine noticed. No
-//! error kind prefixes, cause chains or requests to report a bug upstream.
+//! Rephrases DataFusion's errors in the user's terms, so that a message says what is wrong with the query, not where
+//! the engine noticed. Prefixes for the kind of error, chains of causes, and requests to report a bug upstream are
+//! removed.
 use crate::error::ErrorKind;
 use arrow::error::ArrowError;
 use datafusion_common::{DataFusionError, SchemaError};
@@ -84,7 +85,7 @@ pub fn parser_text(error: &ParserError) -> &str {
     }
 }
 
-/// The parser appends the position to its message.
+/// Splits a parser's message into the text, and the line and column that the parser has appended.
 pub fn place(text: &str) -> Option<(&str, (u64, u64))> {
     let (message, place) = text.rsplit_once(" at Line: ")?;
     let (line, column) = place.split_once(", Column: ")?;
@@ -131,7 +132,7 @@ pub fn failed_cast(text: &str) -> Option<(&str, &str)> {
     Some((value, target.trim_end_matches(" type")))
 }
 
-/// Names the value and the remedy; `failed_cast.rs` adds the row.
+/// Rephrases a failed cast to name the value and the remedy. The engine's `failed_cast.rs` adds the row.
 fn cast(text: &str) -> String {
     match failed_cast(text) {
         Some((value, kind)) => {
@@ -172,7 +173,7 @@ fn in_sql(text: &str) -> String {
     renamed + rest
 }
 
-/// The name in SQL of one of Arrow's types, or else the same name.
+/// Returns the SQL name of one of Arrow's types. Any other word is returned unchanged.
 pub fn sql_type(arrow: &str) -> &str {
     match arrow {
         "Int8" => "TINYINT",
@@ -201,13 +202,13 @@ fn rephrased(text: &str) -> String {
         && let Some((expression, _)) = rest.split_once("\" at position")
     {
         let name = expression.rsplit(" AS ").next().unwrap_or(expression);
-        // What follows the last AS is then the type of a cast, and not an alias.
+        // With unbalanced parentheses, the last AS belongs to a cast, and is followed by a type instead of an alias.
         if name.matches(')').count() > name.matches('(').count() {
             return "two columns are the same expression: rename one with AS".to_owned();
         }
         return format!("two columns are named `{}`: rename one with AS", in_sql(name));
     }
-    // The last line describes the error; the earlier ones draw an arrow pointing at it.
+    // The last line describes the error; the earlier lines draw an arrow at the faulty part of the pattern.
     if text.contains("regex parse error:") {
         let reason = text.lines().rev().find_map(|line| line.strip_prefix("error: ")).unwrap_or("invalid syntax");
         return format!("not a regular expression: {reason}");
@@ -233,7 +234,7 @@ fn rephrased(text: &str) -> String {
     }
 }
 
-/// The call and its argument types, if no function accepts them.
+/// Extracts the call with its argument types from a message that says no function accepts these arguments.
 pub fn wrong_call(text: &str) -> Option<String> {
     if let Some((_, rest)) = text.split_once("No function matches the given name and argument types '") {
         return rest.split_once('\'').map(|(call, _)| call.to_owned());
@@ -280,7 +281,7 @@ pub fn shortened(text: &str) -> String {
     }
 }
 
-/// The engine's message names its operators, but not what to do.
+/// Rephrases the error for too little memory. The engine's own message names operators, but does not say what to do.
 fn exhausted(text: &str) -> String {
     let limit = text.rsplit_once("pool_size: ").map(|(_, rest)| rest.trim_end_matches([')', '.']));
     let limit = limit.map(|limit| format!(" ({limit})")).unwrap_or_default();

@@ -17,20 +17,20 @@ use std::error::Error as StdError;
 use std::fmt;
 use std::time::Duration;
 
-/// What to do about it.
+/// The class of a query's error, which tells the caller what to do about it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ErrorKind {
-    /// Correct the SQL, or the values that it computes with.
+    /// The SQL is wrong, or fails on the values that it computes with.
     Sql,
-    /// Read-only: the statement would change or open something.
+    /// The statement would change or open something, and queries are read-only.
     ReadOnly,
-    /// The user may not see that.
+    /// The user may not see what was asked for.
     Forbidden,
-    /// Correct the request around the SQL.
+    /// The request around the SQL is wrong.
     Request,
-    /// Ask for less: too many rows, too much memory, too long a query.
+    /// The query must ask for less: it has too many rows, needs too much memory, or is too long.
     Limit,
-    /// Ask for less, or retry later: it took too long.
+    /// The query took too long. Ask for less, or retry later.
     Timeout,
     /// An object or journal segment could not be read; retry.
     Storage,
@@ -56,7 +56,7 @@ impl ErrorKind {
         ErrorKind::ALL.into_iter().find(|kind| kind.name() == name).unwrap_or(ErrorKind::Internal)
     }
 
-    /// Its name in an error's JSON.
+    /// The kind's name in an error's JSON.
     pub const fn name(self) -> &'static str {
         match self {
             ErrorKind::Sql => "sql",
@@ -74,7 +74,7 @@ impl ErrorKind {
 /// A query failure.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error {
-    /// What to do about it.
+    /// The class of the error, which tells the caller what to do.
     pub kind: ErrorKind,
     /// A human-readable description.
     pub message: String,

@@ -1,7 +1,7 @@
 //! Recovers the error of a WHERE condition that was evaluated inside the Parquet reader.
 //!
-//! The reader keeps only the `Debug` text of such an error and reports it as a failure to read the file. Left like
-//! that, a mistake in the SQL would look like a store outage.
+//! The reader keeps only the `Debug` text of such an error, and reports a failure to read the file. Without this
+//! module, a mistake in the SQL would look like an outage of the store.
 use crate::error::{Error, ErrorKind};
 use arrow::error::ArrowError;
 use datafusion_common::DataFusionError;

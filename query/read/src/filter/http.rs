@@ -1,4 +1,4 @@
-//! `GET /api/filter?table=messages&filter=…`: a filter's SQL, or its error and position.
+//! `GET /api/filter?table=messages&filter=…`: translates a filter to SQL, or reports the error and its position.
 use super::Filter;
 use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
@@ -24,7 +24,7 @@ fn messages() -> String {
     Table::Messages.name().to_owned()
 }
 
-/// The description of the routes.
+/// The OpenAPI description of the route.
 pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 
 /// The `/api/filter` route.

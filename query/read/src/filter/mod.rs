@@ -1,4 +1,4 @@
-//! The filter language, and its route.
+//! Re-exports the filter language, and adds the HTTP route that translates a filter to SQL.
 mod http;
 
 pub use http::{OPENAPI, router};

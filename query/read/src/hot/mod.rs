@@ -1,5 +1,5 @@
-//! Rows that are not stored yet: their source, how they are searched, and the decoding of segments that are only in the
-//! journal.
+//! *Hot* rows, which are not in the warehouse yet: their source, how they are searched, and the decoding of segments
+//! that are only in the journal.
 pub mod pushdown;
 mod search;
 mod text_set;
@@ -21,7 +21,8 @@ pub trait Hot: Send + Sync + 'static {
     fn rows(&self) -> BoxFuture<'_, Result<HotRows, ArrowError>>;
     /// One row per sender: see `senders_schema` in the listener.
     fn senders(&self) -> Result<RecordBatch, ArrowError>;
-    /// What it has yet to read of an input that queries are meant to see whole. Until then, results are partial.
+    /// Describes what the listener has yet to read of an input that queries are meant to see whole. Results are partial
+    /// until this is `None`.
     fn backlog(&self) -> Option<String> {
         None
     }
@@ -30,10 +31,10 @@ pub trait Hot: Send + Sync + 'static {
 /// Segment bytes read at a time.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// All rows of a segment that is only in the journal. Blocking and CPU-bound.
+/// Decodes all rows of a segment that is only in the journal. Blocking and CPU-bound.
 ///
 /// # Errors
-/// If it cannot be read or decoded.
+/// If the segment cannot be read or decoded.
 pub fn decode_cold(segment: &dyn ColdSegment, decoder: &Decoder) -> Result<TableMap<Vec<RecordBatch>>, ArrowError> {
     let mut bytes = Vec::new();
     while read_more(segment, &mut bytes)? {}

@@ -1,18 +1,22 @@
-//! What a query tells a listener, so that only the rows and fields that it may need are sent to it.
+//! The conditions that a query pushes down to a listener, so that the listener sends only the rows and fields that the
+//! query may need.
 //!
-//! **Invariant.** A condition keeps every row for which the query's own is true or fails. The query applies its own
-//! again.
+//! For example, `WHERE fields['user'] = 'ann'` becomes a [`Condition::Is`] of an [`Operand::Entry`] and a
+//! [`TextTest::OneOf`].
+//!
+//! **Invariant.** A pushed condition keeps every row for which the query's original condition is true or raises an
+//! error. Keeping too many rows is harmless, because the query applies the original condition again.
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-/// The most tests in a [`Pushdown`] that are applied.
+/// A [`Pushdown`] is applied only up to this many tests. Further tests keep every row.
 pub const TESTS_MAX: usize = 64;
 
-/// The part of a table's rows that a scan needs. The default is all of them.
+/// The part of a table's rows that a scan needs. The default is all rows with all fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pushdown {
-    /// A row must meet all of them.
+    /// The conditions, all of which a row must meet.
     pub conditions: Vec<Condition>,
     /// The only keys of a message's `fields` that are read; `None` for all.
     pub keys: Option<BTreeSet<String>>,
@@ -21,9 +25,9 @@ pub struct Pushdown {
 /// A condition on a row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Condition {
-    /// Each of them holds.
+    /// All of these conditions hold.
     All(Vec<Condition>),
-    /// One of them holds.
+    /// At least one of these conditions holds.
     Any(Vec<Condition>),
     /// A part of the row passes a test.
     Is(Operand, Test),
@@ -32,9 +36,9 @@ pub enum Condition {
 /// The part of a row that is tested.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operand {
-    /// A column.
+    /// The value of the column with this name.
     Column(String),
-    /// A column of maps, and a key.
+    /// The value in the named column of maps for the given key.
     Entry(String, String),
     /// Any item of a list, any value of a map, or any attribute's value in a list of events or links.
     AnyItem(String),
@@ -49,42 +53,42 @@ pub enum Test {
     IsNull,
     /// There is a value.
     IsNotNull,
-    /// It is a text that has this property.
+    /// The value is a text that has this property.
     Text(TextTest),
-    /// It is a text that lacks this property.
+    /// The value is a text that lacks this property.
     NotText(TextTest),
-    /// It is a number or a time, which compares like this with a constant.
+    /// The value is a number or a time, and compares with the constant as [`Order`] allows.
     Number(Order, Number),
-    /// It is a text which, cast to a number, compares like this with a constant.
+    /// The value is a text which, cast to a number, compares with the constant as [`Order`] allows.
     Cast(Cast, Order, Number),
 }
 
 /// A property of texts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TextTest {
-    /// It is one of these.
+    /// The text equals one of these.
     OneOf(BTreeSet<String>),
-    /// It has this part, which is not empty.
+    /// The text contains a substring.
     Contains {
-        /// The part.
+        /// The substring, which must not be empty.
         part: String,
-        /// True if the part is found in upper and lower case alike.
+        /// True if the substring matches in upper and lower case alike.
         ignores_case: bool,
     },
-    /// A regular expression matches it.
+    /// This regular expression matches the text.
     Matches(String),
-    /// It sorts like this beside a constant.
+    /// The text compares with the constant as [`Order`] allows.
     Sorts(Order, String),
 }
 
-/// The outcomes of a comparison that pass.
+/// A comparison operator, as the set of outcomes that pass. For example, `<=` is `less` and `equal`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
-    /// Less than the constant.
+    /// True if a value less than the constant passes.
     pub less: bool,
-    /// Equal to the constant.
+    /// True if a value equal to the constant passes.
     pub equal: bool,
-    /// Greater than the constant.
+    /// True if a value greater than the constant passes.
     pub greater: bool,
 }
 
@@ -99,12 +103,12 @@ impl Order {
     }
 }
 
-/// A constant.
+/// The constant in a comparison of numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Number {
     /// An integer, or a time in µs.
     Integer(i64),
-    /// The bits of a double, which JSON might round.
+    /// A double, as bits because JSON might round it.
     Double(u64),
 }
 
@@ -113,6 +117,7 @@ pub enum Number {
 pub struct Cast {
     /// True for an integer of 32 bits.
     pub is_short: bool,
-    /// True if a text that is no number fails the query, which must then get to see it; false if it is null.
+    /// True if a text that is not a number makes the query fail, so that the row must be kept. False if the cast gives
+    /// null.
     pub can_fail: bool,
 }

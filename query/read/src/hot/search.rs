@@ -1,6 +1,7 @@
-//! Applies a [`Pushdown`] to rows where they lie. A stream's field is tested once for all its rows in a batch.
+//! Applies a [`Pushdown`] to a listener's batches in place, without expanding compact batches.
 //!
-//! A condition on a column that is missing, or of an unexpected type, keeps every row.
+//! Rows are selected with bit masks. A field that the rows of a stream share is tested once for each batch. A condition
+//! on a column that is missing, or of an unexpected type, keeps every row.
 use super::pushdown::{Condition, Operand, Pushdown, TESTS_MAX};
 use super::values::{CompiledTest, text_at};
 use arrow::array::{Array, ArrayRef, AsArray, MapArray, RecordBatch, StringArray, StringBuilder, StructArray};
@@ -16,11 +17,11 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// If less than one nth of the rows is left, testing each is quicker than searching all.
+/// If less than one in this many rows is still selected, testing each row is quicker than searching the whole column.
 const FEW_ROWS_NTH: usize = 8;
 /// The column that [`Pushdown::keys`] is about.
 const FIELDS: &str = "fields";
-/// The map of an event or a link.
+/// The name of the map inside an event or a link.
 const ATTRIBUTES: &str = "attributes";
 
 /// A [`Pushdown`] with its patterns compiled.
@@ -52,7 +53,7 @@ impl Node {
         }
     }
 
-    /// Those of `rows` that it keeps.
+    /// Returns the mask of the `rows` that the condition keeps.
     fn select(&self, batch: &RecordBatch, rows: BooleanBuffer) -> BooleanBuffer {
         match self {
             _ if rows.count_set_bits() == 0 => rows,
@@ -76,14 +77,14 @@ impl Node {
 }
 
 impl CompiledPushdown {
-    /// Patterns that do not compile keep every row.
+    /// Compiles a pushdown. A pattern that does not compile keeps every row.
     pub fn new(pushdown: &Pushdown) -> CompiledPushdown {
         let mut tests_left = TESTS_MAX;
         let root = Node::All(pushdown.conditions.iter().map(|it| Node::new(it, &mut tests_left)).collect());
         CompiledPushdown { root, keys: pushdown.keys.clone() }
     }
 
-    /// The rows that may match, of a batch with all the table's columns, which may be compact.
+    /// Returns the mask of the rows that may match. The batch must have all the table's columns, and may be compact.
     pub fn select(&self, batch: &RecordBatch) -> BooleanBuffer {
         self.root.select(batch, BooleanBuffer::new_set(batch.num_rows()))
     }
@@ -93,7 +94,8 @@ impl CompiledPushdown {
         self.keys.is_some() && batch.column_by_name(FIELDS).is_some()
     }
 
-    /// Some columns of a batch that may be compact, with the table's types and only the wanted keys.
+    /// Converts a batch, which may be compact or have only some columns, to the table's types, and drops the unwanted
+    /// keys of `fields`.
     ///
     /// # Errors
     /// If Arrow refuses the columns, which would be a bug.
@@ -110,7 +112,7 @@ impl CompiledPushdown {
     }
 }
 
-/// Those of the rows for which a function is true.
+/// Returns the mask of the `rows` for which `passes` is true. Other rows are not tested.
 #[inline]
 fn keep(rows: &BooleanBuffer, mut passes: impl FnMut(usize) -> bool) -> BooleanBuffer {
     let of_word = |(nth, word): (usize, u64)| {
@@ -130,7 +132,7 @@ fn keep(rows: &BooleanBuffer, mut passes: impl FnMut(usize) -> bool) -> BooleanB
     BooleanBuffer::new(Buffer::from_vec(words), 0, rows.len())
 }
 
-/// Those of the rows that are among the indexes.
+/// Returns the mask of the `rows` that are also among `indexes`.
 fn among(rows: &BooleanBuffer, indexes: impl Iterator<Item = usize>) -> BooleanBuffer {
     let mut words = vec![0_u64; rows.len().div_ceil(64)];
     indexes.for_each(|row| words[row / 64] |= (1_u64 << (row % 64)).to_le());
@@ -201,7 +203,7 @@ impl<'a> Maps<'a> {
     }
 }
 
-/// A column of maps, with what was found out about each of its streams.
+/// A column of maps: each row's own fields, and a result of type `T` that was computed once for each shared stream.
 struct Fields<'a, T> {
     own: Maps<'a>,
     of_streams: Vec<T>,
@@ -233,7 +235,8 @@ fn of_entry(column: &dyn Array, key: &str, test: &CompiledTest, rows: &BooleanBu
     }))
 }
 
-/// The text is empty unless the row has a field of an exception, and few rows have.
+/// Keeps every row that has an exception field, without testing the text, since such rows are few. The other rows have
+/// an empty exception text, so this works only for a test that the empty text fails.
 fn of_exception(column: &dyn Array, test: &CompiledTest, rows: &BooleanBuffer) -> Option<BooleanBuffer> {
     let has_one = |maps: Maps<'_>, row| maps.entries(row).any(|at| is_exception_key(maps.keys.value(at).as_bytes()));
     let fields = Fields::of(column, has_one).filter(|_| !test.passes_text(Some("")))?;
@@ -267,7 +270,7 @@ fn of_items(column: &dyn Array, test: &CompiledTest, rows: &BooleanBuffer) -> Op
     }
 }
 
-/// The rows of items, whose indexes ascend.
+/// Maps the ascending indexes of list items to the rows that contain the items.
 fn rows_of(offsets: &[i32], items: impl Iterator<Item = usize>) -> impl Iterator<Item = usize> {
     items.scan(0, |row, item| {
         *row += offsets[*row + 1..].iter().take_while(|end| **end as usize <= item).count();
@@ -275,7 +278,7 @@ fn rows_of(offsets: &[i32], items: impl Iterator<Item = usize>) -> impl Iterator
     })
 }
 
-/// The maps of a column, each with only these keys.
+/// Copies a column of maps with only the `wanted` keys. Returns `None` if the column has another type.
 fn with_keys(column: &dyn Array, wanted: &BTreeSet<String>) -> Option<Result<ArrayRef, ArrowError>> {
     fn pairs<'a>(
         maps: Maps<'a>,

@@ -1,15 +1,16 @@
-//! A set of texts that rules out nearly all others by their length or their last bytes, such as the digits of an ID.
+//! A set of texts with a fast negative lookup. Nearly all other texts are ruled out by their length or by a hash of
+//! their last bytes, which is where IDs tend to differ.
 use std::collections::BTreeSet;
 
 const SLOT_BITS: u32 = 14;
 
-/// A set of texts that is quick to say that a text is not in it.
+/// A set of texts that is optimised for lookups that miss.
 #[derive(Debug)]
 pub struct TextSet {
     all: BTreeSet<String>,
-    /// The [`length_bit`] of each.
+    /// The union of the [`length_bit`]s of all members.
     lengths: u64,
-    /// True at the [`slot`] of each.
+    /// True at the [`slot`] of each member.
     slots: Vec<bool>,
 }
 
@@ -24,14 +25,14 @@ fn slot(text: &str) -> usize {
 }
 
 impl TextSet {
-    /// It takes 16 KiB besides the texts.
+    /// Builds the set, which takes 16 KiB besides the texts.
     pub fn new(all: BTreeSet<String>) -> TextSet {
         let mut slots = vec![false; 1 << SLOT_BITS];
         all.iter().for_each(|text| slots[slot(text)] = true);
         TextSet { lengths: all.iter().fold(0, |bits, text| bits | length_bit(text)), all, slots }
     }
 
-    /// True if the text is one of them.
+    /// True if the text is in the set.
     #[inline]
     pub fn contains(&self, text: &str) -> bool {
         self.lengths & length_bit(text) != 0 && self.slots[slot(text)] && self.all.contains(text)

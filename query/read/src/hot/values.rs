@@ -1,4 +1,4 @@
-//! A [`Test`] with its patterns compiled, which is applied to single values or searches many texts at once.
+//! A [`Test`] with its patterns compiled, which can test single values or search a whole array of texts at once.
 use super::pushdown::{Cast, Number, Order, Test, TextTest};
 use super::text_set::TextSet;
 use crate::filter::PATTERN_MEMORY_BYTES_MAX;
@@ -8,7 +8,8 @@ use arrow::datatypes::{Float64Type, Int32Type, Int64Type};
 use regex::{Regex, RegexBuilder, bytes};
 use std::ops::Range;
 
-/// A shorter value is found in too many others.
+/// An equality test searches the whole array only for a value of at least this length. A shorter value occurs inside
+/// too many others.
 const SEARCHED_BYTES_MIN: usize = 4;
 
 #[derive(Debug)]
@@ -18,7 +19,7 @@ pub(super) enum CompiledTest {
     Text {
         property: Property,
         is_wanted: bool,
-        /// Finds a part of each text that passes.
+        /// A search for a substring that every passing text has, which finds candidates quickly.
         finder: Option<bytes::Regex>,
     },
     Number(Order, Number),
@@ -44,7 +45,7 @@ fn finder(part: &str, ignores_case: bool) -> Option<bytes::Regex> {
 }
 
 impl CompiledTest {
-    /// `None` if a pattern is invalid or too large.
+    /// Compiles a test. Returns `None` if a pattern is invalid or too large.
     pub fn new(test: &Test) -> Option<CompiledTest> {
         let (text, is_wanted) = match test {
             Test::IsNull => return Some(CompiledTest::IsNull),
@@ -71,7 +72,7 @@ impl CompiledTest {
         Some(CompiledTest::Text { property, is_wanted, finder: finder.filter(|_| is_wanted) })
     }
 
-    /// A test that is not for texts keeps them all.
+    /// True if a text or null passes. A test that is meant for numbers keeps every text.
     #[inline]
     pub fn passes_text(&self, text: Option<&str>) -> bool {
         let Some(text) = text else { return self.passes_null() };
@@ -114,7 +115,8 @@ impl CompiledTest {
         matches!(self, CompiledTest::IsNull)
     }
 
-    /// The indexes in a range of the texts that pass, found by searching their bytes as one; `None` if it cannot.
+    /// Returns the indexes in `range` of the texts that pass, by searching the array's bytes as one string. Returns
+    /// `None` if the test has no substring to search for.
     pub fn find<'f>(&'f self, texts: &'f StringArray, range: Range<usize>) -> Option<impl Iterator<Item = usize> + 'f> {
         let CompiledTest::Text { finder: Some(finder), .. } = self else { return None };
         let offsets = &texts.value_offsets()[..=range.end];
@@ -123,7 +125,7 @@ impl CompiledTest {
         let candidates = std::iter::from_fn(move || {
             let start = finder.find_at(bytes, offsets[next] as usize)?.start();
             let is_before = |end: &i32| *end as usize <= start;
-            // A frequent part is in the next text again.
+            // A frequent substring often matches in the very next text, which saves the binary search.
             let at = if is_before(&offsets[next + 1]) {
                 next + offsets[next + 1..].partition_point(is_before)
             } else {
@@ -148,7 +150,7 @@ impl Property {
     }
 }
 
-/// How NaN and the two zeros compare is left to the query.
+/// Compares doubles. NaN and a zero of the other sign always pass, so that the query decides how they compare.
 #[inline]
 fn doubles(value: f64, order: Order, constant: Number) -> bool {
     let Number::Double(bits) = constant else { return true };

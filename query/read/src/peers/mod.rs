@@ -1,4 +1,4 @@
-//! The unstored rows of other listeners: the interface between a query and whoever fetches them.
+//! The unstored rows of other listeners, or *peers*: the interface between a query and the code that fetches the rows.
 mod portion;
 mod selection;
 
@@ -18,40 +18,40 @@ use std::sync::Arc;
 /// The table of senders and how much of their data was lost, which only running listeners have.
 pub const SENDERS: &str = "senders";
 
-/// The other listeners of a warehouse. One that fails is reported in the result, not as an error.
+/// The other listeners of a warehouse. A peer that fails is reported in the result, not as an error.
 pub trait Peers: Send + Sync + 'static {
     /// Takes a snapshot on each peer that may hold rows from `latest` (µs since 1970) or earlier.
     fn snapshot(&self, latest: i64, permissions: Permissions) -> BoxFuture<'_, Result<PeerSnapshot, ArrowError>>;
     /// The state of every listener, including this one.
     fn status(&self) -> BoxFuture<'_, Result<FleetStatus, ArrowError>>;
-    /// Some listeners' rows are seen only once they are stored. This is the time, in µs since 1970, up to which all
-    /// of those have stored what they received; `None` if none is behind.
+    /// Some listeners' rows are visible only once stored. Returns the time, in µs since 1970, up to which all such
+    /// listeners have stored what they received; `None` if none is behind.
     fn stored_until(&self) -> BoxFuture<'_, Option<i64>> {
         Box::pin(async { None })
     }
 }
 
-/// The peers' snapshots, which they keep until this is dropped.
+/// The snapshots of all peers. Each peer keeps its snapshot until this value is dropped.
 #[derive(Clone)]
 pub struct PeerSnapshot {
-    /// What they hold.
+    /// Which rows the snapshots hold, and which peers are missing.
     pub coverage: Coverage,
-    /// Reads them.
+    /// The reader of the snapshots' rows.
     pub rows: Arc<dyn PeerRows>,
 }
 
 /// Which rows come from peers, and which are missing.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Coverage {
-    /// See [`crate::HotRows::first_segment`]; for each peer that responded.
+    /// The [`crate::HotRows::first_segment`] of each peer that responded.
     pub first_segments: BTreeMap<String, u64>,
-    /// The tables of which any of them may have rows.
+    /// The tables of which any peer may have rows.
     pub tables: BTreeSet<String>,
     /// The peers that did not respond, and why.
     pub missing: BTreeMap<String, String>,
-    /// Why there may be peers that are not known.
+    /// The error that kept the peers from being discovered, in which case some may be unknown.
     pub discovery_error: Option<String>,
-    /// Changes when one of the remaining listeners is known to have stored something.
+    /// Changes when a listener that has no snapshot here is known to have stored something.
     pub others: u64,
 }
 
@@ -68,16 +68,16 @@ pub trait PeerRows: Send + Sync {
     }
 }
 
-/// One message from a peer. It is decoded only in a query's own process, which has a memory limit.
+/// One message from a peer. The message is decoded only in the query's own process, which has a memory limit.
 #[derive(Clone, prost::Message)]
 pub struct Piece {
     /// The peer's name.
     #[prost(string, tag = "1")]
     pub listener: String,
-    /// Its schema at first, then rows; `None` if it failed.
+    /// The schema in a peer's first message, and rows in the later ones; `None` if the peer failed.
     #[prost(message, optional, tag = "2")]
     pub data: Option<FlightData>,
-    /// Why it failed.
+    /// Why the peer failed, if `data` is `None`.
     #[prost(string, tag = "3")]
     pub failure: String,
 }

@@ -1,9 +1,12 @@
 //! How a peer divides the selected rows for a query that wants only the newest.
+//!
+//! A query such as `ORDER BY timestamp DESC LIMIT 100` first asks each peer for its newest rows, and asks for the rest
+//! only if too few of these pass the query's conditions.
 use arrow::array::BooleanArray;
 use serde::{Deserialize, Serialize};
 
-/// Some of the rows of a [`Selection`](super::Selection). With the same limit, the newest and the rest of a snapshot
-/// have each row once, also if the rest is selected from a later time on.
+/// Some of the rows of a [`Selection`](super::Selection). With the same limit, `Newest` and `Rest` together have each
+/// row of a snapshot exactly once, even if `Rest` is selected with a later start time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Portion {
@@ -12,21 +15,21 @@ pub enum Portion {
     All,
     /// At least the newest rows. A peer that cannot divide its rows sends all.
     Newest(Limit),
-    /// Those that were not sent as the newest.
+    /// The rows that were not sent as the newest.
     Rest(Limit),
 }
 
 /// Which rows count as the newest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limit {
-    /// How many.
+    /// The number of rows.
     pub rows: usize,
     /// True if all rows with the time of the last one count too, because the query sorts them by other columns.
     pub has_ties: bool,
 }
 
 impl Portion {
-    /// Which rows of some batches belong to it, given their times.
+    /// Returns for each batch a mask of the rows that belong to this portion, given the rows' times.
     pub fn choose(self, times: &[Vec<i64>]) -> Vec<BooleanArray> {
         let (limit, wants_newest) = match self {
             Portion::All => (Limit { rows: usize::MAX, has_ties: true }, true),

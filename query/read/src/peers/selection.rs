@@ -12,7 +12,8 @@ use metlog_model::streams::expand;
 use metlog_model::table::Table;
 use serde::{Deserialize, Serialize};
 
-/// Marks a [`Pushdown`] in JSON among the filters. No filter begins like this, so a release that knows none ignores it.
+/// Marks a [`Pushdown`] in JSON among the filters. No valid filter begins like this, so a release without pushdowns
+/// fails to parse the entry, and ignores it.
 const PUSHDOWN_PREFIX: &str = "and ";
 
 /// Rows and columns of a table. The conditions only save transfer: the query applies them again.
@@ -21,7 +22,7 @@ const PUSHDOWN_PREFIX: &str = "and ";
 pub struct Selection {
     /// The table's name, or [`SENDERS`].
     pub table: String,
-    /// A peer of an older release omits those that it lacks.
+    /// The names of the columns. A peer of an older release omits the columns that it lacks.
     pub columns: Vec<String>,
     /// The first and last µs of the rows' time.
     pub times: Option<(i64, i64)>,
@@ -30,7 +31,7 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// Adds a pushdown, which peers that understand it apply before the filters.
+    /// Adds a pushdown. Peers that support pushdowns apply it before the filters.
     #[doc(hidden)]
     #[must_use]
     pub fn with_pushdown(mut self, pushdown: &Pushdown) -> Selection {
@@ -50,7 +51,7 @@ pub struct Selector {
 }
 
 impl Selector {
-    /// Filters that this release cannot parse are ignored.
+    /// Compiles a selection. Filters that this release cannot parse are ignored.
     pub fn new(selection: Selection, permissions: Permissions) -> Selector {
         let table = Table::from_name(&selection.table);
         let filters = selection.filters.iter().filter_map(|text| Filter::parse(table?, text).ok()).collect();
@@ -94,9 +95,9 @@ impl Selector {
         Ok(times.as_primitive::<TimestampMicrosecondType>().values().to_vec())
     }
 
-    /// Some rows of a batch, and which of those are selected.
+    /// Returns a batch from which some unwanted rows may have been removed, and the mask of that batch's selected rows.
     fn search(&self, table: Table, batch: &RecordBatch) -> Result<(RecordBatch, BooleanArray), ArrowError> {
-        // How long the conditions take must not depend on rows that the reader may not see.
+        // Remove hidden rows first, so that the time which the conditions take reveals nothing about them.
         let is_restricted = self.permissions.is_restricted();
         let batch = if is_restricted { self.permissions.filter(table, &expand(batch)?)? } else { batch.clone() };
         let mut mask = BooleanArray::new(self.compiled.select(&batch), None);
