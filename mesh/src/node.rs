@@ -1,11 +1,11 @@
-//! Mesh nodes and views of them, with timestamped states: produced by discovery and read by the plan.
+//! The nodes of a mesh, their states, and views of all nodes. Discovery produces the views, and the plan reads them.
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
-/// The label for a node's protocol, if it supports fewer than metlog agents do.
+/// The label that names a node's only protocol. A node without the label answers every kind of probe.
 pub const PROTOCOL_LABEL: &str = "protocol";
-/// It answers `WorkerService.PingNode`, and nothing else.
+/// The value of [`PROTOCOL_LABEL`] for a node that answers only `WorkerService.PingNode`.
 pub const PROTOCOL_GRPC: &str = "grpc";
 
 /// A node's liveness.
@@ -13,16 +13,16 @@ pub const PROTOCOL_GRPC: &str = "grpc";
 pub enum State {
     /// Newly seen, and not yet known for long enough to be probed without false alarms.
     Joining,
-    /// It is present.
+    /// The node is an established member.
     Alive,
-    /// It announced that it is leaving.
+    /// The node has announced that it is leaving.
     Leaving,
-    /// It went silent without notice.
+    /// The node went silent without notice.
     Lost,
 }
 
 impl State {
-    /// Its name in tables and logs.
+    /// The state's name in tables and logs.
     pub fn name(self) -> &'static str {
         match self {
             State::Joining => "joining",
@@ -36,29 +36,29 @@ impl State {
 /// A node in the mesh.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
-    /// Unique in the mesh.
+    /// The node's name, which is unique in the mesh.
     pub name: String,
-    /// Where it answers probes, UDP and TCP.
+    /// The address at which the node answers probes, over UDP and TCP.
     pub address: SocketAddr,
-    /// Its zone; empty if unknown.
+    /// The node's zone; empty if unknown.
     pub zone: String,
-    /// Its rack; empty if unknown.
+    /// The node's rack; empty if unknown.
     pub rack: String,
-    /// Any other labels set by its owner.
+    /// Any other labels that the node's operator has set.
     pub labels: BTreeMap<String, String>,
-    /// Its liveness.
+    /// Whether the node is joining, alive, leaving or lost.
     pub state: State,
-    /// When it entered this state, by this host's clock.
+    /// When the node entered this state, by this host's clock.
     pub since: SystemTime,
 }
 
 impl Node {
-    /// Whether it is an agent of the older system, which answers nothing but gRPC.
+    /// Whether the node is an agent of the older system, which answers nothing but gRPC.
     pub fn is_grpc_only(&self) -> bool {
         self.labels.get(PROTOCOL_LABEL).is_some_and(|protocol| protocol == PROTOCOL_GRPC)
     }
 
-    /// Whether it is a member, and so probed with every kind of discovery.
+    /// Whether the node is a member. Members are always probed, but lost nodes only with some kinds of discovery.
     pub fn is_probed(&self) -> bool {
         matches!(self.state, State::Joining | State::Alive)
     }
@@ -67,11 +67,11 @@ impl Node {
 /// All known nodes, including this one if discovery knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct View {
-    /// Sorted by name; names are unique.
+    /// The nodes, sorted by their names, which are unique.
     pub nodes: Vec<Node>,
     /// Increases with each view from the same discovery.
     pub version: u64,
-    /// When discovery last confirmed it: a confirmation without changes is a new view too.
+    /// When discovery last confirmed the nodes. A confirmation without changes is a new view too.
     pub at: SystemTime,
 }
 

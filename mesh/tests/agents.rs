@@ -48,7 +48,7 @@ fn run(agent: Agent, name: &str, peers: &[String], listener: &UdpSocket) -> Runn
     Running { stop, task }
 }
 
-/// An owned row.
+/// The columns of a `Ping` that the tests check, copied out of the datagram.
 #[derive(Debug)]
 struct Row {
     source: String,
@@ -119,7 +119,7 @@ fn of<'a>(rows: &'a [Row], source: &str, target: &str, kind: &str) -> Vec<&'a Ro
 /// The kinds that need no privileges.
 const KINDS: [ProbeKind; 4] = [ProbeKind::Udp, ProbeKind::Tcp, ProbeKind::Http, ProbeKind::Grpc];
 
-/// Guarantees: every agent probes every other with every kind, and no loss is blamed on the network.
+/// Every agent probes every other with every kind, and no loss is blamed on the network.
 #[tokio::test]
 async fn three_agents_probe_each_other_with_every_kind() {
     let (socket, hears) = listener();
@@ -131,7 +131,7 @@ async fn three_agents_probe_each_other_with_every_kind() {
         .iter()
         .map(|(name, agent)| match *name {
             "a" => format!("a@zone-a/={}", agent.address()),
-            // These are asked for their names and zones.
+            // These peers are listed only by address, so agents must ask them for their names and zones.
             _ => agent.address().to_string(),
         })
         .collect();
@@ -162,7 +162,7 @@ async fn three_agents_probe_each_other_with_every_kind() {
     }
 }
 
-/// Guarantees: a dead node still yields results: each probe to it appears in a row, as timed out or refused.
+/// A dead node still yields results: each probe appears in a row, as timed out or refused.
 #[tokio::test]
 async fn what_a_dead_node_does_not_say_is_a_result() {
     let (socket, hears) = listener();

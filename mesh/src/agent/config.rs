@@ -1,4 +1,4 @@
-//! Agent configuration.
+//! The configuration of an agent: where it listens, which probes it sends, and how often.
 use crate::discovery::Identity;
 use crate::plan::{PAYLOAD_BYTES_MAX, ProbeLimits};
 use crate::probe::packet::{PAYLOAD_BYTES_MIN, TRAIN_MAX};
@@ -9,9 +9,9 @@ use std::time::Duration;
 /// A kind of probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProbeKind {
-    /// A train of datagrams.
+    /// A train: a burst of UDP datagrams, each of which gets a reply.
     Udp,
-    /// A connection.
+    /// A TCP handshake.
     Tcp,
     /// `GET /` on a fresh connection.
     Http,
@@ -25,7 +25,7 @@ impl ProbeKind {
     /// All kinds.
     pub const ALL: [ProbeKind; 5] = [ProbeKind::Udp, ProbeKind::Tcp, ProbeKind::Http, ProbeKind::Grpc, ProbeKind::Icmp];
 
-    /// Its name in tables and in the configuration.
+    /// The kind's name in tables and in the configuration.
     pub fn name(self) -> &'static str {
         match self {
             ProbeKind::Udp => "udp",
@@ -40,11 +40,11 @@ impl ProbeKind {
 /// An agent's configuration.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// The identity it advertises.
+    /// The identity that the agent advertises to other nodes.
     pub own: Identity,
-    /// Where it responds, UDP and TCP.
+    /// The address on which the agent answers probes, over both UDP and TCP.
     pub listen: SocketAddr,
-    /// How it probes.
+    /// The kinds, sizes and timing of the agent's own probes.
     pub probing: Probing,
 }
 
@@ -101,7 +101,7 @@ impl Probing {
         limits.kept(peers)
     }
 
-    /// Whether several trains can leave back to back without filling a socket's buffer or a switch's queue.
+    /// Whether several trains can be sent back to back without filling a socket's buffer or a switch's queue.
     pub(super) fn can_batch(&self) -> bool {
         usize::from(self.count()) * self.payload_bytes <= 2_048 && self.ports >= 8
     }

@@ -1,4 +1,5 @@
-//! The agent: discovers nodes, probes those in its plan, responds to others, and sends its results to a listener.
+//! The agent: discovers nodes, probes the peers that the plan assigns, answers other agents, and sends the results to a
+//! listener.
 mod config;
 mod result;
 mod round;
@@ -27,7 +28,7 @@ use tokio::task::JoinSet;
 /// Maximum concurrent rounds; further ones are skipped and counted.
 const ROUNDS_MAX: usize = 4_096;
 
-/// How many ports are tried if any will do: one that is free for TCP may be taken for UDP.
+/// How many ports are tried if the configured port is 0. A port that is free for TCP may be taken for UDP.
 const PORT_TRIES: usize = 16;
 
 /// An agent whose sockets are open.
@@ -56,7 +57,7 @@ struct Running {
     left_out: u64,
 }
 
-/// Packets that may still be sent: at most one second's worth.
+/// A token bucket of the packets that may still be sent, which holds at most one second's worth.
 #[derive(Debug)]
 struct Budget {
     left: f64,
@@ -68,7 +69,7 @@ impl Budget {
         Budget { left: f64::from(AGENT_PACKETS_PER_SECOND_MAX), at: now }
     }
 
-    /// Takes this many packets, or none.
+    /// Takes this many packets from the budget. Returns false, and takes none, if too few are left.
     fn take(&mut self, packets: u32, now: Instant) -> bool {
         let most = f64::from(AGENT_PACKETS_PER_SECOND_MAX);
         self.left = (self.left + now.saturating_duration_since(self.at).as_secs_f64() * most).min(most);
@@ -100,12 +101,13 @@ impl Agent {
         Ok(Agent { config, responder, listener, prober, address })
     }
 
-    /// Where it responds.
+    /// The address on which the agent answers probes, with the port that was actually bound.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Runs until `stop` completes, then tells the others that it is leaving and waits for rounds in progress.
+    /// Runs until `stop` completes. Then tells the other nodes that this one is leaving, and waits for rounds in
+    /// progress.
     pub async fn run(self, discovery: Box<dyn Discovery>, client: Client, stop: impl Future<Output = ()>) {
         let Agent { config, responder, listener, prober, .. } = self;
         let introduction = Introduction::of(&config.own);
@@ -177,7 +179,7 @@ impl Running {
         }
         let Config { own, probing, .. } = &self.shared.config;
         let mut places = view.places(self.probes_lost_nodes);
-        // Even if discovery does not know this node, it has a place in its own plan.
+        // The plan gives no peers to an unknown node, so add this node even if discovery has not found it.
         if !places.iter().any(|place| place.name == own.name) {
             places.push(crate::plan::Place { name: &own.name, zone: &own.zone });
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 /// A round's metadata, without its probes.
 #[derive(Debug, Clone, Copy)]
 pub struct Round<'a> {
-    /// Source and target; the kind is filled in.
+    /// The source and the target. The `kind` is filled in for each row.
     pub pair: Pair<'a>,
     /// Start of the interval, µs since 1970 UTC.
     pub interval_start: i64,
@@ -51,7 +51,7 @@ pub fn send_black_hole(client: &Client, round: &Round<'_>, train: &[ProbeResult]
     }
 }
 
-/// Fills in everything except the pair and sketch.
+/// Sums up the probes in a row of `pings`, with all fields except the pair and the sketch.
 fn summed(round: &Round<'_>, singles: &[ProbeResult]) -> Ping<'static> {
     let count = |is: &dyn Fn(&ProbeResult) -> bool| singles.iter().filter(|single| is(single)).count() as u64;
     // A connection established after a lost SYN counts as received, and also as a loss.
@@ -114,7 +114,7 @@ mod tests {
         }
     }
 
-    /// Guarantees: every probe is counted once, whatever its outcome, and only network round trips are measured.
+    /// Every probe is counted once, whatever its outcome, and only the network's round trips are measured.
     #[test]
     fn every_probe_is_counted_and_only_the_networks_time_measured() {
         let received =
@@ -136,8 +136,8 @@ mod tests {
         assert_eq!((ping.rtt_count, ping.rtt_min, ping.rtt_max, ping.rtt_sum), (2, 100, 300, 400));
     }
 
-    /// Guarantees: a connection established after lost SYNs counts as received, its losses have a direction, and it
-    /// yields no measurement.
+    /// A connection that was established after lost SYNs counts as received. The losses have a direction, and the
+    /// connection yields no measurement.
     #[test]
     fn a_connection_that_lost_a_syn_is_received_and_has_lost() {
         let way = Some(Outcome::LostReverse);

@@ -13,7 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
-/// When a round first looks at its sockets. A healthy round is over by then, and costs a single wake-up.
+/// How long a round waits before it first polls its sockets. A healthy round is over by then, and so costs a single
+/// wake-up.
 const FIRST_POLL: Duration = Duration::from_millis(50);
 
 /// What all rounds of an agent use.
@@ -32,7 +33,7 @@ struct Probes<'a> {
     results: result::Round<'a>,
 }
 
-/// Probes `node` and reports. Rounds with the same `began` poll at the same time.
+/// Probes `node`, and reports the results. Rounds with the same `began` poll at the same time, and share a wake-up.
 pub async fn run(shared: Arc<Shared>, node: Node, round: Round, limits: ProbeLimits, began: Instant) {
     let Config { own, probing, .. } = &shared.config;
     let order = Order {

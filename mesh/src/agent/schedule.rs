@@ -1,5 +1,7 @@
-//! The probe schedule: each pair has its own phase within wall-clock intervals, so that all agents share the same
-//! intervals and probes are spread across them.
+//! The probe schedule. Each pair of nodes has its own *phase*, a fixed offset within every interval.
+//!
+//! Intervals follow the wall clock, so all agents share the same intervals, while the phases spread the probes over
+//! each interval. With an interval of 10 s and a phase of 3.2 s, a pair is probed at 12:00:03.2, 12:00:13.2 and so on.
 use crate::plan::{PAIR_INTERVAL_MIN, phase};
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -8,7 +10,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 /// How long to idle if there are no peers.
 const IDLE: Duration = Duration::from_secs(3_600);
 
-/// A batched schedule has at least so many slots in an interval, and on average at most so many peers in a slot.
+/// A batched schedule has at least `SLOTS_MIN` slots in an interval, and about `SLOT_PEERS` peers in a slot at most.
 const SLOTS_MIN: usize = 16;
 const SLOT_PEERS: usize = 8;
 
@@ -21,7 +23,7 @@ pub struct Round {
     pub interval_start: i64,
     /// Counts the pair's rounds since it became known.
     pub sequence: u64,
-    /// How late it is.
+    /// How long after its due time the round was taken.
     pub late: Duration,
 }
 
@@ -29,13 +31,13 @@ pub struct Round {
 struct Peer {
     phase: Duration,
     sequence: u64,
-    /// The interval of the last round, counted from 1970.
+    /// The interval of the most recently planned round, counted from 1970.
     last: u64,
-    /// Identifies the valid heap entry.
+    /// When the next round is due. A heap entry with another time is stale.
     due: Instant,
 }
 
-/// Who is due next.
+/// The peers of an agent, with a heap of the times at which their next rounds are due.
 #[derive(Debug)]
 pub struct Schedule {
     own: String,
@@ -57,7 +59,8 @@ impl Schedule {
         }
     }
 
-    /// Groups the peers into slots, so that one wake-up serves several. Each agent has its slots at other times.
+    /// Groups the peers into slots, so that one wake-up serves several peers. Each agent has its slots at different
+    /// times.
     pub fn batched(self, is_batched: bool) -> Schedule {
         Schedule { is_batched, ..self }
     }
@@ -120,8 +123,8 @@ impl Schedule {
         }
     }
 
-    /// Schedules the peer at its phase in the next interval in which it has not been probed, and never within
-    /// [`PAIR_INTERVAL_MIN`] of the previous due time, whatever the wall clock does.
+    /// Schedules the peer's next round, at the peer's phase in the next interval that has had no round. Whatever the
+    /// wall clock does, the round is at least [`PAIR_INTERVAL_MIN`] after the previous due time.
     fn plan(&mut self, target: String, (now, wall): (Instant, SystemTime)) {
         let Some(peer) = self.peers.get_mut(&target) else { return };
         let wall = wall.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
@@ -167,7 +170,7 @@ mod tests {
 
     const INTERVAL: Duration = Duration::from_secs(10);
 
-    /// Guarantees: each pair is probed once per interval, at its phase, and rows start at multiples of the interval.
+    /// Each pair is probed once per interval, at its phase, and rows start at multiples of the interval.
     #[test]
     fn each_pair_has_its_turn_in_each_interval() {
         let clock = Clock(Instant::now(), Duration::from_millis(1_700_000_003_210));
@@ -187,7 +190,7 @@ mod tests {
         }
     }
 
-    /// Guarantees: regardless of the wall clock and the configuration, a pair is never probed twice in a second.
+    /// Whatever the wall clock and the configuration say, a pair is never probed twice in a second.
     #[test]
     fn no_clock_and_no_configuration_pass_the_floor() {
         let begin = Instant::now();
@@ -196,7 +199,7 @@ mod tests {
         let mut last: Option<Duration> = None;
         for step in 0..20_000_u64 {
             let after = Duration::from_millis(step);
-            // Repeatedly set back and forward by hours.
+            // The wall clock jumps back and forth by hours.
             let wall = UNIX_EPOCH + Duration::from_millis(1_700_000_000_000 + step + (step % 7) * 3_600_000);
             while schedule.take((begin + after, wall)).is_some() {
                 assert!(last.is_none_or(|last| after - last >= PAIR_INTERVAL_MIN), "{last:?} {after:?}");
@@ -206,7 +209,7 @@ mod tests {
         assert!(last.is_some());
     }
 
-    /// Guarantees: departed peers are no longer probed, and lateness is measured.
+    /// Departed peers are no longer probed, and lateness is measured.
     #[test]
     fn who_goes_is_forgotten_and_lateness_is_known() {
         let clock = Clock(Instant::now(), Duration::from_secs(1_700_000_000));

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 /// Usage is reported once in so many intervals: every minute by default.
 const USAGE_INTERVALS: u32 = 6;
-/// Nodes that an agent discovers this soon after its start were most likely there before it.
+/// A node that is discovered this soon after the agent's start was most likely there before, and is not reported.
 const STARTUP: Duration = Duration::from_secs(15);
 
-/// Reports what the process has used since the previous report, with the node's labels, for ever.
+/// Periodically reports the CPU time and memory that the process has used, with the node's labels. Never returns.
 pub async fn report_usage(shared: Arc<Shared>) {
     let own = &shared.config.own;
     let labels: Vec<_> = own.labels.iter().map(|(key, value)| (format!("label.{key}"), value.as_str())).collect();

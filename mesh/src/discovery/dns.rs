@@ -25,8 +25,8 @@ impl Resolve for SystemResolver {
     }
 }
 
-/// Views built from the addresses of one or more names. Nodes are named by address, since DNS offers nothing else; this
-/// node keeps its own name.
+/// Views built from the addresses of one or more names. Other nodes are named by address, since DNS offers nothing
+/// else, but this node keeps its own name.
 pub struct Dns<R> {
     own: Sighting,
     names: Vec<(String, u16)>,
@@ -37,7 +37,7 @@ pub struct Dns<R> {
 }
 
 impl Dns<SystemResolver> {
-    /// Takes names as `host:port`.
+    /// Creates a discovery that resolves `names`, which are given as `host:port`.
     ///
     /// # Errors
     /// If a name is invalid.

@@ -12,17 +12,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// A node's keys. Labels are prefixed.
+/// The keys that a node publishes. The key of a label is its name after the prefix `LABEL`.
 const ADDRESS: &str = "address";
 const ZONE: &str = "zone";
 const RACK: &str = "rack";
 const LEAVING: &str = "leaving";
 const LABEL: &str = "label.";
 
-/// A view is produced at least this often.
+/// A view is produced once in this many rounds of gossip.
 const LOOK_INTERVALS: u32 = 2;
 
-/// How many rounds a node that leaves goes on, for its word to spread and reach the next view of every peer.
+/// How many rounds a leaving node keeps gossiping, so that its announcement reaches the next view of every peer.
 const LEAVING_ROUNDS: u32 = LOOK_INTERVALS + 4;
 
 /// The protocol forgets a long-silent node after this time.
@@ -31,11 +31,11 @@ const FORGOTTEN: Duration = Duration::from_secs(3_600);
 /// Gossip settings.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// Where gossip is received, UDP.
+    /// The UDP address on which gossip is received.
     pub listen: SocketAddr,
-    /// Where others reach it; port 0 means the port of `listen`.
+    /// The address at which other nodes reach `listen`.
     pub advertise: SocketAddr,
-    /// Only nodes in the same mesh hear each other.
+    /// The name of the mesh. Only nodes with the same name for the mesh hear each other.
     pub mesh: String,
     /// Gossip addresses of some nodes, as `host:port`; names are re-resolved periodically.
     pub seeds: Vec<String>,
@@ -58,7 +58,7 @@ impl Gossip {
     /// # Errors
     /// If the socket cannot be opened.
     pub async fn start(own: &Identity, config: Config) -> Result<Gossip, DiscoveryError> {
-        // A returning node is a new one with the same name: the later generation wins.
+        // Gossip treats a restarted node as a new node with the same name, and the later generation wins.
         let generation = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64;
         let id = ChitchatId::new(own.name.as_str(), generation, config.advertise);
         let mut pairs = vec![
@@ -91,14 +91,14 @@ impl Gossip {
         Ok(Gossip { handle, own: own.clone(), interval: config.interval, roster: Roster::default(), is_begun: false })
     }
 
-    /// All nodes that gossip currently hears, and those that announced their departure.
+    /// Builds a view of the nodes that gossip currently hears, and the nodes that have announced their departure.
     async fn look(&mut self) -> View {
         let seen = self.handle.with_chitchat(|chitchat| {
             let live: BTreeSet<ChitchatId> = chitchat.live_nodes().cloned().collect();
             let mut newest: BTreeMap<String, ((bool, u64), Sighting)> = BTreeMap::new();
             for (id, state) in chitchat.node_states() {
                 let Some(sighting) = sighting(id, state) else { continue };
-                // The farewell of an earlier run must not hide that a later one has crashed.
+                // If an earlier run announced its departure, that must not hide the crash of a later run.
                 let is_superseded = || {
                     chitchat
                         .node_states()
@@ -108,7 +108,7 @@ impl Gossip {
                 if !live.contains(id) && (!sighting.is_leaving || is_superseded()) {
                     continue;
                 }
-                // A live node comes first: its generation is the lower one if its clock was set back before a restart.
+                // Prefer a live node to a higher generation, because the clock may have been set back before a restart.
                 let rank = (live.contains(id), id.generation_id);
                 if newest.get(&sighting.name).is_none_or(|(known, _)| rank >= *known) {
                     newest.insert(sighting.name.clone(), (rank, sighting));
@@ -151,7 +151,7 @@ impl Discovery for Gossip {
 
     async fn leave(&mut self) {
         self.handle.with_chitchat(|chitchat| chitchat.self_node_state().set(LEAVING, "true")).await;
-        // Round by round: one long sleep could pass in a stall, without any gossip.
+        // Sleep round by round, because one long sleep could pass during a stall, without any gossip being sent.
         for _ in 0..LEAVING_ROUNDS {
             tokio::time::sleep(self.interval).await;
         }

@@ -1,7 +1,7 @@
-//! Names for nodes that discovery knows only by address: each is asked over TCP who it is.
+//! Finds the names of nodes that discovery knows only by address, by asking each node over TCP.
 //!
-//! Otherwise a node found through DNS would be `web-1` as a source and `10.0.0.7:5570` as a target, without zone or rack, and
-//! nothing could relate the two directions of a pair.
+//! Otherwise a node found through DNS would be `web-1` as a source but `10.0.0.7:5570` as a target, without zone or
+//! rack, and nothing could relate the two directions of a pair.
 use super::{Discovery, Identity, Running, host_and_port};
 use crate::node::{Node, View};
 use futures::StreamExt;
@@ -13,12 +13,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-/// The request. The response is an [`Introduction`] as JSON, up to the end of the connection.
+/// The request for a node's name. The response is an [`Introduction`] as JSON, up to the end of the connection.
 pub const WHO: [u8; 4] = *b"MLI1";
 const RESPONSE_BYTES_MAX: u64 = 8_192;
-/// The longest name, zone or rack that fits the wire.
+/// The longest name, zone or rack that the wire format of results can carry.
 const NAME_BYTES_MAX: usize = 255;
-/// The timeout of a request, and the pause before it is repeated while a node may still be starting.
+/// The timeout of a request, and the pause before a retry, since the node may still be starting.
 const RETRY: Duration = Duration::from_secs(1);
 /// A node that has not answered after this time is probed under its address.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -28,18 +28,18 @@ const CONCURRENT_REQUESTS: usize = 128;
 /// A view is delayed by at most this, however many nodes do not answer.
 const ASKING_MAX: Duration = Duration::from_secs(3);
 
-/// What a node answers.
+/// A node's answer to [`WHO`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Introduction {
     name: String,
     zone: String,
     rack: String,
-    /// Random: by this an agent recognises itself behind any of its addresses.
+    /// A random number, by which an agent recognises itself behind any of its addresses.
     instance: u64,
 }
 
 impl Introduction {
-    /// That of this agent.
+    /// Creates this agent's introduction, with a new random `instance`.
     pub fn of(own: &Identity) -> Introduction {
         Introduction {
             name: own.name.clone(),
@@ -49,7 +49,7 @@ impl Introduction {
         }
     }
 
-    /// As it is sent.
+    /// Encodes the introduction as the response to [`WHO`].
     pub fn to_bytes(&self) -> Vec<u8> {
         serde_json::to_vec(self).unwrap_or_default()
     }
@@ -68,7 +68,7 @@ impl Introduction {
 struct Contact {
     first_seen: Instant,
     due: Instant,
-    /// Kept while the node is unreachable, so that its outage is reported under its name.
+    /// The last answer. It is kept while the node is unreachable, so that the outage is reported under the node's name.
     answer: Option<Introduction>,
 }
 
@@ -83,7 +83,7 @@ pub struct Introduced {
     inner: Running,
     own: Introduction,
     contacts: HashMap<SocketAddr, Contact>,
-    /// The last view, while nodes are withheld from it.
+    /// The last view of `inner`, while some of its nodes are withheld because their answers are still awaited.
     incomplete: Option<View>,
 }
 
@@ -110,7 +110,7 @@ impl Introduced {
             let contact =
                 self.contacts.entry(node.address).or_insert(Contact { first_seen: now, due: now, answer: None });
             if !node.is_probed() {
-                // Another node may have this address when it comes back.
+                // Ask again as soon as the address is back, because another node may have it by then.
                 contact.due = now;
             } else if contact.due <= now {
                 due.push((contact.due, node.address));
@@ -128,7 +128,8 @@ impl Introduced {
     }
 
     fn named(&self, mut view: View) -> View {
-        // A name belongs to the node that is configured with it, then to a member rather than to a node that is gone.
+        // If several nodes claim a name, a node that is configured with the name wins. Next, a member wins over a node
+        // that is gone.
         view.nodes.sort_by_cached_key(|node| (self.is_anonymous(node), !node.is_probed()));
         let mut nodes = BTreeMap::new();
         for mut node in view.nodes {
@@ -187,7 +188,8 @@ mod tests {
         address
     }
 
-    /// Scenario: the list has a peer, this agent under another address, a peer with this agent's name, and one that answers junk.
+    /// The list has a normal peer, this agent under another address, a peer with this agent's name, and a peer that
+    /// answers junk.
     #[tokio::test]
     async fn peers_get_their_names_or_keep_their_addresses() {
         let own = Introduction::of(&identity("a"));

@@ -39,7 +39,8 @@ pub struct Listed {
 }
 
 impl Listed {
-    /// Peers as `host:port`, `name=host:port` or `name@zone/rack=host:port`; this node may be among them.
+    /// Parses peers of the form `host:port`, `name=host:port` or `name@zone/rack=host:port`. The list may include this
+    /// node.
     ///
     /// # Errors
     /// If a peer has none of these forms.

@@ -1,8 +1,16 @@
-//! Discovery: who is in the mesh.
+//! Discovery: which nodes are in the mesh.
 //!
-//! A [`Discovery`] yields [`View`]s: `listed` from a list that somebody wrote, `dns` from the addresses of a name, `gossip` from
-//! the nodes themselves, `zookeeper` from a registry that agents of the older system share. `roster` is what they have in
-//! common: it turns what is seen now into states with times. `introduced` asks nodes that are known only by address for their names.
+//! A [`Discovery`] yields [`View`]s of the mesh from one of these sources:
+//!
+//! | module | source |
+//! |---|---|
+//! | `listed` | a list in the configuration |
+//! | `dns` | the addresses of a name |
+//! | `gossip` | the nodes themselves |
+//! | `zookeeper` | a registry that is shared with the older system's agents |
+//!
+//! Each source uses `roster` to turn the nodes that are seen now into states with times. `introduced` asks nodes that
+//! are known only by address for their names.
 pub mod dns;
 pub mod gossip;
 pub mod introduced;
@@ -24,13 +32,13 @@ use std::net::SocketAddr;
 /// What a node advertises about itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// Unique in the mesh.
+    /// The node's name, which must be unique in the mesh.
     pub name: String,
-    /// Where others probe it, UDP and TCP.
+    /// The address at which other nodes probe this one, over UDP and TCP.
     pub address: SocketAddr,
-    /// Its zone; may be empty.
+    /// The node's zone; may be empty.
     pub zone: String,
-    /// Its rack; may be empty.
+    /// The node's rack; may be empty.
     pub rack: String,
     /// Any other labels.
     pub labels: BTreeMap<String, String>,
@@ -39,15 +47,18 @@ pub struct Identity {
 /// A stream of views that never ends.
 #[async_trait::async_trait]
 pub trait Discovery: Send {
-    /// The next view: immediately on the first call if anything is known, then after every change or confirmation. If
-    /// the source fails, the last good view stands and nothing is yielded, so its age shows how long the agent has been
-    /// blind. Cancel safe.
+    /// Returns the next view: at once on the first call if anything is known, and then after every change or
+    /// confirmation. Cancel safe.
+    ///
+    /// While the source fails, no view is returned, so the age of the last view shows how long the agent has been
+    /// blind.
     async fn next(&mut self) -> View;
 
     /// Tells the others that this node is leaving. Does nothing if there is nobody to tell.
     async fn leave(&mut self) {}
 
-    /// Whether *lost* means unreachable rather than removed. Such nodes are still probed: they are what the mesh is there to find.
+    /// Whether *lost* means unreachable rather than removed. If so, lost nodes are still probed, because such outages
+    /// are what the mesh is meant to find.
     fn is_loss_a_fault(&self) -> bool {
         false
     }
@@ -62,7 +73,7 @@ pub enum DiscoveryError {
     /// The gossip socket cannot be opened.
     #[error("gossip on {address}: {why}")]
     Gossip {
-        /// Where it should listen.
+        /// The address that could not be bound.
         address: SocketAddr,
         /// The reason.
         why: String,

@@ -16,17 +16,17 @@ const NODES_MAX: usize = 50_000;
 /// A node that is currently present.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sighting {
-    /// Its name.
+    /// The node's name, which is unique in the mesh.
     pub name: String,
-    /// Where it answers probes.
+    /// The address at which the node answers probes.
     pub address: SocketAddr,
-    /// Its zone.
+    /// The node's zone; empty if unknown.
     pub zone: String,
-    /// Its rack.
+    /// The node's rack; empty if unknown.
     pub rack: String,
     /// Any other labels.
     pub labels: BTreeMap<String, String>,
-    /// It has announced that it is leaving.
+    /// True if the node has announced that it is leaving.
     pub is_leaving: bool,
 }
 
@@ -35,7 +35,8 @@ pub struct Sighting {
 pub struct Roster {
     nodes: BTreeMap<String, Node>,
     version: u64,
-    /// The first sightings are not joins: an existing mesh's nodes are not new just because this agent has started.
+    /// False until the first sightings. These do not count as joins, because the nodes of an existing mesh are not new
+    /// just because this agent has started.
     has_looked: bool,
 }
 
@@ -86,12 +87,13 @@ impl Roster {
     }
 }
 
-/// A node that announced its departure stays *leaving* once gone: it is not lost.
+/// True for a node that is no longer a member. A node that has announced its departure stays *leaving*, and never
+/// becomes lost.
 fn is_gone(node: &Node) -> bool {
     matches!(node.state, State::Leaving | State::Lost)
 }
 
-/// Zero if the clock was set back.
+/// The time between `since` and `now`, or zero if the clock was set back.
 fn elapsed(since: SystemTime, now: SystemTime) -> Duration {
     now.duration_since(since).unwrap_or_default()
 }

@@ -4,7 +4,7 @@ use crate::node::View;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-/// Views from a background discovery, which stops when this is dropped.
+/// Views from a discovery in a background task. Dropping this value stops the task.
 pub struct Running {
     views: watch::Receiver<Option<View>>,
     leave: Option<oneshot::Sender<()>>,
@@ -12,7 +12,7 @@ pub struct Running {
 }
 
 impl Running {
-    /// Starts it. Needs a runtime.
+    /// Starts `discovery` in a new task. Needs a Tokio runtime.
     pub fn start(mut discovery: Box<dyn Discovery>) -> Running {
         let (sender, views) = watch::channel(None);
         let (leave, mut left) = oneshot::channel();
@@ -78,8 +78,7 @@ mod tests {
         }
     }
 
-    /// Scenario: a reader cancels its wait every second, as an agent's loop does.
-    /// Guarantees: it still gets every view.
+    /// A reader that cancels its wait every second, as an agent's loop does, still gets every view.
     #[tokio::test(start_paused = true)]
     async fn a_reader_that_looks_elsewhere_does_not_begin_again() {
         let mut running = Running::start(Box::new(Slow(0)));

@@ -1,4 +1,4 @@
-//! Discovery tests with several nodes on loopback; those for ZooKeeper are in `zookeeper_real`, with a real server.
+//! Tests of the roster's states, and helpers for the tests of each kind of discovery.
 mod gossiping;
 mod names;
 mod zookeeper_real;

@@ -1,9 +1,9 @@
-//! ZooKeeper discovery, registering like the older system's heartbeat agents, so that old and new agents see each
+//! ZooKeeper discovery, which registers like the older system's heartbeat agents, so that old and new agents see each
 //! other.
 //!
 //! A node is an ephemeral sequential child `_c_<32 hex>-<host:port><10 digits>` of `/<root>/<path>`, whose data is JSON
-//! with `My_address`, `My_port`, `Poll_timeout` and `Poll_interval`. Ours has extra keys, which old agents skip. A node
-//! without them speaks only gRPC, as indicated by the [`PROTOCOL_LABEL`] label.
+//! with `My_address`, `My_port`, `Poll_timeout` and `Poll_interval`. New agents add keys such as `name`, which old
+//! agents skip. A node without a `name` is an old agent that speaks only gRPC, and gets the label [`PROTOCOL_LABEL`].
 mod record;
 mod session;
 
@@ -22,20 +22,21 @@ const BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::fro
 /// A view is confirmed this often while the session is alive.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Where the registry is.
+/// Where the registry is, and how this node registers.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// `host:port`, separated by commas.
+    /// The ZooKeeper servers as `host:port`, separated by commas.
     pub servers: String,
-    /// `ROOT_PATH_ZK`; `distributed_trace` by default.
+    /// The first part of the registry's path, which the older system calls `ROOT_PATH_ZK`; `distributed_trace` by
+    /// default.
     pub root: String,
-    /// `HEART_BEAT_NODE_PATH`; `heart_beat_nodes` by default.
+    /// The second part of the path, which the older system calls `HEART_BEAT_NODE_PATH`; `heart_beat_nodes` by default.
     pub path: String,
     /// The host that this node registers, if different from its address.
     pub host: Option<String>,
     /// After this much silence ZooKeeper ends the session, and others see the node as lost.
     pub session_timeout: Duration,
-    /// `CONN_TIMEOUT`: the connection timeout.
+    /// The timeout for connecting, which the older system calls `CONN_TIMEOUT`.
     pub connect_timeout: Duration,
     /// The probe interval advertised to old agents, which do not use it.
     pub interval: Duration,
@@ -68,7 +69,7 @@ pub struct ZooKeeper {
 }
 
 impl ZooKeeper {
-    /// Connects when the first view is requested.
+    /// Creates the discovery, which connects only when the first view is requested.
     pub fn new(own: &Identity, config: Config) -> ZooKeeper {
         let own = own.clone();
         let backoff = BACKOFF.0;
@@ -98,7 +99,7 @@ impl ZooKeeper {
         for (registration, record) in records {
             match record.sighting().await {
                 Some(sighting) => _ = known.insert(registration, sighting),
-                // Its name does not resolve at the moment: keep the previous sighting.
+                // The node's host does not resolve at the moment, so keep the previous sighting.
                 None => known.extend(self.known.remove(&registration).map(|sighting| (registration, sighting))),
             }
         }
@@ -119,7 +120,7 @@ impl Discovery for ZooKeeper {
         }
         self.backoff = BACKOFF.0;
         let others = self.known.values().filter(|sighting| sighting.name != self.own.name);
-        // A node that registers twice, as after a lost session, is one node.
+        // A node can be registered twice after a lost session, so deduplicate by name.
         let seen: BTreeMap<&str, &Sighting> = others.map(|sighting| (sighting.name.as_str(), sighting)).collect();
         let own = Sighting::from(&self.own);
         self.roster.look(seen.into_values().cloned().chain([own]), SystemTime::now())

@@ -4,8 +4,8 @@
 /// Separates parts, so that ("ab", "c") and ("a", "bc") differ.
 const SEPARATOR: u8 = 0xff;
 
-/// Hashes these parts in order: FNV-1a followed by the SplitMix64 finaliser, since the highest of several hashes is
-/// picked and FNV's high bits barely depend on the last bytes.
+/// Hashes these parts in order, with FNV-1a followed by the SplitMix64 finaliser. The finaliser is needed because the
+/// plan picks the highest of several hashes, and FNV's high bits barely depend on the last bytes.
 pub(super) fn of(parts: &[&str]) -> u64 {
     let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
     for part in parts {

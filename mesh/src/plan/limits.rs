@@ -10,13 +10,13 @@ pub const PAYLOAD_BYTES_MAX: usize = 1_400;
 /// Maximum probe packets that one agent sends per second.
 pub const AGENT_PACKETS_PER_SECOND_MAX: u32 = 2_000;
 
-/// Discovery confirms its view at least this often; an agent with a shorter interval is not blind in between.
+/// Discovery confirms its view at least this often. A view does not age faster for an agent with a shorter interval.
 pub const VIEW_CONFIRMED: Duration = Duration::from_secs(10);
 
 /// How many intervals an agent keeps probing its last view before it stops.
 pub const VIEW_INTERVALS_MAX: u32 = 3;
 
-/// The requested settings.
+/// The settings that decide an agent's load on the network. [`ProbeLimits::kept`] clamps them to the limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProbeLimits {
     /// Interval between trains for a pair.

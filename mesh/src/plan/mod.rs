@@ -1,11 +1,14 @@
-//! Who probes whom, when, and from which port: pure, and the same in every agent that sees the same nodes.
+//! The plan: who probes whom, when, and from which port. The plan is a pure function of the nodes, so all agents that
+//! see the same nodes agree without talking to each other.
 //!
 //! With up to [`FULL_MESH_NODES_MAX`] nodes, every node probes every other. Beyond that, the mesh is complete within
-//! each zone, and each pair of zones has [`Plan::edges_between_zones`] edges. Each edge is a slot, taken in each zone
-//! by the node with the highest hash for it (rendezvous hashing). A node that joins or leaves therefore changes only
-//! the slots that it takes or held.
+//! each zone, and each pair of zones has [`Plan::edges_between_zones`] edges. For example, with 25 zones of 40 nodes, a
+//! node probes its 39 neighbours and about 10 nodes of other zones, instead of 999 nodes.
 //!
-//! **Invariant.** Each edge is probed from both ends: comparing the two shows the direction of a loss.
+//! Each edge between two zones is a *slot*, which is taken in each zone by the node with the highest hash for the slot
+//! (rendezvous hashing). A node that joins or leaves therefore changes only its own slots.
+//!
+//! **Invariant.** Each edge is probed from both ends, because comparing the two ends shows the direction of a loss.
 mod hash;
 mod limits;
 mod ports;
@@ -32,11 +35,11 @@ pub const EDGES_BETWEEN_ZONES: usize = 16;
 pub struct Place<'a> {
     /// The node's name.
     pub name: &'a str,
-    /// Its zone; empty is a zone of its own.
+    /// The node's zone. All nodes with an empty zone form one zone.
     pub zone: &'a str,
 }
 
-/// Plan parameters. They must be the same for all agents in a mesh.
+/// The parameters of the plan, which must be the same for all agents in a mesh.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Plan {
     /// Edges between two zones of a large mesh.
@@ -50,8 +53,8 @@ impl Default for Plan {
 }
 
 impl Plan {
-    /// The nodes that `me` probes, sorted: never itself, and none if it is not in `places`. The order of `places` does
-    /// not matter.
+    /// Returns the sorted names of the nodes that `me` probes, which never include `me`. The result is empty if `me` is
+    /// not in `places`. The order of `places` does not matter.
     pub fn peers<'a>(&self, me: &str, places: &[Place<'a>]) -> Vec<&'a str> {
         let Some(own) = places.iter().find(|place| place.name == me).copied() else { return Vec::new() };
         let is_full = places.len() <= FULL_MESH_NODES_MAX;
@@ -108,7 +111,8 @@ impl Plan {
         edges
     }
 
-    /// Peers of `me` in another zone: in each slot that `me` holds for its zone, the node that holds it for the other.
+    /// Adds the peers of `me` in another zone: for each slot that `me` holds, the node that holds the slot in the other
+    /// zone.
     fn add_between<'a>(
         &self,
         me: &str,

@@ -1,12 +1,17 @@
-//! Source ports: a switch picks one of several equal-cost paths by hashing the 5-tuple, so covering them all requires
-//! varying the port.
+//! Chooses the source ports of probes.
+//!
+//! A switch picks one of several equal-cost paths by hashing a packet's addresses and ports, so probes must vary the
+//! source port to cover all paths.
 use super::hash;
 
 /// Maximum source ports per pair, regardless of the formula.
 pub const PORTS_MAX: u16 = 256;
 
-/// How many source ports cover all `paths` equal-cost paths with this probability: n = ⌈ln(1 − p^(1/m)) / ln((m−1)/m)⌉,
-/// at least 1 and at most [`PORTS_MAX`]. `probability` is clamped to between 0.5 and 0.9999.
+/// Returns how many source ports cover all `paths` equal-cost paths with this probability, from 1 to [`PORTS_MAX`]. For
+/// m paths and the probability p, the count is ⌈ln(1 − p^(1/m)) / ln((m−1)/m)⌉. For example, 16 paths need 78 ports for
+/// a probability of 0.9.
+///
+/// `probability` is clamped to between 0.5 and 0.9999.
 pub fn ports_for(paths: u16, probability: f64) -> u16 {
     if paths <= 1 {
         return 1;
@@ -26,7 +31,8 @@ pub struct Walk {
 }
 
 impl Walk {
-    /// `count` ports starting at `first`, or fewer if they would exceed 65,535. Pairs start at different offsets.
+    /// Creates a walk over `count` ports from `first`, or over fewer if the range would exceed 65,535. Each pair starts
+    /// at its own offset.
     pub fn new(source: &str, target: &str, first: u16, count: u16) -> Walk {
         let count = count.clamp(1, (u16::MAX - first).saturating_add(1).max(1));
         let offset = (hash::of(&["port", source, target]) % u64::from(count)) as u16;

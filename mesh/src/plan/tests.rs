@@ -99,7 +99,8 @@ proptest! {
         let new = edges(&places(&after));
         let own = |edge: &(String, String)| edge.0 == "newcomer" || edge.1 == "newcomer";
         let strange: Vec<_> = old.symmetric_difference(&new).filter(|edge| !own(edge)).collect();
-        // It took slots from others in its zone: 16 in 30 are expected per other zone, each an edge in both directions.
+        // The newcomer takes slots from other nodes of its zone: about 16/30 for each other zone. Each slot is an edge
+        // in both directions.
         let taken = new.iter().filter(|edge| edge.0 == "newcomer").count() - zones[at];
         prop_assert!(strange.len() <= 2 * (taken + zones.len()), "{} edges changed, {taken} slots taken", strange.len());
         prop_assert!(strange.iter().all(|edge| old.contains(*edge)), "nobody else gains a peer");

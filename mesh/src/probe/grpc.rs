@@ -10,26 +10,26 @@ use tonic_prost::ProstCodec;
 
 /// The older system's fully qualified service name.
 pub const SERVICE: &str = "message.WorkerService";
-/// Its method.
+/// The path of the service's `PingNode` method.
 pub const PATH: &str = "/message.WorkerService/PingNode";
 
-/// The request.
+/// The request of `PingNode`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PingMsg {
-    /// The caller.
+    /// The address that is being called. Responders ignore this field.
     #[prost(string, tag = "1")]
     pub host_addr: String,
 }
 
-/// The response.
+/// The response of `PingNode`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PingMsgResp {
-    /// Always true.
+    /// True if the node is up. This crate's responder always sets it.
     #[prost(bool, tag = "1")]
     pub is_success: bool,
 }
 
-/// Makes the call and returns the outcome.
+/// Calls `PingNode`, and returns the outcome. `late` is how far the agent is behind its schedule.
 pub async fn ping(to: SocketAddr, timeout: Duration, late: Duration) -> ProbeResult {
     let sent_at = i64::try_from(wall_nanos() / 1_000).unwrap_or(i64::MAX);
     let single = ProbeResult { sent_at, source_late: late, ..ProbeResult::default() };

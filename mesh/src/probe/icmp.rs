@@ -1,11 +1,12 @@
-//! ICMP echo requests, answered by the target's kernel. Available if this process may send them without privileges.
+//! ICMP echo requests, which the target's kernel answers. The probe uses an unprivileged ICMP socket, which Linux
+//! allows only for some groups.
 use super::outcome::{Outcome, ProbeResult};
 use super::socket::{Event, Stamped, wall_nanos};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// The message shown if the process may not send them.
+/// The error message for a process that may not send echo requests.
 pub const NOT_ALLOWED: &str =
     "this process may not send ICMP: its group has to be within net.ipv4.ping_group_range, such as \"0 2147483647\"";
 const ECHO_REQUEST_V4: u8 = 8;
@@ -61,7 +62,7 @@ pub async fn echo(to: SocketAddr, payload_bytes: usize, timeout: Duration, late:
 mod tests {
     use super::*;
 
-    /// Guarantees: an echo comes back with a measurement, or an error explains why none can be sent.
+    /// An echo comes back with a measurement, or an error explains why none can be sent.
     #[tokio::test]
     async fn an_echo_comes_back_or_it_is_said_why_not() {
         let to = ([127, 0, 0, 1], 5_570).into();

@@ -1,4 +1,4 @@
-//! Probes: what one node sends to another, and the outcomes.
+//! The kinds of probes that one node sends to another, their outcomes, and the sockets that time them.
 pub mod grpc;
 pub mod http;
 pub mod icmp;

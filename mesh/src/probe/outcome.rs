@@ -21,7 +21,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Its name in `probes`.
+    /// The outcome's name in the table `probes`.
     pub fn name(self) -> &'static str {
         match self {
             Outcome::Received => "received",
@@ -36,11 +36,11 @@ impl Outcome {
 /// One probe, as known at the end of its interval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ProbeResult {
-    /// When it was sent, µs since 1970 UTC.
+    /// When the probe was sent, in µs since 1970 UTC.
     pub sent_at: i64,
     /// Source port; 0 if none.
     pub source_port: u16,
-    /// Its outcome.
+    /// Whether the probe got a reply, and if not, where it was lost.
     pub outcome: Outcome,
     /// For connections established despite a loss: the direction of that loss.
     pub lost_on_the_way: Option<Outcome>,
@@ -48,9 +48,9 @@ pub struct ProbeResult {
     pub rtt: Option<Duration>,
     /// Retransmitted SYNs.
     pub syn_retransmits: u32,
-    /// How late the source was.
+    /// How far the source's agent was behind its schedule.
     pub source_late: Duration,
-    /// How late the target was, if it is known.
+    /// How long the probe waited at the target before being answered; zero if unknown.
     pub target_late: Duration,
 }
 
@@ -58,17 +58,17 @@ pub struct ProbeResult {
 pub type Single = ProbeResult;
 
 impl ProbeResult {
-    /// True if either host delayed it.
+    /// True if the source or the target delayed the probe so much that its time says nothing about the network.
     pub fn is_host_late(&self) -> bool {
         self.source_late.max(self.target_late) >= HOST_LATE_MIN
     }
 
-    /// Its round-trip time, if that reflects the network.
+    /// The round-trip time, unless a late host or a retransmission has distorted it.
     pub fn network_rtt(&self) -> Option<Duration> {
         self.rtt.filter(|_| !self.is_host_late() && self.syn_retransmits == 0)
     }
 
-    /// True if something went wrong, so it deserves its own row.
+    /// True if something went wrong, so that the probe gets a row of its own in `probes`.
     pub fn is_remarkable(&self) -> bool {
         self.outcome != Outcome::Received
             || self.is_host_late()

@@ -1,8 +1,8 @@
-//! Probe datagrams exchanged between a prober and a responder. Numbers are little-endian.
+//! The probe datagrams that a prober and a responder exchange. Numbers are little-endian.
 //!
-//! A *train* is a sequence of probes for one pair, each of which gets a reply. After the train, the prober asks once
-//! how many the responder received, to learn in which direction the others were lost. A response is never longer than
-//! its request, so a forged source address cannot be used to flood anyone.
+//! A *train* is a sequence of probes for one pair, each of which gets a reply. After the train, the prober sends a
+//! query, and the responder reports which probes have arrived. That tells in which direction the others were lost. A
+//! response is never longer than its request, so a forged source address cannot be used to flood anyone.
 //!
 //! | bytes | content |
 //! |---|---|
@@ -11,10 +11,10 @@
 //! | 1 | number of probes in the train, 1 to 64 |
 //! | 1 | number of this probe, from 0; 0 in queries and reports |
 //! | 1 | 0 |
-//! | 8 | the prober: random, another for each process |
-//! | 8 | the train: random, so that only the target can reply |
-//! | 8 | replies and reports: a bit for each probe that the responder has received |
-//! | 4 for each | replies: one, reports: one for each probe: ns from receiving it to replying; all bits set: not known |
+//! | 8 | the prober's ID, which is random for each process |
+//! | 8 | the train's ID, which is random so that only the target can reply |
+//! | 8 | in replies and reports: a bit for each probe that the responder has received |
+//! | 4 each | the ns from receiving a probe to replying, or all bits set if unknown; one in a reply, all in a report |
 use std::time::Duration;
 
 /// Maximum probes per train: one bit each.
@@ -42,7 +42,7 @@ pub enum PacketKind {
 /// The header of each datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Head {
-    /// Its type.
+    /// Whether the datagram is a probe, a reply, a query or a report.
     pub kind: PacketKind,
     /// Probes in the train.
     pub count: u8,
@@ -57,7 +57,7 @@ pub struct Head {
 /// What the responder reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heard {
-    /// A bit for each probe that it has received.
+    /// A bit for each probe that the responder has received.
     pub received: u64,
     /// Time spent at the responder by each probe, or by the one being replied to; `None` if unknown.
     pub stays: Vec<Option<Duration>>,
@@ -151,7 +151,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// Guarantees: packets round-trip, and a response is never longer than its request.
+        /// Packets decode to what was encoded, and a response is never longer than its request.
         #[test]
         fn what_is_written_is_read(
             count in 1..=TRAIN_MAX, number in any::<u8>(), prober in any::<u64>(), train in any::<u64>(),

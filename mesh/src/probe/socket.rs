@@ -24,14 +24,15 @@ const TURN: usize = 64;
 /// The error origin that marks a timestamp, `SO_EE_ORIGIN_TIMESTAMPING`.
 const ORIGIN_STAMP: u8 = 4;
 
-/// A socket that stamps. It wakes nobody unless it is [watched](Stamped::watch): a wake-up costs more than a datagram.
+/// A socket with kernel timestamps. The socket wakes no task unless it is [watched](Stamped::watch), because a wake-up
+/// costs more than a datagram.
 #[derive(Debug)]
 pub struct Stamped {
     socket: UdpSocket,
     port: u16,
 }
 
-/// A socket that is registered with the runtime for as long as this lives.
+/// A socket that is registered with the runtime until this value is dropped.
 pub struct Watched<'a> {
     stamped: &'a Stamped,
     readiness: AsyncFd<BorrowedFd<'a>>,
@@ -85,7 +86,7 @@ impl Stamped {
         Ok(Stamped { socket, port })
     }
 
-    /// Its port.
+    /// The local port of the socket.
     pub fn port(&self) -> u16 {
         self.port
     }
@@ -106,10 +107,10 @@ impl Stamped {
         Ok(sent?)
     }
 
-    /// Registers the socket with the runtime.
+    /// Registers the socket with the runtime, so that a task can wait for datagrams.
     ///
     /// # Errors
-    /// If it is being watched already.
+    /// If the socket is being watched already.
     #[allow(
         unsafe_code,
         reason = "tokio has no safe way to register a borrowed descriptor; every UDP probe in the tests runs this"
@@ -120,7 +121,8 @@ impl Stamped {
         Ok(Watched { stamped: self, readiness })
     }
 
-    /// Hands over up to [`TURN`] datagrams and then the send timestamps, without waiting. True if nothing is left.
+    /// Passes up to [`TURN`] datagrams and then the send timestamps to `with`, without waiting. Returns true if no
+    /// datagram is left.
     pub fn drain(&self, mut with: impl FnMut(Event<'_>)) -> bool {
         let mut bytes = [0; DATAGRAM_BYTES];
         let is_empty = (0..TURN).any(|_| match receive(&self.socket, &mut bytes, MsgFlags::empty()) {
@@ -135,7 +137,7 @@ impl Stamped {
         is_empty
     }
 
-    /// Hands over the send timestamps only, without waiting.
+    /// Passes only the send timestamps to `with`, without waiting.
     pub fn stamps(&self, mut with: impl FnMut(Event<'_>)) {
         while let Ok(entry) = receive(&self.socket, &mut [0; 1], MsgFlags::MSG_ERRQUEUE) {
             if let (_, _, Some(stamp), Some(number)) = entry {
@@ -209,7 +211,7 @@ fn nanos(time: TimeSpec) -> Option<u64> {
 mod tests {
     use super::*;
 
-    /// Guarantees: the kernel reports when each datagram left and when it arrived, in that order.
+    /// The kernel reports when each datagram left and when it arrived, in that order.
     #[tokio::test]
     async fn datagrams_are_stamped_at_both_ends() {
         let a = bound();
@@ -259,7 +261,7 @@ mod tests {
         }
     }
 
-    /// Guarantees: after a failed send, timestamps still match the right datagrams.
+    /// After a failed send, timestamps still match the right datagrams.
     #[tokio::test]
     async fn numbers_begin_anew_after_an_error() {
         let a = bound();

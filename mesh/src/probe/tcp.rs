@@ -1,7 +1,8 @@
-//! TCP connect probes: each uses a new port, is measured by the kernel, and is closed without leaving state behind.
+//! TCP connect probes. Each probe uses a new port, is timed by the kernel, and is closed without leaving state behind.
 //!
-//! A clean handshake involves only the target's kernel. Otherwise the prober greets the responder, which reports how often it
-//! retransmitted its SYN-ACK and how long the greeting waited for it.
+//! A clean handshake with a responsive node involves only the target's kernel. In any other case the prober sends a
+//! greeting, and the responder reports how often its SYN-ACK was retransmitted and how long the greeting waited to be
+//! read.
 use super::outcome::{Outcome, ProbeResult};
 use super::socket::wall_nanos;
 use super::tcp_info::{TcpInfo, tcp_info};
@@ -15,7 +16,8 @@ use tokio::time::timeout;
 
 /// What a prober sends first, prompting the responder's report.
 pub const GREETING: [u8; 4] = *b"MLT1";
-/// The greeting again, then two little-endian `u32`s: SYN-ACKs retransmitted, and the ms that the greeting waited.
+/// The size of the response: the greeting again, then two little-endian `u32`s with the SYN-ACKs retransmitted, and the
+/// ms that the greeting waited.
 pub const RESPONSE_BYTES: usize = 12;
 /// A handshake this long has waited for a retransmission: the initial timeout of TCP is one second.
 const RETRANSMITTED_MICROS: u32 = 900_000;
@@ -36,7 +38,7 @@ struct Response {
 }
 
 impl Connecting {
-    /// Sends the SYN. `late`: how late the agent is already.
+    /// Sends the SYN. `late` is how far the agent is behind its schedule.
     pub fn start(to: SocketAddr, late: Duration) -> Connecting {
         let sent_at = i64::try_from(wall_nanos() / 1_000).unwrap_or(i64::MAX);
         let socket = begin(to);
@@ -46,8 +48,8 @@ impl Connecting {
         Connecting { socket, single, started: Instant::now() }
     }
 
-    /// Waits for the handshake until `limit` after the SYN. `is_responsive`: the target's process is known to be running, so that
-    /// a clean handshake needs no greeting.
+    /// Waits for the handshake until `limit` after the SYN. `is_responsive` says that the target's process is known to
+    /// be running, so that a clean handshake needs no greeting.
     pub async fn finish(self, limit: Duration, is_responsive: bool) -> ProbeResult {
         let Connecting { socket, mut single, started } = self;
         let measured = async {
@@ -88,7 +90,8 @@ async fn follow(mut socket: TcpStream, started: Instant, limit: Duration, single
     // The kernel decides, not the timer: a stalled agent must not report a connection as lost.
     socket.peer_addr()?;
     let response = timeout(limit, greet(&mut socket)).await;
-    // The target's kernel acknowledged the greeting at once, and its process never answered.
+    // If the greeting timed out without being retransmitted, the target's kernel acknowledged it, but the process never
+    // answered.
     let is_stalled = response.is_err() && tcp_info(&socket)?.retransmits == info.retransmits;
     *single = connected(*single, info, response.ok().and_then(Result::ok));
     if is_stalled {
@@ -108,11 +111,14 @@ fn connected(single: ProbeResult, info: TcpInfo, response: Option<Response>) -> 
     }
 }
 
-/// In which direction a handshake lost a packet, if it did. `target`: the SYN-ACKs that the target retransmitted.
+/// Returns the direction in which a handshake lost a packet, if any. `target` is the number of SYN-ACKs that the target
+/// has retransmitted, if known.
 ///
-/// A SYN-ACK echoes the timestamp of the first SYN that arrived, so after a lost SYN-ACK the round trip includes the wait for the
-/// retransmission. That holds even if the target's timer fired first and no SYN was resent. The target's count alone is ambiguous,
-/// because a lost final ACK raises it too; it decides where TCP timestamps are off and there is no round trip.
+/// A SYN-ACK echoes the timestamp of the first SYN that arrived, so after a lost SYN-ACK the round trip includes the
+/// wait for the retransmission. That holds even if the target's timer fired first and no SYN was resent.
+///
+/// The target's count alone is ambiguous, because a lost final ACK raises the count too. So the count decides only if
+/// TCP timestamps are off and the kernel has measured no round trip.
 fn direction(info: TcpInfo, target: Option<u32>) -> Option<Outcome> {
     match (info.rtt_micros, target) {
         (RETRANSMITTED_MICROS.., None | Some(1..)) => Some(Outcome::LostReverse),
@@ -126,7 +132,8 @@ fn direction(info: TcpInfo, target: Option<u32>) -> Option<Outcome> {
 async fn greet(socket: &mut TcpStream) -> io::Result<Response> {
     socket.write_all(&GREETING).await?;
     let mut bytes = [0; RESPONSE_BYTES];
-    // It comes in one segment. Earlier agents send no lateness, which then stays 0.
+    // The response comes in one segment, so one read is enough. Agents of earlier releases send no lateness, which then
+    // stays 0.
     let length = socket.read(&mut bytes).await?;
     match bytes.as_chunks::<4>().0 {
         [GREETING, retransmits, late] if length >= 8 => Ok(Response {
@@ -175,7 +182,7 @@ mod tests {
         assert!(single.source_port > 0);
     }
 
-    /// Guarantees: a target whose kernel connects and whose process does not respond is late, and not lost.
+    /// A target whose kernel connects but whose process does not respond is late, and not lost.
     #[tokio::test]
     async fn a_process_that_stands_still_is_late_and_not_lost() {
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, AsRawFd};
 /// The part of `TCP_INFO` that a probe uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct TcpInfo {
-    /// Smoothed round-trip time in µs; until data is sent, that of the handshake.
+    /// The smoothed round-trip time in µs. Until data is sent, this is the time of the handshake.
     pub rtt_micros: u32,
     /// Retransmitted segments; until data is sent these are SYNs, or SYN-ACKs on the accepting side.
     pub retransmits: u32,
@@ -19,11 +19,11 @@ pub struct TcpInfo {
 /// `tcpi_state` of an open connection.
 const TCP_ESTABLISHED: u8 = 1;
 
-/// Has the kernel hold back connections until they send data, for about `seconds` (`TCP_DEFER_ACCEPT`). Neither `nix` nor `socket2`
-/// has this option.
+/// Makes the kernel hold back new connections until they send data, for about `seconds` (`TCP_DEFER_ACCEPT`). Neither
+/// `nix` nor `socket2` has this option.
 ///
 /// # Errors
-/// If it is not a TCP socket.
+/// If the socket is not a TCP socket.
 pub fn defer_accept(listener: impl AsFd, seconds: libc::c_int) -> io::Result<()> {
     let fd = listener.as_fd().as_raw_fd();
     let length = size_of::<libc::c_int>() as libc::socklen_t;
@@ -34,10 +34,10 @@ pub fn defer_accept(listener: impl AsFd, seconds: libc::c_int) -> io::Result<()>
     if status == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Queries the kernel. The `nix` crate lacks this option.
+/// Reads a socket's `TCP_INFO`. The `nix` crate lacks this option.
 ///
 /// # Errors
-/// The kernel's error if it is not a TCP socket.
+/// If the socket is not a TCP socket.
 pub fn tcp_info(socket: impl AsFd) -> io::Result<TcpInfo> {
     let mut info = MaybeUninit::<libc::tcp_info>::zeroed();
     let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;

@@ -1,4 +1,11 @@
-//! A train on the prober's side: what was sent, what came back, and each probe's resulting outcome.
+//! A train on the prober's side: what was sent, what came back, and the resulting outcome of each probe.
+//!
+//! | reply | the responder says | outcome |
+//! |---|---|---|
+//! | came | anything | received |
+//! | missing | that the probe arrived | lost on the way back |
+//! | missing | in a report, that the probe did not arrive | lost on the way there |
+//! | missing | nothing | lost in an unknown direction |
 use super::outcome::{Outcome, ProbeResult};
 use super::packet::{Head, Heard, PacketKind};
 use std::time::{Duration, Instant};
@@ -9,15 +16,15 @@ const STEP_MIN: Duration = Duration::from_millis(2);
 /// One probe in a train.
 #[derive(Debug, Clone, Copy)]
 struct Sent {
-    /// When it was handed to the kernel, by the wall clock (ns) and the monotonic clock.
+    /// When the probe was handed to the kernel: `at` by the wall clock in ns, and `since` by the monotonic clock.
     at: u64,
     since: Instant,
-    /// When it left.
+    /// The kernel's timestamp of sending the probe.
     left: Option<u64>,
     /// When the reply arrived, and the monotonic elapsed time.
     came: Option<(u64, Duration)>,
     stay: Option<Duration>,
-    /// The kernel did not accept it.
+    /// True if the kernel refused to send the probe.
     is_refused: bool,
 }
 
@@ -26,7 +33,7 @@ struct Sent {
 pub struct Train {
     probes: Vec<Sent>,
     count: u8,
-    /// What the responder last reported, in a reply or report.
+    /// A bit for each probe that the responder has acknowledged, in any reply or report.
     received: u64,
     has_report: bool,
 }
@@ -37,7 +44,7 @@ impl Train {
         Train { probes: Vec::with_capacity(count.into()), count, received: 0, has_report: false }
     }
 
-    /// Records that the next probe was handed to the kernel, and whether it was accepted.
+    /// Records that the next probe was handed to the kernel, and whether the kernel accepted it.
     pub fn sent(&mut self, at: u64, since: Instant, is_taken: bool) {
         self.probes.push(Sent { at, since, left: None, came: None, stay: None, is_refused: !is_taken });
     }
@@ -72,12 +79,12 @@ impl Train {
         self.probes.len() == usize::from(self.count) && self.probes.iter().all(|probe| probe.came.is_some())
     }
 
-    /// No probe was replied to.
+    /// True if no probe got a reply.
     pub fn is_silent(&self) -> bool {
         self.probes.iter().all(|probe| probe.came.is_none())
     }
 
-    /// Discards the report so far: its query may have overtaken a probe, so it does not prove a loss.
+    /// Disregards any report so far. An early report proves no loss, because its query may have overtaken a probe.
     pub fn expect_report(&mut self) {
         self.has_report = false;
     }
@@ -87,9 +94,10 @@ impl Train {
         self.has_report
     }
 
-    /// The outcome of each probe.
+    /// Returns the outcome of each probe.
     ///
-    /// Without a report, a probe that no reply acknowledges has no direction: it may have arrived out of order.
+    /// Without a report, a lost probe that no reply acknowledges has no direction, because the probe may have arrived
+    /// after the others.
     pub fn singles(&self, source_port: u16, source_late: Duration) -> Vec<ProbeResult> {
         let single = |(number, probe): (usize, &Sent)| {
             let outcome = match probe.came {
@@ -113,7 +121,8 @@ impl Train {
 }
 
 impl Sent {
-    /// (t4 − t1) − (t3 − t2), if no clock was set meanwhile.
+    /// The time from sending the probe to receiving the reply, minus the stay at the target. `None` if a time is
+    /// unknown, or a clock was set meanwhile.
     fn rtt(&self) -> Option<Duration> {
         let (came, elapsed) = self.came?;
         let stay = self.stay?;
@@ -148,7 +157,7 @@ mod tests {
         train.singles(9, Duration::ZERO).iter().map(|single| single.outcome).collect()
     }
 
-    /// Guarantees: with a report, the direction of each loss is known.
+    /// With a report, the direction of each loss is known.
     #[test]
     fn a_report_tells_each_direction() {
         let (mut train, since) = train(4);
@@ -159,7 +168,7 @@ mod tests {
         assert_eq!(outcomes(&train), expected);
     }
 
-    /// Guarantees: without a report, outcomes state only what the replies prove.
+    /// Without a report, outcomes state only what the replies prove.
     #[test]
     fn replies_prove_only_reverse_losses() {
         let (mut train, since) = train(4);
@@ -177,7 +186,7 @@ mod tests {
         }
     }
 
-    /// Guarantees: round-trip times exclude time at the target; negative or impossibly long ones are discarded.
+    /// Round-trip times exclude the time at the target. Negative or impossibly long times are discarded.
     #[test]
     fn round_trips_are_of_the_network() {
         let rtt = |left: u64, came: u64, stay: u64, elapsed: Duration| {

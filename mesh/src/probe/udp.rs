@@ -1,9 +1,10 @@
-//! Trains over UDP: one set of sockets for all peers, each with a source port of its own.
+//! Sends trains over UDP. All peers share one set of sockets, and each socket has its own source port.
 //!
-//! The kernel timestamps replies, so they can wait in their socket: a train polls for them instead of being woken by each.
+//! The kernel timestamps replies, so replies can wait in the socket: a train polls for them instead of being woken by
+//! each.
 //!
-//! Segmentation offload is not used: a train would get one send timestamp, and virtual networks would forward or drop
-//! it as one packet.
+//! Segmentation offload is not used, because a whole train would get one send timestamp, and virtual networks would
+//! forward or drop the train as one packet.
 use super::outcome::ProbeResult;
 use super::packet::{self, Head, PacketKind};
 use super::socket::{Event, Stamped, wall_nanos};
@@ -21,13 +22,13 @@ use tokio::sync::Notify;
 const POLL: Duration = Duration::from_millis(250);
 /// Queries after a loss. Each uses another source port, and so perhaps another path.
 const REPORT_TRIES: usize = 4;
-/// Queries that must go unanswered on a train's own port before it counts as black-holed.
+/// This many queries must go unanswered on a train's own port before the path counts as a black hole.
 const BLACK_HOLE_TRIES: usize = 2;
 /// Shorter trains are too often lost whole by chance to suggest a black hole.
 const BLACK_HOLE_TRAIN_MIN: u8 = 5;
 /// The most queries that one train causes.
 pub const QUERIES_MAX: u32 = (1 + REPORT_TRIES + BLACK_HOLE_TRIES) as u32;
-/// A socket that expects more replies than this is read as they arrive, so that its buffer cannot overflow.
+/// A socket that expects more replies than this is read as replies arrive, so that its buffer cannot overflow.
 const UNWATCHED_REPLIES_MAX: usize = 48;
 /// Bounds the time spent on a flooded socket, in calls of `Stamped::drain`.
 const DRAINS_MAX: usize = 64;
@@ -39,7 +40,7 @@ const UNSTAMPED_MAX: usize = 4_096;
 pub struct Order {
     /// The destination.
     pub to: SocketAddr,
-    /// The socket's index.
+    /// The index of the socket to send from, which selects the source port.
     pub socket: usize,
     /// Probes, 1 to [`packet::TRAIN_MAX`].
     pub count: u8,
@@ -47,20 +48,20 @@ pub struct Order {
     pub payload_bytes: usize,
     /// How long to wait for the last reply.
     pub timeout: Duration,
-    /// How late it already is.
+    /// How far the agent is already behind its schedule.
     pub late: Duration,
 }
 
 /// What became of a train.
 #[derive(Debug, Default)]
 pub struct Finished {
-    /// One for each probe.
+    /// The result of each probe.
     pub singles: Vec<ProbeResult>,
-    /// The target answers on another source port, and before and after that not on this one.
+    /// True if the target answers on another source port, but neither before nor afterwards on the train's own port.
     pub is_black_holed: bool,
 }
 
-/// A train that was sent. Dropping it forgets the train.
+/// A train that was sent. Dropping this value makes the prober forget the train.
 #[derive(Debug)]
 pub struct InFlight<'a> {
     prober: &'a Prober,
@@ -73,12 +74,13 @@ pub struct InFlight<'a> {
 #[derive(Debug)]
 struct Port {
     socket: Stamped,
-    /// Probes of the trains in flight.
+    /// The number of probes in the trains in flight.
     expected: AtomicUsize,
     crowded: Notify,
 }
 
-/// Timestamps that the kernel has yet to deliver for a socket: see `respond::udp`.
+/// The datagrams of one socket whose send timestamps the kernel has yet to deliver. `first` is the kernel's number for
+/// the front entry. An entry has a probe's train and number, or `None` for a query.
 #[derive(Debug, Default)]
 struct Unstamped {
     first: u32,
@@ -107,7 +109,7 @@ impl Prober {
     /// Binds this many sockets, on ports starting at `first_port`, or on free ports if that is 0.
     ///
     /// # Errors
-    /// If one cannot be bound.
+    /// If a socket cannot be bound.
     pub fn bind(is_ipv4: bool, first_port: u16, ports: u16) -> io::Result<Arc<Prober>> {
         let ip = if is_ipv4 { IpAddr::V4(Ipv4Addr::UNSPECIFIED) } else { IpAddr::V6(Ipv6Addr::UNSPECIFIED) };
         let port = |nth: u16| if first_port == 0 { 0 } else { first_port.saturating_add(nth) };
@@ -120,7 +122,7 @@ impl Prober {
         Ok(Arc::new(Prober { ports: sockets.into_iter().map(port).collect(), state, identity: rand::random() }))
     }
 
-    /// Reads one of the sockets whenever it expects many replies, for ever.
+    /// Runs for ever, and reads one socket whenever that socket expects too many replies to wait for a poll.
     ///
     /// # Errors
     /// If the socket cannot be waited for.
@@ -140,7 +142,7 @@ impl Prober {
         let count = order.count.clamp(1, packet::TRAIN_MAX);
         let order = Order { socket: order.socket % self.ports.len(), count, ..order };
         let port = &self.ports[order.socket];
-        // Makes room: stray datagrams may have piled up since the port's last turn.
+        // Empty the receive buffer first, since stray datagrams may have piled up since the port was last used.
         self.drain(order.socket);
         if port.expected.fetch_add(count.into(), Ordering::Relaxed) + usize::from(count) > UNWATCHED_REPLIES_MAX {
             port.crowded.notify_one();
@@ -225,13 +227,13 @@ impl InFlight<'_> {
         Finished { singles, is_black_holed: is_suspect && !self.ask(&[own; BLACK_HOLE_TRIES]).await }
     }
 
-    /// Queries from one socket after the other until a report arrives. False if none does.
+    /// Sends a query from each of `sockets` in turn, until a report arrives. Returns false if none does.
     async fn ask(&self, sockets: &[usize]) -> bool {
         self.train(Train::expect_report);
         for socket in sockets {
             self.prober.query(*socket, self.head, self.order.to);
             tokio::time::sleep(POLL).await;
-            // The train's own socket comes last: a stalled responder sends its replies just before the report.
+            // Drain the train's own socket last, because a stalled responder sends its replies just before the report.
             sockets.iter().chain([&self.order.socket]).for_each(|socket| self.prober.drain(*socket));
             if self.train(|train| train.has_report()) {
                 return true;

@@ -1,4 +1,4 @@
-//! `PingNode` over gRPC, as the older system's agents call it.
+//! Answers `PingNode` over gRPC, so that the older system's agents can probe this node.
 use crate::probe::grpc::{PingMsg, PingMsgResp, SERVICE};
 use futures::future::BoxFuture;
 use std::convert::Infallible;

@@ -1,5 +1,11 @@
-//! What listens on TCP. The first bytes say what it is: a probe is told what the kernel knows of its connection, HTTP/2 goes to
-//! gRPC, HTTP/1 gets an empty response, and a peer that asks who this is gets the introduction.
+//! The responder's TCP port, which tells protocols apart by the first four bytes of a connection.
+//!
+//! | first bytes | response |
+//! |---|---|
+//! | `MLT1` | what the kernel knows of the connection, for a TCP probe |
+//! | `MLI1` | this node's name, zone and rack |
+//! | `PRI ` | gRPC over HTTP/2 |
+//! | `GET ` or `HEAD` | an empty HTTP response |
 use super::grpc;
 use crate::discovery::introduced::WHO;
 use crate::probe::tcp::GREETING;
@@ -22,9 +28,9 @@ const GRPC_WAITING_MAX: usize = 64;
 /// Maximum request head size read.
 const HEAD_BYTES_MAX: usize = 8_192;
 
-/// Responds forever.
+/// Accepts and answers connections for ever. `introduction` is the response to a request for this node's name.
 pub async fn respond(listener: TcpListener, introduction: Arc<[u8]>) {
-    // Most probes only connect and reset: those need not wake this process.
+    // Most probes only connect and reset, and need not wake this process.
     if let Err(error) = defer_accept(&listener, SILENCE_MAX.as_secs() as i32) {
         tracing::debug!(%error, "mesh: TCP_DEFER_ACCEPT is not available");
     }
@@ -55,7 +61,8 @@ pub async fn respond(listener: TcpListener, introduction: Arc<[u8]>) {
 async fn one(mut stream: TcpStream, to_grpc: Sender<TcpStream>, introduction: &[u8]) -> io::Result<()> {
     let mut first = [0; GREETING.len()];
     while (1..first.len()).contains(&stream.peek(&mut first).await?) {
-        // Only a malicious peer sends three bytes and then waits; the total time is bounded.
+        // `peek` cannot wait for more bytes, so poll. Only a malicious peer sends a partial prefix and waits, and the
+        // caller limits the total time.
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     match &first {

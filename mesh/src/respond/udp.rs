@@ -1,4 +1,7 @@
-//! Replies to trains, and reports on them.
+//! The responder's UDP port, which replies to each probe of a train, and reports on request which probes have arrived.
+//!
+//! A reply can carry only an estimate of the probe's stay at this host, since the kernel's send timestamp exists only
+//! afterwards. So the responder remembers recent trains, and the report has the exact times.
 use crate::probe::packet::{self, Head, Heard, PacketKind};
 use crate::probe::socket::{Event, Stamped, wall_nanos};
 use std::collections::{HashMap, VecDeque};
@@ -56,7 +59,8 @@ impl Trains {
         }
     }
 
-    /// `None` for a duplicate: a second reply would be matched with the timestamps of the first.
+    /// Records a probe, and writes the reply. Returns `None` for a duplicate, because a second reply would be matched
+    /// with the timestamps of the first.
     fn probe(&mut self, head: Head, key: Key, stamp: Option<u64>, payload_bytes: usize) -> Option<()> {
         let seen = self.seen.entry(key).or_insert_with(|| {
             self.order.push_back(key);
@@ -95,7 +99,7 @@ impl Trains {
         self.expect(None);
     }
 
-    /// The next timestamp will belong to this reply.
+    /// Queues the datagram that is about to be sent, to be matched with its send timestamp. `None` stands for a report.
     fn expect(&mut self, reply: Option<(Key, u8)>) {
         self.unstamped.push_back(reply);
         if self.unstamped.len() > UNSTAMPED_MAX {
@@ -125,7 +129,7 @@ impl Trains {
     }
 }
 
-/// Responds forever.
+/// Answers probes and queries for ever.
 ///
 /// # Errors
 /// If the socket cannot be waited for.
@@ -171,7 +175,7 @@ mod tests {
         (head, packet::read_heard(head, response).unwrap())
     }
 
-    /// Guarantees: a report lists which probes arrived, and how long each stayed according to the kernel's timestamps.
+    /// A report lists which probes arrived, and how long each stayed according to the kernel's timestamps.
     #[test]
     fn a_report_says_what_came_and_how_long_it_stayed() {
         let mut trains = Trains::default();
@@ -188,7 +192,7 @@ mod tests {
         assert_eq!(heard.received, 0, "of a train that never came");
     }
 
-    /// Guarantees: whatever strangers send, the number of remembered trains is bounded.
+    /// Whatever strangers send, the number of remembered trains is bounded.
     #[test]
     fn what_is_remembered_is_bounded() {
         let mut trains = Trains::default();

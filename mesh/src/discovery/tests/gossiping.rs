@@ -1,4 +1,4 @@
-//! Several gossiping nodes on loopback.
+//! Tests with several gossiping nodes on loopback.
 use super::*;
 use crate::discovery::gossip::{Config, Gossip};
 
@@ -17,9 +17,8 @@ async fn start(name: &str, seeds: &[SocketAddr]) -> (Gossip, SocketAddr) {
     panic!("no port is free");
 }
 
-/// Scenario: three nodes of which one is killed and one leaves.
-/// Guarantees: all nodes see each other with their locations, the killed one is lost, and the one that announced its
-/// departure is leaving and never lost.
+/// Of three nodes, one is killed and one leaves. All nodes first see each other with their locations. The killed node
+/// then becomes lost, and the node that announced its departure is leaving and never lost.
 #[tokio::test]
 async fn a_killed_node_is_lost_and_one_that_leaves_is_not() {
     let (mut a, seed) = start("a", &[]).await;

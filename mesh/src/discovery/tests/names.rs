@@ -1,11 +1,11 @@
-//! Lists and DNS.
+//! Tests of discovery from a static list and from DNS.
 use super::*;
 use crate::discovery::dns::{Dns, Resolve};
 use crate::discovery::listed::Listed;
 use std::collections::BTreeSet;
 use std::io::{Error, Result};
 
-/// Returns these answers in order, then repeats the last.
+/// A resolver that returns these answers in order. Each number is the last byte of an address in `10.0.0.0/24`.
 struct Answers(Vec<Result<Vec<u8>>>);
 
 #[async_trait::async_trait]

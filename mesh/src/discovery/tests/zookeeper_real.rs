@@ -1,12 +1,12 @@
-//! Tests against a real ZooKeeper, which a script starts and names in `METLOG_TEST_ZOOKEEPER`; the script also
-//! simulates the older system's agents. One test needs no server.
+//! Tests against a real ZooKeeper. A script starts the server, names it in `METLOG_TEST_ZOOKEEPER`, and simulates the
+//! older system's agents. One test needs no server.
 use super::*;
 use crate::discovery::zookeeper::{Config, PROTOCOL_GRPC, PROTOCOL_LABEL, ZooKeeper};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use zookeeper_client::Client;
 
-/// Relays connections to `server`. Returns its address, and a switch that cuts all connections while it is on.
+/// Relays connections to `server`. Returns the relay's address, and a switch that cuts all connections while it is on.
 async fn relay(server: String) -> (String, watch::Sender<bool>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -40,10 +40,8 @@ async fn without_a_server_nothing_is_yielded() {
     );
 }
 
-/// Scenario: two new agents and an old one simulated by the script; one new agent is cut off until its session
-/// expires, and later leaves.
-/// Guarantees: all agents see each other, the lost session is re-established and re-registered, and the registration is
-/// removed as soon as the agent leaves.
+/// Two new agents and a simulated old one all see each other. One new agent is cut off until its session expires, and
+/// must then register again. When that agent leaves, its registration is removed at once.
 #[tokio::test]
 #[ignore = "needs ZooKeeper: `cargo xtask test mesh` runs it"]
 async fn old_and_new_agents_see_each_other_in_a_real_zookeeper() {
@@ -64,7 +62,8 @@ async fn old_and_new_agents_see_each_other_in_a_real_zookeeper() {
         let found = view.node("127.0.0.1:4000").unwrap();
         assert_eq!((found.labels[PROTOCOL_LABEL].as_str(), found.address.port()), (PROTOCOL_GRPC, 4000));
     }
-    // What the old agent reads: every name follows its library's rule, and every payload has its keys.
+    // Read the registry as an old agent does: every name must follow its library's rule, and every payload must have
+    // the old keys.
     let (children, _) = old.get_children(&folder).await.unwrap();
     let ours: Vec<&String> = children.iter().filter(|child| child.contains(":700")).collect();
     assert_eq!(ours.len(), 2);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 /// The older system's response timeout, in milliseconds.
 const POLL_TIMEOUT_MS: i32 = 5_000;
 
-/// A registration's JSON. Old agents stop on data they cannot parse, so the types match theirs.
+/// A registration's JSON. Old agents stop on data that they cannot parse, so the types must match the older system's.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
     #[serde(rename = "My_address")]
@@ -43,12 +43,12 @@ impl Record {
         }
     }
 
-    /// `None` if the data is not a valid record.
+    /// Parses a registration's data; `None` if the data is not a valid record.
     pub(super) fn read(data: &[u8]) -> Option<Record> {
         serde_json::from_slice(data).ok().filter(|record: &Record| !record.address.is_empty() && record.port != 0)
     }
 
-    /// `None` if its host does not currently resolve.
+    /// Resolves the registered host; `None` if the host does not currently resolve.
     pub(super) async fn sighting(self) -> Option<Sighting> {
         let address = tokio::net::lookup_host((self.address.as_str(), self.port)).await.ok()?.next()?;
         let mut labels = self.labels;

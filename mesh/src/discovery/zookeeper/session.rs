@@ -1,4 +1,5 @@
-//! One session with ZooKeeper: registers, lists, waits for changes. Ends with the first error.
+//! One session with ZooKeeper, which registers this node, lists the others, and waits for changes. After any error, the
+//! caller opens a new session.
 use super::Config;
 use super::record::Record;
 use std::time::Duration;
@@ -37,7 +38,8 @@ impl Session {
         Ok(())
     }
 
-    /// All readable registrations. Fails if this node's own is not among them, in which case it must register again.
+    /// Returns all readable registrations. Fails if this node's own registration is missing, so that the caller
+    /// registers again.
     pub(super) async fn records(&mut self) -> Result<Vec<(String, Record)>, Error> {
         let (children, _, watcher) = self.client.get_and_watch_children(&self.folder).await?;
         self.watcher = Some(watcher);
@@ -52,7 +54,7 @@ impl Session {
                     Some(record) => records.push((child, record)),
                     None => tracing::warn!(%child, "a registration whose data is not that of an agent"),
                 },
-                // It was removed between the two requests.
+                // The registration was removed between the listing and this request.
                 Err(Error::NoNode) => (),
                 Err(error) => return Err(error),
             }
