@@ -1,5 +1,8 @@
-//! A worker's two roles, as the engine sees them. As the coordinator of an attempt, it borrows workers when it first
-//! meets a large scan, and returns them when the attempt ends. As a lent worker, it runs tasks until the loan ends.
+//! Implements the engine's `Cluster` trait, which gives a worker two roles.
+//!
+//! As the coordinator of an attempt (one run of a query), a worker borrows workers from other servers at the first
+//! large scan, and returns them when the attempt ends. As a lent worker, a worker runs the coordinator's tasks until
+//! the loan ends.
 use crate::link::{Peer, Request};
 use crate::nodes::Plan;
 use crate::plan::{Planner, Thresholds, has_large_scan};
@@ -42,7 +45,7 @@ impl Cluster for Joined {
         let member = Member::new(Arc::clone(&self.process), loan.clone(), Arc::new(attempt));
         let ended = self.process.link.request(Request::Join { loan }, &[]);
         Box::pin(async move {
-            // A link that closes ends the loan too.
+            // An error means that the link has closed, which also ends the loan.
             let _ = ended.await;
             member.leave();
         })
@@ -53,9 +56,9 @@ struct Coordination {
     process: Arc<Process>,
     thresholds: Thresholds,
     attempt: Arc<Attempt>,
-    /// Small queries never need one.
+    /// Created on first use, because small queries never need other servers.
     member: OnceLock<Arc<Member>>,
-    /// The lines for EXPLAIN, of all plans so far.
+    /// The lines that EXPLAIN shows, collected from all plans of the attempt so far.
     notes: Mutex<Vec<String>>,
 }
 

@@ -1,4 +1,5 @@
-//! One query on several servers, with the stages, workers and shuffle of `datafusion-distributed`.
+//! Runs one query on several servers, with the stages, workers and shuffle of `datafusion-distributed`, which the
+//! comments in this crate call "the library".
 //!
 //! # An example
 //!
@@ -6,23 +7,28 @@
 //! select logger, count(*) from messages where payload like '%refused%' group by 1
 //! ```
 //!
-//! The worker that gets this query is its *coordinator*. It takes the snapshot and lists the objects, as if alone.
+//! The worker process that gets this query is the *coordinator*. The coordinator takes the snapshot and lists the
+//! objects, as on a single server.
 //!
 //! 1. The scan is large, so the coordinator *borrows* one worker from each other server.
 //! 2. `plan` cuts the scan into one share for each server, by a hash of each object's key. The scan, the filter and the
 //!    partial count become a *stage* with one *task* for each server. Only the coordinator's task has the hot rows.
-//! 3. `encoding` sends each borrowed worker its task, and `worker` streams the partial counts back.
-//! 4. The coordinator adds them up.
+//! 3. `encoding` serializes the task of each borrowed worker, and `worker` streams the partial counts back.
+//! 4. The coordinator adds up the partial counts.
 //!
-//! Workers never connect to each other. Each has a `link` to its own server, whose [`Relay`] makes the signed calls:
+//! Workers never connect to each other. Each worker has a `link` to its own server, whose [`Relay`] makes the signed
+//! calls:
 //!
 //! ```text
 //! coordinator --link--> server --signed HTTP/2--> other server --link--> borrowed worker
 //! ```
 //!
-//! **Invariants.** A node runs elsewhere only if decoding it gives the same node. A server never decodes a plan; only
-//! its confined workers do. No batch is dropped or repeated unnoticed: a failed call fails the attempt, and the engine
-//! then starts again or reports the failure.
+//! # Invariants
+//!
+//! - A plan node runs on another server only if the node survives encoding and decoding unchanged.
+//! - Only confined workers decode plans. A server never does.
+//! - No batch is dropped or repeated unnoticed. A failed call fails the *attempt* (one run of the query), and the
+//!   engine then starts again or reports the failure.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod coordinator;

@@ -1,6 +1,6 @@
 //! The socket between a server and one of its workers, on which both sides make requests.
 //!
-//! This is not the channel that carries the worker's result, so a client that reads slowly holds up no other server.
+//! The worker's query result travels on a separate channel, so a client that reads slowly holds up no other server.
 use crate::packet::{HEAD_BYTES_MAX, pack, unpack};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -17,29 +17,29 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
 
-/// The process of a server.
+/// Identifies a running server that can take part in a query.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Peer {
     pub(crate) id: String,
     pub(crate) name: String,
 }
 
-/// Only [`Request::Deliver`] goes from the server to the worker.
+/// A request on a link. Only [`Request::Deliver`] goes from the server to the worker; the worker sends all others.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// The reply is a list of [`Peer`]s: this server, and then those that can be given work.
+    /// Asks for a list of [`Peer`]s: this server, followed by the servers that can be given work.
     Peers,
-    /// Borrows a worker from each of those, on the terms in the body. The reply lists this server and the lenders.
+    /// Borrows a worker from each usable server, on the terms in the body. The reply lists this server and the lenders.
     Borrow { loan: String },
-    /// Says that this is the worker that the server has lent. The reply comes when the loan ends.
+    /// Announces that the sender is the worker that was lent for this loan. The reply comes when the loan ends.
     Join { loan: String },
-    /// Sends the body to another server's worker. The reply is that worker's.
+    /// Sends the body to another server's worker, and returns that worker's reply.
     Call { loan: String, server: String },
-    /// The body comes from another server's worker.
+    /// Passes on a call from another server's worker.
     Deliver { loan: String },
     /// Reports a server that has failed this worker's query.
     Avoid { server: String, why: String },
-    /// Ends this worker's part in a loan, and reports what it has read.
+    /// Ends this worker's part in a loan, and reports how much the worker has read.
     Leave { loan: String, objects: u64, bytes: u64 },
 }
 
@@ -55,12 +55,13 @@ pub(crate) type Reply = BoxFuture<'static, io::Result<Bytes>>;
 /// One end of the socket.
 pub(crate) struct Link {
     out: mpsc::UnboundedSender<Bytes>,
-    /// `None` once the socket is closed.
+    /// The requests that await a reply, by ID. `None` once the socket is closed.
     waiting: Mutex<Option<HashMap<u64, oneshot::Sender<io::Result<Bytes>>>>>,
     next: AtomicU64,
 }
 
-/// The messages that a link has yet to write. Each belongs to a request that is waited for, which bounds their number.
+/// The messages that a link has yet to write. The queue needs no limit, because each message belongs to a pending
+/// request.
 pub(crate) struct Outbox(mpsc::UnboundedReceiver<Bytes>);
 
 impl Link {
@@ -98,8 +99,8 @@ impl Link {
         self.waiting.lock().as_mut()?.remove(&id)
     }
 
-    /// Carries messages until the socket closes. `answer` is called in the order of the requests, and the futures that
-    /// it returns run side by side.
+    /// Reads and writes messages until the socket closes. `answer` is called in the order of the requests, and the
+    /// returned futures run concurrently.
     pub(crate) async fn run(
         self: Arc<Self>,
         socket: UnixStream,
@@ -150,7 +151,7 @@ async fn write_all(
     }
 }
 
-/// A reply that needs no waiting.
+/// Wraps a result as a reply that is ready at once.
 pub(crate) fn ready(reply: io::Result<Bytes>) -> Reply {
     Box::pin(std::future::ready(reply))
 }
@@ -165,7 +166,7 @@ mod tests {
     use rand::prelude::*;
     use tokio::task::{JoinHandle, yield_now};
 
-    /// Replies with the reversed body, after as many turns as the body's first byte says. Refuses an empty body.
+    /// Replies with the reversed body, after yielding as often as the body's first byte says. Refuses an empty body.
     fn reverse(request: Request, body: Bytes) -> Reply {
         let Request::Deliver { loan } = request else { return Box::pin(std::future::pending()) };
         Box::pin(async move {
@@ -204,7 +205,7 @@ mod tests {
             let loan = format!("loan\n{number}");
             let reply = deliver(&ends[random.random_range(0..2)].0, &loan, &body);
             body.reverse();
-            // The other requests are cancelled.
+            // The remaining fifth of the requests are cancelled by dropping the reply.
             if random.random_bool(0.8) {
                 awaited.push((reply, if body.is_empty() { Err(loan) } else { Ok(Bytes::from(body)) }));
             }

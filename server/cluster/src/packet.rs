@@ -1,14 +1,14 @@
-//! The form of every message in this crate: a head in JSON, followed by a body of raw bytes. Both ends are the same
-//! build, so there is no versioning.
+//! The format of every message in this crate: a JSON head, a newline, and a body of raw bytes. Both ends run the same
+//! build, so the format has no version.
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io;
 
-/// The room that a message leaves for its head.
+/// The bytes that size limits reserve for a message's head.
 pub(crate) const HEAD_BYTES_MAX: usize = 64 << 10;
 
-/// JSON in its compact form never contains this byte.
+/// Compact JSON never contains a raw newline.
 const END_OF_HEAD: u8 = b'\n';
 
 pub(crate) fn pack(head: &impl Serialize, body: &[u8]) -> io::Result<Bytes> {

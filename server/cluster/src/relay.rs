@@ -1,4 +1,5 @@
-//! The server's part: it borrows and lends workers, and passes their calls on without reading them.
+//! The server's part in distributed queries: borrows and lends workers, and forwards calls between workers without
+//! decoding the calls.
 use crate::link::{Link, Peer, Reply, Request, ready};
 use crate::plan::Thresholds;
 use bytes::Bytes;
@@ -18,13 +19,13 @@ use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// How long a lent worker may take to stop once its loan has ended. Then it is killed.
+/// How long a lent worker may take to stop after the loan has ended, before being killed.
 const STOP_WAIT: Duration = Duration::from_secs(1);
 
-/// The size of the pieces in which the program's file is read.
+/// The buffer size for reading the executable.
 const READ_BYTES: usize = 1 << 20;
 
-/// Connects a server's workers with those of other servers. Clones share state.
+/// Connects a server's workers with the workers of other servers. Clones share state.
 #[derive(Clone)]
 pub struct Relay(Arc<State>);
 
@@ -38,7 +39,8 @@ struct State {
 }
 
 struct Loan {
-    /// `None` until a lent worker has joined. Receivers see the loan's end as the end of this sender.
+    /// The link to this server's worker, or `None` until a lent worker has joined. Dropping the sender tells the
+    /// receivers that the loan has ended.
     worker: watch::Sender<Option<Arc<Link>>>,
     last_call: Instant,
     /// The other servers' workers, if this server is the borrower.
@@ -51,7 +53,7 @@ impl Loan {
     }
 }
 
-/// Ends a loan of this server's worker when it is dropped.
+/// A guard that ends the loan of this server's worker when dropped.
 struct Lent {
     state: Arc<State>,
     loan: String,
@@ -64,13 +66,13 @@ impl Drop for Lent {
 }
 
 impl Relay {
-    /// The relay lends nothing until it [has a pool](Relay::lend_from).
+    /// Creates a relay, which lends no workers until [`Relay::lend_from`] is called.
     pub fn new(servers: Arc<Servers>, thresholds: Thresholds) -> Relay {
         let pool = OnceLock::new();
         Relay(Arc::new(State { servers, thresholds, pool, loans: Mutex::default(), work: Mutex::default() }))
     }
 
-    /// Sets the pool whose workers are lent, which must have been given this relay as its links.
+    /// Sets the pool whose workers are lent. The pool must have been created with this relay as its `WorkerLinks`.
     pub fn lend_from(&self, pool: &Arc<Pool>) {
         self.0.pool.get_or_init(|| Arc::downgrade(pool));
     }
@@ -86,7 +88,7 @@ impl WorkerLinks for Relay {
         tokio::spawn(async move {
             let (link, outbox) = Link::new();
             Arc::clone(&link).run(socket, outbox, &|request, body| state.answer(&link, request, body)).await;
-            // The worker has died, or was killed because its query was cancelled.
+            // The link has closed, so end the worker's loans. The worker has died, or was killed to cancel a query.
             let is_its_own = |loan: &Loan| loan.worker.borrow().as_ref().is_some_and(|it| Arc::ptr_eq(it, &link));
             state.loans.lock().retain(|_, loan| !is_its_own(loan));
         });
@@ -114,7 +116,7 @@ impl Lender for Relay {
         state.work.lock().assisted += 1;
         let lent = || Lent { state: Arc::clone(state), loan: loan.to_owned() };
         tokio::spawn(supervise(working, worker, lent()));
-        // A borrower that waits for its own reader makes no calls either.
+        // A borrower also makes no calls while waiting for a slow client to read the result.
         let silence_max = pool.config().query.time_max + pool.config().reader_wait;
         Ok(Box::pin(until_abandoned(lent(), silence_max)))
     }
@@ -136,7 +138,7 @@ impl Lender for Relay {
     }
 }
 
-/// Ends a loan when its worker ends, and kills a worker that goes on after its loan.
+/// Ends a loan when the lent worker finishes, and kills a worker that keeps running after the loan has ended.
 async fn supervise(mut working: BoxFuture<'static, ()>, worker: watch::Receiver<Option<Arc<Link>>>, _lent: Lent) {
     tokio::select! {
         () = &mut working => (),
@@ -148,7 +150,7 @@ async fn end_of(mut worker: watch::Receiver<Option<Arc<Link>>>) {
     while worker.changed().await.is_ok() {}
 }
 
-/// Keeps a loan for as long as it gets calls. A frozen borrower would otherwise keep the worker for ever.
+/// Ends a loan after `silence_max` without calls. A frozen borrower would otherwise keep the worker for ever.
 async fn until_abandoned(lent: Lent, silence_max: Duration) {
     loop {
         let last_call = lent.state.loans.lock().get(&lent.loan).map(|loan| loan.last_call);
@@ -215,7 +217,7 @@ impl State {
         self.list(&lenders)
     }
 
-    /// This server, followed by some others.
+    /// Returns this server and then `others`, as a JSON list of peers.
     fn list(&self, others: &[Arc<Server>]) -> io::Result<Bytes> {
         let all = self.servers.own().into_iter().chain(others.iter().map(|server| (server.id(), server.name())));
         let peers: Vec<Peer> = all.map(|(id, name)| Peer { id: id.to_owned(), name: name.to_owned() }).collect();
@@ -227,11 +229,11 @@ fn ended() -> io::Error {
     io::Error::other("its worker has ended")
 }
 
-/// A text that is equal on servers which compute the same rows from the same plan: they run the same program, and have
-/// the same rules for services. Version numbers do not tell builds apart, so this reads the whole program.
+/// Returns a fingerprint of the executable and of the rules for services. Servers with equal fingerprints compute the
+/// same rows from the same plan. Version numbers do not tell builds apart, so the whole executable is read.
 ///
 /// # Errors
-/// If the program's file cannot be read.
+/// If the executable cannot be read.
 pub fn build_identity() -> io::Result<String> {
     let mut checksum = crc32c::Crc32cWriter::new(io::sink());
     let mut program = BufReader::with_capacity(READ_BYTES, File::open("/proc/self/exe")?);

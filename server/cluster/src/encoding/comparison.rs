@@ -1,5 +1,7 @@
-//! Whether a decoded expression computes what the original does. Plain equality is too strict for that, since it also
-//! compares the session's options in each call, and the identity of a dynamic filter.
+//! Checks that a decoded expression computes the same values as the original.
+//!
+//! Plain equality is too strict, since `==` also compares the session options in each function call, and the identity
+//! of a dynamic filter.
 use super::{Expression, Plan};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
@@ -8,7 +10,7 @@ use datafusion::physical_expr::expressions::{CastExpr, DynamicFilterPhysicalExpr
 use metlog_engine::distribution::is_same_function;
 use std::sync::Arc;
 
-/// Compares the expressions of two nodes, but not those of their inputs.
+/// Compares the expressions of two nodes, ignoring the nodes' inputs.
 pub(super) fn has_same_expressions(sent: &Plan, received: &Plan) -> Result<bool> {
     let sent = expressions(sent)?;
     let received = expressions(received)?;
@@ -41,7 +43,7 @@ pub(super) fn is_same(sent: &Expression, received: &Expression) -> bool {
     if let Some((sent, received)) = sent.downcast_ref::<CastExpr>().zip(received.downcast_ref::<CastExpr>()) {
         return sent.cast_type() == received.cast_type() && sent.cast_options() == received.cast_options();
     }
-    // With the very same operands, equality compares only the node itself.
+    // Give both nodes the same operands, so that `==` compares only the nodes themselves.
     let operands: Vec<Expression> = received.children().into_iter().cloned().collect();
     if operands.is_empty() {
         return sent == received;
@@ -78,7 +80,7 @@ mod tests {
         Arc::new(ScalarFunctionExpr::try_new(function, vec![lit(1.5)], &Schema::empty(), options.into()).unwrap())
     }
 
-    /// Each differs from the first, or from its neighbour, in one detail.
+    /// Returns expressions that each differ from the first, or from a neighbour, in one detail.
     fn variants(batch_size: &str) -> [Expression; 9] {
         [
             cast(sum(0, 1, true), DataType::Int32, false),

@@ -1,5 +1,7 @@
-//! How the receiver of a plan finds each function. A name is not enough: the engine guards some of DataFusion's
-//! functions under their own names, and makes others for a single query.
+//! Encodes the scalar and aggregate functions of a plan, so that the receiver finds exactly the same functions.
+//!
+//! A name is not enough. The engine replaces some of DataFusion's functions with guarded versions of the same name, and
+//! creates other functions for a single query.
 use super::{CONVERTER, Codec, decode_message, decode_schema, encode_schema};
 use crate::packet::{pack, unpack};
 use arrow::datatypes::{Field, Schema};
@@ -18,9 +20,9 @@ use std::sync::Arc;
 enum Scalar {
     /// The function that SQL calls by this name.
     Listed,
-    /// The function at this place in [`unlisted_functions`].
+    /// The function at this index in [`unlisted_functions`].
     Unlisted(usize),
-    /// A [`SealedBody`] follows.
+    /// An expression that the engine has wrapped in a function. A [`SealedBody`] follows.
     Sealed(SealedOutline),
 }
 
@@ -64,7 +66,7 @@ impl Codec {
             returns: encode_schema(&Schema::new(vec![Field::new("", parts.returns, true)]))?,
         };
         let body = body.encode_to_vec();
-        // The seal restores what the protobuf drops, so the bodies can be compared only once both are sealed.
+        // Sealing restores details that the protobuf drops, so compare the two bodies only after both are sealed.
         let received = SealedParts::from_function(&self.decode_sealed(parts.outline.clone(), &body)?);
         if !received.is_some_and(|received| super::comparison::is_same(&parts.body, &received.body)) {
             return not_impl_err!("{} would change on its way", parts.body);

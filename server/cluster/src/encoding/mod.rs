@@ -1,7 +1,9 @@
-//! Plans as bytes. DataFusion's protobuf has its own operators and expressions; the [`Codec`] adds metlog's.
+//! Encodes and decodes physical plans. DataFusion's protobuf covers the built-in operators and expressions, and the
+//! [`Codec`] adds metlog's.
 //!
-//! That protobuf drops some details without a word, such as whether arithmetic fails on overflow, and finds functions
-//! by name alone. So nothing is trusted to survive until it has been [decoded and compared](comparison).
+//! The protobuf silently drops some details, such as whether arithmetic fails on overflow, and finds functions by name
+//! alone. A node is therefore sent only after a trial copy has been [decoded and compared](comparison) with the
+//! original.
 mod comparison;
 mod functions;
 mod scan;
@@ -33,7 +35,8 @@ use std::sync::Arc;
 
 type Expression = Arc<dyn PhysicalExpr>;
 
-/// Keeps a sort or an aggregate connected to the filter that it tightens in its scan.
+/// Preserves the sharing of expressions, so that a decoded sort or aggregate still updates the dynamic filter of the
+/// scan below.
 const CONVERTER: DeduplicatingProtoConverter = DeduplicatingProtoConverter {};
 
 /// The kinds of nodes that DataFusion cannot encode itself.
@@ -62,7 +65,7 @@ impl Codec {
         physical_plan_from_bytes_with_proto_converter(bytes, &self.context, self, &CONVERTER)
     }
 
-    /// True if another server would get the same node, whatever its inputs or its objects.
+    /// Returns true if the node survives encoding unchanged. The node's inputs, and a scan's objects, are not checked.
     pub(crate) fn can_send(&self, node: &Plan) -> bool {
         self.check(node).is_ok()
     }
@@ -73,7 +76,7 @@ impl Codec {
             None => with_inputs(node, node.children().into_iter().map(empty_like).collect())?,
         };
         let received = self.decode(&self.encode(Arc::clone(&sent))?)?;
-        // Encoding a scan compares its expressions.
+        // The expressions of a scan were already compared while the scan was encoded.
         let has_same_expressions =
             StoredScan::from_plan(node).is_some() || comparison::has_same_expressions(&sent, &received)?;
         if !has_same_expressions || sent.schema() != received.schema() || sent.fetch() != received.fetch() {
@@ -82,7 +85,7 @@ impl Codec {
         Ok(())
     }
 
-    /// Encodes an expression over the columns of `schema`, unless it would change on its way.
+    /// Encodes an expression over the columns of `schema`. Fails if decoding would give a different expression.
     fn encode_expression(&self, expression: &Expression, schema: &Schema) -> Result<Vec<u8>> {
         let bytes = CONVERTER.physical_expr_to_proto(expression, self)?.encode_to_vec();
         if !comparison::is_same(expression, &self.decode_expression(&bytes, schema, &CONVERTER)?) {

@@ -1,4 +1,4 @@
-//! The encoding of a server's share of a scan.
+//! Encodes and decodes one server's share of a scan of stored objects.
 use super::{Codec, Expression, Plan, decode_message, decode_schema, encode_schema};
 use crate::packet::{pack, unpack};
 use arrow::datatypes::Schema;
@@ -11,7 +11,7 @@ use metlog_engine::distribution::{ScanParts, StoredScan};
 use prost::Message;
 use std::sync::Arc;
 
-/// The schemas and expressions of [`ScanParts`], which follow its outline.
+/// The schemas and expressions of [`ScanParts`] as protobuf. The rest, the outline, goes in the message's JSON head.
 #[derive(Message)]
 struct ScanBody {
     #[prost(bytes = "vec", tag = "1")]
@@ -40,7 +40,7 @@ impl Codec {
             columns: columns.iter().map(|column| encode(&column.expr)).collect::<Result<_>>()?,
             aliases: columns.iter().map(|column| column.alias.clone()).collect(),
             filters: filters.iter().map(encode).collect::<Result<_>>()?,
-            // A lookup in a join's hash table has no encoding.
+            // Hints are optional, so drop any that cannot be encoded, such as a lookup in a join's hash table.
             hints: hints.iter().filter_map(|hint| encode(hint).ok()).collect(),
             conditions: conditions.iter().map(encode).collect::<Result<_>>()?,
         };

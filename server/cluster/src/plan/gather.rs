@@ -21,7 +21,8 @@ use parking_lot::Mutex;
 use std::fmt;
 use std::sync::Arc;
 
-/// Takes the place of a repartition by hash: each of the servers runs `source`, and gets its part of all their rows.
+/// Replaces a hash repartition with a shuffle. Every server runs `source`, and then receives one range of hash
+/// partitions from all servers.
 pub(super) fn shuffle(member: &Member, repartition: &Plan, source: Plan, servers: usize) -> Result<Plan> {
     let Partitioning::Hash(keys, partitions) = repartition.output_partitioning().clone() else {
         return internal_err!("only a repartition by hash can be shuffled");
@@ -31,7 +32,7 @@ pub(super) fn shuffle(member: &Member, repartition: &Plan, source: Plan, servers
     with_stage(member, &boundary, Arc::new(for_all))
 }
 
-/// Gives a boundary's stage its plan, and a number that no other stage of the attempt has.
+/// Sets the plan of a boundary's input stage, and gives the stage a number that is unique in the attempt.
 fn with_stage(member: &Member, boundary: &dyn NetworkBoundary, plan: Plan) -> Result<Plan> {
     let Stage::Local(mut stage) = boundary.input_stage().clone() else {
         return internal_err!("a stage was sent early");
@@ -41,7 +42,8 @@ fn with_stage(member: &Member, boundary: &dyn NetworkBoundary, plan: Plan) -> Re
     Ok(boundary.with_input_stage(Stage::Local(stage))?)
 }
 
-/// The rows that `task` gives on all the servers, in the partitions and the order that the node `like` would have had.
+/// Returns a plan that runs `task` on all servers and collects the rows on the coordinator. The result has the same
+/// partitioning and order as the node `like`.
 pub(super) fn gather(member: &Arc<Member>, task: Plan, servers: usize, like: &Plan) -> Result<Plan> {
     let task: Plan = Arc::new(CoalescePartitionsExec::new(task));
     let boundary = with_stage(member, &NetworkCoalesceExec::try_new(Arc::clone(&task), servers, 1)?, task)?;
@@ -56,7 +58,7 @@ pub(super) fn gather(member: &Arc<Member>, task: Plan, servers: usize, like: &Pl
         rows: Mutex::new(Some(rows_of(Arc::clone(member), Arc::new(distributed)))),
         properties: Arc::new(properties),
     });
-    // The operators above may count on the partitions and on the order.
+    // The operators above may rely on the partitioning and the order, so restore both.
     let partitioning = match like.output_partitioning() {
         by_hash @ Partitioning::Hash(keys, _) if !keys.iter().any(is_unknown) => by_hash.clone(),
         other => Partitioning::RoundRobinBatch(other.partition_count()),
@@ -70,12 +72,13 @@ pub(super) fn gather(member: &Arc<Member>, task: Plan, servers: usize, like: &Pl
     Ok(plan)
 }
 
-/// True for a key of a partitioning whose column has been projected away.
+/// Returns true if a partitioning key uses a column that has been projected away.
 fn is_unknown(key: &Arc<dyn PhysicalExpr>) -> bool {
     key.is::<UnKnownColumn>() || key.children().into_iter().any(is_unknown)
 }
 
-/// The tasks are sent only when the first row is wanted. By then, a join above knows the keys that narrow their scans.
+/// Returns the rows of a distributed plan. The tasks are sent only when the first row is requested, because by then a
+/// join above knows the keys that can narrow the scans.
 fn rows_of(member: Arc<Member>, distributed: Plan) -> Rows {
     let started = async move {
         let rows = execute_stream(distributed, member.coordinator_context()?)?;
@@ -92,7 +95,8 @@ fn rows_of(member: Arc<Member>, distributed: Plan) -> Rows {
     stream::once(started).try_flatten().boxed()
 }
 
-/// Returns the rows of all servers in one partition. Later rewrites of the plan cannot see inside.
+/// Returns the rows of all servers in one partition. The node has no children, so later rewrites of the plan leave the
+/// distributed part alone.
 struct GatherExec {
     rows: Mutex<Option<Rows>>,
     properties: Arc<PlanProperties>,

@@ -1,7 +1,8 @@
 //! Decides which parts of a physical plan run on several servers, and cuts the plan into stages there.
 //!
-//! A part begins at a large scan, and grows upwards for as long as its operators give the right rows when each server
-//! runs them on its own share. The rows of all servers are then [gathered](gather), and the rest runs as planned:
+//! A distributed part begins at a large scan. The part grows upwards through every operator that gives correct rows
+//! when each server sees only a share of the input. The rows of all servers are then [gathered](gather), and the rest
+//! runs as planned:
 //!
 //! ```text
 //! final count                       final count             on the coordinator
@@ -13,7 +14,7 @@
 //!                                             scan          of the server's own share
 //! ```
 //!
-//! A large final aggregate or sort-merge join joins the part too. Its inputs are then shuffled between the servers.
+//! A large final aggregate or sort-merge join is distributed too, with inputs that are shuffled between the servers.
 mod gather;
 mod roles;
 mod shares;
@@ -32,7 +33,7 @@ use datafusion_distributed::DistributedLeafExec;
 use metlog_engine::distribution::StoredScan;
 use std::sync::Arc;
 
-/// True if some scan of a plan is worth borrowing workers for.
+/// Returns true if the plan has a scan that is worth borrowing workers for.
 pub(crate) fn has_large_scan(plan: &Plan, thresholds: Thresholds) -> bool {
     match StoredScan::from_plan(plan) {
         Some(scan) => thresholds.why_local(scan, plan.fetch()).is_none(),
@@ -48,7 +49,7 @@ enum Placed {
     Everywhere(Plan),
 }
 
-/// Places one plan.
+/// Decides where each node of one plan runs.
 pub(crate) struct Planner<'p> {
     member: &'p Arc<Member>,
     /// The coordinator's server comes first.
@@ -63,8 +64,8 @@ impl<'p> Planner<'p> {
         Planner { member, servers, thresholds, notes: Vec::new() }
     }
 
-    /// A plan with the same rows and properties, to run on the coordinator. A plan that DataFusion or the library
-    /// refuses to cut stays as it is.
+    /// Returns an equivalent plan that runs on the coordinator and distributes the large scans. If DataFusion or the
+    /// library refuses to cut the plan into stages, returns the plan unchanged.
     pub(crate) fn spread(&mut self, plan: &Plan) -> Plan {
         match self.place(plan).and_then(|placed| self.gathered(placed, plan)) {
             Ok(spread) => spread,
@@ -83,15 +84,16 @@ impl<'p> Planner<'p> {
         }
     }
 
-    /// The plan that each server runs. Rows that only the coordinator has are missing from the others' plans.
+    /// Returns the plan that every server runs. A plan that was placed on the coordinator is empty on the other
+    /// servers.
     fn on_each_server(&self, placed: Placed) -> Result<Plan> {
         match placed {
             Placed::Everywhere(task) => Ok(task),
             Placed::Here(plan) => {
                 let others = self.servers.iter().skip(1).map(|_| empty_like(&plan));
                 let variants: Vec<Plan> = [Arc::clone(&plan)].into_iter().chain(others).collect();
-                // Only the variants run. The library takes the original for a leaf, and would panic on the statistics
-                // of a node with inputs.
+                // Only the variants run, so pass an empty node as the original. The library treats the original as a
+                // leaf, and would panic on the statistics of a node with inputs.
                 Ok(Arc::new(DistributedLeafExec::try_new(empty_like(&plan), variants)?))
             }
         }
@@ -152,22 +154,23 @@ impl<'p> Planner<'p> {
             self.notes.push(format!("on {} servers: {what}", self.servers.len()));
         }
         let Some(sort) = node.downcast_ref::<SortExec>() else { return self.limit_again(node, task) };
-        // Each server sends its first rows, among which are the first of all. The servers' sorts keep the filter that
-        // they tighten in their scans, so this one is new.
+        // Each server sends its top rows, and a second sort picks the overall top rows. The second sort is a new node,
+        // because the dynamic filter of the original belongs to the scans on the servers.
         let candidates = self.gathered(Placed::Everywhere(task), sort.input())?;
         let again =
             SortExec::new(sort.expr().clone(), candidates).with_preserve_partitioning(sort.preserve_partitioning());
         Ok(Placed::Here(Arc::new(again.with_fetch(sort.fetch()))))
     }
 
-    /// A node's limit holds for each partition, and the plan above may count on that. Gathering puts the rows of all
-    /// servers into those partitions.
+    /// Applies a node's limit again after gathering. The plan above may rely on the limit holding for each partition,
+    /// and gathering puts the rows of all servers into the same partitions.
     fn limit_again(&self, node: &Plan, task: Plan) -> Result<Placed> {
         let Some(limit) = node.fetch() else { return Ok(Placed::Everywhere(task)) };
         Ok(Placed::Here(Arc::new(LocalLimitExec::new(self.gathered(Placed::Everywhere(task), node)?, limit))))
     }
 
-    /// Places a node whose inputs are partitioned by the hashes of their keys, in these `repartitions`.
+    /// Places a node whose inputs are hash-partitioned by `repartitions`. If any input is distributed, the repartitions
+    /// become shuffles.
     fn place_shuffle(&mut self, node: &Plan, repartitions: &[Plan]) -> Result<Placed> {
         let sources = repartitions.iter().map(|it| self.place(it.children()[0])).collect::<Result<Vec<_>>>()?;
         let is_spread = has_spread_part(&sources);

@@ -17,7 +17,7 @@ use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::{ExecutionPlanProperties, Partitioning};
 use std::sync::Arc;
 
-/// True for an operator that treats each row by itself, and leaves it in its partition.
+/// Returns true for an operator that handles each row independently, and moves no row to another partition.
 fn is_row_by_row(node: &Plan) -> bool {
     node.is::<FilterExec>() || node.is::<ProjectionExec>() || node.is::<UnnestExec>() || node.is::<CooperativeExec>()
 }
@@ -26,13 +26,15 @@ fn aggregate_mode(node: &Plan) -> Option<AggregateMode> {
     node.downcast_ref::<AggregateExec>().map(|aggregate| *aggregate.mode())
 }
 
-/// True if each server can run an operator on its own rows. An operator with a limit must then be applied once more.
+/// Returns true if each server can run the operator on a share of the rows. An operator with a limit must then be
+/// applied again to the gathered rows.
 pub(super) fn works_on_shares(node: &Plan) -> bool {
     if let Some(aggregate) = node.downcast_ref::<AggregateExec>() {
         let needs_order = aggregate.aggr_expr().iter().any(|function| !function.order_bys().is_empty());
         return *aggregate.mode() == AggregateMode::Partial && !needs_order;
     }
-    // An operator above may skip a sort by a column that is constant in each partition, and gathering mixes those.
+    // An operator above may skip sorting by a column that is constant within each partition. Gathering mixes the
+    // partitions, so the column would no longer be constant.
     let mut constants = node.equivalence_properties().constants().into_iter();
     if constants.any(|constant| constant.across_partitions == AcrossPartitions::Heterogeneous) {
         return false;
@@ -40,7 +42,7 @@ pub(super) fn works_on_shares(node: &Plan) -> bool {
     if node.is::<SortExec>() {
         return node.fetch().is_some();
     }
-    // A limit on sorted rows means their first ones, which only a merge of all servers' rows can tell.
+    // A limit on sorted rows selects the first rows overall, which only a merge of all servers' rows can find.
     if node.fetch().is_some() && node.output_ordering().is_some() {
         return false;
     }
@@ -50,7 +52,8 @@ pub(super) fn works_on_shares(node: &Plan) -> bool {
     is_row_by_row(node) || node.is::<UnionExec>() || node.is::<LocalLimitExec>() || node.is::<CoalescePartitionsExec>()
 }
 
-/// For an operator that works on each hash partition by itself, the repartition below each of its inputs.
+/// Returns the hash repartition below each input of a final aggregate or a sort-merge join, which process each hash
+/// partition independently. Returns `None` for other operators, and if an input cannot be shuffled.
 pub(super) fn repartitions_below(node: &Plan) -> Option<Vec<Plan>> {
     let works_by_key = aggregate_mode(node) == Some(AggregateMode::FinalPartitioned) || node.is::<SortMergeJoinExec>();
     if !works_by_key {
@@ -59,7 +62,7 @@ pub(super) fn repartitions_below(node: &Plan) -> Option<Vec<Plan>> {
     node.children().into_iter().map(|input| way_to_repartition(input)?.pop()).collect()
 }
 
-/// Such an operator, and those between it and its repartitions.
+/// Returns `node` and the operators between `node` and the repartitions below. All of these run after a shuffle.
 pub(super) fn above_repartitions(node: &Plan) -> Vec<Plan> {
     let mut operators = vec![Arc::clone(node)];
     for mut way in node.children().into_iter().filter_map(way_to_repartition) {
@@ -69,7 +72,8 @@ pub(super) fn above_repartitions(node: &Plan) -> Vec<Plan> {
     operators
 }
 
-/// The nodes from this one down to a repartition by hash, if they all keep their partitions apart.
+/// Returns the path from `node` down to a hash repartition. Returns `None` if a node on the path has a limit or may mix
+/// partitions.
 fn way_to_repartition(node: &Plan) -> Option<Vec<Plan>> {
     let mut way = vec![Arc::clone(node)];
     if let Some(repartition) = node.downcast_ref::<RepartitionExec>() {
@@ -86,7 +90,7 @@ fn way_to_repartition(node: &Plan) -> Option<Vec<Plan>> {
     Some(way)
 }
 
-/// An input of an operator that has [`repartitions_below`], with another node in place of its repartition.
+/// Returns `input` with `replacement` in place of the repartition that [`repartitions_below`] found there.
 pub(super) fn replace_repartition(input: &Plan, replacement: Plan) -> Result<Plan> {
     if input.is::<RepartitionExec>() {
         return Ok(replacement);
@@ -94,7 +98,7 @@ pub(super) fn replace_repartition(input: &Plan, replacement: Plan) -> Result<Pla
     with_inputs(input, vec![replace_repartition(input.children()[0], replacement)?])
 }
 
-/// What EXPLAIN calls an operator; `None` for those that are not worth a line.
+/// Returns EXPLAIN's name for an operator, or `None` if the operator is not worth a line.
 pub(super) fn describe(node: &Plan) -> Option<&'static str> {
     match aggregate_mode(node) {
         Some(AggregateMode::Partial) => Some("a partial aggregate"),

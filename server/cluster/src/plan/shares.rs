@@ -1,4 +1,4 @@
-//! Which scans are worth spreading, and which server reads which object.
+//! Decides which scans are worth distributing, and which server reads which object.
 use crate::link::Peer;
 use crate::nodes::Plan;
 use metlog_engine::distribution::StoredScan;
@@ -6,15 +6,15 @@ use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// Groups and joins are shuffled if they read this many times the bytes that make a scan worth spreading.
+/// Aggregates and joins are shuffled from this multiple of the size at which a scan is distributed.
 const SHUFFLE_FACTOR: u64 = 8;
 
-/// From which sizes on a query is distributed.
+/// The sizes from which the parts of a query are distributed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Thresholds {
-    /// The cost of the smallest scan that is spread, in bytes. At 0, the coordinator reads no object itself.
+    /// The cost, in bytes, from which a scan is distributed. At 0, the coordinator reads no object itself.
     pub(crate) scan_bytes: u64,
-    /// The stored bytes below the smallest final aggregate or join that is shuffled.
+    /// The stored bytes that a final aggregate or a join must read to be shuffled.
     pub(crate) shuffle_bytes: u64,
 }
 
@@ -22,12 +22,12 @@ impl Thresholds {
     /// The default of `query.distribute_from`: 512 small objects, or fewer large ones.
     pub const DEFAULT_BYTES: u64 = 32 << 20;
 
-    /// For scans whose objects have at least this many bytes, counting 64 KiB more for each.
+    /// Creates thresholds that distribute a scan of at least `scan_bytes`, where each object counts 64 KiB extra.
     pub fn new(scan_bytes: u64) -> Thresholds {
         Thresholds { scan_bytes, shuffle_bytes: scan_bytes.saturating_mul(SHUFFLE_FACTOR) }
     }
 
-    /// Why a scan with this limit gains nothing from other servers.
+    /// Returns the reason why a scan gains nothing from other servers, or `None` if the scan should be distributed.
     pub(super) fn why_local(self, scan: StoredScan<'_>, limit: Option<usize>) -> Option<String> {
         let cost = scan.cost_in_bytes();
         if cost == 0 || cost < self.scan_bytes {
@@ -39,12 +39,12 @@ impl Thresholds {
         limit.filter(|_| !scan.is_filtered()).map(|limit| format!("it stops after {limit} rows"))
     }
 
-    /// Nothing tells how many groups a query has, but few bytes cannot make many.
+    /// Judges by the stored bytes. The number of groups is unknown, but a small input cannot have many groups.
     pub(super) fn is_worth_shuffling(self, plan: &Plan) -> bool {
         stored_bytes(plan) >= self.shuffle_bytes
     }
 
-    /// For each server, the places of its objects in the scan.
+    /// Returns, for each server, the indexes of the scan's objects that the server reads.
     pub(super) fn shares(self, scan: StoredScan<'_>, servers: &[Peer]) -> Vec<Vec<usize>> {
         let first_reader = usize::from(self.scan_bytes == 0);
         let mut shares = vec![Vec::new(); servers.len()];
@@ -56,8 +56,9 @@ impl Thresholds {
     }
 }
 
-/// The place of the server that reads an object: the one with which the object has the highest hash. So the object
-/// finds that server's caches again, whichever server coordinates, and moves only if that server comes or goes.
+/// Returns the index of the server that reads an object, by rendezvous hashing. An object thus goes to the same server,
+/// and hits the caches there, whichever server coordinates. When a server joins or leaves, only that server's objects
+/// move.
 fn reader_of(object: &Path, servers: &[Peer]) -> Option<usize> {
     let weight = |server: &usize| {
         let mut hasher = DefaultHasher::new();
@@ -74,7 +75,7 @@ fn stored_bytes(plan: &Plan) -> u64 {
     }
 }
 
-/// What EXPLAIN calls a scan.
+/// Returns EXPLAIN's name for a scan.
 pub(super) fn describe(scan: StoredScan<'_>) -> String {
     let objects = scan.objects().len();
     format!("a scan of {objects} object{}", if objects == 1 { "" } else { "s" })
@@ -84,7 +85,7 @@ pub(super) fn describe(scan: StoredScan<'_>) -> String {
 mod tests {
     use super::*;
 
-    /// The server of each of 6,000 objects.
+    /// Returns the ID of the server that reads each of 6,000 objects.
     fn readers(ids: &[u32]) -> Vec<u32> {
         let servers: Vec<Peer> = ids.iter().map(|id| Peer { id: format!("{id:032x}"), name: "same".into() }).collect();
         let objects = (0..6_000).map(|segment| Path::from(format!("messages/hour=10/web-{segment}.parquet")));

@@ -1,9 +1,11 @@
-//! The library's calls between workers. A call for this worker's own task stays in the process, so the coordinator's
-//! task is never encoded, and may hold what only the coordinator has.
+//! Implements the transport through which `datafusion-distributed` calls other workers.
 //!
-//! The library's traits are implemented without `#[async_trait]`, for the sake of compile time. rustc takes seconds to
-//! prove that a `Member` is `Send`, and repeats that proof in every function with lifetime bounds, as the traits'
-//! methods have. Those methods therefore only call functions without bounds.
+//! A call for this worker's own task stays in the process. The coordinator's task is therefore never encoded, and may
+//! hold data that only the coordinator has, such as hot rows.
+//!
+//! The library's traits are implemented without `#[async_trait]`, to save compile time. rustc takes seconds to prove
+//! that a `Member` is `Send`, and repeats that proof in every function with lifetime bounds. The trait methods have
+//! such bounds, so each method only calls a function without bounds.
 use super::outlet::read_chunk;
 use super::protocol::{Call, Task};
 use super::{Member, Rows};
@@ -22,12 +24,12 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use std::sync::{Arc, Weak};
 use url::Url;
 
-/// The library knows servers by URLs. These are never connected to.
+/// Wraps a server's ID in a URL, because the library identifies servers by URL. Nothing connects to the URL.
 pub(super) fn url_of(server: &str) -> Result<Url> {
     Url::parse(&format!("metlog://{server}")).map_err(|error| internal_datafusion_err!("a server's ID: {error}"))
 }
 
-/// The reference is weak because the member holds the sessions that hold this.
+/// Finds the channel to a server. The reference is weak because the member owns the sessions that own the resolver.
 pub(super) struct Resolver(pub(super) Weak<Member>);
 
 impl Resolver {
@@ -46,7 +48,7 @@ impl ChannelResolver for Resolver {
     }
 }
 
-/// The way from this worker to that of one server.
+/// Carries this worker's calls to the worker of one server.
 #[derive(Clone)]
 struct Channel {
     member: Arc<Member>,
@@ -61,7 +63,8 @@ fn task_of(key: TaskKey) -> Task {
 }
 
 impl Channel {
-    /// Tasks last until their loan ends, and their statistics come with their rows. So there are never any updates.
+    /// Starts a task. The stream of updates is always empty, because a task lasts until the loan ends, and statistics
+    /// arrive together with the rows.
     fn open(&self, request: SetPlanRequest) -> BoxFuture<'_, Result<Updates>> {
         Box::pin(async move {
             self.start(request).await.map_err(|error| self.member.fail_with(error))?;
@@ -80,7 +83,7 @@ impl Channel {
         self.member.call(&self.server, &Call::Start { task, tasks }, &plan).await.map(drop)
     }
 
-    /// The rows of each partition that the request names.
+    /// Returns a stream of rows for each requested partition.
     fn partitions(&self, request: &ExecuteTaskRequest) -> Vec<Rows> {
         let task = task_of(request.task_key);
         let mut partitions = Vec::new();

@@ -1,4 +1,5 @@
-//! One worker's part in one attempt: its tasks, its calls to the other workers, and its answers to theirs.
+//! One worker's part in one attempt at a query: runs the worker's tasks, calls the other workers, and answers calls
+//! from them.
 use super::channel::{Resolver, url_of};
 use super::outlet::{Chunk, Outlet};
 use super::protocol::{Answer, Call, Failure, Task};
@@ -34,29 +35,30 @@ use uuid::Uuid;
 pub(crate) struct Member {
     pub(crate) codec: Codec,
     pub(crate) loan: String,
-    /// The coordinator's server, and those that have lent a worker. Only the coordinator knows them.
+    /// The coordinator's server, followed by the servers that have lent a worker. Set only on the coordinator.
     pub(crate) servers: OnceCell<Vec<Peer>>,
     process: Arc<Process>,
     attempt: Arc<Attempt>,
-    /// This worker's place among the servers. A lent worker learns it from its first task.
+    /// The index of this worker's server in the attempt. A lent worker learns the index from the first task.
     place: AtomicUsize,
     stages: AtomicUsize,
     /// `None` once the member has left.
     running: Mutex<Option<Running>>,
-    /// The plans of this worker's tasks, by their stages.
+    /// The plans of this worker's tasks, by stage.
     plans: watch::Sender<HashMap<usize, Plan>>,
-    /// The first failure of a call or of a task's start. It explains all that follow.
+    /// The first failure of a call or of a task's start. Later failures are treated as consequences of the first.
     failure: watch::Sender<Option<Failure>>,
-    /// What each other server has read so far, by its ID.
+    /// What each other server has read so far, by server ID.
     scanned_by_others: Mutex<HashMap<String, Scanned>>,
 }
 
-/// All that must end with the attempt. Parts of it refer to the member, so it cannot wait for the member to be dropped.
+/// The state that must end with the attempt. Some of the state holds references to the member, so `Member::leave` drops
+/// the state explicitly to break the cycle.
 struct Running {
     worker: Worker,
-    /// The library keeps a task until the stream that came with it ends, which dropping one of these does.
+    /// The library keeps a task until the task's message stream ends. Dropping a sender ends one such stream.
     open_tasks: Vec<oneshot::Sender<()>>,
-    /// By stage and partition.
+    /// The output of this worker's tasks, by stage and partition.
     outlets: HashMap<(usize, usize), Arc<tokio::sync::Mutex<Outlet>>>,
     work: JoinSet<()>,
 }
@@ -109,7 +111,7 @@ impl Member {
         task.server == self.place.load(Ordering::SeqCst)
     }
 
-    /// The context in which the library sends each stage's tasks to the servers, in their order.
+    /// Returns a context in which the library sends task `n` of each stage to server `n`.
     pub(crate) fn coordinator_context(self: &Arc<Self>) -> Result<Arc<TaskContext>> {
         let servers = self.servers.get().into_iter().flatten();
         let urls = servers.map(|server| url_of(&server.id)).collect::<Result<Vec<_>>>()?;
@@ -143,7 +145,7 @@ impl Member {
         self.with_running(|_| self.plans.send_modify(|plans| drop(plans.insert(task.stage, plan))))
     }
 
-    /// One partition of one of this worker's tasks, which may have yet to arrive.
+    /// Returns the rows of one partition of a local task. The stream waits if the task has not arrived yet.
     pub(super) fn rows(self: Arc<Self>, task: Task, partition: usize) -> Rows {
         stream::once(async move { self.open(task, partition).await }).try_flatten().boxed()
     }
@@ -160,7 +162,8 @@ impl Member {
         Ok(partitions.pop().ok_or_else(|| internal_datafusion_err!("a task has no partition {partition}"))?.boxed())
     }
 
-    /// A stage that is shuffled already ends in its repartition, so callers need not describe that.
+    /// Waits for a stage's plan, and returns how the stage's output is partitioned. The plan of a shuffled stage
+    /// already ends in the repartition, so calls do not need to carry the partitioning.
     async fn head_of(&self, stage: usize) -> Result<ProducerHead> {
         let mut plans = self.plans.subscribe();
         let plans = plans.wait_for(|plans| plans.contains_key(&stage)).await;
@@ -173,14 +176,14 @@ impl Member {
         })
     }
 
-    /// Calls another server's worker. Returns whether the rows in the reply are the last, and their bytes.
+    /// Calls another server's worker. Returns whether the reply is the last chunk, and the encoded rows.
     pub(super) async fn call(&self, server: &str, call: &Call, body: &[u8]) -> Result<(bool, Bytes)> {
         let request = Request::Call { loan: self.loan.clone(), server: server.to_owned() };
         let reply = self.process.link.request(request, &pack(call, body)?).await;
         let id = Some(server.to_owned());
         let (answer, bytes) = match reply.and_then(|reply| unpack::<Answer>(&reply)) {
             Ok(reply) => reply,
-            // The request itself is too large.
+            // The request is too large, which is no fault of the other server.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => return Err(self.fail_with(error.into())),
             Err(error) => return Err(self.fail(Failure::Server { id, why: error.to_string() })),
         };
@@ -205,7 +208,7 @@ impl Member {
         };
         let skipped_object = self.attempt.skipped_object();
         let outcome = match (chunk, &skipped_object) {
-            // Other servers may well reach the store.
+            // Blame this server and not the query, because other servers may still reach the store.
             (_, Some(why)) if self.attempt.is_store_failing() => Err(store_failure(why)),
             (Err(error), _) if self.attempt.is_store_failing() => Err(store_failure(error.find_root())),
             (Err(error), _) => Err(self.failure.borrow().clone().unwrap_or_else(|| Failure::from_error(error))),
@@ -236,7 +239,7 @@ impl Member {
         outlet.lock().await.next(sequence).await
     }
 
-    /// Records a failure, unless there is an earlier one, and returns the error for the first.
+    /// Records a failure unless an earlier one is known, and returns the error for the first failure.
     fn fail(&self, failure: Failure) -> DataFusionError {
         let mut first = failure.clone();
         self.failure.send_modify(|known| match known {
@@ -249,11 +252,11 @@ impl Member {
         self.error_for(first)
     }
 
-    /// Has the coordinator's server, which chooses the servers of later attempts, avoid a server that has failed.
+    /// Tells the coordinator's server to leave a failed server out of later attempts.
     fn report(&self, failure: &Failure) {
         let Failure::Server { id: Some(server), why } = failure.clone() else { return };
         let is_coordinator = self.servers.initialized();
-        // Leaving ends the loan, so the calls that are still under way then fail through no fault of their servers.
+        // Leaving ends the loan, so calls that are still under way then fail even on healthy servers.
         let has_left = self.running.lock().is_none();
         if is_coordinator && !has_left {
             drop(self.process.link.request(Request::Avoid { server, why }, &[]));
@@ -286,7 +289,7 @@ impl Member {
         sum
     }
 
-    /// What this worker has read, and the others as of their last answers.
+    /// Returns the total that all workers have read. The figures of other workers are as of their last answers.
     pub(crate) fn scanned_everywhere(&self) -> Scanned {
         let mut sum = self.scanned_here();
         for scanned in self.scanned_by_others.lock().values() {
@@ -296,7 +299,7 @@ impl Member {
     }
 }
 
-/// Each attempt has a library worker of its own, so the query needs no ID there.
+/// Returns the library's key for a task. The query ID is nil because each attempt has a separate library `Worker`.
 fn key_of(task: Task) -> TaskKey {
     TaskKey { query_id: Uuid::nil(), stage_id: task.stage, task_number: task.server }
 }
@@ -311,7 +314,7 @@ fn config_with_channels(base: &TaskContext, member: &Weak<Member>) -> SessionCon
     config
 }
 
-/// The session of one task: the attempt's settings and memory, and the task's place in its stage.
+/// Builds the session of one task from the attempt's settings and memory pool, and the task's index in the stage.
 fn task_session(base: &TaskContext, member: &Weak<Member>, mut task: WorkerQueryContext) -> SessionState {
     let mut config = config_with_channels(base, member);
     if let Some(place) = task.builder.config().as_ref().and_then(SessionConfig::get_extension::<DistributedTaskContext>)

@@ -1,4 +1,5 @@
-//! How a confined worker runs tasks and exchanges their rows, whether it coordinates the query or is lent to it.
+//! Runs tasks in a confined worker process and exchanges rows with other workers, both as the coordinator of a query
+//! and as a lent worker.
 mod channel;
 mod member;
 mod outlet;
@@ -19,21 +20,21 @@ use tokio::runtime::Handle;
 
 pub(crate) type Rows = BoxStream<'static, datafusion::error::Result<RecordBatch>>;
 
-/// The link's thread walks plans for their statistics, and plans can be deep.
+/// The stack size of the link's thread, which walks plans recursively to collect statistics. Plans can be deep.
 const STACK_BYTES: usize = 8 << 20;
 
-/// What a worker keeps from one query to the next.
+/// The state that a worker keeps from one query to the next.
 pub(crate) struct Process {
     pub(crate) link: Arc<Link>,
-    /// Where plans run.
+    /// The runtime that executes plans.
     runtime: Handle,
-    /// By the ID of their loans.
+    /// This worker's parts in running attempts, by loan ID.
     members: Mutex<HashMap<String, Weak<Member>>>,
 }
 
 impl Process {
-    /// Serves the worker's end of its link on a thread of its own, so that a worker whose other threads all compute is
-    /// not taken for frozen. Must be called in the runtime that runs plans.
+    /// Serves the worker's end of the link on a dedicated thread, so that a worker whose other threads are all busy
+    /// does not look frozen. Must be called in the runtime that executes plans.
     pub(crate) fn start(socket: UnixStream) -> io::Result<Arc<Process>> {
         let (link, outbox) = Link::new();
         let process = Arc::new(Process { link, runtime: Handle::current(), members: Mutex::default() });

@@ -1,4 +1,5 @@
-//! One partition of a task on its way to another worker: batches become chunks, each of which answers one call.
+//! Buffers one partition of a task's output for another worker. Batches are packed into chunks, and each call from the
+//! other worker takes one chunk.
 use super::Rows;
 use crate::packet::HEAD_BYTES_MAX;
 use arrow::array::RecordBatch;
@@ -12,13 +13,14 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-/// Batches that are ready at once share a chunk, until it has this many bytes.
+/// Batches that are ready together share a chunk, until the chunk has this many bytes.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// A call is answered after this long even without rows, so that the caller can tell a busy worker from a frozen one.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 
-/// Some batches, each as an Arrow stream of its own: those of a union may differ in which columns are nullable.
+/// Encoded batches. Each batch is a separate Arrow stream, because the batches of a union may differ in which columns
+/// are nullable.
 #[derive(Default)]
 pub(super) struct Chunk {
     pub(super) bytes: Vec<u8>,
@@ -31,7 +33,8 @@ pub(super) struct Outlet {
 }
 
 impl Outlet {
-    /// The outlet of some rows, and the work that fills it. That work stays at most two chunks ahead of the calls.
+    /// Returns an outlet for `rows`, and a future that fills the outlet. The future stays at most two chunks ahead of
+    /// the calls.
     pub(super) fn new(mut rows: Rows) -> (Outlet, impl Future<Output = ()> + Send) {
         let (sender, chunks) = mpsc::channel(1);
         let fill = async move {
@@ -46,7 +49,7 @@ impl Outlet {
         (Outlet { chunks, calls: 0 }, fill)
     }
 
-    /// The answer to the call with this number.
+    /// Returns the next chunk, or an empty chunk if no rows are ready in time. Fails if `sequence` is out of order.
     pub(super) async fn next(&mut self, sequence: u64) -> Result<Chunk> {
         if sequence != self.calls {
             return exec_err!("call {sequence} for some rows came in place of call {}", self.calls);
@@ -80,7 +83,7 @@ async fn next_chunk(rows: &mut Rows) -> Result<Chunk> {
     Ok(Chunk { bytes, is_last: true })
 }
 
-/// The batches in a chunk's bytes.
+/// Decodes the batches of a chunk.
 pub(super) fn read_chunk(mut bytes: &[u8]) -> Result<Vec<RecordBatch>> {
     let mut batches = Vec::new();
     while !bytes.is_empty() {

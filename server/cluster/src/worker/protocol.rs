@@ -1,4 +1,4 @@
-//! What the workers of one attempt say to each other, and what their failures mean to the query.
+//! The messages between the workers of one attempt, and the conversion of a worker's failure into a query error.
 use datafusion::error::DataFusionError;
 use metlog_engine::distribution::RemoteFailure;
 use metlog_engine::{Error, ErrorKind, Scanned};
@@ -10,39 +10,39 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Task {
     pub(super) stage: usize,
-    /// The server's place among those of the attempt, which is the same in every stage. The coordinator's is 0.
+    /// The server's index in the attempt, which is the same in every stage. The coordinator has index 0.
     pub(super) server: usize,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Call {
-    /// The body is the plan of one of a stage's `tasks`.
+    /// Starts a task. The body is the encoded plan, and `tasks` is the number of tasks in the stage.
     Start { task: Task, tasks: usize },
-    /// Asks for the next rows of one partition. The calls for a partition are counted from 0, so that one which is lost
-    /// or repeated fails, and does not take rows away.
+    /// Asks for the next rows of one partition. `sequence` counts the partition's calls from 0, so that a lost or
+    /// repeated call causes an error instead of missing rows.
     Next { task: Task, partition: usize, sequence: u64 },
 }
 
-/// The head of a reply. Its body is a chunk of rows, or empty if there are no rows yet.
+/// The head of a reply. The reply's body is a chunk of rows, or empty if there are no rows yet.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Answer {
     /// True if the partition has no further rows.
     pub(super) is_last: Result<bool, Failure>,
     /// What the worker has read in this attempt.
     pub(super) scanned: Scanned,
-    /// Why the worker has gone on without an object, if it has, or has heard that another has.
+    /// Why an object was skipped, if this worker has skipped one or has heard of a skip from another worker.
     pub(super) skipped_object: Option<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Failure {
-    /// The server with this ID is at fault. A worker leaves the ID out if it means its own server.
+    /// The server with this ID is at fault. `None` means the server of the worker that reports the failure.
     Server { id: Option<String>, why: String },
     /// The query needs more memory.
     Memory(String),
     /// An object of the snapshot has been merged or deleted.
     Gone(String),
-    /// Any other error, by the name of its [`ErrorKind`].
+    /// Any other error. `kind` is the name of an [`ErrorKind`].
     Query { kind: String, message: String },
 }
 
@@ -66,7 +66,7 @@ impl Failure {
         }
     }
 
-    /// `name_of` gives a server's name for its ID.
+    /// Converts the failure into the error that the user sees. `name_of` looks up a server's name by ID.
     pub(super) fn into_error(self, name_of: &dyn Fn(&str) -> Option<String>) -> DataFusionError {
         match self {
             Failure::Server { id, why } => {
