@@ -11,15 +11,15 @@ use metlog_runtime::openapi::Description;
 use serde_json::json;
 use std::sync::Arc;
 
-/// The description of this file's route.
+/// The OpenAPI description of `/api/alerts`.
 pub const OPENAPI: Description = Description::new(include_str!("alerts.json"));
 
-/// The route, which needs no listener.
+/// Returns the route `/api/alerts`, which also works on a server without a listener.
 pub fn routes(rules: Option<Arc<Alerts>>) -> Router {
     OPENAPI.register(Router::new(), Router::route, [("/api/alerts", get(alerts))]).with_state(rules)
 }
 
-/// Rules and their alerts. Only for users who may see everything, since a rule may query anything.
+/// Lists the rules, alerts, receivers and silences. Restricted users are refused, since a rule may query anything.
 async fn alerts(State(alerts): State<Option<Arc<Alerts>>>, permissions: Permissions) -> Response {
     if permissions.is_restricted() {
         return error::response(StatusCode::FORBIDDEN, "request", "alerts require access to all loggers");

@@ -18,10 +18,10 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-/// The description of this file's route.
+/// The OpenAPI description of `/api/incidents`.
 pub const OPENAPI: Description = Description::new(include_str!("incidents.json"));
 
-/// The route.
+/// Returns the route `/api/incidents`, whose queries run in `pool`.
 pub fn routes(pool: Arc<Pool>, alerts: Option<Arc<Alerts>>) -> Router {
     OPENAPI.register(Router::new(), Router::route, [("/api/incidents", get(incidents))]).with_state((pool, alerts))
 }

@@ -1,4 +1,4 @@
-//! The HTTP server: the routes of `metlog-http`, together with those of the query APIs, alerts and the web UI.
+//! The HTTP server, which combines the routes of `metlog-http` with the query APIs, alerts and the web UI.
 //!
 //! **Invariant.** Every route on an address that exposes data is behind [`access`].
 #![cfg_attr(test, allow(clippy::unwrap_used))]

@@ -7,7 +7,7 @@ use metlog_model::status::SenderRow;
 use metlog_web::{Live, LiveRows, Rejected, Sender, Snapshot, Status};
 use std::sync::Arc;
 
-/// A listener's state and live rows, for the web UI.
+/// Returns the interface through which the web UI reads a listener's state and live rows.
 pub fn live_state(listener: &Listener, config: &Config) -> Arc<dyn Live> {
     let has_tls = |key: &String| config.tls.as_ref().is_some_and(|tls| !tls.plain.contains(key));
     let tls_keys = listener.addresses().into_iter().map(|(key, _)| key).filter(has_tls).collect();

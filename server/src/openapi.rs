@@ -1,4 +1,5 @@
-//! The HTTP API description of a server: a listener's paths, and those of alerts, SQL, Prometheus, Graphite, Jaeger and Zipkin.
+//! Assembles a server's OpenAPI document from a listener's paths and the paths for alerts, SQL, Prometheus, Graphite,
+//! Jaeger and Zipkin.
 use metlog_engine::api::sql;
 use metlog_runtime::openapi::Description;
 use metlog_traces::{jaeger, zipkin};
@@ -28,7 +29,7 @@ static DOCUMENT: LazyLock<String> = LazyLock::new(|| {
     document.to_string()
 });
 
-/// Adds a parameter that a whole API takes to each of its paths.
+/// Adds a boolean query parameter to every path of one API.
 fn add_flag(document: &mut Value, api: Description, name: &str, description: &str) {
     let schema = json!({"type": "boolean", "default": false});
     let flag = json!({"name": name, "in": "query", "description": description, "schema": schema});
@@ -40,7 +41,7 @@ fn add_flag(document: &mut Value, api: Description, name: &str, description: &st
     }
 }
 
-/// The OpenAPI description that `/api` serves, as JSON.
+/// Returns the OpenAPI document that `/api` serves, as JSON.
 pub fn openapi_document() -> &'static str {
     DOCUMENT.as_str()
 }

@@ -17,7 +17,7 @@ use metlog_store::Store;
 use metlog_web::{Site, Watch};
 use std::sync::Arc;
 
-/// All routes: the state's if there is a listener, and the queries' if the site has a pool.
+/// Builds the router. The status routes need a listener, and the query routes need a pool in `site`.
 pub fn router(
     listener: Option<&Listener>,
     fleet: Option<Fleet>,
@@ -25,7 +25,7 @@ pub fn router(
     site: Site,
     graphite: metlog_graphite::Config,
 ) -> Router {
-    // A host without SQL shows only its own messages.
+    // A host that cannot run queries shows only local messages, and none from the other listeners.
     let peers = fleet.clone().filter(|_| site.pool.is_some());
     let process =
         Arc::new(Monitored { pool: site.pool.clone(), alerts: site.alerts.clone(), watch: Arc::clone(&site.watch) });

@@ -45,22 +45,22 @@ impl Server {
         Server { warehouse, ..self }
     }
 
-    /// Its addresses, with their authentication and certificate.
+    /// Returns the bound ports, with the authentication and certificate that protect them.
     pub fn ports(&mut self) -> &mut Ports {
         &mut self.ports
     }
 
-    /// The bound addresses; at least one.
+    /// Returns the bound HTTP addresses, of which there is at least one.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.ports.addresses()
     }
 
-    /// Where Flight SQL is bound.
+    /// Returns the bound Flight SQL addresses.
     pub fn flight_addresses(&self) -> Vec<SocketAddr> {
         self.ports.flight_addresses()
     }
 
-    /// Serves Zipkin's read API on the address its clients send to, for anyone with read access here.
+    /// Serves Zipkin's read API on the address that receives Zipkin spans, under this server's access rules.
     fn serve_zipkin(&self, listener: &Listener, pool: &Arc<Pool>) {
         let bound = listener.addresses().into_iter().filter(|(key, _)| key == "zipkin");
         let bound: Vec<SocketAddr> = bound.filter_map(|(_, address)| address.parse().ok()).collect();
@@ -76,7 +76,7 @@ impl Server {
         if !access.may_be_exposed() {
             tracing::warn!("{address} {ONLY_SPANS}");
         }
-        // Users can come and go while the server runs.
+        // Check on every request, because users can be added and removed while the server runs.
         listener.serve_zipkin_reads(routes.layer(from_fn(move |request: Request, next: Next| {
             let may_be_exposed = access.may_be_exposed();
             async move {
@@ -88,8 +88,8 @@ impl Server {
         })));
     }
 
-    /// Serves the web UI, the listener's state if there is one, and the query APIs if the site has a pool, until the
-    /// returned value is dropped.
+    /// Serves the web UI until the returned tasks are dropped. Also serves the status routes if there is a listener,
+    /// and the query APIs if the site has a pool.
     pub fn serve(
         self,
         listener: Option<&Listener>,

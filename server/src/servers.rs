@@ -8,10 +8,10 @@ use metlog_http::error::reject_restricted;
 use metlog_runtime::openapi::Description;
 use std::sync::Arc;
 
-/// The description of this file's route.
+/// The OpenAPI description of `/api/fleet/servers`.
 pub const OPENAPI: Description = Description::new(include_str!("servers.json"));
 
-/// The route.
+/// Returns the route `/api/fleet/servers`, which refuses restricted users.
 pub fn routes(pool: Arc<Pool>) -> Router {
     OPENAPI.register(Router::new(), Router::route, [("/api/fleet/servers", get(servers))]).with_state(pool)
 }
