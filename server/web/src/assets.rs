@@ -1,10 +1,9 @@
-//! Scripts, styles and images embedded in the binary: compressed once, and served at a URL that changes with their
-//! content.
+//! Serves the scripts, styles and images that are embedded in the binary. Each file is compressed once.
 //!
-//! All are served from one folder named after their combined hash, so modules can import each other by plain name and
-//! browsers can cache each file forever.
+//! All files are in one folder, whose name is a hash of all their contents. Modules can therefore import each other by
+//! plain name, and browsers can cache each file forever.
 //!
-//! There is no import map: it would be an inline script, which the content security policy forbids.
+//! An import map would have to be an inline script, which the content security policy forbids.
 use crate::site::Site;
 use axum::Router;
 use axum::extract::Path;
@@ -18,10 +17,10 @@ use sha2::{Digest, Sha256};
 use std::io::Write;
 use std::sync::{LazyLock, OnceLock};
 
-/// A year, the longest that browsers honour.
+/// Lets browsers cache an asset for a year, the longest that they honour.
 const CACHE: &str = "public, max-age=31536000, immutable";
 
-/// Digits in the folder name.
+/// The number of hex digits in the folder's name.
 const HASH_DIGITS: usize = 16;
 
 struct Asset {
@@ -85,7 +84,7 @@ static FOLDER: LazyLock<String> = LazyLock::new(|| {
     format!("/assets/{}", &digits[..HASH_DIGITS])
 });
 
-/// An asset's URL.
+/// Returns the URL of an asset.
 pub(crate) fn address(name: &str) -> String {
     debug_assert!(ASSETS.iter().any(|asset| asset.name == name), "{name} is an asset");
     format!("{}/{name}", *FOLDER)
@@ -95,7 +94,7 @@ pub(crate) fn router() -> Router<Site> {
     Router::new().route("/assets/{hash}/{*name}", get(serve)).route("/favicon.ico", get(icon))
 }
 
-/// Browsers request this on their own if a response is not a document.
+/// Serves `/favicon.ico`, which browsers request for a response that is not an HTML page.
 async fn icon(headers: HeaderMap) -> Response {
     respond("icon.svg", &headers)
 }

@@ -1,4 +1,5 @@
-//! An exact result value: 64-bit numbers keep all their digits, and null differs from empty.
+//! Reads single values from query results without loss, and renders them as table cells. 64-bit numbers keep all
+//! digits, and null differs from the empty string.
 use crate::text;
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{
@@ -9,23 +10,23 @@ use arrow::util::display::{ArrayFormatter, FormatOptions};
 use maud::{Markup, html};
 use metlog_reports::number;
 
-/// One value.
+/// One value of a query result.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Cell {
-    /// No value.
+    /// SQL's null.
     Null,
-    /// A number: its exact digits, and an approximation.
+    /// A number as exact digits, and as the nearest `f64`.
     Number(String, f64),
-    /// A time, µs since 1970 UTC.
+    /// A timestamp in µs since 1970 UTC.
     Time(i64),
-    /// A string.
+    /// A string of any of Arrow's string types.
     Text(String),
     /// Anything else, formatted as text.
     Other(String),
 }
 
 impl Cell {
-    /// The value in a row.
+    /// Reads the value in one row of a column.
     pub fn of(column: &ArrayRef, row: usize) -> Cell {
         if column.is_null(row) || *column.data_type() == DataType::Null {
             return Cell::Null;
@@ -45,7 +46,7 @@ impl Cell {
         }
     }
 
-    /// As a number, if it is one. Times become seconds since 1970.
+    /// Returns the value if the cell is a number. A time becomes seconds since 1970.
     pub fn number(&self) -> Option<f64> {
         match self {
             Cell::Number(_, number) => Some(*number),
@@ -54,12 +55,12 @@ impl Cell {
         }
     }
 
-    /// As a count; 0 if it is null or negative.
+    /// Returns the value as a count. Null and negative numbers give 0.
     pub(crate) fn count(&self) -> u64 {
         self.number().unwrap_or_default() as u64
     }
 
-    /// As a time, µs since 1970 UTC.
+    /// Returns the value in µs since 1970 UTC, if the cell is a time.
     pub fn time(&self) -> Option<i64> {
         match self {
             Cell::Time(micros) => Some(*micros),
@@ -67,7 +68,7 @@ impl Cell {
         }
     }
 
-    /// As text; null is empty.
+    /// Formats the value as plain text. Null gives an empty string.
     pub fn text(&self) -> String {
         match self {
             Cell::Null => String::new(),
@@ -76,7 +77,8 @@ impl Cell {
         }
     }
 
-    /// Renders a readable table cell: a fraction has two places or three digits, and the rest on demand.
+    /// Renders the value with fractions rounded to two decimals or three significant digits. A tooltip has the exact
+    /// number.
     pub fn show_rounded(&self) -> Markup {
         match self {
             Cell::Number(digits, number) if digits.contains('.') => {
@@ -86,7 +88,7 @@ impl Cell {
         }
     }
 
-    /// Renders an exact table cell.
+    /// Renders the exact value, and marks null and the empty string so that the two look different.
     pub fn show(&self) -> Markup {
         match self {
             Cell::Null => html! { span.null { "null" } },
@@ -98,12 +100,12 @@ impl Cell {
     }
 }
 
-/// A time that the browser shows in the user's time zone, if selected.
+/// Renders a time, which the browser converts to the user's time zone if that zone is selected.
 pub fn time(micros: i64) -> Markup {
     html! { time datetime=(number::iso(micros)) { (number::readable(micros)) } }
 }
 
-/// A time to the second, which the browser shows as its age, such as `3 min ago`.
+/// Renders a time to the second, which the browser shows as an age such as `3 min ago`.
 pub(crate) fn ago(micros: i64) -> Markup {
     let second = micros - micros.rem_euclid(1_000_000);
     html! { time datetime=(number::iso(second)) data-ago { (number::readable(second)) } }

@@ -1,5 +1,5 @@
-//! Released paths of what was renamed, or now belongs to `metlog_reports`. Items are listed one by one, so that the rest
-//! stays internal.
+//! Keeps the released paths of items that were renamed or moved to `metlog_reports`. Items are listed one by one, so
+//! that everything else stays internal.
 
 #[doc(hidden)]
 pub use crate::{query::ViewError as Fault, request::RequestContext as Visit};

@@ -1,11 +1,11 @@
-//! The web UI: reports, charts, SQL and live views for people, served by the binary itself.
+//! The web UI: reports, charts, SQL and live views, served by the binary itself.
 //!
-//! A **view** is one directory in `view` and one line in its registry. It builds a [`Page`] from parts; the parts run
-//! their queries concurrently and are streamed in order, and a failing part affects no other. All views share the frame
-//! (navigation, time range, zone) and the components (`part`).
+//! A **view** is one directory in `view` and one line in the registry there. A view builds a [`Page`] from *parts*. The
+//! parts run queries concurrently and are streamed in order, and a failing part affects no other. All views share the
+//! *frame* (navigation, time range and time zone) and the components in `part`.
 //!
-//! **Invariants.** Nothing is loaded from elsewhere. Scripts and styles are never inline and never come from data:
-//! received content is always rendered as text. Every view has a URL.
+//! **Invariants.** Pages load nothing from other sites. Scripts and styles are never inline and never come from data,
+//! so received content is always rendered as text. Every view has a URL.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod assets;
@@ -35,19 +35,20 @@ pub use view::login::{LOGIN_POLICY, Notice, login_page};
 pub use view::page::Page;
 pub use watch::{Sample, Watch};
 
-/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
+/// The `arrow` crate that appears in this crate's signatures. The version follows DataFusion's, so programs should use
+/// this re-export.
 pub use arrow;
 
 use axum::Router;
 
-/// All of the web UI's routes, to merge into the server's router.
+/// Returns all routes of the web UI, to merge into the server's router.
 pub fn router(site: Site) -> Router {
     let views = view::routes().into_iter().fold(Router::new(), |router, route| route.add_to(router));
     let views = views.route_layer(axum::middleware::from_fn_with_state(site.clone(), part::search::typed::write_out));
     views.merge(assets::router()).layer(axum::middleware::map_response(headers::of_page)).with_state(site)
 }
 
-/// The method and path of every view's route in [`router`].
+/// Returns the method and path of every view's route in [`router`].
 pub fn view_routes() -> Vec<(&'static str, &'static str)> {
     view::routes().iter().map(|route| (route.method, route.path)).collect()
 }

@@ -1,5 +1,5 @@
-//! Why a page part is missing rows: recorded by its queries, whatever the view does with the results, and shown once
-//! with the part.
+//! Tracks why a part of a page is missing rows. Every query records the reason in a task-local, so the part gets one
+//! banner even if the view ignores the flag on the result.
 use std::cell::RefCell;
 
 tokio::task_local! {
@@ -9,17 +9,17 @@ tokio::task_local! {
 /// Records a reason for the current part; does nothing outside a part.
 pub(crate) fn note(reason: Option<&str>) {
     if let Some(reason) = reason {
-        // Outside a part there is nothing to report to.
+        // Outside a part the task-local is not set, and the reason is dropped.
         let _ = REASON.try_with(|noted| noted.borrow_mut().get_or_insert_with(|| reason.to_owned()).len());
     }
 }
 
-/// True if the current part is missing rows.
+/// Returns true if the current part is missing rows.
 pub(crate) fn is_noted() -> bool {
     REASON.try_with(|noted| noted.borrow().is_some()).unwrap_or_default()
 }
 
-/// Builds a part, and returns it with the first reason that its queries recorded.
+/// Builds a part, and also returns the first reason that the part's queries recorded.
 pub(crate) async fn collect<T>(part: impl Future<Output = T>) -> (T, Option<String>) {
     let built = async {
         let part = part.await;
@@ -28,7 +28,7 @@ pub(crate) async fn collect<T>(part: impl Future<Output = T>) -> (T, Option<Stri
     REASON.scope(RefCell::default(), built).await
 }
 
-/// True while a part is being built. Anywhere else, such as in a download, a partial result must be an error.
+/// Returns true while a part is being built. Anywhere else, such as in a download, a partial result must be an error.
 pub(crate) fn can_be_shown() -> bool {
     REASON.try_with(|_| ()).is_ok()
 }

@@ -1,4 +1,4 @@
-//! The web UI's own queries: SQL in, columns out, or an error that is shown in place of the rows.
+//! The result of the web UI's own queries, and the error that is shown in place of a result.
 pub(crate) mod examples;
 pub(crate) mod periods;
 mod typed;
@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use metlog_engine::{Error, ErrorKind};
 use std::ops::Index;
 
-/// Why a part of a page has nothing to show.
+/// An error that is shown in place of a part of a page.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ViewError {
     /// What happened, for the reader.
@@ -22,17 +22,17 @@ pub struct ViewError {
 }
 
 impl ViewError {
-    /// The status of a failed download.
+    /// Returns the HTTP status for a download that failed with this error.
     pub(crate) fn status(&self) -> StatusCode {
         if self.is_temporary { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::BAD_REQUEST }
     }
 
-    /// True if a query needed more memory than it may use.
+    /// Returns true if a query exceeded the memory limit.
     pub(crate) fn is_out_of_memory(&self) -> bool {
         self.is_temporary && self.message.contains("memory")
     }
 
-    /// An error that persists until something is changed.
+    /// Creates a permanent error, for which retrying will not help.
     pub fn new(message: impl Into<String>) -> ViewError {
         ViewError { message: message.into(), position: None, is_temporary: false }
     }
@@ -63,45 +63,45 @@ impl From<Error> for ViewError {
     }
 }
 
-/// The rows of a result.
+/// The complete result of a query, in memory.
 #[derive(Debug, Clone)]
 pub struct ResultSet {
-    /// Its columns.
+    /// The names and types of the columns.
     pub schema: SchemaRef,
-    /// Its rows.
+    /// The rows, in the order of the result.
     pub batches: Vec<RecordBatch>,
-    /// Why the result is partial, if it is.
+    /// The reason why rows are missing, or `None` for a complete result.
     pub partial: Option<String>,
 }
 
 impl ResultSet {
-    /// The number of rows.
+    /// Returns the number of rows in all batches.
     pub fn len(&self) -> usize {
         self.batches.iter().map(RecordBatch::num_rows).sum()
     }
 
-    /// True if there are no rows.
+    /// Returns true if there are no rows.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The position of a column.
+    /// Returns the index of the column with this name.
     pub fn column(&self, name: &str) -> Option<usize> {
         self.schema.index_of(name).ok()
     }
 
-    /// Each row, as cells.
+    /// Iterates over the rows, with one cell for each column.
     pub fn iter(&self) -> impl Iterator<Item = Vec<Cell>> + '_ {
         self.batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |row| cells(batch, row)))
     }
 
-    /// Each row, for reading its cells by column name.
+    /// Iterates over rows whose cells can be indexed by column name.
     pub(crate) fn rows(&self) -> impl Iterator<Item = Row<'_>> {
         self.iter().map(|cells| Row { result: self, cells })
     }
 }
 
-/// A row of a result whose columns vary. [`ResultSet::parse`] reads those that are known.
+/// A row of a result whose columns are not known in advance. For known columns, use [`ResultSet::parse`].
 #[derive(Debug, Clone)]
 pub(crate) struct Row<'r> {
     result: &'r ResultSet,

@@ -20,22 +20,23 @@ pub use metlog_read::Session;
 const KEPT: AsciiSet =
     NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'*').remove(b',').remove(b':');
 
-/// A request for a view.
+/// The user, time range and parameters of a request for a view. Views also run queries and build links through this
+/// type.
 #[derive(Debug, Clone)]
 pub struct RequestContext {
     /// The page's data sources.
     pub site: Site,
     /// The user's rights, which govern everything shown: queries, live rows, senders, counts.
     pub rights: Permissions,
-    /// The URL path.
+    /// The path of the request's URL, without the query string.
     pub path: String,
     /// The decoded URL parameters, in order. Names may repeat.
     pub parameters: Vec<(String, String)>,
-    /// When it arrived, µs since 1970 UTC.
+    /// When the request arrived, in µs since 1970 UTC.
     pub now: Micros,
-    /// The time range; the default if the URL's is missing or invalid.
+    /// The time range from the URL, or the default if that range is missing or invalid.
     pub range: Range,
-    /// Why the URL's range is invalid.
+    /// The error message, if the URL's range is invalid.
     pub range_error: Option<String>,
     /// The zone that times are shown in.
     pub zone: Zone,
@@ -52,7 +53,7 @@ impl FromRequestParts<Site> for RequestContext {
         let mut parameters = pairs(parts.uri.query().unwrap_or_default());
         let is_named = parameters.iter().any(|(key, value)| key == "zone" && !matches!(value.as_str(), "" | "local"));
         if !is_named && let Some(zone) = remembered_zone(parts) {
-            // Links then name the zone, so they show the same days to whoever gets them.
+            // Add the zone to the parameters, so that a shared link shows the same days to every recipient.
             parameters.retain(|(key, _)| key != "zone");
             parameters.push(("zone".to_owned(), zone.to_owned()));
         }
@@ -61,7 +62,7 @@ impl FromRequestParts<Site> for RequestContext {
     }
 }
 
-/// The browser's time zone, if the reader has chosen local times. `time.js` sets the cookie.
+/// Returns the browser's time zone if the user has chosen local times. `time.js` sets the cookie.
 fn remembered_zone(parts: &Parts) -> Option<&str> {
     let headers = parts.headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
     let name = headers.flat_map(|all| all.split(';')).find_map(|cookie| cookie.trim().strip_prefix("metlog_zone="))?;
@@ -69,7 +70,7 @@ fn remembered_zone(parts: &Parts) -> Option<&str> {
 }
 
 impl RequestContext {
-    /// A request for a URL at a given time.
+    /// Creates the context for a URL's path and query string at the time `now`.
     pub fn new(site: Site, rights: Permissions, path: &str, query: &str, now: Micros) -> RequestContext {
         RequestContext::from_parameters(site, rights, path, pairs(query), now)
     }
@@ -104,27 +105,27 @@ impl RequestContext {
         }
     }
 
-    /// Where the reader's days begin.
+    /// Returns the calendar of the user's time zone, which determines where days begin.
     pub(crate) fn calendar(&self) -> Calendar {
         self.get("zone").and_then(Calendar::from_name).unwrap_or_default()
     }
 
-    /// The way from the time range to its previous period.
+    /// Returns the shift that maps the time range to the previous period.
     pub(crate) fn shift(&self) -> Shift {
         Shift::new(&self.range, self.calendar(), self.now)
     }
 
-    /// The starts of the buckets that overlap the time range.
+    /// Returns the starts of the buckets that overlap the time range.
     pub(crate) fn bucket_starts(&self, seconds: i64) -> Vec<Micros> {
         self.calendar().starts(seconds, self.range.start..self.range.end)
     }
 
-    /// A URL parameter, if present and non-empty.
+    /// Returns the first non-empty value of a URL parameter.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.parameters.iter().find(|(key, value)| key == name && !value.is_empty()).map(|(_, value)| value.as_str())
     }
 
-    /// All non-empty values of a parameter.
+    /// Returns all non-empty values of a URL parameter.
     pub fn all<'v>(&'v self, name: &'v str) -> impl Iterator<Item = &'v str> {
         self.parameters
             .iter()
@@ -132,7 +133,7 @@ impl RequestContext {
             .map(|(_, value)| value.as_str())
     }
 
-    /// The URL for a path, preserving range and zone, with extra parameters.
+    /// Returns the URL for a path, with this request's range and zone and the extra parameters.
     pub fn link(&self, path: &str, more: &[(&str, &str)]) -> String {
         let frame = self.parameters.iter().filter(|(key, _)| matches!(key.as_str(), "from" | "to" | "zone"));
         let kept = frame.filter(|(key, _)| more.iter().all(|(other, _)| other != key));
@@ -157,7 +158,7 @@ impl RequestContext {
         }
     }
 
-    /// Sets the time range that a report or a dashboard was saved with, unless the URL gives one.
+    /// Applies the time range that a report or a dashboard was saved with, unless the URL gives one.
     pub(crate) fn open_saved(&mut self, from: Option<&str>, to: Option<&str>) {
         let from = from.unwrap_or(metlog_reports::range::FROM);
         if self.get("from").is_some() || self.get("to").is_some() {
@@ -170,8 +171,8 @@ impl RequestContext {
         }
     }
 
-    /// This URL with some parameters replaced: all existing values for those names are removed, then the non-empty new
-    /// ones are added.
+    /// Returns this request's URL with some parameters replaced. All existing values of each changed name are removed,
+    /// so an empty value deletes a parameter.
     pub fn here_with(&self, changes: &[(&str, &str)]) -> String {
         let kept = self.parameters.iter().filter(|(key, _)| changes.iter().all(|(changed, _)| changed != key));
         let kept = kept.map(|(key, value)| (key.as_str(), value.as_str()));
@@ -181,22 +182,23 @@ impl RequestContext {
     /// Runs a query as the requesting user. Dropping the future cancels the query.
     ///
     /// # Errors
-    /// If the query fails, or this server has no SQL.
+    /// If the query fails, or this server cannot run SQL.
     pub async fn query(&self, sql: &str) -> Result<ResultSet, ViewError> {
         Ok(self.rows(Query::batches(sql, &self.rights)).await?)
     }
 
-    /// Runs a query in SQL or PromQL, and returns its rows.
+    /// Runs a prepared query in SQL or PromQL.
     pub(crate) async fn run(&self, prepared: &Prepared) -> Result<ResultSet, ViewError> {
         Ok(self.rows(self.query_of(prepared, Query::batches).await?).await?)
     }
 
-    /// Runs SQL that has a time range and the reader's zone as parameters.
+    /// Runs SQL with the parameters for a time range and the user's time zone filled in.
     pub(crate) async fn query_over(&self, sql: String, range: &Range) -> Result<ResultSet, ViewError> {
         self.run(&Statement { language: Language::Sql, text: sql }.over(range)).await
     }
 
-    /// What a worker is sent for a user's query. `make` is [`Query::batches`] or [`Query::streamed`].
+    /// Builds the query that a worker receives, after resolving any exceptions and incidents that the query reads.
+    /// `make` is [`Query::batches`] or [`Query::streamed`].
     pub(crate) async fn query_of(
         &self,
         prepared: &Prepared,
@@ -208,7 +210,7 @@ impl RequestContext {
         prepared.query(make, &self.rights)
     }
 
-    /// The requesting user's way to the incidents.
+    /// Returns a reader of incidents that has the requesting user's permissions.
     pub(crate) fn incident_reader(&self) -> Reader<'_> {
         let run = |prepared: Prepared| {
             let request = self.clone();
@@ -218,7 +220,7 @@ impl RequestContext {
         Reader { run: Box::new(run), user: &self.rights, is_partial: &crate::partial::is_noted, baselines }
     }
 
-    /// [`RequestContext::query`], for code that knows nothing of pages.
+    /// Returns a function that runs SQL like [`RequestContext::query`], for code outside the web UI.
     pub(crate) fn runner(
         &self,
     ) -> impl Fn(String) -> BoxFuture<'static, Result<Vec<RecordBatch>, Error>> + Send + Sync {
@@ -241,7 +243,8 @@ impl RequestContext {
         Ok(ResultSet { schema, batches, partial })
     }
 
-    /// Runs a page part's query with few rows, and says how much of the store it read, if the user may know that.
+    /// Runs a query with a small result for a part of a page. Also returns how much of the store was read, unless the
+    /// user is restricted.
     pub(crate) async fn query_with_statistics(&self, sql: &str) -> Result<(ResultSet, Option<Scanned>), ViewError> {
         if let Some(pool) = self.site.pool.as_ref().filter(|_| !self.rights.is_restricted()) {
             let (told, progress) = tokio::sync::watch::channel(Scanned::default());
@@ -256,7 +259,8 @@ impl RequestContext {
                     let scanned = *progress.borrow();
                     return Ok((rows, Some(scanned)));
                 }
-                // A stream fails at a gap that it finds after it began. A whole result keeps the other rows.
+                // A stream fails if rows turn out to be unreadable midway. Retry without streaming, which keeps the
+                // readable rows.
                 Err(error) if error.kind == ErrorKind::Storage => {}
                 Err(error) => return Err(error.into()),
             }

@@ -1,4 +1,4 @@
-//! State shared by all views: the row source and information about the running listener.
+//! The state that all views share: the query pool, the running listener, reports and alerts.
 use crate::live::Live;
 use crate::watch::Watch;
 use metlog_engine::Pool;
@@ -9,13 +9,13 @@ use std::sync::Arc;
 /// The page's data sources. Clones share the same state.
 #[derive(Clone)]
 pub struct Site {
-    /// Runs SQL; `None` for `metlog listen`, which has no SQL: then only the state of the listener is shown.
+    /// Runs queries. `None` under `metlog listen`, which cannot run SQL and shows only the listener's state.
     pub pool: Option<Arc<Pool>>,
     /// The listener of this process; `None` for `metlog serve`, which only reads a warehouse.
     pub live: Option<Arc<dyn Live>>,
     /// The listener's history over the last hour; empty if there is no listener.
     pub watch: Arc<Watch>,
-    /// The owner's reports folder, `web.reports`.
+    /// The folder of reports, from the setting `web.reports`.
     pub reports: Option<PathBuf>,
     /// The warehouse location, for display.
     pub warehouse: String,
@@ -24,7 +24,8 @@ pub struct Site {
 }
 
 impl Site {
-    /// Starts watching the listener, if there is one. Needs a runtime.
+    /// Creates the shared state. If there is a listener, starts a task that samples the listener, which needs a Tokio
+    /// runtime.
     pub fn new(
         pool: Option<Arc<Pool>>,
         live: Option<Arc<dyn Live>>,
@@ -35,7 +36,7 @@ impl Site {
         Site { pool, live, watch, reports, warehouse, alerts: None }
     }
 
-    /// True if it sees running listeners: its own, or those of its warehouse.
+    /// Returns true if live rows are available, from this process's listener or from the warehouse's other listeners.
     pub(crate) fn sees_listeners(&self) -> bool {
         self.live.is_some() || self.pool.as_ref().is_some_and(|pool| pool.peers().is_some())
     }

@@ -1,5 +1,5 @@
-//! The page over a fake listener: what everyone sees, what is hidden from users restricted to some loggers, and what an
-//! empty installation shows. Tests with SQL run in a browser; see `tests/page`.
+//! Tests the UI over a fake listener: what everyone sees, what is hidden from restricted users, and what an empty
+//! installation shows. Tests that need SQL run in a browser; see `tests/page`.
 use crate::{Ledger, Live, LiveRows, Rejected, Sender, Sink, Site, Status, router};
 use axum::Extension;
 use axum::body::{Body, to_bytes};
@@ -48,7 +48,7 @@ fn busy() -> Status {
     Status { ok: true, ledger, sinks, ..Status::default() }
 }
 
-/// The response to a user's request.
+/// Requests `path` as a user, and returns the status, the content security policy and the body.
 async fn get(status: Status, rights: Option<Permissions>, path: &str) -> (StatusCode, String, String) {
     let live = Arc::new(Fake(status)) as Arc<dyn Live>;
     let site = Site::new(None, Some(live), None, "file:///warehouse".to_owned());
@@ -87,7 +87,7 @@ async fn an_empty_installation_shows_commands_for_its_addresses() {
     }
 }
 
-/// Attack: a reader of one logger looks for what others sent.
+/// A user who may read one logger must learn nothing about what other loggers sent.
 #[tokio::test]
 async fn a_reader_of_one_logger_sees_no_counts_of_others() {
     let sync = || Some(Permissions::reader("jo", Some(vec!["sync".to_owned()])));

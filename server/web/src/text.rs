@@ -4,25 +4,25 @@ use maud::{Markup, html};
 pub(crate) use metlog_model::colours::without_colours;
 use std::borrow::Cow;
 
-/// Characters shown in a cell before `show all`.
+/// The number of characters that a cell shows before the link `show all`.
 const CELL_CHARACTERS_MAX: usize = 240;
 
 /// Maximum bytes per cell in a page; SQL and the API return the full value.
 const CELL_BYTES_MAX: usize = 64 * 1024;
 
-/// The lines at the start and at the end of a long text that are always shown. Java and JavaScript name the exception
-/// and its place at the start of a stack trace, and Python at the end.
+/// How many lines at the start and the end of a long text are always shown. Java and JavaScript name the exception and
+/// the location at the start of a stack trace, and Python at the end.
 const HEAD_LINES: usize = 9;
 const TAIL_LINES: usize = 13;
 
-/// True for characters that are invisible, or that reorder or join the surrounding text.
+/// Returns true for characters that are invisible, or that reorder or join the surrounding text.
 fn steers(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}'
             | '\u{2060}'..='\u{206f}' | '\u{feff}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}')
 }
 
-/// How such a character is shown.
+/// Returns the visible replacement for a control character, such as `\n` or `U+202E`.
 fn shown(c: char) -> String {
     match c {
         '\n' => "\\n".to_owned(),
@@ -32,7 +32,7 @@ fn shown(c: char) -> String {
     }
 }
 
-/// Text with all display control characters made visible.
+/// Renders text with all display control characters made visible.
 pub fn visible(text: &str) -> Markup {
     let mut rest = text;
     html! {
@@ -45,7 +45,7 @@ pub fn visible(text: &str) -> Markup {
     }
 }
 
-/// Makes display control characters visible, in text whose line breaks and tabs are layout, such as SQL.
+/// Like [`visible`], but keeps line breaks and expands tabs, for text such as SQL.
 pub(crate) fn visible_lines(text: &str) -> Markup {
     html! { @for line in text.lines() { (visible(&line.replace('\t', "    "))) "\n" } }
 }
@@ -62,18 +62,18 @@ pub fn visible_plain(text: &str) -> String {
     })
 }
 
-/// True for text of several lines, such as a stack trace.
+/// Returns true for text of several lines, such as a stack trace.
 pub(crate) fn has_lines(text: &str) -> bool {
     text.trim().contains('\n')
 }
 
-/// True for a line of a stack trace that names a call, or shows its code.
+/// Returns true for an indented line, which in a stack trace names a call or shows source code.
 fn is_frame(line: &str) -> bool {
     line.starts_with([' ', '\t'])
 }
 
-/// The lines that say most about a text: its first, and in a stack trace the last exception, which is its cause in Java
-/// and its result in Python.
+/// Returns the lines that best summarize a text: the first line, and the last exception of a stack trace. The last
+/// exception is the root cause in Java, and the one finally raised in Python.
 pub(crate) fn key_lines(text: &str) -> Vec<&str> {
     let lines: Vec<&str> = text.trim().lines().collect();
     let is_exception =
@@ -87,7 +87,7 @@ pub(crate) fn line_break() -> Markup {
     html! { " " span class="break" {} }
 }
 
-/// The start of each of the [`key_lines`], on one line.
+/// Renders the start of each of the [`key_lines`], all on one line.
 pub(crate) fn headline(text: &str) -> Markup {
     html! { @for (at, line) in key_lines(&without_colours(text)).into_iter().enumerate() {
         @let end = line.char_indices().nth(CELL_CHARACTERS_MAX).map_or(line.len(), |(end, _)| end);
@@ -96,7 +96,7 @@ pub(crate) fn headline(text: &str) -> Markup {
     } }
 }
 
-/// Text with its line breaks and indentation. The middle of a long one opens on demand, so that both ends are in sight.
+/// Renders text with line breaks and indentation. The middle of a long text is folded, so that both ends stay in sight.
 pub(crate) fn block(text: &str) -> Markup {
     let text = without_colours(text);
     let text = text.trim_end_matches(['\r', '\n']);
@@ -129,7 +129,7 @@ pub(crate) fn block(text: &str) -> Markup {
     }
 }
 
-/// Text in a cell; long text, or that of several lines, expands on demand.
+/// Renders text for a table cell. Long or multi-line text is shortened, and expands on a click.
 pub fn cell(text: &str) -> Markup {
     let text = &*without_colours(text);
     if has_lines(text) {

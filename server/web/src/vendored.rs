@@ -1,4 +1,5 @@
-//! Test: vendored files match the table from `cargo xtask vendor`, and their packages match the lock file.
+//! Tests that the vendored files match the table from `cargo xtask vendor`, and that the vendored packages match the
+//! lock file.
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,6 +1,7 @@
-//! The last hour of listener state: when each problem began, and how the counts changed.
+//! Samples the listener's state, and keeps the last hour: when each problem began, and how the counts changed. Also
+//! caches the warehouse's status and whether there is a mesh.
 //!
-//! It is kept only in this process, so a freshly started server has no history.
+//! The history lives only in this process, so a freshly started server has none.
 use crate::live::{Live, Snapshot, compat};
 use metlog_model::merge_status::MergeStatus;
 use metlog_model::warehouse_status::WarehouseStatus;
@@ -16,47 +17,48 @@ pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Samples kept: an hour's worth.
 const SAMPLES_MAX: usize = 720;
 
-/// Maximum length of the text that identifies a problem; the numbers in it change while the problem stays the same.
+/// The most characters of a problem's text that are used to recognize the problem in later samples.
 const KEY_CHARACTERS_MAX: usize = 200;
 
-/// How long it stays known whether there is a mesh, in µs.
+/// How long the result of checking for a mesh stays valid, in µs.
 const MESH_KNOWN_FOR: i64 = 60_000_000;
 
 /// The counts at one point in time.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Sample {
-    /// µs since 1970 UTC.
+    /// When the sample was taken, in µs since 1970 UTC.
     pub at: i64,
-    /// As in the ledger.
+    /// The ledger's count of received messages.
     pub received: u64,
-    /// As in the ledger.
+    /// The ledger's count of stored messages.
     pub stored: u64,
-    /// Dropped, set aside, lost, and dropped by clients or the kernel. Excludes rejected, which is the sender's
-    /// mistake.
+    /// The sum of everything dropped, set aside, lost, and dropped by clients or the kernel. Rejected input is
+    /// excluded, because that is the sender's mistake.
     pub losses: u64,
-    /// Journal size in bytes.
+    /// The size of the journal in bytes.
     pub journal_bytes: u64,
 }
 
 #[derive(Debug, Default)]
 struct Seen {
     samples: VecDeque<Sample>,
-    /// Each current problem, and when it was first seen.
+    /// When each current problem was first seen, by the problem's key.
     problems: BTreeMap<String, i64>,
     /// When a loss was last counted.
     last_loss: Option<i64>,
-    /// True if probers have reported lately, and when that was last asked.
+    /// Whether probers have reported recently, and when that was last checked.
     has_mesh: bool,
     mesh_asked_at: Option<i64>,
-    /// When it was last found that no prober has reported.
+    /// When a check last found that no prober has reported.
     mesh_absent_at: Option<i64>,
 }
 
-/// The history, shared through an `Arc`.
+/// The recent history of a listener's state, shared through an `Arc`.
 #[derive(Debug, Default)]
 pub struct Watch {
     seen: Mutex<Seen>,
-    /// Kept here because other programs build a `Site` from its fields, so it cannot gain one.
+    /// The sources of the warehouse's status. These cannot be fields of `Site`, which other programs build with a
+    /// struct literal.
     warehouse: OnceLock<Receiver<WarehouseStatus>>,
     merging: OnceLock<Receiver<MergeStatus>>,
 }
@@ -66,7 +68,8 @@ impl std::panic::RefUnwindSafe for Watch {}
 impl std::panic::UnwindSafe for Watch {}
 
 impl Watch {
-    /// Watches a listener until the last reference to the result is dropped. Needs a runtime.
+    /// Starts sampling a listener, until the last reference to the result is dropped. Must be called in a Tokio
+    /// runtime.
     pub fn start(live: &Arc<dyn Live>) -> Arc<Watch> {
         let watch = Arc::new(Watch::default());
         tokio::spawn(look_again_and_again(Arc::downgrade(&watch), Arc::downgrade(live)));
@@ -78,7 +81,7 @@ impl Watch {
         self.warehouse.get_or_init(|| status);
     }
 
-    /// What the last pass of a compactor found; empty if no source is set.
+    /// Returns a receiver of the findings of a compactor's last pass. The status is empty if no source is set.
     pub fn warehouse(&self) -> Receiver<WarehouseStatus> {
         self.warehouse.get().cloned().unwrap_or_else(|| channel(WarehouseStatus::default()).1)
     }
@@ -88,7 +91,7 @@ impl Watch {
         self.merging.get_or_init(|| status);
     }
 
-    /// How merging is doing; empty if no source is set.
+    /// Returns the progress of merging, which is empty if no source is set.
     pub fn merging(&self) -> MergeStatus {
         self.merging.get().map(|status| status.borrow().clone()).unwrap_or_default()
     }
@@ -115,22 +118,22 @@ impl Watch {
         }
     }
 
-    /// When an ongoing problem was first seen.
+    /// Returns when an ongoing problem was first seen, in µs since 1970 UTC.
     pub fn since(&self, problem: &str) -> Option<i64> {
         self.seen.lock().problems.get(&key(problem)).copied()
     }
 
-    /// When a loss was last counted; `None` if there was none since the start.
+    /// Returns when a loss was last counted, or `None` if there was none since the server started.
     pub fn last_loss(&self) -> Option<i64> {
         self.seen.lock().last_loss
     }
 
-    /// All samples, oldest first.
+    /// Returns all samples, oldest first.
     pub fn samples(&self) -> Vec<Sample> {
         self.seen.lock().samples.iter().copied().collect()
     }
 
-    /// A counter's per-second rate between samples.
+    /// Returns a counter's rate per second between each two consecutive samples.
     pub fn rates(&self, count: impl Fn(&Sample) -> u64) -> Vec<f64> {
         let samples = self.samples();
         let pairs = samples.iter().zip(samples.iter().skip(1));
@@ -154,7 +157,7 @@ impl Watch {
         self.seen.lock().mesh_absent_at
     }
 
-    /// True if the caller should find out whether there is a mesh, because nobody has lately.
+    /// Returns true if a check for a mesh is due, and records that the caller is doing the check.
     pub(crate) fn begin_looking_for_mesh(&self, now: i64) -> bool {
         let mut seen = self.seen.lock();
         let is_due = seen.mesh_asked_at.is_none_or(|at| (now - at).abs() >= MESH_KNOWN_FOR);
@@ -168,7 +171,7 @@ impl Watch {
 async fn look_again_and_again(watch: Weak<Watch>, live: Weak<dyn Live>) {
     loop {
         let (Some(watch), Some(live)) = (watch.upgrade(), live.upgrade()) else { return };
-        // This blocks on pipeline locks, so keep it off the threads that serve connections.
+        // Taking a snapshot blocks on the pipeline's locks, so keep it off the threads that serve connections.
         let looked =
             tokio::task::spawn_blocking(move || watch.record(&live.snapshot(), chrono::Utc::now().timestamp_micros()));
         if let Err(error) = looked.await {
@@ -189,7 +192,8 @@ fn sample(status: &Snapshot, at: i64) -> Sample {
     }
 }
 
-/// A problem without its numbers.
+/// Returns the key that identifies a problem: the text without digits, since numbers change while the problem stays the
+/// same.
 fn key(problem: &str) -> String {
     problem.chars().filter(|c| !c.is_ascii_digit()).take(KEY_CHARACTERS_MAX).collect()
 }

@@ -1,5 +1,5 @@
-//! The status types that [`Live`](super::Live) was first published with, for programs that implement or call it.
-//! Each field means the same as its counterpart in [`Snapshot`] or [`metlog_model::status`].
+//! The status types that [`Live`](super::Live) was first published with, kept for programs that implement or call the
+//! trait. Each field means the same as the matching field in [`Snapshot`] or [`metlog_model::status`].
 #![allow(missing_docs)]
 use super::Snapshot;
 use metlog_model::status::{self, SenderRow, SinkRow};

@@ -1,5 +1,5 @@
-//! What the page shows about a running listener. The server implements [`Live`] for its listener; this crate does not
-//! depend on one.
+//! The interface through which the UI reads a running listener. The server implements [`Live`], so that this crate does
+//! not depend on the listener's crate.
 pub mod compat;
 
 use arrow::array::RecordBatch;
@@ -7,33 +7,33 @@ use futures::stream::BoxStream;
 use metlog_model::status::{JournalRow, Ledger, SenderRow, SinkRow};
 use std::collections::BTreeMap;
 
-/// A running listener, as the page sees it. Each call is short: a few ms at most.
+/// A running listener, as the UI sees it. Each call must return within a few milliseconds.
 pub trait Live: Send + Sync {
-    /// A snapshot of its state.
+    /// Returns a snapshot of the listener's state.
     fn status(&self) -> compat::Status;
-    /// Each sender of numbered datagrams.
+    /// Returns the counters of each sender of numbered datagrams.
     fn senders(&self) -> Vec<compat::Sender>;
-    /// A bounded sample of rejected input, newest first.
+    /// Returns a bounded sample of rejected input, newest first.
     fn rejected(&self) -> Vec<Rejected>;
-    /// Rows as they arrive, from now on.
+    /// Streams the rows that arrive from now on.
     fn subscribe(&self) -> BoxStream<'static, LiveRows>;
 
-    /// [`Live::status`] in the listener's own types. The page reads this one.
+    /// Returns [`Live::status`] in the listener's own types. The UI calls this method.
     fn snapshot(&self) -> Snapshot {
         self.status().into()
     }
 
-    /// [`Live::senders`] in the listener's own type. The page reads this one.
+    /// Returns [`Live::senders`] in the listener's own type. The UI calls this method.
     fn sender_rows(&self) -> Vec<SenderRow> {
         self.senders().into_iter().map(Into::into).collect()
     }
 
-    /// What cannot be read or understood in log files and syslog, each with its source and what would help.
+    /// Describes each problem with reading or parsing log files and syslog, including the source and a remedy.
     fn log_problems(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// The path of each followed log, with the lines that describe its plan.
+    /// Returns the path of each followed log, with the lines that describe the plan for parsing the log.
     fn log_plans(&self) -> Vec<(String, Vec<String>)> {
         Vec::new()
     }
@@ -42,7 +42,7 @@ pub trait Live: Send + Sync {
 /// An item in the live stream.
 #[derive(Debug, Clone)]
 pub enum LiveRows {
-    /// A table name and its rows.
+    /// The name of a table, and new rows of that table.
     Rows(&'static str, RecordBatch),
     /// This many batches were skipped because they arrived too fast for this reader.
     Missed(u64),
@@ -55,15 +55,15 @@ pub struct Snapshot {
     pub ok: bool,
     /// Descriptions of current problems.
     pub problems: Vec<String>,
-    /// Where every message is.
+    /// The counts of messages that were received, stored, held and lost.
     pub ledger: Ledger,
-    /// Where batches go.
+    /// The state of each sink.
     pub sinks: Vec<SinkRow>,
-    /// Data in transit.
+    /// The state of the journal, which holds data until the sinks have it.
     pub journal: JournalRow,
-    /// The name of each socket and the address that it is bound to.
+    /// The name and bound address of each socket.
     pub addresses: Vec<(String, String)>,
-    /// The names of the addresses that require TLS if they use TCP.
+    /// The names of the addresses that require TLS on TCP connections.
     pub tls_keys: Vec<String>,
     /// True if Metlog datagrams must be signed.
     pub requires_signature: bool,
@@ -73,15 +73,15 @@ pub struct Snapshot {
     pub series: u64,
 }
 
-/// Something that was refused.
+/// A sample of input that the listener rejected.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Rejected {
-    /// µs since 1970 UTC.
+    /// When the input arrived, in µs since 1970 UTC.
     pub received_at: i64,
-    /// Why, as in the ledger.
+    /// The reason for the rejection, as named in the ledger.
     pub reason: String,
-    /// Who sent it, if that is known.
+    /// The sender's address, or empty if unknown.
     pub source: String,
-    /// The first bytes, as text.
+    /// The first bytes of the input, as text.
     pub text: String,
 }

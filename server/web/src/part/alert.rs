@@ -1,4 +1,4 @@
-//! How an alert's state and labels are read and shown, on whichever page.
+//! Reads and renders the state, labels and links of alerts, for every page that shows alerts.
 use crate::request::{RequestContext, segment};
 use crate::text::visible;
 use maud::{Markup, html};
@@ -18,33 +18,35 @@ pub(crate) fn badge(phase: Phase) -> Markup {
     }
 }
 
-/// An alert's phase, and whether it is silenced.
+/// Renders badges for an alert's phase and for a silence.
 pub(crate) fn state(alert: &Alert, is_silenced: Option<bool>) -> Markup {
     html! { (badge(alert.phase)) @if is_silenced == Some(true) { " " span.badge { "silenced" } } }
 }
 
-/// The rules that the user may see. Silences are read first, since otherwise only a receiver causes that.
+/// Returns the rules that the user may see. Refreshes the silences first, which otherwise happens only if a receiver is
+/// configured.
 pub(crate) async fn with_silences(request: &RequestContext) -> Vec<(String, RuleState, Option<Rule>)> {
     let Some(alerts) = &request.site.alerts else { return Vec::new() };
     if alerts.snapshot_for(&request.rights).iter().any(|(_, state, _)| !state.alerts.is_empty()) {
-        // After a timeout, those that were read last apply.
+        // After a timeout, the silences from the last successful read apply.
         let _ = tokio::time::timeout(SILENCES_TIMEOUT, alerts.silences_for(&request.rights, request.now)).await;
     }
     alerts.snapshot_for(&request.rights)
 }
 
-/// The page of an alert's exception, if it is about one.
+/// Returns the URL of the exception's page, if the alert is about an exception.
 pub(crate) fn exception_link(request: &RequestContext, tracked: &Tracked) -> Option<String> {
     let key = tracked.context.as_ref()?.exception.as_ref()?;
     Some(request.link(PAGE, &[("service", &key.service), ("id", &key.id)]))
 }
 
-/// That page, or else the report of its rule.
+/// Returns the URL of the alert's exception, or else of the rule's report.
 pub(crate) fn link(request: &RequestContext, rule: &str, tracked: &Tracked) -> String {
     exception_link(request, tracked).unwrap_or_else(|| report_link(request, rule))
 }
 
-/// A rule's report. An outage has none, and leads to the state of the listeners and the store.
+/// Returns the URL of a rule's report. The built-in rules have no report: outages link to the pipeline's state, and
+/// incidents to the incidents page.
 pub(crate) fn report_link(request: &RequestContext, rule: &str) -> String {
     let path = match rule {
         OUTAGE => "/overview/pipeline".to_owned(),
@@ -54,7 +56,7 @@ pub(crate) fn report_link(request: &RequestContext, rule: &str) -> String {
     request.link(&path, &[])
 }
 
-/// A link to a runbook. Any other address than one of the web is only shown, since it could be a script.
+/// Renders a link to a runbook. A URL that is not HTTP or HTTPS is shown as text, since a click could run a script.
 pub(crate) fn runbook(url: Option<&str>) -> Markup {
     html! { @if let Some(url) = url {
         @if url.starts_with("https://") || url.starts_with("http://") {
@@ -63,7 +65,7 @@ pub(crate) fn runbook(url: Option<&str>) -> Markup {
     } }
 }
 
-/// A link to the runbook of one alert.
+/// Renders a link to the runbook of one alert.
 pub(crate) fn runbook_of(tracked: &Tracked) -> Markup {
     runbook(tracked.context.as_ref().and_then(|context| context.runbook.as_deref()))
 }

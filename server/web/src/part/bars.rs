@@ -2,18 +2,18 @@
 use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
 
-/// One category.
+/// One category of a bar chart.
 #[derive(Debug, Clone)]
 pub struct Bar {
-    /// Its label.
+    /// The category's name, which may be a link.
     pub label: Markup,
-    /// Its size.
+    /// The number that sets the bar's length.
     pub value: f64,
-    /// Its formatted size.
+    /// The number as formatted for the reader.
     pub shown: String,
 }
 
-/// A table of bars. `heads` are the titles of its columns.
+/// Renders a table of bars. `heads` are the headings of the label column and the number column.
 pub fn bars(heads: [&str; 2], bars: &[Bar]) -> Markup {
     let most = bars.iter().map(|bar| bar.value).fold(0.0, f64::max);
     let label = format!("{} by {}", visible_plain(heads[1]), visible_plain(heads[0]));
@@ -33,7 +33,7 @@ pub fn bars(heads: [&str; 2], bars: &[Bar]) -> Markup {
     }
 }
 
-/// A label, as a link if there is one.
+/// Renders a label, wrapped in a link if a URL is given.
 pub(crate) fn link_to(link: Option<String>, label: Markup) -> Markup {
     html! { @match link { Some(link) => a href=(link) { (label) }, None => (label) } }
 }
@@ -42,7 +42,7 @@ fn share(value: f64, most: f64) -> f64 {
     if most > 0.0 { (value / most).clamp(0.0, 1.0) } else { 0.0 }
 }
 
-/// A bar that fills a fraction of its track.
+/// Renders a bar that fills the fraction `share` of the available width.
 pub fn track(share: f64) -> Markup {
     html! {
         svg.track viewBox="0 0 100 8" preserveAspectRatio="none" aria-hidden="true" {

@@ -1,4 +1,4 @@
-//! Notes in place of a result or beside it: loading, empty, failed, truncated, and how much was read.
+//! Notices that replace or accompany a result: loading, empty, failed, truncated, and how much was read.
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -8,18 +8,19 @@ use metlog_reports::calendar::unit_name;
 use metlog_reports::number::{bytes, counted, grouped};
 use metlog_reports::range::Micros;
 
-/// Shown until the part arrives. The style sheet hides it briefly at first, and once anything follows it.
+/// Renders the placeholder for a part that has not arrived. The style sheet hides the placeholder for a moment at
+/// first, and for good once any content follows.
 pub fn loading() -> Markup {
     html! { p.loading role="status" { "Loading…" } }
 }
 
-/// Nothing was found, and what to do about it.
+/// Renders a notice that nothing was found, with optional advice.
 pub fn empty(what: &str, advice: &str) -> Markup {
     html! { div.empty { p { strong { (what) } } @if !advice.is_empty() { p.note { (advice) } } } }
 }
 
-/// Whether a chart's first bucket, and its last, count only a part of their time. `times` are the buckets' starts, in
-/// order, and `from` is where counting began.
+/// Returns whether a chart's first and last buckets are incomplete. `times` are the sorted starts of the buckets, and
+/// `from` is the time at which counting began.
 pub(crate) fn cut_ends(request: &RequestContext, from: Micros, times: &[Micros], seconds: i64) -> [bool; 2] {
     let (Some(&first), Some(&last)) = (times.first(), times.last()) else { return [false; 2] };
     let calendar = request.calendar();
@@ -28,7 +29,7 @@ pub(crate) fn cut_ends(request: &RequestContext, from: Micros, times: &[Micros],
     [first < from, end > request.range.end.min(request.now)]
 }
 
-/// Names the [`cut_ends`] of a chart, if its buckets are an hour or longer.
+/// Renders a note about the incomplete buckets that [`cut_ends`] finds, if buckets are an hour or longer.
 pub(crate) fn incomplete(request: &RequestContext, from: Micros, times: &[Micros], seconds: i64) -> Markup {
     let noun = unit_name(seconds).unwrap_or("interval");
     html! { @if seconds >= 3_600 { @match cut_ends(request, from, times, seconds) {
@@ -39,23 +40,23 @@ pub(crate) fn incomplete(request: &RequestContext, from: Micros, times: &[Micros
     } } }
 }
 
-/// Notes on how a chart's numbers are counted. A panel has them in its menu.
+/// Wraps notes on how a chart's numbers are counted. A dashboard panel shows these notes in a menu.
 pub(crate) fn footnotes(notes: Markup) -> Markup {
     html! { @if !notes.0.is_empty() { div.footnotes { (notes) } } }
 }
 
-/// The button for a card's heading. Only while it is open does the style sheet show the table, links and
-/// [`footnotes`] of the card's chart.
+/// Renders the "⋯" toggle for a card's heading. The style sheet shows the data table, links and [`footnotes`] of the
+/// card's chart only while the toggle is open.
 pub(crate) fn extras(title: &str) -> Markup {
     html! { details.extras { summary title="Data and notes" { "⋯" span.sr { " Data and notes of " (title) } } } }
 }
 
-/// True if a part has an [`empty`] note.
+/// Returns true if the HTML of a part contains an [`empty`] notice.
 pub(crate) fn is_empty(part: &str) -> bool {
     part.contains("<div class=\"empty\">")
 }
 
-/// Something failed.
+/// Renders an error in place of a result, with the position in the query and advice where known.
 pub fn error(error: &ViewError) -> Markup {
     html! {
         div.fault role="alert" {
@@ -72,24 +73,24 @@ pub use self::error as fault;
 /// The classes that identify a [`partial`] banner.
 const PARTIAL: &str = "banner warn partial";
 
-/// The result is partial.
+/// Renders a banner with the reason why a result is partial, or nothing for `None`.
 pub fn partial(why: Option<&str>) -> Markup {
     html! { @if let Some(why) = why { p class=(PARTIAL) { "Partial result: " (visible(why)) } } }
 }
 
-/// Tells a restricted reader that a page's numbers are not those of all loggers.
+/// Tells a restricted user that the page counts only the loggers that the user may read.
 pub(crate) fn restricted(request: &RequestContext) -> Markup {
     html! { @if let Some(loggers) = request.rights.loggers() {
         p.banner.restricted { "Only what you may read is counted here: " @for logger in loggers { code { (visible(logger)) } " " } }
     } }
 }
 
-/// The warnings that came with a result.
+/// Renders the warnings that came with a result.
 pub(crate) fn notes(rows: &ResultSet) -> Markup {
     html! { @for note in metlog_engine::notes(&rows.schema) { p.banner.warn { (visible(note)) } } }
 }
 
-/// Builds a part, preceded by any reason that its queries recorded, unless the part shows that itself.
+/// Builds a part, and puts a banner above it if a query gave a partial result and the part shows no such banner.
 pub(crate) async fn with_partial_banner(part: impl Future<Output = Markup>) -> Markup {
     let (part, reason) = crate::partial::collect(part).await;
     if reason.is_none() || part.0.contains(PARTIAL) {
@@ -98,7 +99,7 @@ pub(crate) async fn with_partial_banner(part: impl Future<Output = Markup>) -> M
     html! { (partial(reason.as_deref())) (part) }
 }
 
-/// More was found than is shown.
+/// Renders a banner saying that only the first `shown` rows are shown. `of` is the total, if known.
 pub fn truncated(shown: usize, of: Option<u64>) -> Markup {
     html! {
         p.banner.warn {
@@ -109,7 +110,7 @@ pub fn truncated(shown: usize, of: Option<u64>) -> Markup {
     }
 }
 
-/// What a query read and what it skipped.
+/// Describes how much a query read and skipped.
 pub(crate) fn scanned(scanned: Scanned) -> String {
     if scanned.objects == 0 {
         return "read from memory and the journal".to_owned();
@@ -151,7 +152,7 @@ mod tests {
             html! { (partial(Some("away"))) p { "rows" } }
         };
         assert_eq!(with_partial_banner(careful).await.into_string().matches("Partial result").count(), 1);
-        // Parts are built concurrently in one task.
+        // Parts are built concurrently in one task, and must not see each other's reasons.
         let (one, two) =
             futures::join!(with_partial_banner(forgetful(Some("one"))), with_partial_banner(forgetful(None)));
         assert!(one.into_string().contains("one") && !two.into_string().contains("one"));

@@ -1,5 +1,5 @@
-//! A time series chart. The server renders a static version with a data table below it; a script replaces it with one
-//! that shows values and lets the user drag to select a time range, or click to see the rows behind a point.
+//! A time series chart. The server renders a static SVG with a data table below. A script replaces the SVG with an
+//! interactive chart, which shows values, selects a time range on a drag, and opens the rows behind a point on a click.
 use crate::cell::time;
 use crate::part::colour;
 use crate::part::marks::Marks;
@@ -12,38 +12,38 @@ use serde_json::json;
 /// Maximum series per chart; the rest are omitted, with a notice.
 pub const SERIES_MAX: usize = 20;
 
-/// Maximum rows in a chart's table, which shows the last ones.
+/// The most rows in a chart's data table, which keeps the latest points.
 const TABLE_ROWS_MAX: usize = 200;
 
-/// A series is sparse if a gap follows more than one in so many of its values.
+/// A series is sparse if more than one in this many values is followed by a gap.
 const SPARSE_GAP_EVERY: usize = 6;
-/// A gap of more than so many usual distances breaks even a sparse line.
+/// Even a sparse line breaks at a gap of more than this many times the usual distance between points.
 const USUAL_DISTANCES_MAX: i64 = 4;
 
-/// Size of the server's drawing in its own units.
+/// The width and height of the static SVG, in `viewBox` units.
 const SIZE: (f64, f64) = (800.0, 200.0);
 
 /// How values are drawn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Shape {
-    /// A line that leaves gaps where values are missing, unless such gaps are usual for it.
+    /// A line, which breaks at missing values unless gaps are usual in the series.
     #[default]
     Line,
-    /// Stacked bars.
+    /// Bars that are stacked on each other, for series that add up.
     Stack,
 }
 
-/// One series: an optional value for each time in its chart.
+/// One line or one layer of bars in a chart.
 #[derive(Debug, Clone, Default)]
 pub struct Series {
-    /// Its name.
+    /// The name in the legend.
     pub name: String,
-    /// One per time.
+    /// One value for each of the chart's times, or `None` for a gap.
     pub values: Vec<Option<f64>>,
 }
 
 impl Series {
-    /// Its points that have a value.
+    /// Returns the points that have a finite value.
     fn points(&self, times: &[i64]) -> Vec<Point> {
         let all = times.iter().zip(&self.values).enumerate();
         all.filter_map(|(index, (&at, value))| Some(Point { index, at, value: value.filter(|it| it.is_finite())? }))
@@ -52,14 +52,14 @@ impl Series {
 }
 
 struct Point {
-    /// Its position among the chart's times.
+    /// The index into the chart's times.
     index: usize,
     at: i64,
     value: f64,
 }
 
-/// The longest gap in µs that a line is drawn across. In a series that has a value in most buckets, every gap means
-/// something. In a sparse one, only a gap of several times the usual distance does.
+/// Returns the longest gap, in µs, that a line is drawn across. In a series with a value in most buckets, every gap is
+/// meaningful. In a sparse series, only a gap of several times the usual distance is.
 fn reach(points: &[Point]) -> i64 {
     let mut distances = Vec::from_iter(points.windows(2).map(|pair| pair[1].at.saturating_sub(pair[0].at)));
     let gaps = points.windows(2).filter(|pair| pair[1].index > pair[0].index + 1).count();
@@ -71,36 +71,37 @@ fn reach(points: &[Point]) -> i64 {
     upper_quartile.saturating_mul(USUAL_DISTANCES_MAX)
 }
 
-/// A chart.
+/// The data and appearance of a time series chart.
 #[derive(Debug, Clone, Default)]
 pub struct Chart {
-    /// A description for users who cannot see it.
+    /// A description of the chart for screen readers.
     pub caption: String,
     /// The unit, such as `ms`. May be empty.
     pub unit: String,
-    /// How it is drawn.
+    /// Whether the series are drawn as lines or as stacked bars.
     pub shape: Shape,
-    /// Times in order, µs since 1970 UTC.
+    /// The times of the points in ascending order, in µs since 1970 UTC.
     pub times: Vec<i64>,
-    /// Its series.
+    /// The series, in the order of the legend.
     pub series: Vec<Series>,
-    /// The displayed range, µs; defaults to the extent of its times.
+    /// The start and end of the time axis in µs. Defaults to the first and last of `times`.
     pub range: Option<(i64, i64)>,
 }
 
-/// Where the rows behind a chart are. A click replaces `from` and `to` in these URLs with the ends of its bucket.
+/// The URLs of the rows behind a chart. A click replaces `from` and `to` in a URL with the ends of the clicked bucket.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Links {
     /// The length of a bucket in µs, which is also the width of a bar.
     pub(crate) bucket: i64,
-    /// The rows of all series; empty if they are not known.
+    /// The URL of the rows of all series, or empty if unknown.
     pub(crate) all: String,
-    /// The rows of each series; empty if all are computed from the same rows.
+    /// A URL for each series. Empty if all series are computed from the same rows.
     pub(crate) series: Vec<String>,
 }
 
 impl Links {
-    /// The links of a chart with one series for each name. `link` gives the URL for a name, or for all.
+    /// Builds the links of a chart whose series are groups. `link` returns the URL for a series name, or for all series
+    /// if given `None`.
     pub(crate) fn by_name(chart: &Chart, bucket_seconds: i64, link: impl Fn(Option<&str>) -> String) -> Links {
         let series = chart.series.iter().take(SERIES_MAX).map(|series| link(Some(&series.name))).collect();
         Links { bucket: bucket_seconds * 1_000_000, all: link(None), series }
@@ -108,45 +109,46 @@ impl Links {
 }
 
 impl Chart {
-    /// The chart and its table.
+    /// Renders the chart with a legend and a data table.
     pub fn show(&self) -> Markup {
         self.show_compared(self.series.len())
     }
 
-    /// The chart and its table. The series after the first `current` repeat those for an earlier period, and are drawn
-    /// dashed.
+    /// Renders the chart with a comparison. The series after the first `current` belong to an earlier period, and are
+    /// drawn dashed.
     pub(crate) fn show_compared(&self, current: usize) -> Markup {
         self.show_all(current, &Links::default())
     }
 
-    /// The chart, with points that lead to their rows.
+    /// Renders the chart so that a click on a point opens the point's rows.
     pub(crate) fn show_linked(&self, links: &Links) -> Markup {
         self.show_all(self.series.len(), links)
     }
 
-    /// The class of each series' colour. Those of an earlier period share the colours of the `current` ones.
+    /// Returns the CSS colour class of each series. A series of an earlier period has the colour of the matching
+    /// current series.
     pub(crate) fn colours(&self, current: usize, links: &Links) -> Vec<&'static str> {
         let names: Vec<&str> = self.series.iter().take(current.min(SERIES_MAX)).map(|series| &*series.name).collect();
         let colours = colour::of_chart(&self.caption, &names, links.series.is_empty());
         colours.into_iter().cycle().take(self.series.len().min(SERIES_MAX)).collect()
     }
 
-    /// Both [`Chart::show_compared`] and [`Chart::show_linked`].
+    /// Combines [`Chart::show_compared`] and [`Chart::show_linked`].
     pub(crate) fn show_all(&self, current: usize, links: &Links) -> Markup {
         self.show_marked(current, links, None, &[])
     }
 
-    /// Like [`Chart::show_all`], with the marks of an alert, and thresholds of its own.
+    /// Like [`Chart::show_all`], with the marks of an alert and the chart's own threshold lines.
     pub(crate) fn show_marked(&self, current: usize, links: &Links, marks: Option<&Marks>, levels: &[Level]) -> Markup {
         self.figure(current, links, marks, levels, [false; 2])
     }
 
-    /// Like [`Chart::show_all`], with thresholds. `cut` says whether its first and its last bucket are incomplete.
+    /// Like [`Chart::show_all`], with threshold lines. `cut` says whether the first and the last bucket are incomplete.
     pub(crate) fn show_buckets(&self, current: usize, links: &Links, levels: &[Level], cut: [bool; 2]) -> Markup {
         self.figure(current, links, None, levels, cut)
     }
 
-    /// Both [`Chart::show_marked`] and [`Chart::show_buckets`].
+    /// Renders the chart with every option of [`Chart::show_marked`] and [`Chart::show_buckets`].
     pub(super) fn figure(
         &self,
         current: usize,
@@ -233,7 +235,7 @@ impl Chart {
         }
     }
 
-    /// The no-script fallback: lines with the same position and size.
+    /// Draws the static SVG for browsers without scripts, in the same place and size as the interactive chart.
     fn drawn(&self, shown: &[Series], styles: &[String], marks: Option<&Marks>, levels: &[Level]) -> Markup {
         let first = self.times.first().copied().unwrap_or(0);
         let last = self.times.last().copied().unwrap_or(0);
@@ -251,7 +253,7 @@ impl Chart {
             let is_joined = |one: &Point, next: &Point| next.index == one.index + 1 || next.at - one.at <= reach;
             let runs = points.chunk_by(is_joined).map(|run| {
                 let points = run.iter().map(|point| format!("{:.1},{:.1}", x(point.at), y(point.value)));
-                // The last step makes a single point visible.
+                // The final `h1` draws a short dash, so that a single point is visible.
                 format!("M{}h1", points.collect::<Vec<_>>().join(" "))
             });
             runs.collect::<String>()

@@ -1,22 +1,31 @@
-//! The colours of series, as classes of the style sheet. They follow from names, so that they do not change with the
-//! order of the series, from one chart to the next.
+//! Chooses the colours of series, as CSS classes. Colours follow from the names, so that a series keeps the same colour
+//! in different charts and in any order.
+//!
+//! | name of the series | colour |
+//! |---|---|
+//! | `warning` | that severity's colour |
+//! | `200`, `404`, `5xx` | green, amber, red |
+//! | `payments_failed` | red |
+//! | anything else | chosen by a hash of the name, then adjusted so that neighbours differ |
 use metlog_model::wire::Severity;
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// All but `s4`, which is red, and would look like errors.
+/// The general colours. `s4` is left out because red would suggest errors.
 const PALETTE: [&str; 9] = ["s0", "s1", "s2", "s3", "s5", "s6", "s7", "s8", "s9"];
 /// The palette by hue: green, blue, amber and purple.
 const HUES: [&[&str]; 4] = [&["s0", "s5"], &["s1", "s6", "s9"], &["s2", "s7"], &["s3", "s8"]];
 const SEVERITIES: [&str; 8] = ["v0", "v1", "v2", "v3", "v4", "v5", "v6", "v7"];
-/// For HTTP's status codes from 1xx to 5xx: grey, green, blue, amber and red, with shades for several codes of a class.
+/// The colours of HTTP status classes 1xx to 5xx: grey, green, blue, amber and red. Several codes of one class get
+/// different shades.
 const STATUS_CLASSES: [&[&str]; 5] =
     [&["v7"], &["s0", "s5", "s6"], &["s1", "s8", "s9"], &["v4", "s2", "s7", "s3"], &["v3", "v2", "v1", "v0"]];
 
-/// For up to two series of failures. More shades of red could not be told apart.
+/// The colours for up to two series of failures. More shades of red could not be told apart.
 const REDS: [&str; 2] = ["v3", "v2"];
 
-/// Words and search terms for failures, and those that turn them into their opposite.
+/// Two patterns. The first matches words and search terms for failures, and the second matches negations such as `not
+/// failed`.
 static FAILURES: LazyLock<[Regex; 2]> = LazyLock::new(|| {
     let words = "err|errors?|fail|failed|failures?|exceptions?|fatal|panics?|5xx";
     let named = format!(
@@ -33,10 +42,10 @@ fn is_about_failures(text: &str) -> bool {
     is_named && !is_denied
 }
 
-/// Like [`of_series`], but neighbours differ in hue. A single series is also red if the chart's caption says that it
-/// shows failures.
+/// Like [`of_series`], but gives neighbouring series different hues. A single series is also red if the caption
+/// mentions failures.
 pub(crate) fn of_chart(caption: &str, names: &[&str], is_fixed: bool) -> Vec<&'static str> {
-    // An alert calls `service=web` what its chart calls `web`, and both get one colour.
+    // An alert names a series `service=web` where the chart says `web`. Both must get the same colour.
     if let Some(values) = names.iter().copied().map(value_of_label).collect::<Option<Vec<&str>>>()
         && !values.is_empty()
     {
@@ -50,7 +59,7 @@ pub(crate) fn of_chart(caption: &str, names: &[&str], is_fixed: bool) -> Vec<&'s
     }
 }
 
-/// The value in a name that is one label, such as `service=web`.
+/// Returns the value of a name that consists of one label: `web` for `service=web`.
 fn value_of_label(name: &str) -> Option<&str> {
     let (label, value) = name.split_once('=')?;
     let is_name = label.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '.'));
@@ -61,8 +70,8 @@ fn hue(colour: &str) -> Option<usize> {
     HUES.iter().position(|alike| alike.contains(&colour))
 }
 
-/// Of two series with one hue, gives the later in the alphabet a hue that none has. So up to four series all differ in
-/// hue, and have the same colours in any order.
+/// Resolves clashes of hue: the series that is later in the alphabet moves to an unused hue. Up to four series thus all
+/// differ in hue, and get the same colours in any order.
 fn with_free_hues(names: &[&str], mut colours: Vec<&'static str>) -> Vec<&'static str> {
     let mut order = Vec::from_iter(0..names.len());
     order.sort_by_key(|at| names[*at]);
@@ -76,7 +85,8 @@ fn with_free_hues(names: &[&str], mut colours: Vec<&'static str>) -> Vec<&'stati
     colours
 }
 
-/// Gives a series that looks like the one before it another colour: an unused one, or that of a later series.
+/// Recolours each series that has the same hue as the previous series, with an unused colour or by swapping with a
+/// later series.
 fn set_apart(mut colours: Vec<&'static str>) -> Vec<&'static str> {
     for at in 1..colours.len() {
         let before = hue(colours[at - 1]);
@@ -93,7 +103,7 @@ fn set_apart(mut colours: Vec<&'static str>) -> Vec<&'static str> {
     colours
 }
 
-/// A name's own colour.
+/// Returns the colour that a name hashes to.
 pub(crate) fn colour(name: &str) -> &'static str {
     PALETTE[place(name)]
 }
@@ -102,16 +112,16 @@ fn place(name: &str) -> usize {
     let hash = name
         .bytes()
         .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
-    // The low bits alone are nearly the same for similar names.
+    // Mix in the high bits, because the low bits alone are nearly the same for similar names.
     ((hash ^ (hash >> 32) ^ (hash >> 43)) % PALETTE.len() as u64) as usize
 }
 
-/// The name of a severity's series, such as `error`, given its number.
+/// Returns the name for a severity's number, such as `error` for `3`.
 pub(crate) fn severity_label(number: &str) -> String {
     Severity::find(number).map_or_else(|| number.to_owned(), |found| found.name().to_owned())
 }
 
-/// The colour of a series that is called after a severity: `error`, `errors` or `3 error`, but not `3`.
+/// Returns the colour of a series that is named after a severity: `error`, `errors` or `3 error`, but not `3`.
 fn of_severity(name: &str) -> Option<&'static str> {
     let word =
         name.split_once(' ').filter(|(number, word)| severity_label(number) == *word).map_or(name, |(_, word)| word);
@@ -119,7 +129,7 @@ fn of_severity(name: &str) -> Option<&'static str> {
     word.starts_with(char::is_alphabetic).then(|| SEVERITIES[usize::from(severity.number())])
 }
 
-/// The class of the status code in a name such as `502`, `5xx` or `{code="502"}`, counted from 0.
+/// Returns the class of the status code in a name such as `502`, `5xx` or `{code="502"}`. 1xx is class 0.
 fn status_class(name: &str) -> Option<usize> {
     let labelled = name.strip_suffix("\"}").and_then(|rest| rest.rsplit_once("=\""));
     let code =
@@ -132,7 +142,7 @@ fn status_class(name: &str) -> Option<usize> {
     }
 }
 
-/// The colours of series that are all called after status codes.
+/// Returns the colours of the series if all are named after status codes.
 fn of_statuses(names: &[&str]) -> Option<Vec<&'static str>> {
     let colour = |name: &&str| {
         let class = status_class(name)?;
@@ -142,8 +152,8 @@ fn of_statuses(names: &[&str]) -> Option<Vec<&'static str>> {
     names.iter().map(colour).collect()
 }
 
-/// The colours of a chart's series. Of two names with the same colour, the later in the alphabet takes the next free
-/// one. `is_fixed` says that the chart always has these series, which then get the palette in its order.
+/// Returns the colour of each series. If two names hash to the same colour, the later in the alphabet takes the next
+/// free colour. `is_fixed` means that the chart always has these series, which then use the palette in order.
 pub(crate) fn of_series(names: &[&str], is_fixed: bool) -> Vec<&'static str> {
     if let Some(colours) = of_statuses(names) {
         return colours;
@@ -160,7 +170,7 @@ pub(crate) fn of_series(names: &[&str], is_fixed: bool) -> Vec<&'static str> {
         }
     }
     let own = |at: usize| if is_fixed { at } else { place(names[at]) };
-    // Every name gets the chance of its own colour before any takes another.
+    // In the first pass, names take only their own colours. The second pass gives the remaining names free colours.
     for tries in [1, PALETTE.len()] {
         for at in order.iter().copied() {
             let mut choices = (0..tries).map(|next| Some(PALETTE[(own(at) + next) % PALETTE.len()]));

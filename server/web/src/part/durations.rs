@@ -1,15 +1,17 @@
-//! Counts and percentiles of spans, in SQL. All views use this, so the same spans always give the same numbers.
+//! Writes the SQL for counts and duration percentiles of spans. All views use this SQL, so the same spans always give
+//! the same numbers.
 //!
-//! The percentiles are those of `binned_quantile`, as in charts: durations that occurred, at most 0.4 % too low.
+//! Percentiles come from `binned_quantile`, as in charts. Each is a duration that occurred, and is at most 0.4 % too
+//! low.
 use metlog_engine::trace::find::span_weight;
 
-/// The name of each percentile, which is also that of its column, and its fraction.
+/// The column name and the fraction of each percentile.
 pub(crate) const PERCENTILES: [(&str, f64); 3] = [("p50", 0.5), ("p95", 0.95), ("p99", 0.99)];
 
-/// A query over the spans that meet a condition, grouped by `keys`, each an expression and its name.
+/// Returns a query over the spans that meet a condition, grouped by `keys` (pairs of an expression and a name).
 ///
-/// It has the [`PERCENTILES`] in ms, and `n` and `errors`, all weighted by sampling. `stored` and `stored_errors` are
-/// not, and `sampled` counts the spans that know their probability.
+/// The columns `n`, `errors` and the [`PERCENTILES`] (in ms) are weighted by sampling probability. `stored` and
+/// `stored_errors` are unweighted, and `sampled` counts the spans that have a sampling probability.
 pub(crate) fn of_spans(keys: &[(&str, &str)], condition: &str) -> String {
     let weight = span_weight(true);
     let selected = keys.iter().map(|(key, name)| format!("{key} as {name}")).collect::<Vec<_>>().join(", ");

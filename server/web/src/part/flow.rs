@@ -1,38 +1,38 @@
-//! A flow: stages in order, and under each one what left the flow there.
+//! Draws a pipeline as a row of stages, with the losses of each stage below.
 use maud::{Markup, html};
 use metlog_reports::number::grouped;
 
-/// A stage.
+/// One stage of a pipeline.
 #[derive(Debug, Clone)]
 pub struct Stage {
-    /// Its name.
+    /// The stage's heading.
     pub name: &'static str,
-    /// How many got this far; `None` if that cannot be known.
+    /// How many items reached the stage, or `None` if that cannot be known.
     pub count: Option<u64>,
-    /// What that means, for the reader.
+    /// An explanation of the count, for the reader.
     pub meaning: &'static str,
-    /// What left the flow here.
+    /// The items that were lost or are waiting at this stage.
     pub losses: Vec<Loss>,
 }
 
-/// What left the flow at a stage.
+/// A count of the items that did not get past a stage, for one reason.
 #[derive(Debug, Clone)]
 pub struct Loss {
-    /// Its name.
+    /// A short label for the reason.
     pub name: &'static str,
-    /// How many.
+    /// The number of items, in `unit`.
     pub count: u64,
-    /// The unit: messages or datagrams.
+    /// The unit of `count`, such as messages or datagrams.
     pub unit: &'static str,
-    /// What that means, for the reader.
+    /// An explanation of the reason, for the reader.
     pub meaning: &'static str,
-    /// A link to its rows.
+    /// The URL of the details behind the count.
     pub link: String,
-    /// True if this is a wait rather than a loss.
+    /// True if the items are only waiting or were left out on purpose, so that they are not shown as a loss.
     pub is_wait: bool,
 }
 
-/// The stages in order.
+/// Renders the stages in order.
 pub fn flow(stages: &[Stage]) -> Markup {
     html! {
         ol.flow {

@@ -4,7 +4,7 @@ use crate::text::visible;
 use maud::{Markup, html};
 use metlog_reports::number::with_unit;
 
-/// Shades in the style sheet, `h0` to `h9`.
+/// The number of the darkest shade. The style sheet has `h0` to `h9`.
 const SHADES: f64 = 9.0;
 
 /// Renders a grid from column titles and rows, each with a title and one value per column.

@@ -1,4 +1,12 @@
-//! What a chart shows of an alert: its threshold, and the times at which it would have fired.
+//! Computes the marks of an alert rule on a chart: the threshold, and the periods in which the rule would have fired.
+//!
+//! With `for = '2s'`, a breach fires only after lasting 2 s:
+//!
+//! ```text
+//! second    0 1 2 3 4 5 6 7
+//! breach    # # . # # # # .
+//! firing    . . . . . # # .
+//! ```
 use crate::cell::time;
 use crate::query::ResultSet;
 use maud::{Markup, html};
@@ -8,26 +16,26 @@ use metlog_reports::range::{Micros, Range};
 use metlog_reports::statement::Language;
 use std::collections::BTreeMap;
 
-/// The start and end of a time.
+/// The start and end of a period.
 type Period = [Micros; 2];
 
 /// The marks of one rule.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Marks {
-    /// `None` if every row is an alert.
+    /// The value to draw a line at, or `None` if the rule fires for every row.
     pub(crate) threshold: Option<f64>,
-    /// In order, and apart.
+    /// The periods in which the rule would have fired, sorted and not touching.
     pub(crate) firing: Vec<Period>,
     /// The rule's condition in words.
     condition: String,
-    /// True if 0 would breach, which a reader may take a missing row for.
+    /// True if a value of 0 would breach. A reader may then wrongly expect a missing row to fire too.
     is_zero_a_breach: bool,
-    /// The time between the rule's checks, if that is less than between the chart's points.
+    /// The interval between the rule's checks, if shorter than the interval between the chart's points.
     checked_every: Option<Micros>,
 }
 
 impl Marks {
-    /// `breaches` has, for each alert, the periods in which it is beyond the threshold.
+    /// Computes the marks from `breaches`, which has the periods beyond the threshold for each of the rule's alerts.
     pub(crate) fn new(rule: &Rule, breaches: impl Iterator<Item = Vec<Period>>, range: &Range) -> Marks {
         let held = breaches.flat_map(joined).map(|[start, end]| [start.saturating_add(rule.hold), end.min(range.end)]);
         let is_any = rule.condition() == "any";
@@ -41,7 +49,8 @@ impl Marks {
         Marks { threshold, firing, condition, is_zero_a_breach, checked_every: None }
     }
 
-    /// The marks for a chart of these columns, whose points are `bucket` apart; `None` if the rule compares others.
+    /// Computes the marks for a chart of the columns `values`, whose points are `bucket` apart. Returns `None` if the
+    /// rule compares another column, or a total.
     pub(crate) fn from_rows(
         rule: &Rule,
         rows: &ResultSet,
@@ -56,7 +65,7 @@ impl Marks {
         if !values.contains(&name.as_str()) || measure.is_total {
             return None;
         }
-        // A bucket counts for as long as the rule's window reaches it.
+        // A breaching bucket keeps the alert going for as long as the bucket is inside the rule's window.
         let is_sql = rule.statement().language == Language::Sql;
         let window = if is_sql { rule.window } else { 0 };
         let waits = is_sql && rule.waits_for_buckets(measure);
@@ -70,7 +79,7 @@ impl Marks {
                 breaches.entry(labels).or_default().push(period.map(|after| at.saturating_add(after)));
             }
         }
-        // A point of PromQL is of an instant, so a breach is only known to last until the next check.
+        // A PromQL point describes an instant, so a breach is only known to last until the rule's next check.
         let checked_every = (!is_sql && bucket > rule.every).then_some(rule.every);
         let unknown = checked_every.map_or(0, |every| bucket - every);
         let known = |periods: Vec<Period>| -> Vec<Period> {
@@ -79,7 +88,7 @@ impl Marks {
         Some(Marks { checked_every, ..Marks::new(rule, breaches.into_values().map(known), range) })
     }
 
-    /// Says in words what the threshold is, and when the alert would have fired.
+    /// Renders a note that describes the threshold, and when the alert would have fired.
     pub(crate) fn note(&self) -> Markup {
         html! { p.note.threshold {
             "Alert when a value " (self.condition) ". "
@@ -98,7 +107,7 @@ impl Marks {
     }
 }
 
-/// The periods in order, with those that touch as one.
+/// Sorts the periods, and merges any that touch or overlap.
 fn joined(mut periods: Vec<Period>) -> Vec<Period> {
     periods.sort_unstable();
     periods.dedup_by(|next, last| {

@@ -1,33 +1,33 @@
-//! A number that links to its rows, and is compared with the period before the time range.
+//! Renders a number that links to the underlying rows, together with the change since the previous period.
 use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_reports::number::{grouped, iso, rounded, with_unit};
 use metlog_reports::range::Range;
 
-/// The least change of a percentage, and the least factor between two durations, that get a colour.
+/// The smallest changes that are coloured as better or worse: in percentage points, and as a factor between durations.
 const POINTS_MIN: f64 = 1.0;
 const FACTOR_MIN: f64 = 1.25;
 
-/// A value for the time range, and one for the period before it.
+/// A value for the time range, followed by the value for the previous period.
 pub(crate) type Periods<T> = [T; 2];
 
-/// The time range, and the period that it is compared with.
+/// Returns the time range, and the period that the range is compared with.
 pub(crate) fn periods(request: &RequestContext) -> Periods<Range> {
     [pinned(request.range.start, request.range.end), request.shift().period(&request.range)]
 }
 
-/// The time range, and as much time right before it, which tells what is new in the range.
+/// Returns the time range, and an equally long period just before. Comparing the two shows what is new in the range.
 pub(crate) fn with_lead_up(range: &Range) -> Periods<Range> {
     let start = (range.start - (range.end - range.start)).max(range.start.min(0));
     [pinned(range.start, range.end), pinned(start, range.start)]
 }
 
-/// A range that does not move with the clock.
+/// Returns a range with absolute ends, which does not move with the clock.
 pub(crate) fn pinned(start: i64, end: i64) -> Range {
     Range { from: iso(start), to: iso(end), start, end }
 }
 
-/// The URL of a view over a range.
+/// Returns the URL of the view at `path` for the given range.
 pub(crate) fn link(request: &RequestContext, range: &Range, path: &str, more: &[(&str, &str)]) -> String {
     request.link(path, &[more, &[("from", &range.from), ("to", &range.to)]].concat())
 }
@@ -58,34 +58,34 @@ impl Unit {
 pub(crate) struct Measure {
     pub(crate) unit: Unit,
     pub(crate) values: Periods<Option<f64>>,
-    /// Where the rows behind each value are.
+    /// The URL of the rows behind each value.
     pub(crate) links: Periods<String>,
 }
 
 impl Measure {
-    /// A table cell: the value, and its change.
+    /// Renders a table cell with the value and the change.
     pub(crate) fn cell(&self) -> Markup {
         self.cell_against("Previous period")
     }
 
-    /// The same value with nothing to compare it with.
+    /// Drops the previous value, so that no change is shown.
     pub(crate) fn alone(self) -> Measure {
         Measure { values: [self.values[0], None], ..self }
     }
 
-    /// A table cell, where `other` says what the second value is.
+    /// Renders a table cell like `cell`, where `other` names the second value in the tooltip.
     pub(crate) fn cell_against(&self, other: &str) -> Markup {
         let previous = self.values[1].map(|value| format!("{other}: {}", self.unit.format(value)));
         let class = self.verdict().map_or_else(|| "change".to_owned(), |verdict| format!("change {verdict}"));
         html! { td.n { (self.value(0)) " " span class=(class) title=[previous] { (self.change().unwrap_or_default()) } } }
     }
 
-    /// A table cell: the value, and the previous one as its usual level.
+    /// Renders a table cell with the value, and the second value labelled as the usual level.
     pub(crate) fn cell_with_usual(&self) -> Markup {
         html! { td.n { (self.value(0)) " " span.usual { @if let Some(usual) = self.values[1] { "usually " (self.unit.format(usual)) } } } }
     }
 
-    /// A tile: the value, its change and the previous value, and where they come from.
+    /// Renders a tile with the value, the change, the previous value and the source of the numbers.
     pub(crate) fn tile(&self, title: &str, source: Markup) -> Markup {
         html! {
             div.measure {
@@ -107,7 +107,8 @@ impl Measure {
         }
     }
 
-    /// The class of a change that matters. Percentages are of failures, so both they and durations are better if lower.
+    /// Returns the CSS class `better` or `worse` for a significant change. Percentages here are failure rates, so lower
+    /// is better for both percentages and durations.
     fn verdict(&self) -> Option<&'static str> {
         let [current, previous] = [self.values[0]?, self.values[1]?];
         let matters = match self.unit {
@@ -118,15 +119,15 @@ impl Measure {
         matters.then_some(if current > previous { "worse" } else { "better" })
     }
 
-    /// How the first value differs from the second, in words.
+    /// Formats the change from the previous value, such as `+50 %`, `−2.5 pp`, `175×` or `new`.
     pub(crate) fn change(&self) -> Option<String> {
         let [current, previous] = [self.values[0]?, self.values[1]?];
-        // A percentage of a percentage would be misread.
+        // A percentage changes by points, because a percentage of a percentage would be misread.
         let (change, unit) = match self.unit {
             Unit::Percent => (current - previous, "pp"),
             _ if current == previous => (0.0, "%"),
             _ if previous == 0.0 => return Some("new".to_owned()),
-            // Nobody can picture thousands of per cent.
+            // A factor is easier to read than thousands of per cent.
             _ if current / previous >= 10.0 => {
                 return Some(format!("{}×", grouped((current / previous).round() as u64)));
             }
@@ -144,13 +145,13 @@ impl Measure {
     }
 }
 
-/// How a value differs from that of the previous period, in words.
+/// Formats the change between the values of two periods.
 pub(crate) fn change(values: Periods<Option<f64>>, is_percentage: bool) -> Option<String> {
     Measure { unit: if is_percentage { Unit::Percent } else { Unit::Count }, values, links: Periods::default() }
         .change()
 }
 
-/// A part of a whole in per cent; 0 of nothing.
+/// Formats `part` as a percentage of `of`. Gives 0 % if `of` is 0.
 pub(crate) fn percent(part: u64, of: u64) -> String {
     Unit::Percent.format(if of == 0 { 0.0 } else { part as f64 / of as f64 * 100.0 })
 }

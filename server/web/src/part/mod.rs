@@ -1,5 +1,5 @@
-//! The components that views are built from. Each is server-rendered HTML or SVG that works without scripts; with
-//! scripts, time series charts show values and support dragging.
+//! The components that views are built from. Each is server-rendered HTML or SVG that works without scripts. With
+//! scripts, time series charts also show values and support dragging.
 pub(crate) mod alert;
 pub mod bars;
 pub mod block;

@@ -1,4 +1,4 @@
-//! The most frequent patterns among some messages, each with its count, trend, and first and last time.
+//! Renders the most frequent message patterns, each with a count, a trend, and the first and last time seen.
 mod read;
 
 use super::measure::{self, Measure, Unit};
@@ -12,10 +12,10 @@ use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_reports::number::{grouped, span};
 
-/// Points in a trend.
+/// The number of buckets that a trend aims for.
 const BUCKETS: i64 = 30;
 
-/// A table of up to `limit` patterns; `None` if no message matches.
+/// Renders a table of up to `limit` patterns. Returns `None` if no message matches.
 pub(crate) async fn table(
     request: &RequestContext,
     filter: &Filter,
@@ -48,14 +48,14 @@ pub(crate) async fn table(
     }))
 }
 
-/// The filter, limited to one pattern.
+/// Returns the text of `filter` with an added condition for one pattern.
 fn narrowed(filter: &Filter, pattern: &str) -> String {
     let term = Filter::equal(Table::Messages, "pattern", pattern);
     term.map_or_else(|_| filter.to_string(), |term| filter.clone().and(term).to_string())
 }
 
 fn masked(pattern: &str) -> Markup {
-    // The rest of a colour code has a digit, so it is masked.
+    // The rest of an ANSI colour code contains a digit and is already masked, so drop the escape in front too.
     let pattern = pattern.replace("\u{1b}[<*>", "<*>");
     html! {
         @if pattern.is_empty() { span.null { "(empty)" } }

@@ -1,4 +1,11 @@
 //! Pivots rows of time, name and value into chart series.
+//!
+//! ```text
+//! time   name  value               10:00  10:01
+//! 10:00  web   5          =>  web    5      7
+//! 10:00  db    1              db     1      0 or a gap, as `Missing` says
+//! 10:01  web   7
+//! ```
 use crate::part::chart::{Chart, Series, Shape};
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
@@ -7,7 +14,7 @@ use metlog_reports::chart::POINTS_MAX;
 use metlog_reports::range::Range;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Between times that are no buckets, a line is broken after this many times their usual distance.
+/// When the bucket length is unknown, a line breaks at a gap of more than this many times the median distance.
 const DISTANCES_MAX: i64 = 5;
 
 /// What a time without a row means.
@@ -26,19 +33,19 @@ pub struct Pivot<'p> {
     pub time: &'p str,
     /// The name column; without one, each value column is a series.
     pub name: Option<&'p str>,
-    /// The value columns.
+    /// The names of the columns that hold the numbers to plot.
     pub values: Vec<&'p str>,
-    /// Bucket length. 0 means that times are used as is, with none filled in between.
+    /// The length of a bucket. With 0, the times are used as they are, and no empty buckets are added.
     pub bucket_seconds: i64,
     /// What a bucket without a row means.
     pub missing: Missing,
 }
 
 impl Pivot<'_> {
-    /// A chart of the rows; the series with the largest sums come first. Every bucket of the range is in it.
+    /// Builds a chart with every bucket of the range. The series with the largest sums come first.
     ///
     /// # Errors
-    /// If a column is missing, or the first one does not hold times.
+    /// If a named column is missing from the rows.
     pub fn chart(&self, rows: &ResultSet, range: &Range) -> Result<Chart, ViewError> {
         self.chart_at(rows, range, None)
     }
@@ -48,7 +55,7 @@ impl Pivot<'_> {
         self.chart_at(rows, &request.range, Some(request.bucket_starts(self.bucket_seconds)))
     }
 
-    /// `starts` are those of the range's buckets, if they may be unevenly apart.
+    /// Builds the chart. `starts` lists the range's buckets if they may be unevenly spaced.
     fn chart_at(&self, rows: &ResultSet, range: &Range, starts: Option<Vec<i64>>) -> Result<Chart, ViewError> {
         let missing = |name: &str| ViewError::new(format!("the result has no column `{name}` to plot"));
         let position = |name: &str| rows.column(name).ok_or_else(|| missing(name));
@@ -82,7 +89,7 @@ impl Pivot<'_> {
         if self.name.is_some() {
             series.sort_by(|(a, _), (b, _)| b.total_cmp(a));
         } else {
-            // In query order.
+            // Keep the order of the query's columns.
             series.sort_by_key(|(_, series)| self.values.iter().position(|value| *value == series.name));
         }
         let series = series.into_iter().map(|(_, series)| series).collect();
@@ -90,20 +97,20 @@ impl Pivot<'_> {
         Ok(Chart { times, series, range: shown, ..Chart::default() })
     }
 
-    /// True if two rows are for the same point, so that the chart can show only one of them.
+    /// Returns true if two rows have the same time and name, in which case the chart can show only one.
     pub(crate) fn has_repeats(&self, rows: &ResultSet) -> bool {
         let [time, name] = [Some(self.time), self.name].map(|column| rows.column(column?));
         let mut points = BTreeSet::new();
         !rows.iter().all(|row| points.insert((time.and_then(|at| row[at].time()), name.map(|at| row[at].text()))))
     }
 
-    /// The value of the name column that a series was made from.
+    /// Returns the value of the name column that a series was made from, without the title of the value column.
     pub(crate) fn name_of<'s>(&self, series: &'s str) -> &'s str {
         let without = |title: &&str| series.strip_suffix(*title)?.strip_suffix(' ');
         self.values.iter().find_map(without).filter(|_| self.values.len() > 1).unwrap_or(series)
     }
 
-    /// The times that have a row, plus the rest of the range's buckets if they are known.
+    /// Returns the times that have a row, plus the range's other buckets if the bucket length is known.
     fn times(&self, found: &BTreeMap<String, BTreeMap<i64, f64>>, range: &Range, starts: Option<Vec<i64>>) -> Vec<i64> {
         let mut times: Vec<i64> = found.values().flat_map(BTreeMap::keys).copied().collect();
         times.sort_unstable();
@@ -123,8 +130,8 @@ impl Pivot<'_> {
     }
 }
 
-/// Makes a chart of a query's own times span the range, if there is one, and breaks its lines where rows are missing.
-/// `declared` is the length of its buckets, if the query tells it.
+/// Stretches a chart with arbitrary times over `range`, and breaks the lines where rows are missing. `declared` is the
+/// bucket length, if the query states one.
 pub(crate) fn spread(chart: &mut Chart, declared: Option<i64>, range: Option<&Range>) {
     let (Some(&first), Some(&last)) = (chart.times.first(), chart.times.last()) else { return };
     let start = range.map_or(first, |range| range.start.min(first));
@@ -134,7 +141,7 @@ pub(crate) fn spread(chart: &mut Chart, declared: Option<i64>, range: Option<&Ra
     times.extend(&chart.times);
     times.sort_unstable();
     times.dedup();
-    // A bar is only as wide as its bucket, so its gaps show by themselves.
+    // Only lines need explicit gaps. A bar is no wider than a bucket, so gaps between bars show anyway.
     if chart.shape == Shape::Line {
         for series in &mut chart.series {
             let value = |at| series.values.get(chart.times.binary_search(at).ok()?).copied().flatten();
@@ -144,7 +151,8 @@ pub(crate) fn spread(chart: &mut Chart, declared: Option<i64>, range: Option<&Ra
     }
 }
 
-/// Every bucket if the times are regular, and else a time in each gap.
+/// Returns the times to add so that lines break: every bucket if the times are regular, or else one time in each long
+/// gap.
 fn empty_times(times: &[i64], declared: Option<i64>, within: std::ops::Range<i64>) -> Vec<i64> {
     let mut gaps: Vec<i64> = bucket::gaps(times).collect();
     gaps.sort_unstable();

@@ -1,4 +1,5 @@
-//! The rows behind the result of a query that a user wrote: the table that it reads, under its condition.
+//! Draws the chart of a query that a user wrote, and links the chart to the underlying rows: the rows of the query's
+//! table that meet the query's condition.
 mod sql;
 
 pub(crate) use sql::in_explore;
@@ -22,7 +23,7 @@ use regex::Regex;
 use sql::Source;
 use std::sync::LazyLock;
 
-/// SQL that reads from the start of the bucket in which the range begins.
+/// Matches SQL that rounds `:from` down to the start of a bucket, so that the first bucket is complete.
 static FROM_WHOLE_BUCKET: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"(?i)>=?\s*(\w+_bucket|date_bin|date_trunc)\s*\([^,]*,\s*:from\b").expect("a constant pattern is valid")
 });
@@ -30,12 +31,12 @@ static FROM_WHOLE_BUCKET: LazyLock<Regex> = LazyLock::new(|| {
 /// The query that a chart is drawn from.
 pub(crate) struct Origin<'o> {
     pub(crate) request: &'o RequestContext,
-    /// With `:from`, `:to` and `:bucket` still in it.
+    /// The statement with `:from`, `:to` and `:bucket` not yet filled in.
     statement: &'o Statement,
     source: Option<Source>,
-    /// False if a chart spans only its rows, because the time range means nothing to the query.
+    /// False if the query ignores the time range, so that the chart should span only the times in the rows.
     pub(crate) spans_range: bool,
-    /// The alert to mark in a chart of the values that it compares.
+    /// The alert rule to mark on the chart, if the chart shows the values that the rule compares.
     pub(crate) rule: Option<&'o Rule>,
     pub(crate) style: Style,
 }
@@ -46,18 +47,19 @@ impl<'o> Origin<'o> {
         Origin { request, statement, source, spans_range: true, rule: None, style: Style::default() }
     }
 
-    /// The seconds between the times in the result of PromQL; `None` for SQL, where only the rows can tell.
+    /// Returns the step of a PromQL query in seconds. Returns `None` for SQL, where the step can only be seen in the
+    /// rows.
     pub(crate) fn step(&self) -> Option<i64> {
         (self.statement.language == Language::Promql).then(|| bucket_seconds(&self.request.range))
     }
 
-    /// The length in µs of the buckets that the query asks for, if these times can be theirs.
+    /// Returns the bucket length in µs that the query states, if `times` fit such buckets.
     pub(crate) fn declared(&self, times: &[i64]) -> Option<i64> {
         let of_sql = || bucket::declared(&fill(&self.statement.text, &of_range(&self.request.range)).sql, times);
         self.step().map(|seconds| seconds * 1_000_000).or_else(of_sql)
     }
 
-    /// Says which buckets of the result the time range cuts.
+    /// Renders a note if the time range leaves the result's first or last bucket incomplete.
     pub(crate) fn incomplete(&self, rows: &ResultSet) -> Markup {
         let column = columns_of(rows, is_time).first().copied();
         let mut times: Vec<i64> = rows.rows().filter_map(|row| row[column?].time()).collect();
@@ -67,7 +69,8 @@ impl<'o> Origin<'o> {
         block::incomplete(self.request, from, &times, seconds)
     }
 
-    /// Where the query begins to count, and the seconds of its buckets, if it is SQL with buckets of the time range.
+    /// Returns the time at which the query starts counting, and the bucket length in seconds. Returns `None` unless the
+    /// query is SQL that uses `:from` and states a bucket length.
     fn counting(&self, times: &[i64]) -> Option<(i64, i64)> {
         let sql = &self.statement.text;
         let length = self.declared(times).filter(|_| self.step().is_none() && names(sql).contains(&"from"))?;
@@ -75,12 +78,12 @@ impl<'o> Origin<'o> {
         Some((from, length / 1_000_000))
     }
 
-    /// The URL of the rows that have these values in columns of the result, if they can be told.
+    /// Returns the URL of the rows behind the given values of result columns, if the query's source is known.
     pub(crate) fn link(&self, values: &[(&str, &str)]) -> Option<String> {
         self.source.as_ref().map(|source| source.link(self.request, values))
     }
 
-    /// What the legend calls a series that `pivot` made.
+    /// Returns the legend's name for a series that `pivot` made.
     pub(crate) fn legend(&self, pivot: &Pivot<'_>, series: &str) -> String {
         self.style.name(series, |label| match self.statement.language {
             Language::Promql => promql_label(series, label),
@@ -88,13 +91,13 @@ impl<'o> Origin<'o> {
         })
     }
 
-    /// Shows a chart that `pivot` made. Where its rows cannot be told, it leads to the query in Explore.
+    /// Renders a chart that `pivot` made. If the underlying rows are unknown, the chart links to the query in Explore.
     pub(crate) fn show(&self, mut chart: Chart, pivot: &Pivot<'_>, rows: &ResultSet) -> Drawn {
         let range = &self.request.range;
         let declared = self.declared(&chart.times);
         let bucket = declared.unwrap_or_else(|| bucket::length("", &chart.times));
         let marks = self.rule.and_then(|rule| Marks::from_rows(rule, rows, (pivot.time, &pivot.values), bucket, range));
-        // A threshold is for each series, not for their sum.
+        // Do not stack the series, because the threshold applies to each series and not to the sum.
         if marks.is_some() && chart.series.len() > 1 {
             chart.shape = Shape::Line;
         }
@@ -124,7 +127,7 @@ impl<'o> Origin<'o> {
     }
 }
 
-/// True if a column is known to be a count or a sum, so that its series add up and no row means 0.
+/// Returns true if a column is known to be a count or a sum, so that series can be stacked and a missing row means 0.
 pub(crate) fn adds_up(rows: &ResultSet, column: &str) -> bool {
     rows.schema.field_with_name(column).is_ok_and(|column| Measure::of(column).adds_up)
 }

@@ -1,10 +1,10 @@
 //! A sparkline for a row or tile, with a text description.
 use maud::{Markup, html};
 
-/// Width and height in the drawing's own units.
+/// The width and height in `viewBox` units.
 const SIZE: (f64, f64) = (120.0, 24.0);
 
-/// A line of evenly spaced values, with gaps where they are not finite; `title` describes it.
+/// Draws evenly spaced values as a line, with gaps at values that are not finite. `title` is for screen readers.
 pub fn spark(values: &[f64], title: &str) -> Markup {
     let most = values.iter().copied().filter(|value| value.is_finite()).fold(0.0, f64::max);
     let step = SIZE.0 / values.len().saturating_sub(1).max(1) as f64;
@@ -18,7 +18,7 @@ pub fn spark(values: &[f64], title: &str) -> Markup {
         svg.spark viewBox=(format!("0 0 {} {}", SIZE.0, SIZE.1)) preserveAspectRatio="none" role="img" aria-label=(title) {
             @if points.len() > 1 { @for (start, line, end) in runs {
                 polygon.under points=(format!("{start:.1},{h} {line} {end:.1},{h}", h = SIZE.1)) {}
-                // The last step makes a single point visible.
+                // The final `h.5` draws a short dash, so that a single point is visible.
                 path.line d={ "M" (line) "h.5" } {}
             } }
         }

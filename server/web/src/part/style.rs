@@ -1,4 +1,4 @@
-//! What a report says about the look of its values: their unit, the names of its series, and thresholds.
+//! Applies a report's display settings (unit, legend and thresholds) to values, and renders big numbers.
 use super::measure::{Periods, change};
 use super::spark::spark;
 use crate::cell::{Cell, time};
@@ -11,31 +11,32 @@ pub(crate) use metlog_reports::report::Summary;
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
 
-/// A latest value is out of date once it is this many buckets old, and older than senders of metrics usually wait.
+/// A latest value is stale once older than both `BUCKETS_MAX` buckets and `AGE_MIN`, which exceeds the usual interval
+/// between a sender's metrics.
 const BUCKETS_MAX: i64 = 3;
 const AGE_MIN: Micros = 120_000_000;
-/// A longer big number gets smaller type, to fit a narrow panel.
+/// A big number with more characters gets a smaller font, to fit a narrow panel.
 const BIG_CHARACTERS_MAX: usize = 11;
 
 static PLACEHOLDER: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\{\{\s*([^{}]*?)\s*\}\}").expect("a constant pattern is valid"));
-/// A label in the name of a series of PromQL. A quoted name on its own is the metric's.
+/// Matches a label in the name of a PromQL series. A quoted string without a label name is the metric's name.
 static LABEL: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r#"[{ ](?:(\w+|"(?:[^"\\]|\\.)*")=)?("(?:[^"\\]|\\.)*")"#).expect("a constant pattern is valid")
 });
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Style {
-    /// May be empty.
+    /// The unit of the values, or empty for none.
     pub(crate) unit: String,
-    /// The name of each series, with placeholders such as `{{job}}`; empty for its own.
+    /// A template for the names of series, with placeholders such as `{{job}}`. If empty, series keep their own names.
     pub(crate) legend: String,
     pub(crate) warning: Option<f64>,
-    /// If it is below `warning`, low values are bad.
+    /// If this is below `warning`, low values are bad instead of high ones.
     pub(crate) critical: Option<f64>,
 }
 
-/// A threshold, with its class in the style sheet and its name.
+/// A threshold's value, CSS class and name.
 pub(crate) type Level = (f64, &'static str, &'static str);
 
 impl Style {
@@ -48,17 +49,17 @@ impl Style {
         }
     }
 
-    /// The same with a unit, unless it has one.
+    /// Returns a copy that has `unit` if the style has no unit yet.
     pub(crate) fn or_unit(&self, unit: &str) -> Style {
         Style { unit: if self.unit.is_empty() { unit } else { self.unit.as_str() }.to_owned(), ..self.clone() }
     }
 
-    /// A value with its unit.
+    /// Formats a value with the unit, or a dash for no value.
     pub(crate) fn format(&self, value: Option<f64>) -> String {
         value.map_or_else(|| "–".to_owned(), |value| with_unit(value, &self.unit))
     }
 
-    /// What a big number says of the previous period.
+    /// Renders the change and the previous value, which appear below a big number.
     pub(crate) fn comparison(&self, values: Periods<Option<f64>>) -> Markup {
         html! { span.note.previous {
             @if let Some(change) = change(values, self.unit == "%") { b { (change) } ", " }
@@ -66,8 +67,8 @@ impl Style {
         } }
     }
 
-    /// The big number that stands for a line, if that has any value. `bucket` is the distance of its points in µs,
-    /// and `end` is that of the time range.
+    /// Summarizes a series as one big number, or returns `None` if the series has no values. `bucket` is the distance
+    /// between points in µs, and `end` is the end of the time range.
     pub(crate) fn summary(
         &self,
         summary: Summary,
@@ -94,10 +95,10 @@ impl Style {
         Some(self.tile(name, value, html! { span.note { (note) } (spark(&course, "Its course over the time range")) }))
     }
 
-    /// A big number.
+    /// Renders a big number, coloured by the threshold that the value has reached.
     pub(crate) fn tile(&self, name: &str, value: Option<f64>, below: Markup) -> Markup {
         let level = value.and_then(|value| self.level_of(value));
-        // That is PromQL's name for a series without labels.
+        // PromQL calls a series without labels `{}`.
         let name = if name == "{}" { "value" } else { name };
         let shown = self.format(value);
         let is_long = shown.chars().count() > BIG_CHARACTERS_MAX;
@@ -105,19 +106,20 @@ impl Style {
         tile_around(name, level, html! { strong class=[class] title=[value] data-long[is_long] { (shown) } }, below)
     }
 
-    /// Its thresholds, the worse first.
+    /// Returns the thresholds, critical first.
     pub(crate) fn levels(&self) -> Vec<Level> {
         let all = [(self.critical, "bad", "critical"), (self.warning, "warn", "warning")];
         all.into_iter().filter_map(|(value, class, name)| Some((value?, class, name))).collect()
     }
 
-    /// The worst threshold that a value has reached.
+    /// Returns the worst threshold that a value has reached.
     pub(crate) fn level_of(&self, value: f64) -> Option<Level> {
         let is_downward = self.critical.zip(self.warning).is_some_and(|(critical, warning)| critical < warning);
         self.levels().into_iter().find(|(level, ..)| if is_downward { value <= *level } else { value >= *level })
     }
 
-    /// The name in the legend for a series, whose placeholders `label` fills in. `{{series}}` is its own name.
+    /// Fills in the legend template for a series. `label` looks up a placeholder, and `{{series}}` gives the series'
+    /// own name.
     pub(crate) fn name(&self, series: &str, label: impl Fn(&str) -> Option<String>) -> String {
         let fill = |found: &Captures<'_>| {
             label(&found[1]).or_else(|| (&found[1] == "series").then(|| series.to_owned())).unwrap_or_default()
@@ -133,7 +135,7 @@ pub(crate) fn temporal_tile(name: &str, value: &Cell, below: Markup) -> Markup {
     tile_around(name, None, shown, below)
 }
 
-/// The tile that holds a `value`, with a badge for the threshold that the value has reached.
+/// Renders the tile around `value`, with a badge for the threshold that the value has reached.
 fn tile_around(name: &str, level: Option<Level>, value: Markup, below: Markup) -> Markup {
     html! { div.measure.big {
         span.note {
@@ -150,7 +152,7 @@ pub(crate) fn temporal_comparison(earlier: &Cell) -> Markup {
     html! { span.note.previous { @if *earlier == Cell::Null { "no earlier data" } @else { "was " (earlier.show()) } } }
 }
 
-/// The value of a label in a name such as `up{job="node"}`.
+/// Returns the value of a label in a series name such as `up{job="node"}`.
 pub(crate) fn promql_label(series: &str, wanted: &str) -> Option<String> {
     let unquoted = |text: &str| serde_json::from_str(text).unwrap_or_else(|_| text.trim_matches('"').to_owned());
     let metric = series.split('{').next().filter(|metric| wanted == "__name__" && !metric.is_empty());

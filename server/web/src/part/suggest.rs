@@ -16,12 +16,12 @@ const BARS_MAX: usize = 20;
 /// Maximum distinct names drawn as lines; more would be unreadable.
 const LINES_MAX: usize = 30;
 
-/// A chart, and how much of its result it shows.
+/// A rendered chart, and how much of the query's result the chart shows.
 pub(crate) struct Drawn {
     pub(crate) markup: Markup,
     pub(super) columns: Vec<String>,
     pub(crate) has_all_rows: bool,
-    /// True if it has the marks of an alert.
+    /// True if the chart has the marks of an alert.
     pub(crate) is_marked: bool,
 }
 
@@ -30,7 +30,7 @@ impl Drawn {
         Drawn { markup, columns: columns.into_iter().map(str::to_owned).collect(), has_all_rows, is_marked: false }
     }
 
-    /// The columns of the result that it leaves out.
+    /// Returns the columns of the result that the chart does not show.
     pub(crate) fn left_out<'r>(&self, rows: &'r ResultSet) -> Vec<&'r str> {
         let mut names = columns_of(rows, |_| true);
         names.retain(|name| self.columns.iter().all(|drawn| drawn != name));
@@ -38,12 +38,12 @@ impl Drawn {
     }
 }
 
-/// The chart that suits a result, if any.
+/// Renders the chart that suits a result, if any does.
 pub fn suggest(rows: &ResultSet, range: &Range) -> Option<Markup> {
     suggested(rows, range, None).map(|drawn| drawn.markup)
 }
 
-/// The chart that suits a result, if any, with links to the rows behind it.
+/// Like [`suggest`], with links to the rows behind the chart.
 pub(crate) fn suggest_for(rows: &ResultSet, origin: &Origin<'_>) -> Option<Drawn> {
     let range = &origin.request.range;
     let Some(step) = origin.step() else { return suggested(rows, range, Some(origin)) };
@@ -59,7 +59,7 @@ pub(crate) fn suggest_for(rows: &ResultSet, origin: &Origin<'_>) -> Option<Drawn
     Some(origin.show(Chart { caption: "Values over time".to_owned(), ..chart }, &pivot, rows))
 }
 
-/// The names of the columns of some types.
+/// Returns the names of the columns whose type `is_wanted` accepts.
 pub(crate) fn columns_of(rows: &ResultSet, is_wanted: fn(&DataType) -> bool) -> Vec<&str> {
     let wanted = rows.schema.fields().iter().filter(|field| is_wanted(field.data_type()));
     wanted.map(|field| field.name().as_str()).collect()
@@ -100,12 +100,12 @@ fn lines(
 ) -> Option<Drawn> {
     let is_integer =
         numbers.len() == 1 && rows.schema.field_with_name(numbers[0]).is_ok_and(|field| field.data_type().is_integer());
-    // A rule does not take a missing row for 0, so its chart must not.
+    // An alert rule does not treat a missing row as 0, so the rule's chart must not either.
     let is_count = is_integer && origin.is_none_or(|origin| origin.rule.is_none() && adds_up(rows, numbers[0]));
     let missing = if is_count && name.is_some() { Missing::Zero } else { Missing::Gap };
     let pivot = Pivot { time, name, values: numbers.to_vec(), bucket_seconds: 0, missing };
     let mut chart = pivot.chart(rows, range).ok()?;
-    // One bucket among empty ones is a chart, but one time alone is not.
+    // A single time makes a chart only if the query has buckets, because the empty buckets then fill the range.
     let least = if origin.is_some_and(|origin| origin.spans_range && origin.declared(&[]).is_some()) { 1 } else { 2 };
     if chart.series.len() > LINES_MAX || chart.times.len() < least || pivot.has_repeats(rows) {
         return None;

@@ -9,24 +9,24 @@ use arrow::datatypes::{DataType, Field};
 use maud::{Markup, html};
 use metlog_engine::trace::TraceId;
 
-/// How a table is drawn.
+/// A builder for the HTML table of a result.
 pub struct Table<'r> {
     rows: &'r ResultSet,
     caption: String,
     rows_max: usize,
     link: Option<Box<Link<'r>>>,
-    /// A unit, and the columns that have it.
+    /// A unit, and the names of the columns whose headings show the unit.
     unit: (&'r str, &'r [String]),
 }
 
-/// A cell's link target, given its column name and row.
+/// Returns the URL that a cell links to, given the column's name and the row.
 type Link<'r> = dyn Fn(&str, &[Cell]) -> Option<String> + Send + Sync + 'r;
 
 /// The default row limit for a table in a page.
 pub const ROWS_MAX: usize = 500;
 
 impl<'r> Table<'r> {
-    /// A table of all columns. The caption is for users who cannot see it.
+    /// Creates a table of all columns. The caption is for screen readers.
     pub fn new(rows: &'r ResultSet, caption: impl Into<String>) -> Table<'r> {
         Table { rows, caption: caption.into(), rows_max: ROWS_MAX, link: None, unit: ("", &[]) }
     }
@@ -37,7 +37,7 @@ impl<'r> Table<'r> {
         self
     }
 
-    /// Adds a unit, unless it is empty, to the headings of these columns.
+    /// Adds a unit to the headings of the named columns. An empty unit adds nothing.
     pub(crate) fn unit(mut self, unit: &'r str, columns: &'r [String]) -> Table<'r> {
         self.unit = (unit, if unit.is_empty() { &[] } else { columns });
         self
@@ -49,7 +49,7 @@ impl<'r> Table<'r> {
         self
     }
 
-    /// The table, or a notice if it is empty.
+    /// Renders the table, or a notice if there are no rows.
     pub fn show(&self) -> Markup {
         let fields = self.rows.schema.fields();
         let count = self.rows.len();
@@ -94,14 +94,14 @@ impl<'r> Table<'r> {
     }
 }
 
-/// The URL of the trace that a cell of a column called `trace_id` names.
+/// Returns the URL of a trace, if the cell holds a valid ID in a column called `trace_id`.
 pub(crate) fn trace_link(column: &str, cell: &Cell) -> Option<String> {
     let Cell::Text(text) = cell else { return None };
     let id = (column == "trace_id").then(|| TraceId::parse(text))??;
     Some(format!("/traces/{}", id.short()))
 }
 
-/// A type as `schemas/tables.md` names it.
+/// Returns the name of a type as written in `schemas/tables.md`.
 pub fn kind(kind: &DataType) -> String {
     match kind {
         DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View => "string".to_owned(),

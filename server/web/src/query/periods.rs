@@ -1,10 +1,11 @@
-//! The SQL that reads the same from several time ranges.
+//! Writes SQL that runs the same query over several time ranges.
 use metlog_reports::range::Range;
 
-/// A query over each range, with the range's position as the first column. `select` is given the condition on time.
+/// Returns the union of one query for each range, with the range's index as a first column `period`. `select` receives
+/// the condition on time.
 ///
-/// One aggregate with a flag for the period would be shorter. But that flag changes with the clock, so neither cached
-/// aggregates nor rollups could serve it.
+/// One aggregate with a flag for the period would be shorter. However, the flag's expression would change with the
+/// clock, so neither cached aggregates nor rollups could serve the query.
 pub(crate) fn over(ranges: &[Range], select: impl Fn(&str) -> String) -> String {
     let each = ranges.iter().enumerate();
     let each =

@@ -1,12 +1,12 @@
-//! Reads a result's rows into structs, whose fields are named like its columns.
+//! Deserializes a result's rows into structs whose fields are named after the columns.
 use super::{ResultSet, ViewError};
 use crate::cell::Cell;
 use serde::de::value::{Error, MapDeserializer};
 use serde::de::{DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
 
 impl ResultSet {
-    /// Its rows as structs. A time is an `i64` of µs. Null is empty as a `String` and 0 as a count, which is a `u64`;
-    /// otherwise it needs an `Option`.
+    /// Deserializes each row into a struct. A time becomes an `i64` in µs. Null becomes an empty `String` or a `u64` of
+    /// 0, and any other nullable field must be an `Option`.
     pub(crate) fn parse<T: DeserializeOwned>(&self) -> Result<Vec<T>, ViewError> {
         let parse = |cells: Vec<Cell>| {
             let names = self.schema.fields().iter().map(|field| field.name().as_str());
@@ -16,18 +16,18 @@ impl ResultSet {
         rows.map_err(|error| ViewError::new(format!("A query's result is not as expected: {error}")))
     }
 
-    /// The numbers that each row has in some columns, for those whose names a user has chosen.
+    /// Returns each row's numbers in the named columns. Use this instead of `parse` when the user chooses the names.
     pub(crate) fn numbers(&self, names: &[String]) -> Vec<Vec<Option<f64>>> {
         let columns = Vec::from_iter(names.iter().map(|name| self.column(name)));
         self.iter().map(|row| columns.iter().map(|&at| row[at?].number()).collect()).collect()
     }
 
-    /// The values of its first column.
+    /// Returns the values of the first column as text.
     pub(crate) fn texts(&self) -> Vec<String> {
         self.iter().filter_map(|row| row.first().map(Cell::text)).collect()
     }
 
-    /// The value of a query with one row and one column, unless it is null.
+    /// Returns the number in the first row and column, or `None` if there is no number.
     pub(crate) fn number(&self) -> Option<f64> {
         self.iter().next()?.first()?.number()
     }

@@ -11,7 +11,7 @@ use metlog_reports::range::{CALENDAR, Micros, QUICK, Zone, moment_in};
 
 const DEPLOYS_RANGE_MAX: Micros = 7 * 24 * metlog_model::time::HOUR;
 
-/// Scripts and styles.
+/// Renders the `<head>` element, with the title, scripts and styles.
 pub(crate) fn head(
     request: &RequestContext,
     title: &str,
@@ -38,12 +38,12 @@ pub(crate) fn head(
     }
 }
 
-/// `utc`, the name of a zone, or `local` while only the browser knows which that is.
+/// Returns `utc`, the name of a zone, or `local` if only the browser knows the zone so far.
 fn zone_name(request: &RequestContext) -> &str {
     request.get("zone").filter(|_| request.zone == Zone::Local).unwrap_or(Zone::Utc.name())
 }
 
-/// Everything before the first part.
+/// Renders the start of the body, up to the first part: the navigation bar, the heading and any errors in the URL.
 pub(crate) fn open(request: &RequestContext, title: &str) -> Markup {
     let overview = if view::services::home(request).is_some() { view::overview::PATH } else { "/" };
     let bar = html! {
@@ -66,23 +66,23 @@ pub(crate) fn open(request: &RequestContext, title: &str) -> Markup {
             p.banner.bad role="alert" { "Time range: " (visible_plain(why)) ". Showing the last hour." }
         }
     };
-    // `main` is left open: the parts follow.
+    // `main` is left open, because the parts are streamed after this.
     maud::PreEscaped(format!("<body>{}<main id=\"main\" tabindex=\"-1\">{}", bar.into_string(), top.into_string()))
 }
 
-/// Tells charts where to ask for the deploys to mark. Finding them reads every span and message of two periods, which a
-/// chart of a long range, served by rollups, would not.
+/// Renders the URL from which charts fetch the deploys to mark. Long ranges get no marks, because finding deploys reads
+/// every span and message of two periods, while the charts themselves come from rollups.
 fn deploys_address(request: &RequestContext) -> Markup {
     let chosen = request.all("service").flat_map(view::reports::fields::chosen);
     let services: Vec<(&str, &str)> = chosen.map(|service| ("service", service)).collect();
-    // A search of traces is run again and again, and reads far less than that.
+    // Trace searches get no marks, because users repeat them often and they read far less than finding deploys does.
     let has_marks = request.site.pool.is_some() && request.path != "/traces";
     html! { @if has_marks && request.range.end - request.range.start <= DEPLOYS_RANGE_MAX {
         span hidden data-deploys-at=(request.link_with_range(view::services::DEPLOYS, &services)) {}
     } }
 }
 
-/// The logo next to the name, as in the icon: bars that are all accounted for.
+/// Renders the logo, which has the same three bars as the icon.
 pub(crate) fn mark() -> Markup {
     html! {
         svg.mark viewBox="0 0 16 16" aria-hidden="true" {
@@ -93,7 +93,7 @@ pub(crate) fn mark() -> Markup {
     }
 }
 
-/// The current user, if users are distinguished, and a logout control if they have a session.
+/// Renders the user's name if the request has a user, and a logout button if the user has a session.
 fn user(request: &RequestContext) -> Markup {
     html! {
         @if let Some(name) = request.rights.user() {
@@ -119,7 +119,7 @@ fn seen(request: &RequestContext) -> String {
     }
 }
 
-/// The time range in words, with each end that does not move as a time in the reader's zone.
+/// Renders the time range in words. An absolute end is shown as a time in the user's zone.
 pub(crate) fn range_title(request: &RequestContext) -> Markup {
     let range = &request.range;
     let calendar = request.calendar();
@@ -131,7 +131,8 @@ pub(crate) fn range_title(request: &RequestContext) -> Markup {
     }
 }
 
-/// An end of the range as it was typed, unless that was a number since 1970, or a time in another zone.
+/// Returns the text for one end of the range in the picker. The typed text is kept, except that a number since 1970 or
+/// a time in another zone is reformatted.
 fn editable(request: &RequestContext, typed: &str, at: Micros) -> String {
     let calendar = request.calendar();
     let local = calendar.readable(at);
@@ -143,7 +144,8 @@ fn editable(request: &RequestContext, typed: &str, at: Micros) -> String {
     if typed.trim().parse::<u64>().is_ok() { iso(at) } else { visible_plain(typed) }
 }
 
-/// The parameter with which this view turns its pages. In a report, the same name could be one of its own.
+/// Returns the name of this view's paging parameter. The path decides, because a report could have a parameter of the
+/// same name.
 fn paging(request: &RequestContext) -> Option<&'static str> {
     match request.path.as_str() {
         "/messages" => Some("skip"),
@@ -152,9 +154,9 @@ fn paging(request: &RequestContext) -> Option<&'static str> {
     }
 }
 
-/// Range and zone. A form, so that it works without a script.
+/// Renders the controls for the time range and zone. The picker is a form, so that it works without scripts.
 fn picker(request: &RequestContext) -> Markup {
-    // Another range begins with its first page of rows.
+    // Changing the range returns to the first page of rows.
     let is_replaced = |key: &str| matches!(key, "from" | "to") || Some(key) == paging(request);
     let quick = |from: &str, to: &str, label: &str| {
         let mut changes = vec![("from", from), ("to", if to == "now" { "" } else { to })];

@@ -4,20 +4,20 @@ use crate::text::visible;
 use crate::view::layout::mark;
 use maud::{DOCTYPE, Markup, html};
 
-/// What the page may do: show its style and its icon, and post to this server.
+/// The login page's content security policy, which allows only the style sheet, the icon, and posting to this server.
 pub const LOGIN_POLICY: &str = "default-src 'none'; style-src 'self'; img-src 'self' data:; form-action 'self'; base-uri 'none'; \
      frame-ancestors 'none'";
 
 /// A notice shown above the form.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Notice<'n> {
-    /// Something went wrong.
+    /// An error, such as a wrong password.
     Fault(&'n str),
-    /// An informational note.
+    /// Information that is not an error, such as that the session has expired.
     Note(&'n str),
 }
 
-/// The form. `next` is the path on this server to go to afterwards; `user` is the prefilled name.
+/// Renders the login page. `next` is the path on this server to go to afterwards, and `user` is the prefilled name.
 pub fn login_page(next: &str, user: &str, notice: Option<Notice<'_>>) -> Markup {
     html! {
         (DOCTYPE)

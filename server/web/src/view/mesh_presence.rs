@@ -1,4 +1,4 @@
-//! Whether there is a mesh, which decides whether the navigation has an entry for it.
+//! Detects whether a mesh is running, which decides whether the navigation has a Mesh entry.
 use crate::request::RequestContext;
 use metlog_engine::output::MaybePartial;
 use metlog_engine::{Permissions, Query};
@@ -6,10 +6,10 @@ use metlog_model::time::HOUR;
 use metlog_reports::range::timestamp;
 use std::time::Duration;
 
-/// How long a page waits to learn whether there is a mesh. A later answer serves the next page.
+/// How long a page waits for the check. An answer that comes later is used for the next page.
 const MESH_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// Finds out whether probers have reported in the last day, unless that was done a moment ago.
+/// Checks whether probers have reported in the last day, unless a check was started recently.
 pub(super) async fn look_for_mesh(request: &RequestContext) {
     let watch = request.site.watch.clone();
     let Some(pool) = request.site.pool.clone() else { return };
@@ -17,7 +17,8 @@ pub(super) async fn look_for_mesh(request: &RequestContext) {
         return;
     }
     let now = request.now;
-    // Hours that had no probes are not read again. On a bucket, a recent range takes two listings, and any other six.
+    // Skip the hours that are known to have no probes. In an object store, a recent range takes two listings, and any
+    // other range takes six.
     let since = watch.mesh_absent_at().map_or(i64::MIN, |at| at - HOUR).max(now - 24 * HOUR);
     let sql = format!(
         "select timestamp from pings where timestamp between {} and {} limit 1",
@@ -26,7 +27,7 @@ pub(super) async fn look_for_mesh(request: &RequestContext) {
     );
     let looking = tokio::spawn(async move {
         let found = pool.query(Query::batches(sql, &Permissions::everything())).await;
-        // While the store cannot be read, the entry stays as it is.
+        // If the store cannot be read, keep the previous answer.
         if let Ok(found) = found.and_then(MaybePartial::complete) {
             watch.set_has_mesh(found.batches.iter().any(|batch| batch.num_rows() > 0), now);
         }

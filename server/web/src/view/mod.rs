@@ -21,7 +21,7 @@ mod traces;
 
 use route::Route;
 
-/// The routes of all views.
+/// Returns the routes of all views.
 pub(crate) fn routes() -> Vec<Route> {
     let views = [
         overview::routes,

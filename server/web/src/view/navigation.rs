@@ -1,8 +1,7 @@
-//! The navigation: an entry for each main view, and tabs for the views that share one.
+//! The navigation bar, with an entry for each main view, and the tabs of views that share an entry.
 use crate::request::RequestContext;
 use maud::{Markup, html};
 
-/// A link to a view.
 struct Link {
     title: &'static str,
     path: &'static str,
@@ -32,7 +31,7 @@ fn is_under(path: &str, view: &str) -> bool {
     path == view || (view != "/" && path.strip_prefix(view).is_some_and(|rest| rest.starts_with('/')))
 }
 
-/// The path of the entry that a page belongs to, or one below it.
+/// Maps the path of a page that has no entry of its own to the entry that should be highlighted.
 fn entry_of(path: &str) -> &str {
     match path {
         "/live" => LOGS.path,
@@ -41,7 +40,8 @@ fn entry_of(path: &str) -> &str {
     }
 }
 
-/// `overview` is the path of the overview, which is not `/` for a user who lands on a service.
+/// Renders the navigation bar's entries. `overview` is the overview's path, which is not `/` for a user whose home page
+/// is a service.
 pub(super) fn entries(request: &RequestContext, overview: &str) -> Markup {
     let here = entry_of(&request.path);
     let has_mesh = is_under(here, MESH.path) || (request.site.watch.has_mesh() && !request.rights.is_restricted());

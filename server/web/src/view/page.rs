@@ -1,7 +1,7 @@
-//! A page: a sequence of parts, each sent as soon as it and all earlier ones are ready.
+//! Streams a page as a sequence of parts. Each part is sent as soon as that part and all earlier parts are ready.
 //!
-//! Browsers render incrementally, so the frame appears immediately and needs no script to fill it. All parts are built
-//! concurrently. When the user leaves, unfinished parts are dropped, which cancels their queries.
+//! Browsers render incrementally, so the frame appears at once, and no script is needed to fill in the parts. All parts
+//! are built concurrently. When the user leaves, unfinished parts are dropped, which cancels their queries.
 use crate::part::block;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -20,7 +20,7 @@ const CARD_END: &str = "</section>";
 pub struct Page {
     request: RequestContext,
     title: String,
-    /// The heading, if it differs from the title.
+    /// The heading, if different from the title.
     section: Option<&'static str>,
     status: StatusCode,
     scripts: Vec<&'static str>,
@@ -37,7 +37,7 @@ enum Part {
 }
 
 impl RequestContext {
-    /// A page for this request.
+    /// Starts an empty page for this request.
     pub fn page(&self, title: impl Into<String>) -> Page {
         let request = self.clone();
         let title = title.into();
@@ -52,13 +52,14 @@ impl Page {
         self.status = status;
     }
 
-    /// Heads the page with the name of its section, so that the section's tabs stay in one place beside the heading.
+    /// Uses the section's name as the heading, so that the tabs beside the heading stay in place across the section's
+    /// pages.
     pub(crate) fn in_section(mut self, name: &'static str) -> Page {
         self.section = Some(name);
         self
     }
 
-    /// Adds a module that this page needs besides the frame's, by asset name.
+    /// Adds a script that this page needs besides the common ones. `name` is the name of an asset.
     pub fn script(&mut self, name: &'static str) {
         self.scripts.push(name);
     }
@@ -73,12 +74,13 @@ impl Page {
         self.push(markup.into_string());
     }
 
-    /// Starts a row of side-by-side parts, until [`Page::end`]; `class` is a style sheet class such as `grid`.
+    /// Opens a container for side-by-side parts, which lasts until [`Page::end`]. `class` is a CSS class such as
+    /// `grid`.
     pub fn begin(&mut self, class: &'static str) {
         self.push(format!("<div class=\"{class}\">"));
     }
 
-    /// Ends what [`Page::begin`] began.
+    /// Closes the container that [`Page::begin`] opened.
     pub fn end(&mut self) {
         self.push("</div>".to_owned());
     }
@@ -88,12 +90,12 @@ impl Page {
         self.parts.push(Part::Later(part.map(Markup::into_string).boxed()));
     }
 
-    /// Adds a titled part that needs a query. Errors are shown in its place.
+    /// Adds a titled card whose content needs a query. If the query fails, the card shows the error.
     pub fn later(&mut self, title: &str, part: impl Future<Output = Result<Markup, ViewError>> + Send + 'static) {
         self.card(title, html! {}, part);
     }
 
-    /// Adds such a part with extra content next to the title.
+    /// Like [`Page::later`], with extra content beside the title.
     pub fn card(
         &mut self,
         title: &str,
@@ -110,7 +112,7 @@ impl Page {
         self.parts.push(Part::Later(body.boxed()));
     }
 
-    /// Like [`Page::later`], but the card is left out if its part is blank, and no rows were missing.
+    /// Like [`Page::later`], but omits the card if the content is blank and no rows were missing.
     pub(crate) fn if_any(
         &mut self,
         title: &'static str,
@@ -122,7 +124,8 @@ impl Page {
         }));
     }
 
-    /// Adds to the last card if that turns out to be empty. The card is shown without waiting for it.
+    /// Appends `more` to the last card if that card shows the notice for an empty result. The notice is sent without
+    /// waiting for `more`.
     pub(crate) fn if_empty(&mut self, more: impl Future<Output = Markup> + Send + 'static) {
         let Some(Part::Later(card)) = self.parts.last_mut() else { return };
         let whole = std::mem::replace(card, ready(String::new()).boxed()).shared();
@@ -131,7 +134,8 @@ impl Page {
         self.parts.push(Part::Later(rest.map(|text| text + CARD_END).boxed()));
     }
 
-    /// Adds a part streamed in chunks into the element with this id. It starts once earlier parts have been sent.
+    /// Adds a part that is streamed in chunks into an element with this ID. The stream starts once all earlier parts
+    /// are sent.
     pub fn stream(&mut self, id: &'static str, pieces: BoxStream<'static, String>) {
         self.push(format!("<section id=\"{id}\">"));
         self.parts.push(Part::Stream(pieces));
@@ -176,7 +180,7 @@ impl IntoResponse for Page {
     }
 }
 
-/// A title as a URL slug.
+/// Converts a title into an element ID, for use as a URL fragment.
 fn slug(title: &str) -> String {
     let plain = title.chars().map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' });
     plain.collect::<String>().trim_matches('-').to_owned()

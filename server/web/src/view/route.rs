@@ -1,4 +1,5 @@
-//! A view's routes as data: the router is built from the same list that the test of restricted readers must cover.
+//! Describes routes as data, so that the router is built from the same list that the tests of restricted users must
+//! cover.
 use crate::site::Site;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
@@ -21,7 +22,7 @@ impl Route {
         Route { method: "POST", path, handler: post(handler) }
     }
 
-    /// Replaces the default limit of a request's body.
+    /// Replaces the default size limit for the request's body.
     pub(crate) fn with_body_limit(self, bytes: usize) -> Route {
         Route { method: self.method, path: self.path, handler: self.handler.layer(DefaultBodyLimit::max(bytes)) }
     }

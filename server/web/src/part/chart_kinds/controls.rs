@@ -1,5 +1,7 @@
-//! The controls for a chart's description, on its own page and in a report's form. They show the keys as they were
-//! typed, so a mistake loses nothing. `charts.css` hides those that the other choices make pointless.
+//! The form controls that edit a chart's description, on the chart's own page and in a report's form.
+//!
+//! The controls show the keys as typed, so a mistake loses no input. `charts.css` hides any control that the other
+//! choices make irrelevant.
 use crate::part::save::described::borrowed;
 use crate::part::search::typed;
 use crate::request::RequestContext;
@@ -21,7 +23,7 @@ const INTERVALS: [(&str, &str); 8] = [
     ("1mo", "month"),
 ];
 
-/// The kinds that Logs and Traces offer, and their titles.
+/// The kinds of charts that the Logs and Traces pages offer, each with a title.
 pub(crate) const KINDS: [(&str, &str); 5] = [
     ("measure", "Measure"),
     ("ratio", "Ratio"),
@@ -30,19 +32,19 @@ pub(crate) const KINDS: [(&str, &str); 5] = [
     ("retention", "Retention"),
 ];
 
-/// Keeps the time range and zone when a form is sent.
+/// Renders hidden inputs that keep the time range and zone when a form is submitted.
 pub(crate) fn frame(request: &RequestContext) -> Markup {
     html! { @for key in ["from", "to", "zone"] {
         @if let Some(value) = request.get(key) { input type="hidden" name=(key) value=(value); }
     } }
 }
 
-/// The controls of the kind that the keys name. Their names begin with `prefix`.
+/// Renders the controls for the kind of chart in `keys`. Every input's name begins with `prefix`.
 pub(crate) fn show(keys: &Keys, prefix: &str) -> Markup {
     let controls = Controls { keys, prefix, source: Source::from_keys(keys).unwrap_or(Source::Logs) };
     html! { div.chart-controls {
         input type="hidden" name={ (prefix) "kind" } value=(keys.kind());
-        // On a chart's own page, the path says this.
+        // On a chart's own page, the URL's path determines the source.
         @if !prefix.is_empty() { input type="hidden" name={ (prefix) "of" } value=(controls.source.name()); }
         (typed::marker(keys.table()))
         @match keys.kind() {
@@ -66,7 +68,7 @@ struct Controls<'c> {
     source: Source,
 }
 
-/// What a box completes.
+/// The kind of input that a text box takes, which selects the completions.
 #[derive(Clone, Copy, PartialEq)]
 enum Takes {
     Text,
@@ -79,14 +81,15 @@ impl Controls<'_> {
         self.search_line("filter", self.source.name())
     }
 
-    /// The search among some kind of rows. A chart's own page has that in its query bar.
+    /// Renders the search box in a report's form. A chart's own page uses the query bar instead.
     fn search_line(&self, key: &str, rows: &str) -> Markup {
         html! { @if !self.prefix.is_empty() {
             div.line { (self.input("Filter", key, Takes::Search, &format!("all {rows}"))) }
         } }
     }
 
-    /// The controls of one measure. Counters have only their count, so a ratio of them has no choice to offer.
+    /// Renders the controls of one measure. Counters support only a count, so a ratio of counters gets no such
+    /// controls.
     fn measure(&self, at: usize, offered: &Choices<'_>) -> Markup {
         let [key, field, _] = MEASURE_KEYS[at];
         let label = if at == 0 { "Measure".to_owned() } else { format!("Measure {}", at + 1) };
@@ -97,10 +100,10 @@ impl Controls<'_> {
         } }
     }
 
-    /// A line for each measure, and the choice of two to divide.
+    /// Renders a line for each measure, and a menu for dividing one measure by another.
     fn measures(&self) -> Markup {
         let offered = if self.source == Source::Counters { &MEASURES[..1] } else { &MEASURES[..] };
-        // Pairs of the first measures come first.
+        // List the pairs of the earlier measures first: 2/1, 1/2, 3/1, and so on.
         let pairs = (2..=MEASURE_KEYS.len()).flat_map(|high| (1..high).flat_map(move |low| [(high, low), (low, high)]));
         let quotients = pairs.map(|(above, below)| (format!("{above}/{below}"), format!("measure {above} by {below}")));
         let quotients = Vec::from_iter([(String::new(), "nothing".to_owned())].into_iter().chain(quotients));
@@ -116,7 +119,7 @@ impl Controls<'_> {
         }
     }
 
-    /// How measures are grouped and shown, after the controls in `first`.
+    /// Renders the controls for grouping and display, after the controls in `first`.
     fn grouped(&self, first: Markup) -> Markup {
         html! { div.line {
             (first)
@@ -169,7 +172,8 @@ impl Controls<'_> {
                 (self.input("By", "by", Takes::Field, "a field of step 1"))
                 (self.check("Previous period", "previous"))
             }
-            // A report keeps its list of users, but on the chart's own page a change leads back to the funnel.
+            // A saved report keeps showing the users who left. On the chart's own page, any change returns to the
+            // funnel.
             @if !self.prefix.is_empty() { (self.hidden(["left", "group"])) }
         }
     }
@@ -228,7 +232,7 @@ impl Controls<'_> {
         }
     }
 
-    /// What both kinds of metrics have, with room for a number of statistics.
+    /// Renders the controls that metrics and scraped metrics share, with `statistics` menus for statistics.
     fn series(&self, statistics: usize) -> Markup {
         let offered = Statistic::OFFERED.map(|(name, _)| (name, name));
         html! {
@@ -278,14 +282,14 @@ impl Controls<'_> {
         let chosen = self.value(key, at);
         html! { label data-key=(key) { (label) select name=(Keys::field_name(self.prefix, key, at)) {
             @for (value, words) in choices { option value=(value) selected[*value == chosen] { (words) } }
-            // An address or a file can have a value that is not offered.
+            // A URL or a report's file can have a value that the menu does not offer.
             @if !chosen.is_empty() && choices.iter().all(|(value, _)| *value != chosen) {
                 option value=(chosen) selected { (visible_plain(chosen)) }
             }
         } } }
     }
 
-    /// Keeps keys that links set, and that have no control.
+    /// Renders hidden inputs for keys that are set by links and have no control.
     fn hidden(&self, keys: [&str; 2]) -> Markup {
         html! { @for key in keys { @if let Some(value) = self.keys.get(key) {
             input type="hidden" name={ (self.prefix) (key) } value=(value);

@@ -15,7 +15,7 @@ use metlog_model::time::SECOND;
 use metlog_reports::number::length;
 use metlog_reports::range::{Micros, Range};
 
-/// Maximum big numbers that stand for lines over time.
+/// The most big numbers that a chart shows when each line is summarized as one number.
 const SUMMARIES_MAX: usize = 12;
 
 /// What a report's "Chart type" asks for.
@@ -28,12 +28,12 @@ pub(crate) enum Form {
     Number(Summary),
 }
 
-/// What a report says about the look of its chart.
+/// A report's settings for the appearance of a chart.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Look {
     pub(crate) style: Style,
     pub(crate) form: Form,
-    /// The names of the columns to show; empty for the usual ones.
+    /// The names of the columns to show, or empty for the default columns.
     pub(crate) columns: Vec<String>,
 }
 
@@ -41,7 +41,7 @@ pub(crate) struct Look {
 pub(super) struct Order {
     pub(super) column: usize,
     pub(super) is_ascending: bool,
-    /// For each column, the URL of the table in its order; empty if the order is fixed.
+    /// For each column, the URL of the table sorted by that column. Empty if the order is fixed.
     pub(super) links: Vec<String>,
 }
 
@@ -49,12 +49,12 @@ pub(super) struct Drawing<'d> {
     request: &'d RequestContext,
     table: &'d ChartTable,
     look: &'d Look,
-    /// The positions of the columns that are shown; at least one.
+    /// The indexes of the shown columns. Never empty.
     shown: Vec<usize>,
 }
 
 impl<'d> Drawing<'d> {
-    /// `usual` are the columns to show unless the look names some.
+    /// Selects the columns that `look` names, or else `usual`. Fails if a named column does not exist.
     pub(super) fn new(
         request: &'d RequestContext,
         table: &'d ChartTable,
@@ -73,7 +73,7 @@ impl<'d> Drawing<'d> {
         &self.shown
     }
 
-    /// Each line with each of some columns in which it has values.
+    /// Returns the pairs of a line and a column that have values to draw. A column of totals always has values.
     pub(super) fn pairs(&self, columns: &[usize]) -> Vec<(&'d Line, usize)> {
         let table = self.table;
         let all = table.lines.iter().flat_map(|line| columns.iter().map(move |&column| (line, column)));
@@ -83,7 +83,7 @@ impl<'d> Drawing<'d> {
         all.filter(|&(line, column)| table.columns[column].is_total || has_value(line, column)).collect()
     }
 
-    /// The name of a series or a number.
+    /// Returns the label of a series or a big number.
     pub(super) fn name(&self, line: &Line, column: usize) -> String {
         let column = &self.table.columns[column].name;
         match self.shown.len() {
@@ -100,19 +100,21 @@ impl<'d> Drawing<'d> {
         self.look.style.name(own, |wanted| line.group[self.table.keys.iter().position(|key| key == wanted)?].clone())
     }
 
-    /// The style of a column's values. Thresholds are in the unit of the first one that is shown.
+    /// Returns the style of a column's values. The report's thresholds apply only to columns with the same unit as the
+    /// first shown column.
     fn style(&self, column: usize) -> Style {
         let unit = self.table.columns[column].unit.clone();
         let is_first = unit == self.table.columns[self.shown[0]].unit;
         if is_first { Style { unit, ..self.look.style.clone() } } else { Style { unit, ..Style::default() } }
     }
 
-    /// Whether the time range cuts the first bucket, and the last.
+    /// Returns whether the first and the last bucket are incomplete.
     fn cut(&self, buckets: &Buckets) -> [bool; 2] {
         block::cut_ends(self.request, self.request.range.start, &buckets.starts, buckets.seconds)
     }
 
-    /// A plot for each unit. `can_stack` allows bars where a sum of the series means something.
+    /// Renders a time series chart for each unit. `can_stack` allows stacked bars if the sum of the series is
+    /// meaningful.
     pub(super) fn over_time(&self, buckets: &Buckets, can_stack: bool) -> Markup {
         let has_same_unit = |one: &usize, two: &usize| self.table.columns[*one].unit == self.table.columns[*two].unit;
         let (times, numbers): (Vec<usize>, Vec<usize>) =
@@ -129,7 +131,8 @@ impl<'d> Drawing<'d> {
         }
     }
 
-    /// A chart of some columns, how many of its series are of the time range, and their links.
+    /// Returns a chart of some columns, the number of series that belong to the current period, and the links to the
+    /// rows.
     pub(super) fn plot(&self, buckets: &Buckets, columns: &[usize], can_stack: bool) -> (Chart, usize, Links) {
         let table = self.table;
         let pairs = self.pairs(columns);
@@ -165,7 +168,8 @@ impl<'d> Drawing<'d> {
         (chart, pairs.len(), links)
     }
 
-    /// One user can be in several groups, so distinct values make bars only without groups.
+    /// Returns true if the series should be stacked by default. Distinct counts become bars only without groups,
+    /// because one user can be in several groups.
     fn stacks_by_itself(&self, columns: &[usize], series: &[Series]) -> bool {
         let [column] = columns else { return false };
         let column = &self.table.columns[*column];
@@ -174,7 +178,7 @@ impl<'d> Drawing<'d> {
         is_summable && is_positive && self.table.previous.is_none()
     }
 
-    /// What a reader should know of the buckets and of the previous period.
+    /// Renders notes on the buckets and on the previous period.
     pub(super) fn notes(&self) -> Markup {
         let request = self.request;
         html! {
@@ -186,11 +190,11 @@ impl<'d> Drawing<'d> {
         }
     }
 
-    /// A row for each group, with a bar for the column that orders them.
+    /// Renders a table with a row for each group, and bars for the sort column.
     pub(super) fn ranked(&self, order: &Order) -> Markup {
         let table = self.table;
         let barred = if self.shown.contains(&order.column) { order.column } else { self.shown[0] };
-        // The others together would often dwarf every bar, so they get none.
+        // The "(other)" line gets no bar, because the sum would often dwarf every other bar.
         let size = |line: &Line| table.value(line, CURRENT, 0, barred).filter(|it| *it > 0.0 && !line.group.is_empty());
         let most = table.lines.iter().filter_map(size).fold(0.0, f64::max);
         let subject = if self.shown.len() == 1 { &table.title } else { &table.columns[barred].name };
@@ -229,7 +233,7 @@ impl<'d> Drawing<'d> {
         let own_rows = line.link(column).filter(|_| !self.table.columns[column].search.is_empty());
         let is_time = self.table.columns[column].is_time;
         let cell = |value: Option<f64>, link: Option<String>| match value {
-            // As in a list of when each user was last seen.
+            // A measure can be a time, such as when each user was last seen.
             Some(micros) if is_time => html! { td.n { (time(micros as Micros)) } },
             _ => html! { td.n title=[value] { (link_to(link, html! { (style.format(value)) })) } },
         };
@@ -242,7 +246,7 @@ impl<'d> Drawing<'d> {
         }
     }
 
-    /// A big number for each group and column, over the whole time range.
+    /// Renders a big number for each group and column, over the whole time range.
     pub(super) fn numbers(&self) -> Markup {
         html! { div.big-numbers { @for (line, column) in self.pairs(&self.shown) { (self.number(line, column)) } } }
     }
@@ -264,8 +268,10 @@ impl<'d> Drawing<'d> {
         style.tile(&name, values[CURRENT], below(style.comparison(values)))
     }
 
-    /// A big number that stands for each line over time. The total of a bucket that is cut would seem too low, so
-    /// only a sum has those, and the latest value unless it `waits_for_bucket`.
+    /// Summarizes each line over time as one big number.
+    ///
+    /// The total of an incomplete bucket looks too low, so the mean and the minimum skip such buckets. So does the
+    /// latest value if `waits_for_bucket` is set.
     pub(super) fn summaries(&self, buckets: &Buckets, summary: Summary, waits_for_bucket: bool) -> Markup {
         let [is_first_cut, is_last_cut] = self.cut(buckets);
         let complete = usize::from(is_first_cut)..buckets.starts.len().saturating_sub(usize::from(is_last_cut));
@@ -296,7 +302,7 @@ fn time_cell(micros: Option<f64>) -> Cell {
     micros.map_or(Cell::Null, |micros| Cell::Time(micros as Micros))
 }
 
-/// The one time that stands for the times of all buckets, which are in µs.
+/// Summarizes a column of times, given in µs for each bucket, as a single time.
 fn summary_of_times(summary: Summary, name: &str, course: &[Option<f64>]) -> Markup {
     let mut times = course.iter().flatten().copied();
     let (micros, note) = match summary {
@@ -308,13 +314,13 @@ fn summary_of_times(summary: Summary, name: &str, course: &[Option<f64>]) -> Mar
     temporal_tile(name, &time_cell(micros), html! { span.note { (note) } })
 }
 
-/// Names the period that a chart is compared with.
+/// Renders a note with the start and end of the previous period.
 pub(super) fn period_note(previous: &Range) -> Markup {
     let [start, end] = [previous.start, previous.end].map(|at| time(at - at.rem_euclid(SECOND)));
     html! { p.note { "The previous period is " (start) " to " (end) "." } }
 }
 
-/// The height that a stack of these series would have.
+/// Adds up the series of the previous period into one, for comparison with a stack of bars.
 fn sum_of(series: &[Series]) -> Series {
     let sum = |bucket: usize| series.iter().filter_map(|it| it.values[bucket]).reduce(|one, two| one + two);
     Series { name: format!("all{OF_PREVIOUS}"), values: (0..series[0].values.len()).map(sum).collect() }

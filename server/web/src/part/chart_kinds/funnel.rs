@@ -1,4 +1,4 @@
-//! Draws a funnel: a bar for each step with those who left before it, and a table of its groups.
+//! Draws a funnel: a bar for each step with the number of users who dropped out, and a table by group.
 use super::ONLY_STORED;
 use super::drawing::period_note;
 use super::groups::value_label;
@@ -23,9 +23,9 @@ use std::sync::Arc;
 /// Maximum groups that are shown by name.
 const GROUPS_MAX: usize = 10;
 
-/// The users of one group at each step.
+/// The number of users of one group at each step.
 struct Steps {
-    /// Its value of the funnel's field.
+    /// The group's value of the field that the funnel is split by.
     value: Option<String>,
     users: Vec<u64>,
 }
@@ -76,7 +76,7 @@ async fn previous_rows(request: &RequestContext, funnel: &Funnel, shift: Shift) 
     request.query_over(funnel.previous_sql(&request.range, request.now), &shift.period(&request.range)).await
 }
 
-/// The rows of both periods for a file, with a last column that tells them apart.
+/// Returns the rows of both periods for a download, with an extra column `period` to tell the periods apart.
 pub(super) async fn compared(
     request: &RequestContext,
     chart: &Description,
@@ -99,7 +99,7 @@ pub(super) async fn compared(
 }
 
 impl Drawing<'_> {
-    /// The largest groups first. Without a field, there is one.
+    /// Reads the groups from a result, largest first. A funnel that is not split by a field has one group.
     fn steps_of(&self, rows: &ResultSet) -> Vec<Steps> {
         let steps = |row: Vec<Cell>| {
             let (key, counts) = row.split_at(usize::from(self.funnel.by.is_some()));
@@ -109,12 +109,13 @@ impl Drawing<'_> {
         rows.iter().map(steps).collect()
     }
 
-    /// A user is in only one group, so groups add up.
+    /// Returns the number of users at each step. Groups can be added up, because a user is in only one.
     fn sum(&self, groups: &[Steps]) -> Vec<u64> {
         (0..self.funnel.steps.len()).map(|step| groups.iter().map(|group| group.users[step]).sum()).collect()
     }
 
-    /// The URL of the list of those who left after a step, counted from 1. An empty `group` stands for all.
+    /// Returns the URL that lists the users who left after a step. Steps count from 1, and an empty `group` means all
+    /// groups.
     fn left_link(&self, step: usize, group: &str) -> String {
         described::address(self.request, &self.chart.keys.clone().with("left", &step.to_string()).with("group", group))
     }
@@ -152,7 +153,7 @@ impl Drawing<'_> {
     fn groups(&self, field: &str, groups: &[Steps]) -> Markup {
         let (named, others) = groups.split_at(groups.len().min(GROUPS_MAX));
         let row = |label: &str, users: &[u64], value: Option<&str>| {
-            // A key cannot be blank, so no address can name such a group.
+            // A blank key in a URL counts as absent, so no link can select a group whose value is blank.
             let value = value.filter(|value| !value.trim().is_empty());
             html! { tr {
                 th scope="row" { (visible(label)) }
@@ -194,7 +195,7 @@ impl Drawing<'_> {
         })
     }
 
-    /// Says why its numbers may be too low.
+    /// Renders the reasons why the funnel's numbers may be too low.
     fn caveats(&self) -> Markup {
         let Drawing { request, funnel, .. } = *self;
         html! {

@@ -1,4 +1,4 @@
-//! Draws measures or a ratio, with notes on how they are counted.
+//! Draws a chart of measures or of a ratio, with notes on how the numbers are counted.
 use super::ONLY_STORED;
 use super::drawing::{Drawing, Form, Look, Order};
 use super::groups::Reader;
@@ -14,7 +14,7 @@ use metlog_reports::chart::{Grouped, Keys, Measure, Show, Source};
 use metlog_reports::period::Shift;
 use std::collections::BTreeSet;
 
-/// `keys` are those of the chart, and `shift` leads to its previous period.
+/// Draws the chart that `keys` describe. `shift` maps the time range to the previous period.
 pub(super) async fn draw(
     request: &RequestContext,
     chart: &Grouped,
@@ -52,7 +52,8 @@ pub(super) async fn draw(
     } })
 }
 
-/// Another order can bring other groups to the top, so each heading leads to a chart of its own.
+/// Returns the sort order, with a link for each heading. Sorting needs a new query, because another order can bring
+/// other groups to the top.
 fn order(request: &RequestContext, chart: &Grouped, keys: &Keys) -> Order {
     let link = |column: usize| {
         let direction = if column == chart.sort && !chart.is_ascending { "ascending" } else { "" };
@@ -61,7 +62,7 @@ fn order(request: &RequestContext, chart: &Grouped, keys: &Keys) -> Order {
     Order { column: chart.sort, is_ascending: chart.is_ascending, links: (0..chart.names().len()).map(link).collect() }
 }
 
-/// A warning for each field that divides the rows into no groups, because none has it.
+/// Renders a warning for each grouping field that no row has.
 fn missing_fields(chart: &Grouped, table: &ChartTable) -> Markup {
     let is_missing = |at: usize| table.lines.iter().all(|line| line.group.get(at) == Some(&None));
     html! { @for (at, field) in chart.by.iter().enumerate() { @if is_missing(at) { p.banner.warn {
@@ -99,7 +100,7 @@ fn notes(chart: &Grouped, table: &ChartTable) -> Markup {
     }
 }
 
-/// Says what sampling does to a chart of spans.
+/// Renders notes on how sampling affects a chart of spans.
 fn sampling_note(chart: &Grouped) -> Markup {
     let notes = chart.measures.iter().map(|measured| match measured.measure {
         Measure::Mean(_) | Measure::Percentiles(..) => "Means and percentiles are weighted by sampling probability.",

@@ -1,4 +1,5 @@
-//! Reads the table of measures or a ratio: for a page the leading groups and the rest, and for a file every group.
+//! Runs the queries for a chart of measures or of a ratio. A page gets the top groups and one line for the rest, and a
+//! download gets every group.
 use super::table::{Buckets, CURRENT, ChartTable, Line, PREVIOUS};
 use crate::cell::Cell;
 use crate::part::colour::severity_label;
@@ -11,17 +12,17 @@ use metlog_reports::range::{Micros, Range};
 use serde::Deserialize;
 use std::collections::HashMap;
 
-/// In brackets, since a field may well have the value `other`.
+/// The label of the remaining groups. The brackets distinguish the label from a real value `other`.
 const OTHER: &str = "(other)";
 
-/// What a row of [`Grouped::folded_sql`] has besides its values.
+/// The group and bucket that a row of [`Grouped::folded_sql`] belongs to.
 #[derive(Deserialize)]
 struct Position {
     place: usize,
     time: Option<Micros>,
 }
 
-/// Reads one chart. The request has the time range that the chart reads.
+/// Reads the table of one chart. `request` must already have the time range that the chart reads.
 pub(super) struct Reader<'r> {
     pub(super) request: &'r RequestContext,
     pub(super) chart: &'r Grouped,
@@ -29,7 +30,7 @@ pub(super) struct Reader<'r> {
 }
 
 impl Reader<'_> {
-    /// The table with every group.
+    /// Reads the table with every group.
     pub(super) async fn all(&self) -> Result<ChartTable, ViewError> {
         let mut table = self.empty_table();
         let seconds = table.buckets.as_ref().map(|buckets| buckets.seconds);
@@ -60,10 +61,10 @@ impl Reader<'_> {
         Ok(table)
     }
 
-    /// The table with up to `top` groups by name, and a last line for all others if there are any.
+    /// Reads the table with up to `top` named groups, and a last line for all other groups if there are any.
     pub(super) async fn leading(&self, top: usize) -> Result<ChartTable, ViewError> {
         let (mut table, mut has_others) = self.ranked(top, false).await?;
-        // A frequent group that lacks the measured field must not take the place of one that has it.
+        // A frequent group without the measured field must not displace a group that has the field.
         let named = &table.lines[..table.lines.len() - 1];
         if has_others && self.chart.ranks_by_rows() && named.iter().any(|line| !table.has_data(line)) {
             (table, has_others) = self.ranked(top, true).await?;
@@ -71,7 +72,7 @@ impl Reader<'_> {
         if let Some(previous) = table.previous.clone() {
             self.measure(&mut table, PREVIOUS, &previous).await?;
         }
-        // The previous period may have groups that the time range lacks.
+        // Keep the line for other groups if only the previous period has such groups.
         if !has_others && !table.lines.last().is_some_and(|others| table.has_data(others)) {
             table.lines.pop();
         }
@@ -89,8 +90,8 @@ impl Reader<'_> {
         ChartTable { title: chart.title(), keys, columns: chart.columns(), buckets, previous, ..ChartTable::default() }
     }
 
-    /// The leading groups and a line for the others, with their values in the time range; and whether there are others.
-    /// A chart without fields has no groups, so all its rows are the others.
+    /// Reads the current values of the top groups and of a line for the rest. Also returns whether any other groups
+    /// exist. A chart without grouping fields has all rows in the line for the rest.
     async fn ranked(&self, top: usize, needs_field: bool) -> Result<(ChartTable, bool), ViewError> {
         let Reader { request, chart, .. } = *self;
         let mut table = self.empty_table();
@@ -117,7 +118,7 @@ impl Reader<'_> {
     /// Adds the values of one period to the lines of [`Reader::ranked`].
     async fn measure(&self, table: &mut ChartTable, period: usize, range: &Range) -> Result<(), ViewError> {
         let named = table.lines.len() - 1;
-        // By name, so that the query stays the same, and cached, while groups overtake each other.
+        // Sort the groups by name, so that the SQL stays the same, and stays cached, when the ranking changes.
         let mut ranks = Vec::from_iter(0..named);
         ranks.sort_by_key(|rank| &table.lines[*rank].group);
         let groups = Vec::from_iter(ranks.iter().map(|rank| table.lines[*rank].group.clone()));
@@ -145,7 +146,8 @@ impl Reader<'_> {
         };
         let named = table.lines.iter().filter(|line| !line.group.is_empty());
         let of_others = all_of(named.map(|line| format!("not ({})", chart.group_search(&line.group))));
-        // A row with another token may have a leading one too.
+        // When grouping by tokens, one row can be in a top group and in another group, so no search selects exactly the
+        // other groups.
         let is_by_list = chart.by.iter().any(|field| field.is_list());
         for line in table.lines.iter_mut().filter(|line| !line.group.is_empty() || !is_by_list) {
             let of_group = if line.group.is_empty() { of_others.clone() } else { chart.group_search(&line.group) };
@@ -159,7 +161,7 @@ fn group_of(keys: &[Cell]) -> Group {
     keys.iter().map(|key| (*key != Cell::Null).then(|| key.text())).collect()
 }
 
-/// What a group with this value of a field is called.
+/// Returns the label for a field's value, with special labels for a missing and an empty value.
 pub(super) fn value_label(value: Option<&str>) -> &str {
     match value {
         None => "(none)",

@@ -1,4 +1,4 @@
-//! Draws a histogram: a column for each bin, which leads to its rows.
+//! Draws a histogram, with a column for each bin that links to the bin's rows.
 use super::ONLY_STORED;
 use crate::part::bars::link_to;
 use crate::part::block;
@@ -16,14 +16,14 @@ const LABELS_MAX: usize = 6;
 
 #[derive(Deserialize)]
 struct Bin {
-    /// `None` for the first bin, if it has all smaller numbers.
+    /// The lower bound, or `None` for a first bin that collects all smaller numbers.
     at_least: Option<f64>,
-    /// `None` for the last bin, if it has all greater numbers.
+    /// The upper bound, or `None` for a last bin that collects all greater numbers.
     below: Option<f64>,
     count: f64,
 }
 
-/// The bins, with the empty ones between them.
+/// Inserts the empty bins, which the query does not return.
 fn filled(found: Vec<Bin>) -> Vec<Bin> {
     let width = found.iter().find_map(|bin| Some(bin.below? - bin.at_least?));
     let mut all: Vec<Bin> = Vec::new();
@@ -59,7 +59,7 @@ pub(super) async fn draw(
     let Histogram { events, field, .. } = histogram;
     let total: f64 = bins.iter().map(|bin| bin.count).sum();
     let most = bins.iter().map(|bin| bin.count).fold(0.0, f64::max);
-    // Rounded bounds of narrow bins would be the same.
+    // Show the bounds unrounded, because rounding would make the bounds of narrow bins equal.
     let exact = |bound: f64| format!("{bound} {unit}").trim_end().to_owned();
     let bounds = |bin: &Bin| match (bin.at_least.map(exact), bin.below.map(exact)) {
         (Some(start), Some(end)) => format!("{start} to under {end}"),

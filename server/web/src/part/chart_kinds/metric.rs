@@ -17,14 +17,14 @@ use metlog_reports::window::overlapping;
 use serde::Deserialize;
 use std::collections::{BTreeSet, HashMap};
 
-/// What a row of [`Metric::sql`] has besides its values.
+/// The series and bucket that a row of [`Metric::sql`] belongs to.
 #[derive(Deserialize)]
 struct Point {
     series: String,
     time: Option<i64>,
 }
 
-/// `shift` leads to the previous period.
+/// Draws the metric. `shift` maps the time range to the previous period.
 pub(super) async fn draw(
     request: &RequestContext,
     metric: &Metric,
@@ -77,7 +77,7 @@ fn notes(metric: &Metric) -> Markup {
     }
 }
 
-/// The units of a chart's values, up to two.
+/// Returns up to two units of the chart's values, which is enough to detect mixed units.
 async fn units(request: &RequestContext, metric: &Metric, within: &str) -> Result<Vec<String>, ViewError> {
     if metric.statistics == [Statistic::Rate] {
         return Ok(vec!["/s".to_owned()]);
@@ -91,7 +91,7 @@ async fn units(request: &RequestContext, metric: &Metric, within: &str) -> Resul
     Ok(request.query(&metric.units_sql(within)).await?.texts().iter().map(|unit| visible_plain(unit)).collect())
 }
 
-/// The table for a file, which has no place to say that rows are missing.
+/// Reads the table for a download. Fails if there are too many rows, because a file cannot carry a warning.
 pub(super) async fn all(request: &RequestContext, metric: &Metric, shift: Shift) -> Result<ChartTable, ViewError> {
     let (table, is_truncated) = read(request, metric, metric.buckets(&request.range), shift).await?;
     if is_truncated {
@@ -100,7 +100,7 @@ pub(super) async fn all(request: &RequestContext, metric: &Metric, shift: Shift)
     Ok(table)
 }
 
-/// The table, by buckets if their seconds are given; and whether it had more rows than are read.
+/// Reads the table, in buckets of `every` seconds if given. Also returns whether the rows were truncated.
 async fn read(
     request: &RequestContext,
     metric: &Metric,
@@ -114,7 +114,7 @@ async fn read(
         periods.push(points(request, metric, range, every).await?);
     }
     let buckets = every.map(|seconds| {
-        // A window that overlaps the range may end after it.
+        // A flush window that overlaps the range may end after the range, which adds a bucket.
         let found = periods[CURRENT].iter().filter_map(|(point, _)| point.time);
         let starts = BTreeSet::from_iter(request.bucket_starts(seconds).into_iter().chain(found));
         Buckets::new(seconds, starts.into_iter().collect(), shift, previous.as_ref())
@@ -152,7 +152,7 @@ async fn read(
     Ok((table, is_truncated))
 }
 
-/// The points of one period, each with its statistics.
+/// Reads the points of one period, each with the values of the statistics.
 async fn points(
     request: &RequestContext,
     metric: &Metric,
@@ -163,7 +163,7 @@ async fn points(
     Ok(rows.parse::<Point>()?.into_iter().zip(rows.numbers(&metric.columns())).collect())
 }
 
-/// Puts the lines with the largest sums first, and those with the same by their names.
+/// Sorts the lines by descending sum, and then by label.
 fn sort_by_size(lines: &mut Vec<Line>) {
     let size = |line: &Line| line.cells[CURRENT].values().flatten().flatten().filter(|it| it.is_finite()).sum::<f64>();
     let mut sized = Vec::from_iter(lines.drain(..).map(|line| (size(&line), line)));
@@ -171,7 +171,7 @@ fn sort_by_size(lines: &mut Vec<Line>) {
     lines.extend(sized.into_iter().map(|(_, line)| line));
 }
 
-/// Each series' value over the whole range, and its last, lowest and highest point.
+/// Renders a table with each series' value over the whole range, and the last, lowest and highest point.
 fn ends(drawing: &Drawing<'_>, table: &ChartTable, buckets: &Buckets, whole: &ChartTable) -> Markup {
     let (chart, count, links) = drawing.plot(buckets, drawing.shown(), false);
     let numbers = |line: &Line, column: usize| {

@@ -1,7 +1,9 @@
-//! The controls of a described chart, and a file that draws each kind, wherever it is shown.
+//! Draws *described charts*, which are defined by keys such as `kind` and `by` instead of by SQL. Each kind has a file
+//! here, and `controls` has the form for the keys.
 //!
-//! [`metlog_reports::chart`] has the description and its queries. Measures and metrics are read into a `table`, from
-//! which `drawing` and their files are made. The table of any other kind is the result of its one query.
+//! [`metlog_reports::chart`] parses the description and writes the queries. Measures and metrics are read into a
+//! `table`, which is the source for both `drawing` and downloads. Every other kind uses the result of one query
+//! directly.
 pub(crate) mod controls;
 mod drawing;
 mod funnel;
@@ -25,7 +27,7 @@ use metlog_reports::statement::Prepared;
 
 const ONLY_STORED: &str = "Only stored spans count, not those that sampling dropped.";
 
-/// Draws a chart for the time range, with the reader's permissions.
+/// Draws a chart for the request's time range, with the user's permissions.
 pub(crate) async fn draw(request: &RequestContext, chart: &Description, look: &Look) -> Result<Markup, ViewError> {
     let shift = request.shift();
     let request = &with_its_range(request, chart);
@@ -45,7 +47,7 @@ pub(crate) async fn draw(request: &RequestContext, chart: &Description, look: &L
 
 /// The numbers that [`draw`] shows, with every group.
 pub(crate) enum Numbers {
-    /// They are the result of one query, which a file can stream.
+    /// The numbers are the result of this one query, so a download can stream them.
     Query(Box<Prepared>),
     Read(ResultSet),
 }
@@ -64,18 +66,19 @@ pub(crate) async fn numbers(request: &RequestContext, chart: &Description) -> Re
         Kind::Funnel(it) if it.has_previous && it.left.is_none() => {
             return funnel::compared(request, chart, it, shift).await.map(Numbers::Read);
         }
-        // Without empty buckets to fill or periods to join, a table would only hold the rows in memory.
+        // With no empty buckets to fill and no periods to join, reading the rows into memory would gain nothing.
         _ => return Ok(Numbers::Query(prepared(request, chart).into())),
     };
     table.to_rows().map(Numbers::Read)
 }
 
-/// True if a measure is a time. The chart's query gives its microseconds, and only the table makes a time of them.
+/// Returns true if a measure is a time. The query returns such a measure as microseconds, which only `ChartTable`
+/// converts to a timestamp.
 fn has_times(chart: &Grouped) -> bool {
     chart.columns().iter().any(|column| column.is_time)
 }
 
-/// The [`numbers`] of a chart, in memory.
+/// Reads the [`numbers`] of a chart into memory.
 pub(crate) async fn rows(request: &RequestContext, chart: &Description) -> Result<ResultSet, ViewError> {
     match numbers(request, chart).await? {
         Numbers::Query(prepared) => request.run(&prepared).await,

@@ -1,4 +1,5 @@
-//! Draws retention: a row for the users who began in each period, and a column for that and each later one.
+//! Draws a retention table: a row for each cohort (the users who began in one period), and a column for each period
+//! since.
 use super::ONLY_STORED;
 use crate::part::block;
 use crate::part::measure::percent;
@@ -13,24 +14,26 @@ use metlog_reports::range::Micros;
 use serde::Deserialize;
 use std::collections::HashMap;
 
-/// The table grows with the square of this.
+/// The most periods in a table, whose size grows with the square of this number.
 const PERIODS_MAX: i64 = 100;
-/// As many as SQL's `cohorts` takes, less those that the ends of the time range cut, and the one for earlier users.
+/// The most periods that the SQL function `cohorts` supports, less the incomplete periods at the ends of the time range
+/// and one period for earlier users.
 const IN_MEMORY_PERIODS_MAX: i64 = 125;
 /// The number of the darkest shade in the style sheet.
 const SHADES: f64 = 9.0;
 
-/// The users of a cohort who came back in a period.
+/// A result row: how many users of a cohort came back in a period.
 #[derive(Deserialize)]
 struct Returned {
     cohort: Micros,
     period: Micros,
     returned: u64,
-    /// In the cohort's own period, its size.
+    /// The size of the cohort, in the row where `period` equals `cohort`.
     users: u64,
 }
 
-/// The cells of the cohorts.
+/// Reads the table's cells. Tries the in-memory query if there are few periods, and falls back to the general query if
+/// memory runs out.
 async fn read(request: &RequestContext, retention: &Retention) -> Result<Vec<Returned>, ViewError> {
     let range = &request.range;
     if ((range.end - range.start) / SECOND + retention.beyond) / retention.every <= IN_MEMORY_PERIODS_MAX {
@@ -55,12 +58,14 @@ pub(super) async fn draw(request: &RequestContext, retention: &Retention) -> Res
         return Ok(block::empty("No users in this time range.", "Check the user field, or choose a longer range."));
     };
     let size = |cohort: Micros| cells.get(&[cohort, cohort]).map(|cell| cell.users);
-    // Nearly everybody may be there in the first period, which would leave all later ones equally pale.
+    // Scale the shades by the later periods only. The first period is often near 100 %, which would leave all later
+    // cells equally pale.
     let later = rows.iter().filter(|row| row.period > row.cohort);
     let highest = later.filter_map(|row| Some(row.returned as f64 / size(row.cohort)? as f64)).fold(0.0, f64::max);
     let shade = |back: u64, all: u64| (SHADES * back as f64 / all as f64 / highest.max(1e-9)).ceil().min(SHADES);
     let calendar = request.calendar();
-    // A sender's clock may be ahead, and the table has every row of the chart's file.
+    // Include periods in the future, from senders whose clocks are ahead, so that the table has the same rows as the
+    // download.
     let after_last = rows.iter().map(|row| row.period + 1).fold(end, Micros::max);
     let starts = calendar.starts(retention.every, first..after_last);
     let is_cut = |start: Micros, end: Micros| start < range.start || calendar.end(retention.every, start) > end;

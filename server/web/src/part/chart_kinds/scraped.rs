@@ -22,10 +22,10 @@ fn prepare(metric: &Scraped, statement: &Statement, range: &Range) -> Prepared {
     if metric.is_of_range() { statement.at_end_of(range) } else { statement.over(range) }
 }
 
-/// The series in a result. A value for the whole range counts as one at its end.
+/// Splits a result into series. A value for the whole range becomes a point at the end of the range.
 fn series(metric: &Scraped, rows: &ResultSet, range: &Range) -> Result<Chart, ViewError> {
     if metric.is_of_range() {
-        // Such a result has a column for its one label, unless no series has that.
+        // Such a result has a column for the grouping label, unless no series has the label.
         let name = |row: &[Cell]| match (&metric.by, row) {
             (Some(by), [label, _]) if *label != Cell::Null => format!("{{{}={}}}", json!(by), json!(label.text())),
             _ => "{}".to_owned(),
@@ -38,7 +38,7 @@ fn series(metric: &Scraped, rows: &ResultSet, range: &Range) -> Result<Chart, Vi
         .chart(rows, range)
 }
 
-/// The table, and the warnings of its queries.
+/// Reads the chart's table. Also returns the rendered warnings of the current period's query.
 pub(super) async fn read(
     request: &RequestContext,
     chart: &Description,
@@ -51,7 +51,8 @@ pub(super) async fn read(
     let rows = request.run(&prepare(metric, &statement, range)).await?;
     let current = series(metric, &rows, range)?;
     let previous = metric.has_previous.then(|| shift.period(range));
-    // PromQL counts its steps back from the end, so the earlier range must be as long. Its times are whole ms.
+    // PromQL counts steps back from the end, so the earlier range must have the same length. PromQL's times are whole
+    // milliseconds.
     let distance = previous.as_ref().map_or(0, |previous| (range.start - previous.start) / 1_000 * 1_000);
     let earlier_time = |at: &i64| Some(at - distance).filter(|at| previous.as_ref().is_some_and(|it| *at <= it.end));
     let earlier = current.times.iter().map(earlier_time).collect();
@@ -107,7 +108,7 @@ pub(super) async fn draw(
     if look.form == Form::Bars {
         keep_latest(&mut table, request.now);
     }
-    // The labels already follow the report's legend.
+    // The report's legend template was applied to the labels above, and must not be applied twice.
     let look = Look { style: Style { legend: String::new(), ..style.clone() }, ..look.clone() };
     let drawing = Drawing::new(request, &table, &look, 0..1)?;
     Ok(html! { (warnings) div.grouped {
@@ -127,12 +128,12 @@ pub(super) async fn draw(
     } })
 }
 
-/// The position of the last bucket that is not in the future; 0 without buckets.
+/// Returns the index of the last bucket that is not in the future, or 0 without buckets.
 fn latest_bucket(table: &ChartTable, now: i64) -> usize {
     table.buckets.as_ref().map_or(0, |it| it.starts.partition_point(|at| *at <= now).saturating_sub(1))
 }
 
-/// Reduces each line to its latest value, and puts the largest first.
+/// Reduces each line to the latest value, and sorts the lines by descending value.
 fn keep_latest(table: &mut ChartTable, now: i64) {
     let last = latest_bucket(table, now);
     table.buckets = None;
@@ -143,7 +144,7 @@ fn keep_latest(table: &mut ChartTable, now: i64) {
     table.lines.sort_by(|one, two| size(two).total_cmp(&size(one)));
 }
 
-/// A big number for each line. Of values over time, that is the latest.
+/// Renders a big number for each line. A line over time shows the latest value.
 fn numbers(table: &ChartTable, now: i64, style: &Style) -> Markup {
     let last = latest_bucket(table, now);
     html! { div.big-numbers { @for line in table.lines.iter().take(SERIES_MAX) {

@@ -1,4 +1,14 @@
-//! The numbers of a chart of groups. Its page, its panel, each type of chart and its file are all made from this table.
+//! Holds the numbers of a grouped chart. Pages, panels and downloads are all made from this table, whatever the type of
+//! chart.
+//!
+//! Requests by service, in two buckets, give two lines:
+//!
+//! | line | 10:00 | 11:00 |
+//! |---|---|---|
+//! | `web` | 120 | 95 |
+//! | `(other)` | 7 | no cell |
+//!
+//! A missing cell reads as 0 in a column of totals, such as a count, and as a gap in any other column.
 use crate::query::{ResultSet, ViewError};
 use arrow::array::{ArrayRef, Float64Array, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
 use metlog_reports::chart::{Column, Group};
@@ -7,21 +17,21 @@ use metlog_reports::range::{Micros, Range};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The periods, as positions in [`Line::cells`].
+/// The indexes of the two periods in [`Line::cells`].
 pub(super) const CURRENT: usize = 0;
 pub(super) const PREVIOUS: usize = 1;
-/// Follows the name of a value of the previous period.
+/// The suffix for the name of a series or column of the previous period.
 pub(super) const OF_PREVIOUS: &str = ", previous period";
 
 /// The numbers of one group.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Line {
-    /// Its value for each of the table's keys; empty for the other groups together.
+    /// The group's value for each of the table's keys. Empty for the line that combines all other groups.
     pub(super) group: Group,
     pub(super) label: String,
-    /// For each column, the URL of its rows, if a search can tell them.
+    /// For each column, the URL of the rows behind the values, if a search can select these rows.
     pub(super) links: Vec<Option<String>>,
-    /// For each period, the values of the columns by the position of their bucket, which is 0 without buckets.
+    /// For each period, the values of all columns by bucket index. A table without buckets uses index 0.
     pub(super) cells: [BTreeMap<usize, Vec<Option<f64>>>; 2],
 }
 
@@ -35,14 +45,14 @@ impl Line {
 #[derive(Debug, Clone)]
 pub(super) struct Buckets {
     pub(super) seconds: i64,
-    /// In order.
+    /// The start of each bucket, in ascending order.
     pub(super) starts: Vec<Micros>,
-    /// For each, the start of the bucket that it is compared with, if there is one.
+    /// For each bucket, the start of the matching bucket in the previous period, if there is one.
     pub(super) earlier: Vec<Option<Micros>>,
 }
 
 impl Buckets {
-    /// With `previous`, each is compared with the bucket of that period to which `shift` leads.
+    /// Creates the buckets. If there is a `previous` period, `shift` finds each bucket's counterpart there.
     pub(super) fn new(seconds: i64, starts: Vec<Micros>, shift: Shift, previous: Option<&Range>) -> Buckets {
         let earlier = |start: &Micros| {
             let end = previous?.end;
@@ -55,16 +65,16 @@ impl Buckets {
 #[derive(Debug, Clone, Default)]
 pub(super) struct ChartTable {
     pub(super) title: String,
-    /// The names of the fields that tell its groups apart.
+    /// The names of the grouping fields.
     pub(super) keys: Vec<String>,
     pub(super) columns: Vec<Column>,
-    /// `None` if its values are of the whole time range.
+    /// `None` if the values cover the whole time range.
     pub(super) buckets: Option<Buckets>,
-    /// The period that it is compared with.
+    /// The period that the time range is compared with.
     pub(super) previous: Option<Range>,
-    /// The leading groups first.
+    /// One line for each group, with the top groups first.
     pub(super) lines: Vec<Line>,
-    /// The URL of the rows of all groups; empty if they are not known.
+    /// The URL of the rows of all groups, or empty if unknown.
     pub(super) link: String,
 }
 
@@ -80,7 +90,7 @@ impl ChartTable {
             cells.extend(buckets.starts.binary_search(&time).ok().map(|bucket| (bucket, values)));
             return;
         }
-        // An hour that the clocks repeat is compared with the same earlier hour twice.
+        // When daylight saving time ends, both copies of the repeated hour are compared with the same earlier hour.
         for (bucket, _) in buckets.earlier.iter().enumerate().filter(|(_, earlier)| **earlier == Some(time)) {
             cells.insert(bucket, values.clone());
         }
@@ -95,12 +105,12 @@ impl ChartTable {
         (exists && self.columns[column].is_total).then_some(0.0)
     }
 
-    /// The value in each bucket.
+    /// Returns one column of a line as a time series, with a value for each bucket.
     pub(super) fn course(&self, line: &Line, period: usize, column: usize) -> Vec<Option<f64>> {
         (0..self.bucket_count()).map(|bucket| self.value(line, period, bucket, column)).collect()
     }
 
-    /// True if a line has a value in some period that it would not have without rows.
+    /// Returns true if a line has any value in either period, apart from totals of 0.
     pub(super) fn has_data(&self, line: &Line) -> bool {
         let is_data = |(value, column): (&Option<f64>, &Column)| value.is_some_and(|it| it != 0.0 || !column.is_total);
         line.cells.iter().flat_map(BTreeMap::values).any(|values| values.iter().zip(&self.columns).any(is_data))
@@ -110,7 +120,8 @@ impl ChartTable {
         self.buckets.as_ref().map_or(1, |buckets| buckets.starts.len())
     }
 
-    /// A row for each bucket and group. With many groups, most buckets are empty, so those of a group are left out.
+    /// Converts the table into a row for each bucket and group. A grouped table omits empty buckets, because with many
+    /// groups most buckets are empty.
     pub(super) fn to_rows(&self) -> Result<ResultSet, ViewError> {
         let mut places = BTreeSet::new();
         for (rank, line) in self.lines.iter().enumerate() {
@@ -145,7 +156,7 @@ fn times(values: impl Iterator<Item = Option<Micros>>) -> ArrayRef {
     Arc::new(TimestampMicrosecondArray::from_iter(values).with_timezone("UTC"))
 }
 
-/// Totals are integers if they all are whole.
+/// Builds the Arrow array for a column. Totals become integers if all values are whole.
 fn numbers(column: &Column, values: Vec<Option<f64>>) -> ArrayRef {
     let integers = values.iter().map(|value| value.map(|value| value as i64));
     let are_whole = values.iter().flatten().all(|value| value.fract() == 0.0 && value.abs() < 9e15);

@@ -1,4 +1,4 @@
-//! Counts the patterns of some messages.
+//! Queries the most frequent patterns of the messages that match a filter.
 use crate::part::measure::periods;
 use crate::query::ViewError;
 use crate::query::periods::over;
@@ -9,15 +9,15 @@ use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub(super) struct Pattern {
-    /// Messages in the range, and in the period before.
+    /// The number of messages in the time range, and in the previous period.
     pub(super) counts: [f64; 2],
     pub(super) first: i64,
     pub(super) last: i64,
-    /// Messages by the start of their bucket.
+    /// The number of messages in each bucket, by the bucket's start.
     pub(super) trend: BTreeMap<i64, f64>,
 }
 
-/// A bucket of one pattern, with the pattern's totals and the number of all patterns.
+/// A result row: one bucket of one pattern, with the pattern's totals and the number of all patterns.
 #[derive(Deserialize)]
 struct Bucket {
     pattern: String,
@@ -30,7 +30,8 @@ struct Bucket {
     in_bucket: f64,
 }
 
-/// Up to `limit` patterns with their texts, and the number of all. `bucket` is the seconds of a trend's.
+/// Returns up to `limit` patterns with their texts, and the number of all patterns. `bucket` is the length of a trend's
+/// buckets in seconds.
 pub(super) async fn most_frequent(
     request: &RequestContext,
     filter: &Filter,
@@ -38,7 +39,7 @@ pub(super) async fn most_frequent(
     limit: usize,
 ) -> Result<(Vec<(String, Pattern)>, u64), ViewError> {
     let start = request.calendar().bucket_sql(bucket, "timestamp");
-    // Only as a column of a subquery is the pattern taken from the search index.
+    // The engine takes the pattern from the search index only if the pattern is a column of a subquery.
     let buckets = over(&periods(request), |time| {
         format!(
             "select pattern, {start} as at, count(*) as n, \

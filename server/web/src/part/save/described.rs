@@ -1,4 +1,5 @@
-//! The links of a described chart: to its controls, its rows and its query, and to the forms that save it.
+//! Builds the links of a described chart (a chart defined by keys instead of SQL): to the chart's controls, rows and
+//! query, and to the forms that save the chart.
 use super::{Forms, links_to, report_links};
 use crate::part::source::in_explore;
 use crate::request::RequestContext;
@@ -8,9 +9,9 @@ use metlog_reports::chart::{Description, Keys, Kind, Source};
 use metlog_reports::number::length;
 use metlog_reports::statement::Prepared;
 
-/// Precedes a description's keys in a report's form.
+/// The prefix of a description's keys in a report's form.
 pub(crate) const PREFIX: &str = "query.";
-/// A suggested title leaves room below the form's limit.
+/// The most characters in a suggested title, which leaves room below the form's limit.
 const TITLE_MAX: usize = 150;
 
 type Fields = Vec<(String, String)>;
@@ -19,24 +20,24 @@ pub(crate) fn borrowed(fields: &[(String, String)]) -> Vec<(&str, &str)> {
     fields.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect()
 }
 
-/// The request with the [time range that the chart reads](Description::range).
+/// Returns a copy of the request with the [time range that the chart reads](Description::range).
 pub(crate) fn with_its_range(request: &RequestContext, chart: &Description) -> RequestContext {
     RequestContext { range: chart.range(&request.range, request.calendar(), request.now), ..request.clone() }
 }
 
-/// The query for a chart's table, for a request that has [its range](with_its_range).
+/// Returns the query for a chart's table. `request` must come from [`with_its_range`].
 pub(crate) fn prepared(request: &RequestContext, chart: &Description) -> Prepared {
     chart.statement(&request.range, request.now).over(&request.range)
 }
 
-/// The URL of the page whose controls have these keys.
+/// Returns the URL of the page that shows the chart with these keys.
 pub(crate) fn address(request: &RequestContext, keys: &Keys) -> String {
     let path = match (keys.kind(), Source::from_keys(keys)) {
         ("list", _) => "/messages",
         ("exceptions", _) => "/exceptions",
         ("incidents", _) => metlog_incidents::PAGE,
         ("metric", _) => "/series",
-        // PromQL knows OTLP's metrics by names that Metrics does not list.
+        // PromQL gives OTLP metrics names that the Metrics page does not list, so link to the chart page.
         ("scraped", _) => return request.link_with_range("/series/chart", &Vec::from_iter(keys.pairs())),
         (_, Ok(Source::Spans)) => "/traces/chart",
         (_, Ok(Source::Counters)) => "/series/chart",
@@ -45,7 +46,7 @@ pub(crate) fn address(request: &RequestContext, keys: &Keys) -> String {
     request.link_with_range(path, &Vec::from_iter(keys.pairs().filter(|(key, _)| !["of", "type"].contains(key))))
 }
 
-/// The URL of the rows that match a search; `None` if that exceeds the limits of a filter.
+/// Returns the URL of the rows that match a search, or `None` if the search exceeds the limits of a filter.
 pub(crate) fn rows(request: &RequestContext, source: Source, search: &str) -> Option<String> {
     let filter = Filter::parse(source.table(), search).ok()?;
     Some(match source {
@@ -59,7 +60,7 @@ pub(crate) fn suggested_title(words: &str) -> String {
     words.chars().take(TITLE_MAX).collect()
 }
 
-/// What a report's form is filled in with.
+/// Returns the initial fields of the report form for a chart.
 pub(crate) fn fields(keys: &Keys, title: &str) -> Fields {
     let mut fields = keys.clone().with("kind", keys.kind()).to_fields(PREFIX);
     fields.push(("title".to_owned(), suggested_title(title)));
@@ -70,7 +71,7 @@ fn alert_fields(chart: &Description) -> Fields {
     let mut fields = fields(&chart.keys, &chart.title());
     fields.extend(chart.alert_window().map(|seconds| ("alert.window".to_owned(), length(seconds))));
     match &chart.kind {
-        // Whoever searched for some rows wants to hear of the first.
+        // An alert on a count of search results should fire on the first match by default.
         Kind::Grouped(it) if it.is_count() => {
             fields.push(("alert.threshold".to_owned(), "0".to_owned()));
         }
@@ -80,7 +81,8 @@ fn alert_fields(chart: &Description) -> Fields {
     fields
 }
 
-/// The ways to keep a chart. A report or a panel has the keys `shown`, which may say more about its look.
+/// Renders the links that save a chart as an alert, a panel or a report. A panel or report gets the keys `shown`, which
+/// may add display settings.
 pub(crate) fn save_links(request: &RequestContext, chart: &Description, shown: &Keys) -> Markup {
     let panel = fields(shown, &chart.title());
     match chart.alert_statement(false) {
@@ -89,13 +91,13 @@ pub(crate) fn save_links(request: &RequestContext, chart: &Description, shown: &
     }
 }
 
-/// The URL of its numbers as a file.
+/// Returns the URL that downloads the chart's numbers.
 pub(crate) fn file(request: &RequestContext, chart: &Description, format: &str) -> String {
     let fields = chart.keys.to_fields(PREFIX);
     request.link_with_range("/explore/export", &[&[("format", format)], borrowed(&fields).as_slice()].concat())
 }
 
-/// The links to its query in the editor, and to its numbers as a file.
+/// Renders links that open the chart's query in the editor, and download the numbers.
 pub(crate) fn query_links(request: &RequestContext, chart: &Description) -> Markup {
     let read = with_its_range(request, chart);
     let statement = chart.statement(&read.range, read.now);
@@ -106,7 +108,7 @@ pub(crate) fn query_links(request: &RequestContext, chart: &Description) -> Mark
     }
 }
 
-/// All that can be done with a chart.
+/// Renders all links for saving and exporting a chart.
 pub(crate) fn actions(request: &RequestContext, chart: &Description) -> Markup {
     html! { span.files { (save_links(request, chart, &chart.keys)) (query_links(request, chart)) } }
 }

@@ -1,7 +1,8 @@
-//! The query bar, which Logs, Traces, Metrics and their charts all have beside their tabs.
+//! The query bar that appears beside the tabs of the Logs, Traces and Metrics pages and their charts.
 use maud::{Markup, html};
 
-/// The search box and its button, for a form with the class `search`. `error` is the ID of what says that it is wrong.
+/// Renders the search box and button, for a form with the class `search`. `error` is the ID of the element that
+/// describes a mistake in the search.
 pub(crate) fn show(name: &str, text: &str, example: &str, error: Option<&str>) -> Markup {
     html! {
         label.sr for=(name) { "Filter" }

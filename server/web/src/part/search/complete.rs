@@ -1,4 +1,5 @@
-//! The fields and values that occur in the time range: for completion in a search box, and for short names of fields.
+//! Finds the fields and values that occur in the time range, for completion in a search box and for resolving short
+//! field names.
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use axum::Json;
@@ -13,7 +14,7 @@ use std::collections::HashSet;
 
 /// How many of the newest rows are looked at.
 pub(super) const SAMPLE: usize = 10_000;
-/// Maximum fields that are known.
+/// The most field names that one query returns.
 pub(super) const FIELDS_MAX: usize = 5_000;
 /// Maximum completions.
 const OFFERED_MAX: usize = 30;
@@ -22,12 +23,12 @@ const VALUE_MAX: usize = 200;
 /// The columns whose values are offered, in the tables that have them.
 const COLUMNS: [&str; 7] = ["service", "type", "logger", "hostname", "name", "kind", "status"];
 
-/// The names of a table's maps that a field without a prefix may be in.
+/// Returns the map columns in which a field without a prefix is looked up.
 pub(super) fn maps(table: Table) -> Vec<String> {
     filter::names(table).iter().filter_map(|name| Some(name.strip_suffix(".<key>")?.to_owned())).take(2).collect()
 }
 
-/// The fields with their prefixes, the most frequent first, of the newest rows in the range or of all.
+/// Returns the fields in the time range, with prefixes, most frequent first. `newest` limits how many rows are read.
 pub(super) async fn fields(
     request: &RequestContext,
     table: Table,
@@ -48,7 +49,8 @@ pub(super) async fn fields(
     Ok(rows.texts())
 }
 
-/// `GET …?table=messages&prefix=ser` lists names, and with `field=service` its values, as a filter has them.
+/// Serves completions in filter syntax. `?table=messages&prefix=ser` lists field names, and adding `field=service`
+/// lists that field's values.
 pub(crate) async fn offer(request: RequestContext) -> Response {
     let table = Table::from_name(request.get("table").unwrap_or_default()).filter(|table| !maps(*table).is_empty());
     let Some(table) = table else {
@@ -65,7 +67,7 @@ pub(crate) async fn offer(request: RequestContext) -> Response {
     }
 }
 
-/// The columns and fields that have a part that starts so.
+/// Returns the columns and fields in which a dot-separated part starts with `prefix`.
 async fn names(request: &RequestContext, table: Table, prefix: &str) -> Result<Vec<String>, ViewError> {
     let columns = filter::names(table);
     let mut names: Vec<String> = columns.iter().filter(|name| !name.ends_with("<key>")).cloned().collect();
@@ -80,14 +82,15 @@ async fn names(request: &RequestContext, table: Table, prefix: &str) -> Result<V
     let part = format!(".{prefix}");
     let mut seen = HashSet::new();
     names.retain(|name| format!(".{}", name.to_lowercase()).contains(&part) && seen.insert(name.clone()));
-    // Before anything is typed, the columns would crowd out the sender's own fields.
+    // Before anything is typed, list the less useful columns last, so that they do not crowd out the sender's own
+    // fields.
     names.sort_by_key(|name| {
         prefix.is_empty() && name != "token" && columns.contains(name) && !COLUMNS.contains(&&**name)
     });
     Ok(names)
 }
 
-/// The most frequent values that start so.
+/// Returns a field's most frequent values that start with `prefix`.
 async fn values(request: &RequestContext, table: Table, field: &str, prefix: &str) -> Result<Vec<String>, ViewError> {
     let is_column = filter::names(table).iter().any(|name| name == field);
     let value = match field {

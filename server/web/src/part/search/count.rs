@@ -8,7 +8,7 @@ use metlog_reports::range::Micros;
 /// Counting stops after this many rows.
 const COUNT_MAX: u64 = 1_000;
 
-/// Some rows, and the first and last of their times.
+/// The number of matching rows, and the earliest and latest of their times.
 pub(super) struct MatchingRows {
     pub(super) count: u64,
     pub(super) times: [Micros; 2],
@@ -16,14 +16,15 @@ pub(super) struct MatchingRows {
 
 impl MatchingRows {
     pub(super) fn words(&self, table: Table) -> String {
-        // A row of metrics is not a metric, but one of its windows.
+        // Say "row" for metrics, because a row is one flush window and not a whole metric.
         let noun = if table == Table::Metrics { "row" } else { table.name().trim_end_matches('s') };
         let more = if self.count > COUNT_MAX { "More than " } else { "" };
         format!("{more}{} {noun}{}", grouped(self.count.min(COUNT_MAX)), if self.count == 1 { "" } else { "s" })
     }
 }
 
-/// `None` if no row matches.
+/// Counts the rows that match both `filter` and the SQL `condition`. Returns `None` if no row matches or the query
+/// fails.
 pub(super) async fn count(
     request: &RequestContext,
     table: Table,

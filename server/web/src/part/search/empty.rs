@@ -1,4 +1,5 @@
-//! Why a search found nothing: how many rows similar searches find, as links to them.
+//! Helps with a search that found nothing, by linking to similar searches that find rows: in another case, in another
+//! field, in another view, or outside the time range.
 use super::complete;
 use super::count::count;
 use crate::request::RequestContext;
@@ -10,21 +11,21 @@ use metlog_reports::number::iso;
 use metlog_reports::range::{Micros, timestamp};
 use std::time::Duration;
 
-/// What has not been counted by then is left out: the rest of a warehouse can be far larger than the range.
+/// The time limit for all the counts together, since the whole warehouse can be far larger than the time range.
 const TIME_MAX: Duration = Duration::from_secs(10);
 const SECOND: Micros = 1_000_000;
-/// So far around the range is searched first, in case there is no time to search everything.
+/// This much time on both sides of the range is searched first, in case searching everything times out.
 const NEAR: Micros = 86_400 * SECOND;
 /// The views in which an ID may be found.
 const WITH_IDS: [(Table, &str); 2] = [(Table::Messages, "/messages"), (Table::Spans, "/traces")];
 
-/// A search that may find nothing.
+/// A search whose empty result needs an explanation.
 pub(crate) struct Searched {
     request: RequestContext,
     table: Table,
-    /// The URL parameter that has its filter.
+    /// The name of the URL parameter that holds the filter.
     name: &'static str,
-    /// The SQL condition of its other criteria, without the time range.
+    /// The SQL condition for the search's other criteria, without the time range.
     others: String,
 }
 
@@ -32,7 +33,7 @@ fn list(items: Vec<Markup>) -> Markup {
     html! { @if !items.is_empty() { ul.elsewhere { @for item in items { li { (item) } } } } }
 }
 
-/// The views that have the ID in a box that searches no table itself.
+/// Renders links to the views that contain a pasted ID, for a search box that has no table of its own.
 pub(crate) async fn with_pasted_id(request: RequestContext, name: &'static str) -> Markup {
     let mut items = Vec::new();
     Searched::new(&request, Table::Metrics, name).in_other_views(&mut items).await;
@@ -44,12 +45,12 @@ impl Searched {
         Searched { request: request.clone(), table, name, others: "true".to_owned() }
     }
 
-    /// This search, with an SQL condition besides the filter and the time range.
+    /// Adds an SQL condition that applies besides the filter and the time range.
     pub(crate) fn and(self, others: String) -> Searched {
         Searched { others, ..self }
     }
 
-    /// A list of the similar searches that find something. One that fails is left out.
+    /// Renders a list of the similar searches that find rows. A search that fails is left out.
     pub(crate) async fn explain(self) -> Markup {
         let mut items = Vec::new();
         let is_later_page = ["skip", "offset"].iter().any(|name| self.request.get(name).is_some_and(|it| it != "0"));
@@ -62,7 +63,7 @@ impl Searched {
                     self.with_other_fields(&mut items).await;
                 }
             };
-            // After a timeout, what was found until then is shown.
+            // After a timeout, show the suggestions found so far.
             let _ = tokio::time::timeout(TIME_MAX, all).await;
         }
         list(items)
@@ -94,7 +95,7 @@ impl Searched {
         }
     }
 
-    /// Suggests the fields that were meant, and names those that no row has.
+    /// Suggests longer field names that may have been meant, and lists the fields that no row has.
     async fn with_other_fields(&self, items: &mut Vec<Markup>) {
         let (_, named) = typed::with_longer_names(self.table, self.text(), &[]);
         if named.is_empty() {
@@ -135,11 +136,11 @@ impl Searched {
         let [from, to] = [range.start.saturating_sub(NEAR), range.end.saturating_add(NEAR)].map(timestamp);
         let near = format!("timestamp >= {from} and timestamp < {to} and {others}");
         let before = items.len();
-        // Nothing is within the range, so it need not be excluded.
+        // The range itself has no matches, so these conditions need not exclude it.
         for (condition, how) in [(&near, "within a day of this range"), (others, "outside this range")] {
             let Some(found) = count(&self.request, self.table, self.text(), condition).await else { continue };
             let [first, last] = found.times;
-            // Rows that have arrived since are in the range after all.
+            // The matches are inside the range, so they arrived after the original search.
             if range.start <= first && last < range.end {
                 return;
             }

@@ -1,4 +1,5 @@
-//! The message search box: its input, errors, removable terms and SQL.
+//! The search box for messages, with error messages, removable terms and the generated SQL. The submodules hold the
+//! parts that other search boxes share.
 pub(crate) mod bar;
 pub(crate) mod complete;
 mod count;
@@ -20,19 +21,19 @@ use metlog_reports::number::grouped;
 /// The view that applies the same filter to live messages.
 const LIVE: &str = "/live";
 
-/// Maximum messages in a download. They are sorted in memory.
+/// The most messages in a download, limited because the rows are sorted in memory.
 const DOWNLOAD_MAX: u64 = 100_000;
-/// Its columns, unless some are chosen.
+/// The columns of a download if the user has chosen none.
 const DOWNLOADED: &str = "severity,service,type,logger,hostname,pid,tokens,payload,fields";
 
-/// A search.
+/// A search for messages, parsed from the URL.
 #[derive(Debug, Clone)]
 pub(crate) struct Search {
     /// The path of the containing view.
     pub(crate) path: &'static str,
     /// The search text from the URL.
     pub(crate) text: String,
-    /// Matches all messages if the text cannot be parsed.
+    /// The parsed search. Matches all messages if `text` is invalid.
     pub(crate) filter: Filter,
     pub(crate) error: Option<FilterError>,
 }
@@ -46,12 +47,12 @@ impl Search {
         }
     }
 
-    /// The SQL condition for messages that are in the range and match the search.
+    /// Returns the SQL condition for messages that are in the range and match the search.
     pub(crate) fn condition(&self, request: &RequestContext) -> String {
         format!("{} and ({})", request.range.condition("timestamp"), self.filter.to_sql())
     }
 
-    /// This view's URL with a term added to the filter.
+    /// Returns this view's URL with a term added to the filter.
     pub(crate) fn with(&self, request: &RequestContext, column: &str, operator: &str, value: &str) -> String {
         let part = Filter::parse(Table::Messages, &term(column, operator, value));
         let filter = part.map_or_else(|_| self.filter.clone(), |part| self.filter.clone().and(part));
@@ -86,7 +87,7 @@ impl Search {
         }
     }
 
-    /// The text with the invalid word highlighted, and a suggested correction as a link.
+    /// Renders the search text with the invalid word highlighted, and a link to a suggested correction.
     fn wrong(&self, request: &RequestContext, error: &FilterError) -> Markup {
         let at = self.text.char_indices().nth(error.position).map_or(self.text.len(), |(at, _)| at);
         let (before, rest) = self.text.split_at(at);
@@ -104,28 +105,29 @@ impl Search {
         }
     }
 
-    /// The description of the chart above the rows. It has groups only if the reader chose them, since a threshold
-    /// would apply to each.
+    /// Returns the keys that describe the chart above the rows. The chart is grouped only if the user chose a grouping,
+    /// since a threshold would apply to each group separately.
     fn histogram(&self, request: &RequestContext) -> Keys {
         let by = request.get("by").filter(|by| matches!(*by, "type" | "severity")).unwrap_or_default();
         Keys::new([("filter", self.text.as_str()), ("by", by)])
     }
 
-    /// The description of the rows in a file.
+    /// Returns the keys that describe the rows of a download.
     fn list(&self, request: &RequestContext) -> Keys {
         Keys::new([("kind", "list"), ("filter", &self.text), ("columns", request.get("columns").unwrap_or(DOWNLOADED))])
     }
 
-    /// Links that save the filter as a count over time. Given the columns, the form also offers the newest messages.
+    /// Renders links that save the search as a count over time. The links include the columns, so that the form can
+    /// also offer a list of the newest messages.
     fn save_links(&self, request: &RequestContext) -> Markup {
         let histogram = self.histogram(request);
-        // An alert is on all matches, whatever their colours.
+        // An alert counts all matches, however the chart is grouped.
         let Ok(count) = Description::from_keys(&histogram.clone().with("by", "")) else { return html! {} };
         let columns = request.get("columns").unwrap_or(List::USUAL_COLUMNS);
         described::save_links(request, &count, &histogram.with("columns", columns))
     }
 
-    /// Links to the matching messages as a file.
+    /// Renders links that download the matching messages.
     fn downloads(&self, request: &RequestContext) -> Markup {
         let Ok(list) = List::from_keys(&self.list(request)) else { return html! {} };
         let sql = list.sql(DOWNLOAD_MAX);
@@ -190,7 +192,7 @@ fn help() -> Markup {
     }
 }
 
-/// One condition of a filter, with a severity as a word.
+/// Formats one condition of a filter, with a severity's name in place of the number.
 fn chip_text(part: &Filter) -> String {
     let text = part.to_string();
     let start = text.trim_end_matches(|c: char| c.is_ascii_digit());

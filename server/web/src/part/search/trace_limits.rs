@@ -1,31 +1,33 @@
-//! Limits on the duration of whole traces, such as `trace.duration>1s`. They are no conditions on spans, so the query
-//! bar of Traces keeps them beside its filter, in parameters of their own.
+//! Handles limits on the duration of whole traces, such as `trace.duration>1s`.
+//!
+//! A filter applies to single spans and cannot express such a limit. The query bar of Traces therefore moves each limit
+//! into a separate URL parameter: `error:true trace.duration>1s` becomes the filter `error:true` and `tracemin=1s`.
 use crate::request::RequestContext;
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
 
-/// The page that has them.
+/// The only page that supports these limits.
 pub(super) const PATH: &str = "/traces";
-/// Each parameter, and its sign in the query bar.
+/// Each URL parameter, with the matching operator in the query bar.
 const LIMITS: [(&str, &str); 2] = [("tracemin", ">"), ("tracemax", "<")];
 
-/// A word of a search, with any text in quotes and the spaces after it.
+/// Matches one word of a search, including any quoted text, and the spaces that follow.
 static WORD: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r#"((?:"(?:\\.|[^"\\])*"|[^\s"])+)\s*"#).expect("a constant pattern is valid"));
 
-/// The parameter and the value of a word that is a limit.
+/// Returns the URL parameter and the value if `word` is a limit.
 fn limit(word: &str) -> Option<(String, String)> {
     let rest = word.strip_prefix("trace.duration")?;
     let (key, value) = LIMITS.iter().find_map(|(key, sign)| Some((key, rest.strip_prefix(sign)?)))?;
     Some(((*key).to_owned(), value.trim_start_matches('=').to_owned()))
 }
 
-/// Removes the limits from a typed search, and returns them as parameters. They hold for the whole search.
+/// Removes the limits from a typed search, and returns them as URL parameters. A limit applies to the whole search.
 pub(super) fn take(typed: &mut String) -> Vec<(String, String)> {
     let mut limits = Vec::new();
     let mut previous = String::new();
     let rest = WORD.replace_all(typed, |word: &Captures<'_>| {
-        // After an operator, the word is left for the filter, since moving it would change the search.
+        // After `or` or `not`, the word stays in the filter, since removing the word would change the search's meaning.
         let is_free = !["or", "not"].contains(&previous.as_str());
         previous = word[1].to_lowercase();
         let found = limit(&word[1]).filter(|_| is_free);
@@ -40,7 +42,7 @@ pub(super) fn take(typed: &mut String) -> Vec<(String, String)> {
     limits
 }
 
-/// The limits in the URL, as they are typed.
+/// Returns the limits in the URL, in the syntax of the query bar.
 pub(crate) fn typed(request: &RequestContext) -> impl Iterator<Item = String> {
     LIMITS.iter().filter_map(|(key, sign)| Some(format!("trace.duration{sign}={}", request.get(key)?)))
 }

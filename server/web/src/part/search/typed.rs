@@ -1,5 +1,7 @@
-//! What every search box does with typed text: it leads to the URL of the filter that the text is written out as, so
-//! that the box shows what is searched, and a URL means the same in every release.
+//! Translates the free-form text in a search box into a filter, and redirects to the URL with that filter.
+//!
+//! For example, `user:u3` becomes an explicit comparison on the field `user`. The box then shows exactly what is
+//! searched, and a URL keeps the same meaning in every release.
 use super::{complete, trace_limits};
 use crate::request::{RequestContext, address, pairs};
 use crate::site::Site;
@@ -13,22 +15,23 @@ use metlog_model::table::Table;
 use metlog_read::filter::{Filter, typed};
 use std::time::Duration;
 
-/// The parameter by which a form says that its boxes were typed into, and for which table.
+/// The URL parameter that marks a form's search boxes as typed text. The value names the table.
 const TYPED: &str = "typed";
-/// How long a search waits to learn which fields there are. Without them, an empty result still suggests one.
+/// How long a search waits for the list of existing fields. After a timeout, the page for an empty result still
+/// suggests a field.
 const FIELDS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// True for the name of such a box. Compare has one that no chart has.
+/// Returns true if a parameter comes from a search box. `base` exists only on the Compare page.
 fn is_box(name: &str) -> bool {
     metlog_reports::chart::is_search(name) || name == "base"
 }
 
-/// Makes the boxes of a form take what people type.
+/// Renders the hidden input that makes a form's search boxes accept free-form text.
 pub(crate) fn marker(table: Table) -> Markup {
     html! { input type="hidden" name=(TYPED) value=(table.name()); }
 }
 
-/// Redirects the requests of forms with a [`marker`].
+/// Middleware that translates the search boxes of a form with a [`marker`], and redirects to the result.
 pub(crate) async fn write_out(State(site): State<Site>, request: Request, next: Next) -> Response {
     let mut parameters = pairs(request.uri().query().unwrap_or_default());
     let table = parameters.iter().find(|(key, _)| key == TYPED).and_then(|(_, name)| Table::from_name(name));
@@ -55,14 +58,15 @@ pub(crate) async fn write_out(State(site): State<Site>, request: Request, next: 
     Redirect::to(&address(parts.uri.path(), parameters)).into_response()
 }
 
-/// True if the text names a field without its prefix, or something that is no column.
+/// Returns true if the text names a field without a prefix, or an unknown column. Translating such text needs the list
+/// of fields.
 fn has_short_names(table: Table, text: &str) -> bool {
     let written = typed::write_out(table, text);
     let has_more = |map: &String| written.matches(map.as_str()).count() > text.matches(map.as_str()).count();
     complete::maps(table).iter().any(has_more) || Filter::parse(table, &written).is_err()
 }
 
-/// A note if the filter in a box probably does not mean what was intended.
+/// Renders a warning if the filter in a box probably does not mean what the user intended.
 pub(crate) fn hint(request: &RequestContext, table: Table, name: &str) -> Markup {
     let Some(hint) = request.get(name).and_then(|text| typed::hint(table, text)) else { return html! {} };
     html! {

@@ -1,4 +1,10 @@
-//! Finds the table and the condition in a user's SQL, and writes the query for its rows.
+//! Finds the table and the condition in a user's SQL, and writes a query for the rows behind one result row.
+//!
+//! ```text
+//! query:      select type as t, count(*) from messages where severity <= 3 group by 1
+//! result row: t = 'login'
+//! condition:  (severity <= 3) and type = 'login'
+//! ```
 use crate::request::RequestContext;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
@@ -7,7 +13,7 @@ use sqlparser::dialect::GenericDialect;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, Tokenizer};
 
-/// Rows that a link to Explore lists.
+/// The most rows that a link to Explore lists.
 const ROWS_MAX: usize = 1_000;
 
 /// The keywords that can follow a condition.
@@ -23,20 +29,20 @@ const ENDS: [Keyword; 9] = [
     Keyword::INTERSECT,
 ];
 
-/// The one place where a query reads a table.
+/// The only table that a query reads, with the condition and the select list of that read.
 #[derive(Debug)]
 pub(super) struct Source {
     table: Table,
-    /// What follows `where`; `:from` and `:to` are still parameters.
+    /// The text after `where`, with `:from` and `:to` not yet filled in.
     condition: String,
     /// The items of the select list.
     selected: Vec<Vec<Token>>,
 }
 
 impl Source {
-    /// `None` for a query that reads several tables or none, or gives its table another name.
+    /// Returns `None` for a query that reads several tables or none, or that gives the table an alias.
     pub(super) fn from_sql(sql: &str) -> Option<Source> {
-        // Strings keep their escapes, so that tokens are written as they were read.
+        // Keep the escapes in strings, so that the tokens can be written back unchanged.
         let tokens = Tokenizer::new(&GenericDialect {}, sql).with_unescape(false).tokenize().ok()?;
         let words: Vec<usize> = (0..tokens.len()).filter(|at| !is_space(&tokens[*at])).collect();
         let mut reads = words.windows(2).enumerate().filter_map(|(nth, pair)| match &tokens[pair[1]] {
@@ -65,8 +71,8 @@ impl Source {
         Some(Source { table, condition, selected })
     }
 
-    /// The condition for its rows that have these values in columns of the result. A column that is computed later in
-    /// the query narrows nothing.
+    /// Returns the condition for the source rows behind the given values of result columns. A column that an outer
+    /// query computes is ignored.
     fn narrowed(&self, values: &[(&str, &str)]) -> String {
         let equal = |(column, value): &(&str, &str)| {
             let expression = self.expression(column)?;
@@ -82,7 +88,7 @@ impl Source {
         all.collect::<Vec<_>>().join(" and ")
     }
 
-    /// What the select list calls `column`.
+    /// Returns the expression that the select list names `column`.
     fn expression(&self, column: &str) -> Option<String> {
         self.selected.iter().find_map(|item| {
             let mut words = (0..item.len()).rev().filter(|at| !is_space(&item[*at]));
@@ -95,7 +101,7 @@ impl Source {
         })
     }
 
-    /// The URL of the rows that have these values.
+    /// Returns the URL of the source rows behind the given values of result columns.
     pub(super) fn link(&self, request: &RequestContext, values: &[(&str, &str)]) -> String {
         let condition = self.narrowed(values);
         if self.table == Table::Messages {
@@ -106,7 +112,7 @@ impl Source {
     }
 }
 
-/// The columns to show of tables that are too wide to read whole, and the time range where it is not the usual one.
+/// The columns to show for tables that are too wide to show whole, and a special condition on time where one is needed.
 const LISTINGS: [(Table, &str, Option<&str>); 2] = [
     (Table::Spans, "timestamp, service, name, status, duration_nanos / 1e6 as ms, trace_id", None),
     (
@@ -116,7 +122,7 @@ const LISTINGS: [(Table, &str, Option<&str>); 2] = [
     ),
 ];
 
-/// The URL of a table's rows in the time range that meet a condition.
+/// Returns the URL of an Explore query for a table's rows that are in the time range and meet a condition.
 pub(crate) fn in_explore(request: &RequestContext, table: Table, condition: &str) -> String {
     let time = table.definition().time;
     let ordinary = format!("{time} >= :from and {time} < :to");
@@ -139,7 +145,7 @@ fn is_any(token: &Token, keywords: &[Keyword]) -> bool {
     matches!(token, Token::Word(word) if keywords.contains(&word.keyword))
 }
 
-/// The number of tokens before the first wanted one that is outside all brackets, in either direction.
+/// Counts the tokens before the first wanted token outside all brackets. Works forwards and backwards.
 fn outermost<'t>(tokens: impl Iterator<Item = &'t Token>, is_wanted: impl Fn(&Token) -> bool) -> usize {
     let mut depth = 0_i32;
     let is_before = |token: &&Token| {
@@ -151,7 +157,7 @@ fn outermost<'t>(tokens: impl Iterator<Item = &'t Token>, is_wanted: impl Fn(&To
     tokens.take_while(is_before).count()
 }
 
-/// Tokens on one line, without comments.
+/// Writes tokens back as one line of SQL, without comments.
 fn written(tokens: &[Token]) -> String {
     let runs = tokens.split(is_space).filter(|run| !run.is_empty());
     runs.map(|run| run.iter().map(ToString::to_string).collect::<String>()).collect::<Vec<_>>().join(" ")

@@ -1,4 +1,4 @@
-//! The card of current alerts: firing, pending, and resolved ones that their receivers have not accepted yet.
+//! The card of current alerts: firing, pending, and resolved but not yet accepted by a receiver.
 use crate::part::alert::{labels, link, runbook_of, state};
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -9,7 +9,7 @@ use metlog_reports::number::counted;
 /// Maximum alerts listed.
 const ALERTS_MAX: usize = 50;
 
-/// Firing first, then pending.
+/// Returns the sort key that lists firing alerts first, and then pending alerts.
 fn order(phase: Phase) -> u8 {
     match phase {
         Phase::Firing => 0,
@@ -18,7 +18,7 @@ fn order(phase: Phase) -> u8 {
     }
 }
 
-/// True if an alert fires that nobody has silenced, or notifications are not delivered.
+/// Returns true if an unsilenced alert is firing, or if notifications are not being delivered.
 pub(crate) fn needs_attention(request: &RequestContext, alerts: &Alerts) -> bool {
     let seen = alerts.snapshot_for(&request.rights);
     let mut all = seen.iter().flat_map(|(_, state, _)| state.alerts.values());
@@ -26,7 +26,7 @@ pub(crate) fn needs_attention(request: &RequestContext, alerts: &Alerts) -> bool
         || (alerts.webhook_error().is_some() && !request.rights.is_restricted())
 }
 
-/// The card; empty if there are no rules.
+/// Renders the card, or nothing if there are neither rules nor a delivery error.
 pub(crate) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
     let seen = alerts.snapshot_for(&request.rights);
     let webhook_error = alerts.webhook_error().filter(|_| !request.rights.is_restricted());

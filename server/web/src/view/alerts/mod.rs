@@ -1,5 +1,5 @@
-//! Alerts: every rule with its state, value and last evaluation, the alerts that are active, silences, receivers, and
-//! recent history.
+//! The Alerts page: every rule with state, value and last evaluation, followed by active alerts, silences, receivers
+//! and recent history.
 pub(super) mod active;
 mod receivers;
 mod silences;
@@ -23,7 +23,7 @@ const REFRESH_SECONDS: u32 = 5;
 /// Maximum transitions listed, over all rules.
 const HISTORY_MAX: usize = 100;
 
-/// A rule's name and state, and its definition if its file is valid.
+/// A rule's name, state and definition. The definition is `None` if the rule has no valid file.
 type Row = (String, RuleState, Option<Rule>);
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -73,7 +73,7 @@ async fn show(request: RequestContext) -> Page {
     page
 }
 
-/// A page that says how an action ended.
+/// Returns a page that reports the outcome of an action.
 fn notice(request: &RequestContext, title: &str, status: StatusCode, text: &str) -> Response {
     let mut page = RequestContext { path: "/alerts".to_owned(), ..request.clone() }.page(title);
     page.status(status);

@@ -1,4 +1,4 @@
-//! The card of the configured receivers, and sending one of them a test notification.
+//! The card of configured receivers, and the handler that sends a test notification.
 use super::{notice, to_the_second};
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -46,7 +46,7 @@ pub(super) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
     } }
 }
 
-/// Whom a rule notifies.
+/// Renders the names of the receivers that a rule notifies.
 pub(super) fn of_rule(route: &Route, has_default: bool) -> Markup {
     let names = Vec::from_iter(route.names().filter(|name| has_default || *name != DEFAULT_RECEIVER));
     html! {
@@ -70,7 +70,7 @@ pub(super) async fn test(request: RequestContext, body: String) -> Response {
         None => Err(TestError::NoReceiver),
     };
     let (status, error) = match sent {
-        // The card shows the outcome.
+        // The card shows whether the test was delivered, so a failed delivery also redirects there.
         Ok(()) | Err(TestError::Failed(_)) => {
             return Redirect::to(&format!("{}#receivers", request.link("/alerts", &[]))).into_response();
         }

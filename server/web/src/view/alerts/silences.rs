@@ -1,4 +1,4 @@
-//! Silences: the card of those in force, the form for a new one, and ending one early.
+//! The card of active silences, the form for a new silence, and the handler that ends a silence early.
 use super::{Row, notice, to_the_second};
 use crate::part::alert::labels;
 use crate::part::alert::report_link;
@@ -15,19 +15,20 @@ use metlog_reports::saved::Error;
 
 pub(super) const NEW: &str = "/alerts/silence";
 pub(super) const END: &str = "/alerts/silence/end";
-/// Starts the names of the fields that narrow a silence to some alerts.
+/// The prefix of the URL parameters that limit a silence to alerts with certain labels.
 const LABEL: &str = "label.";
 
-/// A link to the form, for a whole rule if there are no labels; nothing for users who cannot save.
+/// Renders a link to the silence form. Without labels, the silence covers the whole rule. Renders nothing for users who
+/// cannot save.
 pub(super) fn link(request: &RequestContext, rule: &str, labels: &Labels) -> Markup {
-    // A link leaves out parameters without a value, and a label may be empty.
+    // Prefix each value with `=`, because a label may be empty and links omit empty parameters.
     let narrowed: Vec<_> = labels.iter().map(|(name, value)| (format!("{LABEL}{name}"), format!("={value}"))).collect();
     let mut fields = vec![("rule", rule)];
     fields.extend(narrowed.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     html! { @if request.rights.can_edit() { a.button.save href=(request.link(NEW, &fields)) { "Silence" } } }
 }
 
-/// Empty if there is nothing to show.
+/// Renders the card of silences, or nothing if there are no silences and no error.
 pub(super) fn card(request: &RequestContext, rules: &[Row], silences: &[SavedSilence], error: Option<&str>) -> Markup {
     let title = |rule: &str| rules.iter().find(|(name, ..)| name == rule).map(|(_, state, _)| state.title.clone());
     html! { @if !silences.is_empty() || error.is_some() {
@@ -59,7 +60,7 @@ pub(super) fn card(request: &RequestContext, rules: &[Row], silences: &[SavedSil
     } }
 }
 
-/// The labels in the form's URL. Unlike a form's fields, that keeps line breaks as they are.
+/// Reads the labels from the form's URL. Form fields are not used because browsers change line breaks in them.
 fn labels_of(request: &RequestContext) -> Labels {
     let label = |(name, value): &(String, String)| {
         Some((name.strip_prefix(LABEL)?.to_owned(), value.strip_prefix('=').unwrap_or(value).to_owned()))
@@ -67,7 +68,7 @@ fn labels_of(request: &RequestContext) -> Labels {
     request.parameters.iter().filter_map(label).collect()
 }
 
-/// A duration from now, or a time.
+/// Parses the end of a silence, given either as a duration from now or as a time.
 fn end_of(calendar: Calendar, typed: &str, now: Micros) -> Result<Micros, SilenceError> {
     let invalid = || {
         SilenceError::Invalid("The end must be a duration such as 2h, or a time such as 2030-01-31 18:00.".to_owned())
@@ -87,7 +88,7 @@ fn status_of(error: &SilenceError) -> StatusCode {
     }
 }
 
-/// Back to the alerts, unless there is something to say.
+/// Redirects to the Alerts page, unless there is a warning or an error to show.
 fn finish(request: &RequestContext, outcome: Result<Option<String>, SilenceError>) -> Response {
     match outcome {
         Ok(None) => Redirect::to(&request.link("/alerts", &[])).into_response(),

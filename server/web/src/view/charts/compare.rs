@@ -1,4 +1,4 @@
-//! Compare: what sets some messages or spans apart from the rest.
+//! The Compare tab, which shows the values that set some messages or spans apart from the rest.
 use super::differences::{self, Difference, Differences};
 use super::{section, tabs};
 use crate::part::bars::track;
@@ -90,7 +90,7 @@ async fn table(request: &RequestContext, source: Source) -> Result<Markup, ViewE
     })
 }
 
-/// The search for the rows that have a value.
+/// Returns the search for the rows that have one listed value.
 fn search(source: Source, Difference { key, value, is_column, .. }: &Difference) -> String {
     let prefixes: &[&str] = match source {
         _ if *is_column => &[""],

@@ -6,7 +6,7 @@ use metlog_read::service::OF_MESSAGE;
 use metlog_reports::chart::Source;
 use serde::Deserialize;
 
-/// Rows of each side that are looked at, about: of more, a random sample.
+/// Roughly how many rows of each side are examined. A larger side is sampled at random.
 const SAMPLE: f64 = 20_000.0;
 /// Maximum values listed.
 const LISTED_MAX: usize = 60;
@@ -18,7 +18,7 @@ pub(super) struct Sides {
     pub(super) rest: u64,
 }
 
-/// One value of a column or a field.
+/// One value of a column or a field, with the number of rows on each side that have the value.
 pub(super) struct Difference {
     pub(super) key: String,
     pub(super) is_column: bool,
@@ -28,14 +28,14 @@ pub(super) struct Difference {
 
 pub(super) struct Differences {
     pub(super) all: Sides,
-    /// The rows that were looked at.
+    /// The number of rows that were examined, which is less than `all` in a sample.
     pub(super) seen: Sides,
     pub(super) is_sample: bool,
-    /// The largest first.
+    /// The values, with the largest difference first.
     pub(super) listed: Vec<Difference>,
 }
 
-/// How many rows of each side have a value, and how many were looked at.
+/// A result row: how many rows of each side have a value, and how many rows were examined.
 #[derive(Deserialize)]
 struct Counted {
     key: String,
@@ -46,8 +46,10 @@ struct Counted {
     all_rest: u64,
 }
 
-/// The SQL for the lists of a row's keys and of their values, which are read side by side. A column's key begins with
-/// [`COLUMN`], and the first counts the rows. Tokens come last, beyond the keys.
+/// Returns the SQL for two parallel lists: a row's keys, and the row's values.
+///
+/// A column's key begins with [`COLUMN`]. The first key is the bare prefix, and serves to count the rows. Tokens come
+/// last among the values and have no keys, so unnesting gives them a null key.
 fn lists(source: Source) -> [String; 2] {
     let (columns, maps, tokens): (&[&str], &[&str], &str) = match source {
         Source::Spans => (&["service", "name"], &["attributes", "resource_attributes"], ""),
@@ -63,7 +65,7 @@ fn lists(source: Source) -> [String; 2] {
     ]
 }
 
-/// Tells a column from a field of the same name.
+/// The prefix that distinguishes a column's key from a field of the same name.
 const COLUMN: &str = "metlog column ";
 
 pub(super) async fn read(
@@ -78,7 +80,7 @@ pub(super) async fn read(
     let matching = format!("count(*) filter (where {selected})");
     let totals = format!("select {matching} as selected, count(*) - {matching} as rest from {from}");
     let all = request.query(&totals).await?.parse::<Sides>()?.pop().unwrap_or_default();
-    // Not the first rows: objects are sorted, so those would all be alike.
+    // Sample at random. Stored objects are sorted, so the first rows would all be alike.
     let [of_selected, of_rest] = [all.selected, all.rest].map(|rows| SAMPLE / rows.max(1) as f64);
     let [keys, values] = lists(source);
     let sql = format!(
@@ -96,7 +98,7 @@ pub(super) async fn read(
     );
     let rows: Vec<Counted> = request.query(&sql).await?.parse()?;
     let seen = rows.first().map(|row| Sides { selected: row.all_selected, rest: row.all_rest });
-    // Without a rest, the list still tells what the selected rows have.
+    // If the selection covers all rows, list the selection's values anyway.
     let differs = |it: &Counted| it.all_rest == 0 || it.selected * it.all_rest != it.rest * it.all_selected;
     let listed = rows.into_iter().filter(differs).map(|Counted { key, value, selected, rest, .. }| Difference {
         is_column: key.starts_with(COLUMN),

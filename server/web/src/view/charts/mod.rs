@@ -1,4 +1,5 @@
-//! The tabs that Logs and Traces share: Chart, where one is made without SQL, and `compare`.
+//! The tabs that Logs and Traces share: Chart, which builds a chart without SQL, and Compare. Metrics has the Chart tab
+//! too.
 mod compare;
 mod differences;
 
@@ -24,7 +25,7 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-/// The name of the source's view.
+/// Returns the name of the view that shows a source.
 fn section(source: Source) -> &'static str {
     match source {
         Source::Logs => "Logs",
@@ -33,7 +34,7 @@ fn section(source: Source) -> &'static str {
     }
 }
 
-/// The way to the other pages of the source's view.
+/// Renders the tabs of the view that shows a source.
 fn tabs(request: &RequestContext, source: Source) -> Markup {
     match source {
         Source::Logs => messages::tabs(request),
@@ -42,10 +43,10 @@ fn tabs(request: &RequestContext, source: Source) -> Markup {
     }
 }
 
-/// The page with the controls and the chart that its address describes.
+/// Builds the Chart page: the controls, and the chart that the URL describes.
 async fn show(mut request: RequestContext, source: Source) -> Page {
     let keys = Keys::from_fields(&request.parameters, "").with("of", source.name());
-    // The usual hour says little about users.
+    // Funnels and retention need a longer default range than the usual hour.
     match keys.kind() {
         "funnel" => request.begin_at("-7d"),
         "retention" if keys.get("every") == Some("7d") => request.begin_at("-56d"),

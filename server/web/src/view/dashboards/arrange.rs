@@ -1,5 +1,7 @@
-//! The controls for editing a dashboard in place. `dashboard.js` moves and resizes its panels, and Save posts their
-//! layout to the same address as the form of its settings. Until then the layout is kept in the URL.
+//! The controls for editing a dashboard in place.
+//!
+//! `dashboard.js` moves and resizes the panels, and keeps the unsaved layout in the URL. Save posts the layout to the
+//! same handler as the settings form.
 use super::edit::fields_of;
 use crate::part::save::NEW_REPORT;
 use crate::request::RequestContext;
@@ -13,12 +15,12 @@ use maud::{Markup, html};
 use metlog_reports::report::Report;
 use metlog_reports::saved::Kind;
 
-/// The URL parameters for the version that is being edited, and for its unsaved panels. No report's parameter can have
-/// such a name.
+/// The URL parameters for the version that is being edited, and for the unsaved panels. A report's parameter cannot
+/// have such a name.
 pub(super) const VERSION: &str = "edit-version";
 const LAYOUT: &str = "edit-layout";
 
-/// Gives the dashboard the unsaved panels in the URL, if it has valid ones.
+/// Replaces the dashboard's panels with the unsaved panels in the URL, if the URL has a valid layout.
 pub(super) fn apply(request: &RequestContext, dashboard: &mut Dashboard) {
     let panels = request.get(LAYOUT).and_then(|layout| serde_json::from_str::<Vec<Panel>>(layout).ok());
     if let Some(panels) = panels.filter(|panels| panels.len() <= PANELS_MAX) {
@@ -26,7 +28,7 @@ pub(super) fn apply(request: &RequestContext, dashboard: &mut Dashboard) {
     }
 }
 
-/// The bar above the panels.
+/// Renders the toolbar above the panels.
 pub(super) fn bar(request: &RequestContext, dashboard: &Dashboard, catalog: &ReportCatalog) -> Markup {
     let settings = format!("{}/edit", request.path);
     let variables = Vec::from_iter(dashboard.parameters(catalog).iter().flat_map(fields_of_parameter));
@@ -56,7 +58,7 @@ pub(super) fn bar(request: &RequestContext, dashboard: &Dashboard, catalog: &Rep
     }
 }
 
-/// The controls in a panel's head. A report that the user may not change is edited as a copy.
+/// Renders the controls in a panel's header. A report that the user may not change is edited as a copy.
 pub(super) fn tools(request: &RequestContext, panel: &Panel, report: Option<&Report>) -> Markup {
     let title = panel.title(report);
     let is_own = report.and_then(|it| it.saved.as_ref()).is_some_and(|item| item.can_be_changed_by(&request.rights));

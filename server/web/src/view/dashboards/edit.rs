@@ -1,4 +1,5 @@
-//! The form of a dashboard's settings and reports. Every button posts the form, so it works without scripts.
+//! The form for a dashboard's settings and list of reports. Every button posts the form, so editing works without
+//! scripts.
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use crate::view::reports::catalog::ReportCatalog;
@@ -12,11 +13,11 @@ use maud::{Markup, html};
 use metlog_reports::saved::{Error, Kind, Library};
 use std::collections::BTreeMap;
 
-/// Starts the name of a field with a parameter's default.
+/// The prefix of the form fields that hold the defaults of parameters.
 const DEFAULT: &str = "defaults.";
 
-/// The form for a dashboard, or for a new one. In the URL, `add` names a report to append, and `copy` a dashboard to
-/// start from.
+/// Shows the form for an existing or a new dashboard. In the URL, `add` names a report to append, and `copy` names a
+/// dashboard to start from.
 pub(super) async fn open(name: Option<Path<String>>, library: Library, request: RequestContext) -> Response {
     if !request.rights.can_edit() {
         return refusal(&request, &Error::NotAnEditor).into_response();
@@ -48,7 +49,7 @@ pub(super) async fn open(name: Option<Path<String>>, library: Library, request: 
     show(&request, &catalog, &draft, &dashboard, None)
 }
 
-/// A new dashboard opens with the time range in which its first report was seen.
+/// Returns the initial time range of a new dashboard: the range in which the first report was viewed, or else a day.
 fn first_range(request: &RequestContext, catalog: &ReportCatalog) -> Fields {
     let mut request = request.clone();
     match request.get("add").and_then(|name| catalog.find(name)) {
@@ -72,12 +73,13 @@ pub(super) async fn submit(
     let mut draft = Draft::new(Kind::Dashboard, name.map(|Path(name)| name), Fields::posted(&body));
     let catalog = ReportCatalog::all(&request, &library).await;
     let mut dashboard = dashboard_of(&draft.fields);
-    // A report that is chosen counts, even if Add was not pressed.
+    // Add the report that is selected in the menu, even if Add was not pressed.
     dashboard.panels.extend(draft.fields.text("add").as_deref().map(panel));
-    // Keep only the defaults that differ from the reports' own, so that later changes to those apply.
+    // Keep only the defaults that differ from the reports' own, so that later changes to a report's defaults apply.
     if catalog.error.is_none() {
         let own = Dashboard { panels: dashboard.panels.clone(), ..Dashboard::default() }.parameters(&catalog);
-        // A report that is invalid for now may have the parameter.
+        // Keep the default of an unknown parameter if a report is missing, since that report may be only temporarily
+        // invalid.
         let is_any_missing = dashboard.panels.iter().any(|panel| catalog.find(&panel.report).is_none());
         dashboard.defaults.retain(|name, value| {
             own.iter().find(|own| own.name == *name).map_or(is_any_missing, |own| own.default != *value)
@@ -152,7 +154,7 @@ fn dashboard_of(fields: &Fields) -> Dashboard {
     for (name, value) in fields.0.iter().filter_map(|(name, value)| Some((name.strip_prefix(DEFAULT)?, value))) {
         defaults.entry(name).or_default().extend(chosen(value));
     }
-    // The dashboard's own page sends its panels in one field.
+    // Editing in place sends all panels as JSON in one field.
     let arranged = serde_json::from_str(fields.get("layout")).ok();
     Dashboard {
         title: fields.text("title").unwrap_or_default(),
@@ -161,7 +163,7 @@ fn dashboard_of(fields: &Fields) -> Dashboard {
         to: fields.text("to"),
         refresh: fields.text("refresh"),
         defaults: defaults.into_iter().map(|(name, values)| (name.to_owned(), values.join("\n"))).collect(),
-        // One more than the limit, so that exceeding it is reported.
+        // Read one panel more than the limit, so that validation reports the excess.
         panels: arranged.unwrap_or_else(|| (0..=PANELS_MAX).map_while(panel).collect()),
     }
 }
@@ -174,7 +176,7 @@ fn show(
     focus: Option<&str>,
 ) -> Response {
     let parameters = dashboard.parameters(catalog);
-    // Those of reports that cannot be read now have no field, and must survive the edit.
+    // Defaults for reports that cannot be read now have no visible field, but must survive the edit.
     let unknown = dashboard.defaults.iter().filter(|(name, _)| parameters.iter().all(|known| known.name != **name));
     let body = html! {
         @for (name, value) in unknown { input type="hidden" name=(format!("{DEFAULT}{name}")) value=(value); }

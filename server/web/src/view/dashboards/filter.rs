@@ -1,4 +1,4 @@
-//! The one search box of a dashboard, which narrows all of its panels.
+//! A dashboard's search box, which filters all panels at once.
 use super::variables::Filled;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -6,7 +6,7 @@ use crate::view::reports::fields::ReportQuery;
 use maud::{Markup, html};
 use metlog_model::table::Table;
 
-/// The URL parameter. No report's parameter can have such a name.
+/// The URL parameter of the search. A report's parameter cannot have such a name.
 const NAME: &str = "panel-filter";
 
 pub(super) fn form(request: &RequestContext) -> Markup {
@@ -14,7 +14,7 @@ pub(super) fn form(request: &RequestContext) -> Markup {
         @for (key, value) in request.parameters.iter().filter(|(key, _)| key != NAME) {
             input type="hidden" name=(key) value=(value);
         }
-        // This is only for completion, since each panel writes out the search for its own table.
+        // This disabled input only selects the completions. Each panel translates the search for the panel's own table.
         input type="hidden" name="typed" value=(Table::Messages.name()) disabled;
         input name=(NAME) type="search" value=[request.get(NAME)] data-search aria-label="Filter all panels"
             placeholder="Filter all panels, such as country:DE" autocomplete="off" spellcheck="false" maxlength="4096";
@@ -22,7 +22,7 @@ pub(super) fn form(request: &RequestContext) -> Markup {
     } }
 }
 
-/// Narrows a panel's query by the search, if there is one. Returns false if the search cannot apply to it.
+/// Adds the dashboard's search, if any, to a panel's query. Returns false if the search cannot apply to that query.
 pub(super) fn apply(request: &RequestContext, filled: &mut Filled) -> Result<bool, ViewError> {
     let Some(typed) = request.get(NAME).filter(|typed| !typed.trim().is_empty()) else { return Ok(true) };
     let Some(chart) = &filled.query.chart else { return Ok(false) };

@@ -1,4 +1,4 @@
-//! The list of dashboards. With `add` in its URL, it asks which of them that report should be added to.
+//! The list of dashboards. With `add` in the URL, the page asks which dashboard the named report should be added to.
 use super::NEW;
 use crate::part::block;
 use crate::request::RequestContext;
@@ -42,7 +42,7 @@ fn is_adding(request: &RequestContext) -> bool {
     request.get("add").is_some() && request.rights.can_edit()
 }
 
-/// The URL parameters for the report that is being added.
+/// Returns the URL parameters for the report that is being added.
 fn addition(request: &RequestContext) -> [(&str, &str); 2] {
     ["add", ADD_WITH].map(|key| (key, request.get(key).unwrap_or_default()))
 }
@@ -66,7 +66,7 @@ fn entry(request: &RequestContext, item: &Item, dashboard: &Dashboard) -> Markup
     } }
 }
 
-/// Says what is wrong with a saved dashboard.
+/// Renders the problems of an invalid saved dashboard.
 pub(super) fn broken(request: &RequestContext, item: &Item, problems: &[String]) -> Markup {
     html! { div.fault role="alert" {
         p { strong { "Invalid dashboard: " code { (visible(&item.name)) } } }

@@ -1,7 +1,12 @@
 //! Dashboards: reports side by side, which share a time range and all parameters of the same name.
 //!
-//! `reports::dashboard` is a dashboard's TOML. `list` shows all of them and `one` a single one, whose `panels` get
-//! their parameters from its `variables`. `edit` is the form of its settings, and `arrange` edits it in place.
+//! | module | purpose |
+//! |---|---|
+//! | `reports::dashboard` | a dashboard's TOML |
+//! | `list`, `one` | the list of dashboards, and the page of one |
+//! | `panels` | the cards of the reports |
+//! | `variables`, `filter` | the parameters and the search that apply to all panels |
+//! | `edit`, `arrange` | the settings form, and editing in place |
 mod arrange;
 mod edit;
 mod filter;

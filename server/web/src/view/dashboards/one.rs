@@ -1,4 +1,4 @@
-//! A dashboard's page: its buttons, the form of its variables, and its panels.
+//! The page of one dashboard, with the buttons, the form of variables, and the panels.
 use super::panels::Panels;
 use super::variables::Variables;
 use super::{arrange, filter, list};
@@ -14,7 +14,7 @@ use axum::extract::Path;
 use maud::{Markup, html};
 use metlog_reports::saved::{Item, Kind, Library};
 
-/// The URL parameter for the refresh interval, and those that are offered.
+/// The URL parameter for the refresh interval, and the intervals that the page offers.
 const REFRESH: &str = "auto-refresh";
 const INTERVALS: [&str; 6] = ["off", "5s", "30s", "1m", "5m", "15m"];
 

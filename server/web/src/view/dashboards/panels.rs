@@ -26,9 +26,10 @@ pub(super) struct Panels<'p> {
 }
 
 impl Panels<'_> {
-    /// Adds the grid of one version of a dashboard.
+    /// Adds the grid of panels to the page. `version` is the saved version of the dashboard.
     pub(super) async fn add_all(&self, page: &mut Page, panels: &[Panel], version: u64) {
-        // These tags stay open while the cards are sent. Only numbers are written into them.
+        // These tags are raw HTML because they stay open while the cards are streamed. Only numbers and constants go
+        // into them.
         page.now(PreEscaped(format!("<div class=\"panels\" data-version=\"{version}\">")));
         for panel in panels {
             let class = if panel.wide { "panel wide" } else { "panel" };
@@ -89,7 +90,7 @@ impl Panels<'_> {
         });
     }
 
-    /// Says why a panel's report is not in the catalog, and offers to restore a deleted one.
+    /// Adds a card that says why a panel's report is not in the catalog, and offers to restore a deleted report.
     async fn add_missing(&self, page: &mut Page, panel: &Panel) {
         let last_version = match &self.catalog.error {
             Some(error) => Err(error.clone()),

@@ -1,7 +1,15 @@
-//! How a dashboard's variables become the parameters of each report.
+//! Turns a dashboard's variables into the parameters of each report.
 //!
-//! Reports share a variable by its name, but may declare it differently: with one value or several, and with different
-//! choices. Where the reader's choice cannot mean the same for a report, its panel says so and shows no number.
+//! Reports share a variable by name, but may declare the parameter differently: with one value or several, and with
+//! different choices. For a variable with several values and a report that needs exactly one:
+//!
+//! | the user chose | the report gets |
+//! |---|---|
+//! | `web` | `web` |
+//! | nothing, which means all | the report's default, or an error if there is none |
+//! | `web` and `db` | an error |
+//!
+//! A panel shows the error in place of a number that would mean something else.
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::reports::dashboard::Panel;
@@ -13,7 +21,7 @@ use metlog_reports::statement::Statement;
 #[derive(Clone)]
 struct Variable {
     declared: Parameter,
-    /// What the reader chose. Of several values, none means all.
+    /// The user's choice. For a variable with several values, an empty choice means all.
     text: String,
 }
 
@@ -22,15 +30,17 @@ impl Variable {
         fields::chosen(&self.text).count()
     }
 
-    /// True if a report that merely names this variable should take its several values.
+    /// Returns true if a report's parameter should become a list like this variable. That requires a parameter without
+    /// choices, and a query that can take a list there.
     fn is_adopted_by(&self, own: &Parameter, query: &Statement) -> bool {
         let is_only_named = !own.is_multiple && own.query.is_none() && own.choices.is_empty();
-        // A default of its own stands for all.
+        // If the report has a default, the default stands for "all", so a list is needed only for several chosen
+        // values.
         let needs_list = own.default.is_empty() || self.chosen_count() > 1;
         self.declared.is_multiple && is_only_named && needs_list && lists::accepting(query, &own.name).is_some()
     }
 
-    /// The input for a report's parameter; `None` leaves it at its default.
+    /// Returns the input for a report's parameter, or `None` to use the parameter's default.
     fn input_for(&self, own: &Parameter) -> Result<Option<String>, ViewError> {
         if self.declared.is_multiple && !own.is_multiple {
             return self.single_value_for(own);
@@ -45,7 +55,7 @@ impl Variable {
     fn single_value_for(&self, own: &Parameter) -> Result<Option<String>, ViewError> {
         let has_default = own.query.is_none() || !own.default.is_empty();
         match self.chosen_count() {
-            // Its own default is the nearest that it has to all.
+            // The report's own default is the closest match for "all".
             0 if has_default => Ok(None),
             0 => Err(ViewError::new(format!("Choose one value of {}.", own.title))),
             1 => Ok(Some(self.text.clone())),
@@ -59,11 +69,12 @@ pub(super) struct Filled {
     pub(super) query: fields::ReportQuery,
     /// The text for each parameter, by name.
     pub(super) input: Vec<(String, String)>,
-    /// True if the report's own page cannot show the same, as when a parameter of one value took several.
+    /// True if the report's own page cannot show the same result, as when a single-valued parameter was given several
+    /// values.
     pub(super) differs_from_report: bool,
 }
 
-/// Of two with the same name, the first applies.
+/// The variables of a dashboard. If two have the same name, the first applies.
 pub(super) struct Variables(Vec<Variable>);
 
 impl Variables {
@@ -71,7 +82,7 @@ impl Variables {
         Variables(parameters.into_iter().zip(texts).map(|(declared, text)| Variable { declared, text }).collect())
     }
 
-    /// These variables, overridden by the values that a panel has fixed for itself.
+    /// Returns these variables, overridden by the values that are fixed for one panel.
     pub(super) async fn for_panel(&self, request: &RequestContext, panel: &Panel, report: &Report) -> Variables {
         let mut fixed = report.parameters.clone();
         fixed.retain(|parameter| panel.parameters.contains_key(&parameter.name));
@@ -82,8 +93,10 @@ impl Variables {
         variables
     }
 
+    /// Fills in a report's query with the variables.
+    ///
     /// # Errors
-    /// If the report cannot take what is chosen.
+    /// If the report cannot take the chosen values.
     pub(super) fn fill(&self, report: &Report) -> Result<Filled, ViewError> {
         let mut parameters = report.parameters.clone();
         let mut input = Vec::new();
@@ -113,7 +126,7 @@ mod tests {
         Parameter { name: "host".to_owned(), title: "Host".to_owned(), query, is_multiple, ..Parameter::default() }
     }
 
-    /// The input for a report's parameter, if the dashboard's takes several of what the query `a` lists.
+    /// Returns the input for the parameter `own`, given a multi-valued variable whose choices come from the query `a`.
     fn given(own: Parameter, text: &str) -> Result<Vec<String>, String> {
         let variable = Variable { declared: listed("a", true), text: text.to_owned() };
         variable.input_for(&own).map(Vec::from_iter).map_err(|error| error.message)

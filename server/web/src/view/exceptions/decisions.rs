@@ -1,4 +1,4 @@
-//! The buttons that resolve, ignore and reopen exceptions, one or several at a time, and the handler of their forms.
+//! The buttons that resolve, ignore and reopen exceptions, singly or in bulk, and the handler for these buttons.
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use crate::view::reports::draft::{Fields, status};
@@ -8,9 +8,10 @@ use maud::{Markup, html};
 use metlog_reports::exceptions::{self, Decision, Exception, MarkError, Status};
 use metlog_reports::saved::Library;
 
-/// The URL parameters that name one exception: its service, and its ID or name.
+/// The URL parameters that identify one exception: the service, and the exception's ID or name.
 const DECIDED: [&str; 2] = ["of", "exception"];
-/// The form for several exceptions, and its field for each. That is JSON, since a form would change line breaks.
+/// The ID of the bulk form, and the name of the field for each selected exception. The field's value is JSON, since a
+/// browser would change raw line breaks.
 const SEVERAL: &str = "several";
 const CHOSEN: &str = "chosen";
 
@@ -18,7 +19,7 @@ fn verbs(status: Status) -> &'static [&'static str] {
     if matches!(status, Status::Resolved | Status::Ignored) { &["Reopen"] } else { &["Resolve", "Ignore"] }
 }
 
-/// The buttons for one exception, for those who may decide about it.
+/// Renders the buttons for one exception, if the user may change the exception's status.
 pub(super) fn buttons(request: &RequestContext, exception: &Exception, status: Status) -> Markup {
     let action = request.here_with(&[(DECIDED[0], &exception.service), (DECIDED[1], &exception.id)]);
     html! { @if exceptions::may_decide(&request.rights, &exception.service) {
@@ -29,7 +30,7 @@ pub(super) fn buttons(request: &RequestContext, exception: &Exception, status: S
     } }
 }
 
-/// The box that chooses an exception for [`bulk_form`].
+/// Renders the checkbox that selects an exception for [`bulk_form`].
 pub(super) fn checkbox(request: &RequestContext, exception: &Exception) -> Markup {
     let value = serde_json::json!([exception.service, exception.id]).to_string();
     let label = format!("Select {}", visible_plain(&exception.name));
@@ -38,7 +39,7 @@ pub(super) fn checkbox(request: &RequestContext, exception: &Exception) -> Marku
     } }
 }
 
-/// The buttons for all chosen exceptions of a list in which they have this status.
+/// Renders the buttons that act on all selected exceptions, in a list of exceptions with this status.
 pub(super) fn bulk_form(request: &RequestContext, status: Status) -> Markup {
     html! { form.actions.top id=(SEVERAL) method="post" action=(request.here_with(&[])) {
         label.check hidden { input type="checkbox" data-all=(CHOSEN); "Select all" }

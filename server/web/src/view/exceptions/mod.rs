@@ -1,4 +1,5 @@
-//! Exceptions across services: their list, the page of `one`, editors' `decisions`, and the overview's card of `news`.
+//! Lists exceptions across services. `one` is the page of a single exception, `decisions` resolves and ignores
+//! exceptions, and `news` is the card on the overview.
 mod decisions;
 pub(super) mod news;
 mod one;
@@ -21,11 +22,11 @@ use metlog_reports::range::{Micros, Range};
 use metlog_reports::saved::Library;
 
 pub(super) const PATH: &str = "/exceptions";
-/// Points in a trend.
+/// The number of buckets that a trend aims for.
 const BUCKETS: i64 = 30;
 /// Maximum exceptions listed.
 const LISTED_MAX: usize = 200;
-/// The value of `status` in the URL, and the statuses that it selects. The first is the default.
+/// Each tab's value of `status` in the URL, and the statuses that the tab shows. The first tab is the default.
 const TABS: [(&str, &[Status]); 3] = [
     ("open", &[Status::Regressed, Status::New, Status::Ongoing]),
     ("resolved", &[Status::Resolved]),
@@ -41,12 +42,12 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-/// The exceptions of a time range with their histories and marks, the most urgent first.
+/// The exceptions of a time range, most urgent first, with earlier occurrences and *marks* (resolved or ignored).
 struct Inbox {
     all: Vec<Exception>,
     range: Range,
     has_history: bool,
-    /// Says what could not be read.
+    /// Banners about any history or marks that could not be read.
     warnings: Markup,
 }
 
@@ -74,7 +75,7 @@ impl Inbox {
         Ok(Inbox { all, ..inbox })
     }
 
-    /// Without its history, nothing is known to be new.
+    /// Returns an exception's status. If the history could not be read, no exception is reported as new.
     fn status(&self, exception: &Exception) -> Status {
         match exception.status(&self.range) {
             Status::New if !self.has_history => Status::Ongoing,
@@ -111,7 +112,7 @@ async fn show(library: Library, request: RequestContext) -> Page {
     page
 }
 
-/// The form for a new alert, filled in.
+/// Returns the URL of the alert form, filled in for new exceptions.
 fn alert_link(request: &RequestContext) -> String {
     let keys = Keys::new([("kind", "exceptions"), ("service", request.get("service").unwrap_or_default())]);
     let chart = described::fields(&keys, "New exceptions");
@@ -120,7 +121,8 @@ fn alert_link(request: &RequestContext) -> String {
     request.link(NEW_ALERT, &[described::borrowed(&chart).as_slice(), &settings].concat())
 }
 
-/// True if each word of the search is in what the list shows of an exception, in any case; or is not, after a `-`.
+/// Returns true if every word of the search occurs in the exception's listed text, ignoring case. A word that starts
+/// with `-` must not occur.
 fn matches(exception: &Exception, search: &str) -> bool {
     let Exception { name, text, service, version, id, .. } = exception;
     let shown = format!("{name} {text} {service} {version} {id}").to_lowercase();
@@ -185,7 +187,7 @@ async fn list(request: &RequestContext, library: &Library) -> Result<Markup, Vie
 fn unknown_marks(request: &RequestContext, read: Result<(), MarkError>) -> Markup {
     html! { @if let Err(error) = read { p.banner.warn {
         "Resolved and ignored exceptions may be shown as open. "
-        // The store's error names its address.
+        // The error contains the store's address, which restricted users must not see.
         @if !request.rights.is_restricted() { (visible(&error.to_string())) }
     } } }
 }
@@ -194,7 +196,7 @@ fn to_the_second(at: Micros) -> Markup {
     time(at - at.rem_euclid(1_000_000))
 }
 
-/// The URL of an exception's page.
+/// Returns the URL of an exception's page.
 pub(super) fn link(request: &RequestContext, exception: &Exception) -> String {
     request.link(PAGE, &[("service", &exception.service), ("id", &exception.id)])
 }
@@ -207,7 +209,7 @@ fn badge(status: Status) -> Markup {
     }
 }
 
-/// Who resolved or ignored it, and when.
+/// Renders who resolved or ignored an exception, and when.
 fn decided(exception: &Exception) -> Markup {
     html! { @if let Some(mark) = &exception.mark { div.note.decided {
         @match mark.decision { Decision::Resolved => "Resolved", Decision::Ignored => "Ignored" }
@@ -215,7 +217,7 @@ fn decided(exception: &Exception) -> Markup {
     } } }
 }
 
-/// The exception, as a link to its page, with its text and its mark.
+/// Renders the cell with an exception's linked name, message and mark.
 fn name_cell(request: &RequestContext, exception: &Exception, status: Status) -> Markup {
     let is_in_list = request.path == PATH;
     html! { td.pattern {

@@ -1,4 +1,4 @@
-//! The overview's card: the exceptions that are regressed, or did not occur in the period before the time range.
+//! The overview's card of exceptions that have regressed, or that did not occur in the period before the time range.
 use super::{name_cell, service_cell, unknown_marks};
 use crate::cell::ago;
 use crate::part::block;

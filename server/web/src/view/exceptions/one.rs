@@ -1,4 +1,4 @@
-//! The page of one exception: what it says, its stack trace and causes, its trend, and where it occurs.
+//! The page of one exception: the message, stack trace, causes and trend, and the versions, hosts and traces affected.
 mod read;
 
 use super::{Inbox, PATH, badge, decided, decisions, to_the_second};
@@ -21,15 +21,15 @@ use metlog_reports::saved::Library;
 
 /// Maximum versions, hosts and traces listed.
 const LISTED_MAX: usize = 10;
-/// Maximum causes, and frames of each, that are drawn. The stack trace as it was printed follows them.
+/// The most causes that are shown, and the most frames of each. The full stack trace follows as plain text.
 const CAUSES_MAX: usize = 10;
 const FRAMES_MAX: usize = 200;
-/// So many frames of libraries in a row are shown without being opened.
+/// A longer run of library frames is folded.
 const LIBRARY_FRAMES_MAX: usize = 3;
 
 pub(super) async fn show(library: Library, mut request: RequestContext) -> Page {
     let mut found = look_up(&request, &library).await;
-    // A link in an old notification must still lead to it.
+    // Widen the range if the exception is absent, so that a link in an old notification still works.
     let is_absent = found.as_ref().is_ok_and(|inbox| inbox.all.is_empty());
     if is_absent {
         let start = exceptions::history_start(&request.range);
@@ -68,7 +68,7 @@ pub(super) async fn show(library: Library, mut request: RequestContext) -> Page 
     page
 }
 
-/// The exceptions that the URL names. Only a name can stand for several.
+/// Finds the exceptions that the URL names. An ID matches one exception, but a name can match several.
 async fn look_up(request: &RequestContext, library: &Library) -> Result<Inbox, ViewError> {
     let service = request.get("service").unwrap_or_default();
     let mut inbox = Inbox::read(request, library, |exception| exception.service == service).await?;
@@ -104,7 +104,7 @@ fn summary(request: &RequestContext, exception: &Exception, status: Status, back
     } }
 }
 
-/// The stack trace of the last occurrence.
+/// Renders the stack trace of the last occurrence.
 async fn latest(request: RequestContext, exception: Exception) -> Result<Markup, ViewError> {
     let found = read::last(&request, &exception).await?;
     let batch = found.batches.iter().find(|batch| batch.num_rows() > 0);
@@ -140,7 +140,8 @@ fn stack_trace(thrown: &Thrown<'_>) -> Markup {
     }
 }
 
-/// The innermost first. The application's frames are marked, and long runs of others are folded.
+/// Renders the frames, innermost first. The application's frames are marked, and long runs of library frames are
+/// folded.
 fn frames(raised: &Raised<'_>) -> Markup {
     let shown = &raised.frames[..raised.frames.len().min(FRAMES_MAX)];
     let has_own = shown.iter().any(|frame| frame.is_own);
@@ -180,7 +181,7 @@ fn trend(request: &RequestContext, exception: &Exception) -> Markup {
     html! { (chart.show_linked(&links)) (block::incomplete(request, range.start, &chart.times, bucket)) }
 }
 
-/// The occurrences by `version` or by `host`.
+/// Renders bars of the occurrences by `version` or by `host`.
 async fn shares(request: RequestContext, exception: Exception, column: &'static str) -> Result<Markup, ViewError> {
     let found = read::shares(&request, &exception, column, LISTED_MAX + 1).await?;
     let listed = found.iter().take(LISTED_MAX).map(|read::Share { name, n }| {
@@ -197,7 +198,7 @@ async fn shares(request: RequestContext, exception: Exception, column: &'static 
     })
 }
 
-/// The latest traces that its messages name, or in which a span has it.
+/// Renders the latest traces in which a message or a span has the exception.
 async fn traces(request: RequestContext, exception: Exception) -> Result<Markup, ViewError> {
     let listed = read::traces(&request, &exception, LISTED_MAX).await?;
     if listed.is_empty() {

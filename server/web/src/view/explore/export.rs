@@ -18,14 +18,15 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// CSV with a byte order mark, without which Excel misreads UTF-8. Programs that ask for `csv` get none.
+/// The format name for CSV with a byte order mark, without which Excel misreads UTF-8. Plain `csv` has no such mark.
 const SPREADSHEET: &str = "spreadsheet";
 
-/// The offered formats: names as in `metlog query --format`, and titles.
+/// The offered formats, each with the name used by `metlog query --format` and a title.
 pub(super) const FORMATS: [(&str, &str); 5] =
     [(SPREADSHEET, "CSV"), ("json", "JSON"), ("ndjson", "NDJSON"), ("arrow", "Arrow"), ("parquet", "Parquet")];
 
-/// `GET /explore/export?format=csv&sql=…`, or `promql=…`, or the keys of a chart after `query.`.
+/// Serves `GET /explore/export?format=csv&sql=…`. In place of `sql`, the URL may have `promql`, or a chart's keys with
+/// the prefix `query.`.
 pub(super) async fn download(request: RequestContext) -> Response {
     let refused = |status: StatusCode, why: String| {
         (status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], why).into_response()
@@ -43,19 +44,19 @@ pub(super) async fn download(request: RequestContext) -> Response {
     }
 }
 
-/// Looks up a format by its name in URLs.
+/// Looks up a format by the name used in URLs.
 fn format_of(name: &str) -> Option<Format> {
     let name = if name == "csv" { SPREADSHEET } else { name };
     name.parse().ok().filter(|_| FORMATS.iter().any(|(offered, _)| *offered == name))
 }
 
-/// The rows of a file.
+/// The source of a download's rows: a running query, or batches in memory.
 enum Rows {
     Streamed(Box<Streamed>),
     Read(std::vec::IntoIter<RecordBatch>),
 }
 
-/// The rows that the URL asks for, and their columns.
+/// Returns the rows that the URL asks for, and the schema.
 async fn rows(request: &RequestContext) -> Result<(Rows, SchemaRef), ViewError> {
     let keys = Keys::from_fields(&request.parameters, PREFIX);
     let chart = keys.get("kind").map(|_| Description::from_keys(&keys)).transpose()?;
@@ -68,13 +69,13 @@ async fn rows(request: &RequestContext) -> Result<(Rows, SchemaRef), ViewError> 
     };
     let pool = request.site.pool.as_ref().ok_or_else(|| ViewError::new("SQL is not available"))?;
     let streamed = pool.query_stream(request.query_of(&prepared, Query::streamed).await?, watch::Sender::default());
-    // A file has no place to say that rows are missing.
+    // Fail on a partial result, because a file cannot carry a warning.
     let streamed = streamed.await?.complete()?;
     let schema = Arc::clone(&streamed.schema);
     Ok((Rows::Streamed(Box::new(streamed)), schema))
 }
 
-/// The same columns, with their times in a zone. In UTC, a day of Berlin would begin on the date before.
+/// Returns the schema with all timestamps in `zone`. In UTC, a day in Berlin would begin on the previous date.
 fn in_zone(schema: &Schema, zone: &str) -> SchemaRef {
     let local = |field: &Arc<Field>| match field.data_type() {
         DataType::Timestamp(unit, Some(_)) => {
@@ -122,7 +123,7 @@ async fn file(request: &RequestContext, name: &str, format: Format) -> Result<Re
 struct State {
     rows: Rows,
     schema: SchemaRef,
-    /// True if the times of the rows must be given the zone that `schema` has.
+    /// True if the rows' timestamps must be converted to the zone in `schema`.
     is_local: bool,
     writer: Writer<Shared>,
     out: Shared,
@@ -130,7 +131,7 @@ struct State {
 }
 
 impl State {
-    /// The file's next chunk, and whether it is the last.
+    /// Returns the file's next chunk, and whether that chunk is the last.
     async fn next(&mut self) -> Result<(Bytes, bool), Error> {
         let unwritable = |error| Error::new(ErrorKind::Sql, format!("the result cannot be written: {error}"));
         let next = match &mut self.rows {
@@ -152,7 +153,7 @@ impl State {
     }
 }
 
-/// A writer's most recent output.
+/// A buffer that collects the writer's output until the next chunk is sent.
 #[derive(Clone, Default)]
 struct Shared(Arc<Mutex<Vec<u8>>>);
 

@@ -1,8 +1,8 @@
-//! Ad hoc SQL and PromQL: an editor, a schema browser, and streamed results.
+//! The Explore page, for ad hoc SQL and PromQL: an editor, a schema browser, and streamed results.
 //!
-//! `result` streams a result as HTML, within the page or standalone for the script; `panels` shows `schema`: tables and
-//! functions; `export` writes files; `suggest` charts suitable results. Without scripts the editor is a text area, and
-//! a query runs by loading the page.
+//! `result` streams a result as HTML, `schema` lists the tables and functions, `panels` renders these lists, and
+//! `export` writes files. Without scripts the editor is a text area, and submitting the form loads a page with the
+//! result.
 mod export;
 mod panels;
 mod result;
@@ -15,7 +15,7 @@ use crate::view::route::Route;
 use maud::{Markup, html};
 use metlog_reports::statement::{Language, Statement};
 
-/// The default query if the URL has none.
+/// The PromQL query that the editor shows if the URL has none.
 const PROMQL_EXAMPLE: &str = "count by (job) (up)";
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -28,7 +28,7 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-/// The URL's query; its text is empty if there is none.
+/// Returns the query in the URL. The text is empty if the URL has no query.
 fn statement(request: &RequestContext) -> Statement {
     let promql = Language::Promql.key();
     let is_promql = request.get(promql).is_some() || request.get("language") == Some(promql);

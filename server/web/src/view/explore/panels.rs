@@ -5,7 +5,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 
-/// The tables panel.
+/// Renders the panel that lists the tables and their columns.
 pub(super) fn tables(request: &RequestContext) -> Markup {
     html! {
         section.card.schema #tables {
@@ -24,7 +24,7 @@ pub(super) fn tables(request: &RequestContext) -> Markup {
     }
 }
 
-/// The functions panel.
+/// Renders the panel that lists the SQL functions.
 pub(super) async fn functions(request: &RequestContext) -> Result<Markup, ViewError> {
     let rows = request.query(FUNCTIONS).await?;
     Ok(html! {
@@ -39,7 +39,7 @@ pub(super) async fn functions(request: &RequestContext) -> Result<Markup, ViewEr
     })
 }
 
-/// The functions panel for PromQL. The editor also completes from it.
+/// Renders the panel that lists the PromQL functions. The editor also takes completions from this panel.
 pub(super) fn promql_functions() -> Markup {
     html! {
         section.card {

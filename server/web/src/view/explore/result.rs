@@ -1,7 +1,7 @@
-//! A streamed result: scan progress, then the rows, then a summary.
+//! Streams a query's result as HTML: scan progress, then the rows, then a summary and a chart.
 //!
-//! These are sent as they become known but displayed in a different order: the style sheet puts the summary and chart
-//! above the rows.
+//! The pieces are sent in the order in which they become known. The style sheet moves the summary and the chart above
+//! the rows.
 use crate::cell::Cell;
 use crate::part::source::Origin;
 use crate::part::suggest::suggest_for;
@@ -25,13 +25,14 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 
-/// Maximum rows shown; the rest are counted, and included in exports.
+/// The most rows that are shown. Further rows are counted, and included in downloads.
 const SHOWN_MAX: usize = 1_000;
 
 /// Maximum rows charted.
 const DRAWN_MAX: usize = 20_000;
 
-/// The most bytes of rows that are shown, and that are kept for the chart. The server holds both.
+/// The limit on the bytes of HTML for rows, and separately on the bytes of rows kept for the chart. Both take the
+/// server's memory.
 const BYTES_MAX: usize = 4 << 20;
 
 /// How often progress is reported.
@@ -40,7 +41,7 @@ const TELL_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum chunks buffered for the reader.
 const PIECES_MAX: usize = 8;
 
-/// The standalone result, for the script.
+/// Serves the result without the page around it, for the editor's script.
 pub(super) async fn alone(request: RequestContext) -> Response {
     let statement = super::statement(&request);
     let pieces = stream(request, statement).map(|piece| Ok::<_, Infallible>(Bytes::from(piece)));
@@ -52,7 +53,7 @@ pub(super) async fn alone(request: RequestContext) -> Response {
 pub(super) fn stream(request: RequestContext, statement: Statement) -> BoxStream<'static, String> {
     let (pieces, told) = mpsc::channel(PIECES_MAX);
     let running = async move { run(&request, &statement, &pieces).await };
-    // The query is polled by the reader of its chunks, and dropped with it.
+    // Merge the query into the stream, so that reading the stream drives the query and dropping the stream cancels it.
     let running = futures::stream::once(running).filter_map(|()| async { None });
     let told = futures::stream::unfold(told, |mut told| async { told.recv().await.map(|piece| (piece, told)) });
     futures::stream::select(told, running).boxed()
@@ -73,7 +74,7 @@ async fn say(pieces: &Pieces, markup: Markup) {
     say_text(pieces, markup.into_string()).await;
 }
 
-/// The client may be gone, in which case all of this is dropped soon.
+/// Sends a piece of HTML. An error means that the client has left, and the query is about to be dropped.
 async fn say_text(pieces: &Pieces, text: String) {
     let _ = pieces.send(text).await;
 }
@@ -123,7 +124,7 @@ async fn try_run(
             _ = ticks.tick() => {
                 let scanned = *progress.borrow();
                 let so_far = running(began, scanned, count);
-                // Until the last displayed row is sent, progress goes between the rows.
+                // While the table is still open, progress has to be sent as a table row.
                 let row = html! { tr.progress { td colspan=(kept.schema.fields().len().max(1)) { (so_far) } } };
                 say(pieces, if shown.has_room() { row } else { so_far }).await;
                 continue;
@@ -184,7 +185,7 @@ impl Shown {
         self.rows < SHOWN_MAX && self.bytes < BYTES_MAX
     }
 
-    /// The HTML of as many rows as there is room for, and the table's end once it is full.
+    /// Returns the HTML of as many rows as fit the limits, followed by the closing tags once the table is full.
     fn add(&mut self, batch: &RecordBatch) -> String {
         let mut html = String::new();
         for at in 0..batch.num_rows() {
@@ -249,7 +250,7 @@ fn save_link(request: &RequestContext, statement: &Statement) -> Markup {
     save::links(request, &[("sql", &statement.text), ("language", language)])
 }
 
-/// Says where the parameters of a query that failed get their values, if it has any.
+/// If a failed query has unfilled parameters, explains that only a report can give them values.
 fn about_parameters(request: &RequestContext, statement: &Statement, filled: &Filled) -> Markup {
     let names = statement.language.names(&filled.sql);
     html! { @if !names.is_empty() { p.banner.parameters {
@@ -258,7 +259,7 @@ fn about_parameters(request: &RequestContext, statement: &Statement, filled: &Fi
     } } }
 }
 
-/// An error, with its position in the original query.
+/// Renders an error, with the position mapped back to the query as the user wrote it.
 fn failed(filled: &Filled, error: ViewError, took: Duration) -> Markup {
     let place = error.position.map(|(line, column)| filled.place(line, column));
     html! {

@@ -7,12 +7,12 @@ use axum::response::{IntoResponse, Response};
 use metlog_model::table::{PARTITION_COLUMNS, Table};
 use serde_json::json;
 
-/// Lists each function once.
+/// The SQL that lists each function once, however many signatures the function has.
 pub(super) const FUNCTIONS: &str =
     "select routine_name as name, min(description) as description, min(syntax_example) as example
 from information_schema.routines group by 1 order by 1";
 
-/// The columns of the table that is not stored.
+/// The name, type and meaning of each column of `senders`, which is not a stored table.
 const SENDERS: [(&str, &str, &str); 12] = [
     ("sender", "string", "sender ID; changes each time a client starts"),
     ("hostname", "string", "host"),
@@ -67,12 +67,12 @@ pub(super) fn listed(request: &RequestContext) -> Vec<Listed> {
     all
 }
 
-/// A line of Markdown as plain text.
+/// Converts a line of Markdown to plain text by removing the backticks.
 pub(super) fn plain(markdown: &str) -> String {
     markdown.replace('`', "")
 }
 
-/// The tables and SQL's functions, for completion in the editor.
+/// Serves the tables and SQL functions as JSON, for completion in the editor.
 pub(super) async fn as_json(request: RequestContext) -> Response {
     let tables: Vec<_> = listed(&request)
         .into_iter()

@@ -1,6 +1,6 @@
-//! Live: messages as they arrive, filtered on the server and limited to a readable rate.
+//! The Live page: messages as they arrive, filtered on the server and limited to a readable rate.
 //!
-//! The page is only a frame; its script reads `/api/tail` and keeps at most [`ROWS`] rows.
+//! The server renders only an empty table. A script reads `/api/tail`, and keeps at most [`ROWS`] rows.
 use crate::part::block;
 use crate::part::search::Search;
 use crate::request::RequestContext;

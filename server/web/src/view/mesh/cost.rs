@@ -1,4 +1,5 @@
-//! Prober overhead: CPU, memory, packets, bytes and rows of each, and how often a host was too busy to measure.
+//! The card of prober overhead: each prober's CPU, memory, packets, bytes and rows, and how often the host was too busy
+//! to measure.
 use super::queries::{self, PROBERS_MAX};
 use crate::part::block;
 use crate::part::table::Table;

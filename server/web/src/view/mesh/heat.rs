@@ -1,4 +1,4 @@
-//! The heat map: each cell shows a number, or the reason it has none.
+//! Renders the mesh's heat map. Each cell shows a number, or the reason for having none.
 use super::matrix::{Cell, Grade, Matrix, Measure, Measured};
 use super::pattern::patterns;
 use super::queries::{self, LEVELS, level, selection};
@@ -13,7 +13,7 @@ use metlog_reports::number::{rate, with_unit};
 /// Maximum groups per map, so that adjacent cells stay readable.
 const GROUPS_MAX: usize = 64;
 
-/// The form for choosing the measure and grouping.
+/// Renders the form for choosing the measure and grouping.
 pub(super) fn form(request: &RequestContext) -> Markup {
     let (by, ..) = level(request);
     let (shown, ..) = Measure::of(request.get("show").unwrap_or_default()).named();
@@ -39,7 +39,7 @@ pub(super) fn form(request: &RequestContext) -> Markup {
     }
 }
 
-/// The map, its patterns and its legend.
+/// Renders the heat map, with the recognized patterns above and a legend below.
 pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> {
     let (by, plural, group) = level(request);
     let measure = Measure::of(request.get("show").unwrap_or_default());

@@ -1,7 +1,8 @@
-//! The cells of the heat map: pure.
+//! Computes the cells of the heat map from measurements, without any I/O. A pair without a value is classified by the
+//! reason: the source is silent, the pair is not probed, or the target is leaving.
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What is drawn.
+/// The quantity that the heat map shows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Measure {
     /// The percentage of probes lost, in either or an unknown direction.
@@ -28,8 +29,8 @@ impl Measure {
         found.map_or(("loss", "packet loss", "%"), |(_, key, title, unit)| (key, title, unit))
     }
 
-    /// The thresholds for suspicious and bad values: from the Pingmesh paper for round trips, and beyond any healthy
-    /// network for loss.
+    /// Returns the thresholds for suspicious and for bad values. The round-trip thresholds come from the Pingmesh
+    /// paper, and the loss thresholds are beyond any healthy network.
     pub(super) fn thresholds(self) -> (f64, f64) {
         match self {
             Measure::Loss => (0.1, 1.0),
@@ -47,7 +48,7 @@ impl Measure {
     }
 }
 
-/// How good a value is.
+/// The colour class of a value, by the measure's thresholds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Grade {
     Good,
@@ -55,35 +56,35 @@ pub(super) enum Grade {
     Bad,
 }
 
-/// One cell.
+/// The state of one pair of source and target.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Cell {
-    /// Measured.
+    /// The measured value.
     Value(f64),
     /// Unknown, because the source is not reporting.
     NoData,
     /// The plan has no probes for this pair.
     NotProbed,
-    /// The target is no longer probed: it announced that it is leaving, or all nodes have lost it.
+    /// The target is no longer probed, because the target announced that it is leaving, or all nodes have lost contact.
     Leaving,
 }
 
-/// The result for a pair of groups.
+/// The measurement between a source group and a target group.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Measured {
     pub(super) source: String,
     pub(super) target: String,
     pub(super) value: Option<f64>,
-    /// When it was last probed, µs since 1970 UTC.
+    /// When the pair was last probed, in µs since 1970 UTC.
     pub(super) last: i64,
-    /// Time between two rows of a pair, µs.
+    /// The time between two rows of the pair, in µs.
     pub(super) interval: i64,
 }
 
 /// A node group counts as silent after this many intervals without a row.
 const SILENT_INTERVALS: i64 = 4;
 
-/// A square matrix of cells.
+/// The heat map's cells, with the same groups as rows and as columns.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Matrix {
     pub(super) names: Vec<String>,

@@ -1,11 +1,11 @@
-//! Changes of membership: which nodes joined, left or were lost, when, and how many probers saw it.
+//! The card of membership changes: which nodes joined, left or were lost, when, and how many probers saw the change.
 use crate::part::block;
 use crate::part::table::Table;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use maud::Markup;
 
-/// Rows of the table; the newest come first.
+/// The most rows in the table, which lists the newest changes first.
 const CHANGES_MAX: usize = 20;
 
 pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> {

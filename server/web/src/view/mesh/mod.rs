@@ -1,7 +1,13 @@
-//! The mesh view: a heat map of the probers' measurements between nodes, what is at fault, and prober overhead.
+//! The Mesh page: a heat map of the probers' measurements between nodes, the faults found, and prober overhead.
 //!
-//! `matrix` is the heat map's cells and what their states mean, `pattern` names what a whole map looks like, `heat` draws it,
-//! `verdicts` is the timeline, `pair` the drill to two nodes, `members` who came and went, `cost` the probers' overhead.
+//! | module | purpose |
+//! |---|---|
+//! | `matrix`, `pattern`, `heat` | compute the heat map's cells, recognize patterns, and draw the map |
+//! | `verdicts` | the timeline of faults |
+//! | `pair` | the page for two nodes |
+//! | `members` | nodes that joined or left |
+//! | `cost` | the probers' overhead |
+//! | `queries` | the SQL for the heat map and the overhead |
 mod cost;
 mod heat;
 mod matrix;

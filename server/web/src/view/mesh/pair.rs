@@ -1,4 +1,5 @@
-//! A node pair: probes over time in both directions, individual probes, and what both hosts logged and did meanwhile.
+//! The page for a pair of nodes: probes over time in both directions, individual probes, and both hosts' messages and
+//! spans.
 mod read;
 
 use super::{PATH, verdicts};

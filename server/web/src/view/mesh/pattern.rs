@@ -1,4 +1,14 @@
-//! Describes a whole heat map by detecting and naming the patterns that Pingmesh operators look for. Pure.
+//! Recognizes the patterns in a heat map that Pingmesh operators look for. Rows are sources, and columns are targets:
+//!
+//! ```text
+//!     a b c d
+//! a   . . X .      X  bad value
+//! b   . . X .      .  good value
+//! c   ? ? ? ?      ?  no data
+//! d   . . X .
+//! ```
+//!
+//! This map gives "White row and red column": `c` is down.
 use super::matrix::{Cell, Grade, Matrix, Measure};
 
 /// The fraction of cells needed to classify a row, column or map.
@@ -7,7 +17,7 @@ const MOST: f64 = 0.8;
 /// Minimum number of groups for a pattern.
 const GROUPS_MIN: usize = 3;
 
-/// A map's patterns, one sentence each. A fully healthy map is reported as such.
+/// Describes a map's patterns, with one sentence each. A fully healthy map gets a sentence too.
 pub(super) fn patterns(matrix: &Matrix, measure: Measure, level: &str) -> Vec<String> {
     let count = matrix.names.len();
     if count < GROUPS_MIN {
@@ -68,7 +78,7 @@ pub(super) fn patterns(matrix: &Matrix, measure: Measure, level: &str) -> Vec<St
     found
 }
 
-/// The fraction of probed cells that match; zero if there are none.
+/// Returns the fraction of probed cells that match, or zero if no cell is probed.
 fn share(cells: &[Cell], is_so: impl Fn(Cell) -> bool) -> f64 {
     let probed: Vec<&Cell> = cells.iter().filter(|cell| !matches!(cell, Cell::NotProbed | Cell::Leaving)).collect();
     if probed.is_empty() {

@@ -20,14 +20,16 @@ pub(super) fn level(request: &RequestContext) -> (&'static str, &'static str, &'
     LEVELS.into_iter().find(|(name, ..)| *name == asked).unwrap_or(LEVELS[1])
 }
 
-/// The cell that was drilled into: the SQL of its level, and its two groups.
+/// Returns the cell that the user drilled into: the SQL for the cell's level, and the source and target groups.
 pub(super) fn selection(request: &RequestContext) -> Option<(&'static str, &str, &str)> {
     let (.., group) = LEVELS.into_iter().find(|(name, ..)| Some(*name) == request.get("within"))?;
     Some((group, request.get("source")?, request.get("target")?))
 }
 
-/// Loss is directional: loss from one node to another is known from both nodes' probes, forward and reverse. Only a
-/// node's own measurements show that it is reporting.
+/// Returns the SQL for the cells of the heat map.
+///
+/// Loss from A to B combines the forward loss of A's probes with the reverse loss of B's probes. The reverse rows get a
+/// null timestamp, because only a node's own measurements show that the node is reporting.
 pub(super) fn heat_map(request: &RequestContext, group: &str, measure: Measure) -> String {
     let of = |side: &str| group.replace(":side", side);
     let kind = request.get("kind").map_or_else(String::new, |kind| format!(" and kind = {}", sql::string(kind)));
@@ -55,7 +57,7 @@ pub(super) fn heat_map(request: &RequestContext, group: &str, measure: Measure) 
     )
 }
 
-/// What each prober has sent.
+/// Returns the SQL for the traffic that each prober has sent.
 pub(super) fn traffic(request: &RequestContext) -> String {
     format!(
         "select source as prober, count(distinct target) as peers, \
@@ -67,7 +69,7 @@ pub(super) fn traffic(request: &RequestContext) -> String {
     )
 }
 
-/// Sums the reports that probers send about themselves.
+/// Returns the SQL for each prober's CPU and memory, from the reports that probers send about themselves.
 pub(super) fn usage(request: &RequestContext) -> String {
     let [cpu, seconds, probes, resident] = ["cpu_micros", "seconds", "probes", "resident_bytes"]
         .map(|name| format!("try_cast(fields['{name}'] as double)"));

@@ -1,4 +1,5 @@
-//! The verdict timeline: the built-in report, with each subject shown from its first window to its last.
+//! The timeline of mesh faults. Runs the built-in verdicts report, and merges the windows that blame the same subject
+//! (a node, a pair, a rack and so on) into one row.
 use crate::cell::time;
 use crate::part::block;
 use crate::query::ViewError;
@@ -13,13 +14,13 @@ use std::collections::BTreeMap;
 /// The report, which doubles as the alert rule, so that verdicts have a single definition.
 const REPORT: &str = include_str!("../../../reports/mesh-verdicts.toml");
 
-/// The window size for each time range length, in seconds.
+/// Pairs of the longest time range and the window length used up to that range, in seconds.
 const WINDOWS: [(i64, i64); 3] = [(2 * 3_600, 60), (24 * 3_600, 600), (i64::MAX, 3_600)];
 
-/// What is evaluated instead if the whole time range is too much.
+/// The shorter range that is tried if the query for the whole time range fails.
 const RECENT_MINUTES: i64 = 5;
 
-/// A subject at fault, aggregated over all windows that blame it.
+/// A subject at fault, with totals over all windows that blame the subject.
 #[derive(Debug, Default)]
 struct Blamed {
     first: i64,
@@ -32,7 +33,8 @@ struct Blamed {
     evidence: String,
 }
 
-/// All verdicts in the time range. If a pair is given, pair and node verdicts are limited to those two nodes.
+/// Renders all verdicts in the time range. If a pair is given, verdicts on pairs and nodes are limited to these two
+/// nodes.
 pub(super) async fn part(request: &RequestContext, pair: Option<(&str, &str)>) -> Result<Markup, ViewError> {
     let seconds = (request.range.end - request.range.start) / 1_000_000;
     let window = WINDOWS.into_iter().find(|(most, _)| seconds <= *most).map_or(60, |(_, window)| window);
@@ -51,7 +53,7 @@ pub(super) async fn part(request: &RequestContext, pair: Option<(&str, &str)>) -
     }
 }
 
-/// The verdicts from `start` (µs since 1970 UTC) to the end of the time range, in windows of so many seconds.
+/// Renders the verdicts from `start` (µs since 1970 UTC) to the end of the time range. `window` is in seconds.
 async fn timeline(
     request: &RequestContext,
     pair: Option<(&str, &str)>,
@@ -109,7 +111,8 @@ async fn timeline(
     })
 }
 
-/// A verdict's code, as network engineers would say it. The codes are alert labels, so they stay as they are.
+/// Translates a verdict's code into network engineers' terms. The codes themselves cannot change, because they are
+/// alert labels.
 fn describe(verdict: &str) -> String {
     match verdict {
         "up_side" => "uplink packet loss".to_owned(),
@@ -122,7 +125,7 @@ fn describe(verdict: &str) -> String {
     }
 }
 
-/// The time range as a bar, filled in the windows that have the verdict.
+/// Draws the time range as a bar that is filled in the windows with the verdict.
 fn course(request: &RequestContext, found: &Blamed, window: i64) -> Markup {
     let percent =
         |micros: i64| format!("{:.2}", 100.0 * micros as f64 / (request.range.end - request.range.start).max(1) as f64);

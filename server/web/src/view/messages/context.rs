@@ -1,4 +1,5 @@
-//! The messages around one: those of its process, of its logger, or all. The URL says how many.
+//! Shows the messages before and after one message, from the same process, the same logger, or anywhere. The URL says
+//! how many.
 use super::lookup::{self, Stretch};
 use super::message::{self, Message};
 use super::rows;
@@ -11,7 +12,7 @@ use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_reports::number::grouped;
 
-/// Messages on each side: at first, added by a click, and at most.
+/// The number of messages on each side: initially, added by one click, and at most.
 const FIRST: usize = 10;
 const STEP: usize = 50;
 const MOST: usize = 1_000;
@@ -32,12 +33,13 @@ pub(super) fn switch(request: &RequestContext) -> Markup {
     }
 }
 
-/// The messages before or after.
+/// The context on one side of the message, either before or after.
 struct Side {
-    /// Its parameter in the URL.
+    /// The name of the URL parameter that holds the count.
     name: &'static str,
     count: usize,
-    /// How far it looks, in µs. Looking further reads more objects, so that waits until the user asks for more.
+    /// How far to search, in µs. A longer search reads more objects, so the reach grows only when the user asks for
+    /// more.
     reach: i64,
 }
 
@@ -47,7 +49,7 @@ impl Side {
         Side { name, count: asked.unwrap_or(FIRST).min(MOST), reach: if asked.is_some() { 24 * HOUR } else { HOUR } }
     }
 
-    /// The way to more of them, given how many were found.
+    /// Renders a link to more messages on this side, or the reason why there are no more.
     fn more(&self, request: &RequestContext, found: usize, word: &str) -> Markup {
         let link = request.here_with(&[(self.name, &(self.count + STEP).to_string())]);
         html! { p.pages {
@@ -63,7 +65,7 @@ impl Side {
 }
 
 pub(super) async fn show(request: &RequestContext, search: &Search, message: &Message) -> Result<Markup, ViewError> {
-    // Without a process ID, as in most log files, the host alone would mix all of its programs.
+    // Most log files have no process ID. Match the logger too, since the host alone would mix all programs on the host.
     let has_no_process = scope(request) == "process" && message.text("pid") == "0";
     let columns: &[&str] = match scope(request) {
         "all" => &[],
@@ -74,7 +76,7 @@ pub(super) async fn show(request: &RequestContext, search: &Search, message: &Me
     let before = Side::of(request, "before");
     let after = Side::of(request, "after");
     let at = message.timestamp;
-    // Many logs have whole seconds, so messages of the same time must not use up a side.
+    // Many logs have whole seconds, so messages with the same timestamp get a separate limit and cannot use up a side.
     let stretches = [
         Stretch { times: at - before.reach..at, is_newest_first: true, limit: before.count + 1 },
         Stretch { times: at..at + 1, is_newest_first: false, limit: MOST },

@@ -14,31 +14,31 @@ use std::collections::HashMap;
 const VALUES_MAX: usize = 10;
 /// How many of the newest messages are sampled for field counts.
 pub(super) const SAMPLE: u64 = 10_000;
-/// Maximum rows that a query returns.
+/// The most rows that one counting query returns.
 const GROUPS_MAX: usize = 5_000;
 const COLUMNS: [&str; 4] = ["type", "logger", "severity", "hostname"];
 
 /// The values of one column.
 pub(super) struct Facet {
-    /// As a filter names it.
+    /// The column's name in filter syntax, such as `fields.user`.
     pub(super) column: String,
     /// The most frequent values and their counts.
     pub(super) values: Vec<(String, u64)>,
-    /// The number of its values.
+    /// The number of distinct values.
     pub(super) distinct: u64,
-    /// The sum of their counts.
+    /// The sum of the counts of all values.
     pub(super) total: u64,
-    /// True if it may have more values than were counted.
+    /// True if the query hit the row limit, so that there may be more values.
     pub(super) is_cut: bool,
 }
 
-/// The messages that a row counts.
+/// The count in one result row.
 #[derive(Deserialize)]
 struct Count {
     n: u64,
 }
 
-/// The totals of the field `k`.
+/// A result row with the totals of the field `k`.
 #[derive(Deserialize)]
 struct FieldTotals {
     k: String,
@@ -48,7 +48,7 @@ struct FieldTotals {
 }
 
 impl Facet {
-    /// Adds up the column `n` for each value of a column.
+    /// Builds a facet by summing the counts `n` for each value of `column`.
     fn from_rows(rows: &ResultSet, column: &str) -> Result<Facet, ViewError> {
         let mut sums: HashMap<String, u64> = HashMap::new();
         for (row, Count { n }) in rows.rows().zip(rows.parse::<Count>()?) {
@@ -63,7 +63,7 @@ impl Facet {
     }
 }
 
-/// Counts the values of an expression over the rows that `from` names.
+/// Counts the values of the SQL expression `value` over the rows that `from` selects.
 async fn count(request: &RequestContext, column: &str, value: &str, from: &str) -> Result<Facet, ViewError> {
     let sql = format!(
         "select {value} as {column}, count(*) as n from {from} group by 1 order by n desc, 1 limit {GROUPS_MAX}"
@@ -71,12 +71,13 @@ async fn count(request: &RequestContext, column: &str, value: &str, from: &str) 
     Facet::from_rows(&request.query(&sql).await?, column)
 }
 
-/// Apart from the columns, which can be counted without reading any fields.
+/// Counts messages by service. This is a separate query because the service needs the fields, which the other columns
+/// do not.
 pub(super) async fn services(request: &RequestContext, condition: &str) -> Result<Facet, ViewError> {
     count(request, "service", OF_MESSAGE, &format!("messages where {condition}")).await
 }
 
-/// One query serves all columns, unless their values have too many combinations.
+/// Counts the values of the plain columns with one query, or with one query each if there are too many combinations.
 pub(super) async fn columns(request: &RequestContext, condition: &str) -> Result<Vec<Facet>, ViewError> {
     let list = COLUMNS.join(", ");
     let from = format!("messages where {condition}");
@@ -93,7 +94,8 @@ pub(super) async fn tokens(request: &RequestContext, condition: &str) -> Result<
     count(request, "token", "token", &format!("(select unnest(tokens) as token from messages where {condition})")).await
 }
 
-/// The most frequent fields of the newest messages, up to `limit`, and the number of all their fields.
+/// Counts the values of the `limit` most frequent fields of the newest messages. Also returns the number of distinct
+/// fields.
 pub(super) async fn fields(
     request: &RequestContext,
     condition: &str,
@@ -121,14 +123,14 @@ pub(super) async fn fields(
     Ok((facets.collect(), totals.first().map_or(0, |field| field.all_fields)))
 }
 
-/// Reads structs of a negated count and a value.
+/// Decodes a list of (negated count, value) structs. The query negates the counts to sort in descending order.
 fn values_with_counts(pairs: &dyn Array) -> Vec<(String, u64)> {
     let pairs = pairs.as_struct();
     let count = |row| Cell::of(pairs.column(0), row).number().unwrap_or_default().abs() as u64;
     (0..pairs.len()).map(|row| (Cell::of(pairs.column(1), row).text(), count(row))).collect()
 }
 
-/// The messages `n` for each bucket, `at`, and each value of a column; and the number of all.
+/// Counts the messages (`n`) for each bucket (`at`) and value of a column. Also returns the total.
 pub(super) async fn over_time(
     request: &RequestContext,
     condition: &str,

@@ -1,4 +1,5 @@
-//! Columns and fields with their most frequent values; click a value to include or exclude it.
+//! The sidebar of columns and fields with their most frequent values. A click on a value includes or excludes the
+//! value.
 use super::facets::{self, Facet, SAMPLE};
 use super::rows::toggled;
 use crate::part::bars::track;
@@ -33,7 +34,7 @@ async fn lists(request: &RequestContext, search: &Search) -> Markup {
         facets::tokens(request, &condition),
         facets::fields(request, &condition, FIELDS_MAX)
     );
-    // Each message has one service, so their total is that of the messages.
+    // Each message has exactly one service, so the total over services is the number of messages.
     let is_sample = !services.as_ref().is_ok_and(|all| !all.is_cut && all.total <= SAMPLE);
     let fields = fields.map(|(mut fields, count)| {
         fields.sort_by_key(|field| is_added_by_library(&field.column));
@@ -56,18 +57,18 @@ async fn lists(request: &RequestContext, search: &Search) -> Markup {
     html! { @for part in parts { (part.unwrap_or_else(|error| block::error(&error))) } }
 }
 
-/// True for a field that clients add by themselves. The reader's own fields are listed before such fields.
+/// Returns true for a field that client libraries add automatically. The application's own fields are listed first.
 fn is_added_by_library(column: &str) -> bool {
     let key = column.strip_prefix("fields.").unwrap_or(column);
     ["trace_id", "span_id"].contains(&key) || ["service.", "exception."].iter().any(|start| key.starts_with(start))
 }
 
-/// A count, with a plus if there may be more.
+/// Formats a count, with a plus sign if the true count may be higher.
 fn at_least(count: u64, may_be_more: bool) -> String {
     format!("{}{}", grouped(count), if may_be_more { "+" } else { "" })
 }
 
-/// One column, which is collapsed if it is a field.
+/// Renders the values of one column or field. Fields start collapsed.
 fn list_of(request: &RequestContext, search: &Search, facet: &Facet, is_sample: bool) -> Markup {
     let column = facet.column.as_str();
     let values = &facet.values;

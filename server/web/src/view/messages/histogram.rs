@@ -27,7 +27,7 @@ pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
     page.card("Over time", choice, async move { over_time(&asking, &searching, by).await });
 }
 
-/// The chart of all messages, for another view.
+/// Renders the chart of all messages by severity, for the overview.
 pub(in crate::view) async fn by_severity(request: RequestContext) -> Result<Markup, ViewError> {
     over_time(&request, &Search::new(&request, super::PATH), "severity").await
 }
@@ -57,7 +57,7 @@ fn chart(
     let pivot = Pivot { time: "at", name: Some(by), values: vec!["n"], bucket_seconds: bucket, missing: Missing::Zero };
     let mut chart = pivot.chart_for(rows, request)?;
     if by == "severity" {
-        // Most severe first.
+        // Sort by severity number, which puts the most severe first.
         chart.series.sort_by(|one, two| one.name.cmp(&two.name));
     }
     let mut links = Links::by_name(&chart, bucket, |name| match name {
@@ -67,7 +67,7 @@ fn chart(
     if by == "severity" {
         chart.series.iter_mut().for_each(|series| series.name = severity_label(&series.name));
     } else if chart.series.len() > SERIES_MAX + 1 {
-        // The merged series leads to all rows.
+        // The merged series gets no link of its own, so a click there opens all rows.
         links.series.truncate(SERIES_MAX);
     }
     chart.series = summed_up(std::mem::take(&mut chart.series));

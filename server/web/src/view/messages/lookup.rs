@@ -1,4 +1,5 @@
-//! The queries for messages: a page of the list, the message of a permalink, those around one, and those of a trace.
+//! The queries for messages: a page of the list, the message of a permalink, a message's context, and the messages of a
+//! trace.
 use super::message::{self, LISTED_CHARACTERS_MAX, Message, TRACE_KEYS};
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
@@ -13,14 +14,14 @@ const WHOLE: &str =
 /// Maximum messages with the same timestamp to search.
 const SAME_TIME_MAX: usize = 1_000;
 
-/// The select list for lists of messages, in which a hundred long payloads must not take a hundred megabytes.
+/// Returns the select list with a shortened payload, so that a hundred long payloads do not take a hundred megabytes.
 fn listed_columns() -> String {
     let most = LISTED_CHARACTERS_MAX;
     let shortened = format!("case when octet_length(payload) > {most} then left(payload, {most}) else payload end");
     WHOLE.replace("payload", &format!("{shortened} as payload"))
 }
 
-/// The newest messages that meet an SQL condition, after the first `skip`, and what was read to find them.
+/// Reads one page of the newest messages that meet an SQL condition. Also returns how much the query scanned.
 pub(super) async fn newest(
     request: &RequestContext,
     condition: &str,
@@ -35,7 +36,7 @@ pub(super) async fn newest(
     request.query_with_statistics(&sql).await
 }
 
-/// The message that a permalink names by its time and ID.
+/// Finds the message that a permalink names by time and ID.
 pub(super) async fn find(request: &RequestContext) -> Result<Message, ViewError> {
     let at: i64 = request
         .get("at")
@@ -52,14 +53,14 @@ pub(super) async fn find(request: &RequestContext) -> Result<Message, ViewError>
     messages.into_iter().find(|message| message.id() == id).ok_or_else(gone)
 }
 
-/// A stretch of time, of which only the oldest or the newest messages are read.
+/// A span of time from which at most `limit` of the oldest or the newest messages are read.
 pub(super) struct Stretch {
     pub(super) times: std::ops::Range<Micros>,
     pub(super) is_newest_first: bool,
     pub(super) limit: usize,
 }
 
-/// The SQL for the messages in some stretches that have the same values in `columns` as `message`.
+/// Returns the SQL for the messages in `stretches` that agree with `message` in `columns`.
 pub(super) fn around(message: &Message, columns: &[&str], stretches: &[Stretch]) -> String {
     let same = String::from_iter(columns.iter().map(|column| format!(" and {column} = {}", message.literal(column))));
     let selected = listed_columns();
@@ -76,7 +77,7 @@ pub(super) fn around(message: &Message, columns: &[&str], stretches: &[Stretch])
     parts.join(" union all ")
 }
 
-/// The messages in a range that name a trace, the most severe first.
+/// Reads the messages in a range that carry a trace's ID, most severe first.
 pub(super) async fn of_trace(
     request: &RequestContext,
     trace: &Trace,

@@ -1,4 +1,4 @@
-//! A message as the web UI reads it from a result, and how its columns are shown.
+//! Reads messages from a query result, and renders their columns.
 use crate::cell::{Cell, time};
 use crate::query::{ResultSet, ViewError};
 use crate::text::{block, cell, has_lines, headline, key_lines, line_break, visible, without_colours};
@@ -12,10 +12,10 @@ pub(super) use metlog_reports::exceptions::TRACE_KEYS;
 use metlog_reports::telling;
 use sha2::{Digest, Sha256};
 
-/// The characters of a payload that the queries for lists of messages keep.
+/// The number of a payload's characters that queries for lists of messages keep.
 pub(super) const LISTED_CHARACTERS_MAX: usize = 65_536;
 
-/// Digits in a message id.
+/// The number of hex digits in a message's ID.
 const ID_DIGITS: usize = 16;
 /// Characters of context around a match in a long payload.
 const AROUND_CHARACTERS: usize = 80;
@@ -29,7 +29,7 @@ pub(super) const SPAN_KEYS: [&str; 5] = ["span_id", "spanId", "spanid", "span.id
 const EXCEPTION_TYPES: [&str; 3] = ["exception.type", "err.type", "error.type"];
 const EXCEPTION_MESSAGES: [&str; 3] = ["exception.message", "err.message", "error.message"];
 
-/// A message.
+/// One row of the table `messages`.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Message {
     pub(super) timestamp: i64,
@@ -42,7 +42,7 @@ pub(super) struct Message {
 /// The scalar columns, except the time.
 const PLAIN: [&str; 8] = ["type", "logger", "severity", "hostname", "pid", "payload", "received_at", "env_version"];
 
-/// All rows.
+/// Reads all rows of a result as messages.
 pub(super) fn of(rows: &ResultSet) -> Result<Vec<Message>, ViewError> {
     let each = rows.batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |row| read(batch, row)));
     each.collect::<Option<_>>().ok_or_else(|| ViewError::new("the result does not have the columns of `messages`"))
@@ -64,7 +64,7 @@ fn read(batch: &RecordBatch, row: usize) -> Option<Message> {
 }
 
 impl Message {
-    /// The text of a scalar column.
+    /// Returns the text of a scalar column.
     pub(super) fn text(&self, name: &str) -> String {
         self.columns.iter().find(|(other, _)| *other == name).map(|(_, cell)| cell.text()).unwrap_or_default()
     }
@@ -73,17 +73,17 @@ impl Message {
         self.fields.iter().find(|(other, _)| other == key).map(|(_, value)| value.as_str())
     }
 
-    /// The first of these fields that it has, and its value.
+    /// Returns the first of `keys` that the message has as a field, with the value.
     pub(super) fn first_of(&self, keys: &[&'static str]) -> Option<(&'static str, &str)> {
         keys.iter().find_map(|key| Some((*key, self.field(key)?)))
     }
 
-    /// The value of a scalar column in SQL.
+    /// Returns the value of a scalar column as an SQL literal.
     pub(super) fn literal(&self, name: &str) -> String {
         if name == "pid" { self.text(name) } else { metlog_model::sql::string(&self.text(name)) }
     }
 
-    /// An id that distinguishes it from other messages with the same time. Identical messages share an id.
+    /// Returns an ID that distinguishes the message from others with the same time. Identical messages share an ID.
     pub(super) fn id(&self) -> String {
         let mut hash = Sha256::new();
         let mut add = |text: &str| {
@@ -99,26 +99,26 @@ impl Message {
         digits[..ID_DIGITS].to_owned()
     }
 
-    /// The trace it belongs to, if it names one.
+    /// Returns the ID of the message's trace, if a field has a valid one.
     pub(super) fn trace(&self) -> Option<&str> {
         let (_, id) = self.first_of(&TRACE_KEYS)?;
         // Only a valid id may become part of a URL.
         (matches!(id.len(), 16 | 32) && id.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(id)
     }
 
-    /// The span in which it was sent, if it names one.
+    /// Returns the ID of the span in which the message was sent, if a field has one.
     pub(super) fn span(&self) -> Option<SpanId> {
         SpanId::parse(self.first_of(&SPAN_KEYS)?.1)
     }
 
-    /// The exception in its fields, as one line.
+    /// Renders the exception in the message's fields on one line.
     fn exception(&self) -> Markup {
         let parts = [EXCEPTION_TYPES, EXCEPTION_MESSAGES].map(|keys| self.first_of(&keys).map(|(_, value)| value));
         let words = parts.into_iter().flatten().collect::<Vec<_>>().join(": ");
         html! { @if !words.is_empty() { " " span.thrown { (headline(&words)) } } }
     }
 
-    /// Its type, unless that is the one of all log lines, and the fields that say most about it.
+    /// Renders the most informative fields, and the type unless it is the generic type of log lines.
     fn details(&self) -> Markup {
         let kind = self.text("type");
         let fields = self.fields.iter().map(|(key, value)| (key.as_str(), value.as_str()));
@@ -131,7 +131,7 @@ impl Message {
         }
     }
 
-    /// Its fields of several lines, such as stack traces, which do not fit into a table.
+    /// Renders the multi-line fields, such as stack traces, which do not fit into a table.
     pub(super) fn long_fields(&self) -> Markup {
         html! { @for (key, value) in self.fields.iter().filter(|(_, value)| has_lines(value)) {
             h3 { (visible(key)) }
@@ -139,7 +139,7 @@ impl Message {
         } }
     }
 
-    /// A table cell, with search matches highlighted.
+    /// Renders the content of a table cell, with search matches highlighted.
     pub(super) fn show(&self, column: &str, filter: &Filter) -> Markup {
         match column {
             "timestamp" => time(self.timestamp),
@@ -165,7 +165,7 @@ impl Message {
     }
 }
 
-/// The classes for an HTTP status code.
+/// Returns the CSS classes of the badge for an HTTP status code.
 fn status_badge(code: &str) -> &'static str {
     match code.chars().next() {
         Some('2') => "badge good",
@@ -183,7 +183,8 @@ pub(super) fn severity(number: &str) -> Markup {
     }
 }
 
-/// A payload in a list. Of several lines, it shows those that say most, and the first that matches the filter.
+/// Renders a payload for a list. A multi-line payload is reduced to the key lines and the first line that matches the
+/// filter.
 fn payload(text: &str, filter: &Filter) -> Markup {
     let text = &*without_colours(text);
     if !has_lines(text) {
@@ -202,7 +203,8 @@ fn payload(text: &str, filter: &Filter) -> Markup {
     }
 }
 
-/// Text with the filter's matches highlighted. Long text is cut to its start, or to the context of the first match.
+/// Renders text with the filter's matches highlighted. Long text is cut to the start, or to the context of the first
+/// match.
 pub(super) fn found(text: &str, filter: &Filter) -> Markup {
     let places = filter.found_in("payload", text);
     let first = places.first().map_or(0, |place| place.start);

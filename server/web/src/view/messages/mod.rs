@@ -1,7 +1,7 @@
-//! Messages: search, a drag-to-select histogram, fields with their most frequent values, and rows with their context.
+//! The Logs page: a search box, a histogram, the most frequent values of fields, and the matching messages.
 //!
-//! `histogram`, `fields`, and `rows` or `patterns` are parts with their own queries, `row` is one message with its
-//! neighbours, and `message` is the message type they share.
+//! `histogram`, `fields`, and either `rows` or `patterns` are the page's parts, each with separate queries. `row` is
+//! the page of one message with its context, and `message` has the type that all of these share.
 mod context;
 mod facets;
 mod fields;
@@ -39,7 +39,7 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-/// This view's tabs, which keep the search.
+/// Renders the tabs of the Logs view. Switching tabs keeps the search.
 pub(super) fn tabs(request: &RequestContext) -> Markup {
     let here = if request.path == PATTERNS { PATH } else { &request.path };
     let search = [("filter", request.get("filter").unwrap_or_default())];
@@ -63,7 +63,7 @@ async fn show(request: RequestContext) -> Page {
         return page;
     }
     page.now(html! { a.skip href="#fields" { "Skip to the fields" } });
-    // In send order: the rows do not wait for the histogram, which the style sheet puts above them.
+    // The rows are sent first so that they do not wait for the histogram, which the style sheet moves above them.
     page.begin("messages");
     match is_grouped {
         true => patterns::part(&mut page, &request, &search),

@@ -1,4 +1,4 @@
-//! The messages that name a trace, ready for its waterfall.
+//! Reads the messages that carry a trace's ID, and renders them for the trace's waterfall.
 use super::message::{self, Message, TRACE_KEYS};
 use super::{PATH, ROW, lookup};
 use crate::part::measure::{link, pinned};
@@ -14,12 +14,12 @@ use std::collections::BTreeSet;
 
 /// Maximum messages read; the most severe come first.
 const MESSAGES_MAX: usize = 1_000;
-/// How long before and after its trace a message may be, in µs: clocks differ, and work outlives its span.
+/// How far before and after the trace messages are searched, in µs. Clocks differ, and work can outlive a span.
 const MARGIN: i64 = 300 * 1_000_000;
 
 /// A message in a waterfall.
 pub(in crate::view) struct Line {
-    /// ns since 1970.
+    /// The message's time in ns since 1970.
     pub(in crate::view) at: u64,
     pub(in crate::view) severity: u8,
     pub(in crate::view) span: Option<SpanId>,
@@ -27,19 +27,20 @@ pub(in crate::view) struct Line {
     pub(in crate::view) details: Markup,
 }
 
-/// A trace's messages.
+/// The messages of a trace, and the information needed to link to them in Logs.
 pub(in crate::view) struct Logs {
     pub(in crate::view) lines: Vec<Line>,
-    /// True if there may be more.
+    /// True if the limit was reached, so that there may be more messages.
     pub(in crate::view) is_cut: bool,
     range: Range,
-    /// The filters that select them, and those of a span once its ID is appended, by the keys that their senders use.
+    /// The filter terms that select the trace's messages, and the fields that hold span IDs. Senders use different keys
+    /// for both.
     of_trace: BTreeSet<String>,
     span_keys: BTreeSet<&'static str>,
 }
 
 impl Logs {
-    /// Without any messages.
+    /// Returns an empty set of messages for a trace.
     pub(in crate::view) fn none(trace: &Trace) -> Logs {
         let seconds = |nanos: u64| (nanos / 1_000_000_000).cast_signed() * 1_000_000;
         Logs {
@@ -64,14 +65,14 @@ impl Logs {
         Ok(Logs { is_cut: messages.len() == MESSAGES_MAX, ..logs })
     }
 
-    /// The URL of Messages with all of them, or with those of one span.
+    /// Returns the URL of a search in Logs for the messages of the trace, or of one span.
     pub(in crate::view) fn link(&self, request: &RequestContext, span: Option<SpanId>) -> String {
         let mut filter = Vec::from_iter(self.of_trace.iter().cloned()).join(" or ");
         if let Some(span) = span {
             let terms = self.span_keys.iter().map(|key| term(&format!("fields.{key}"), "=", &span.to_string()));
             filter = format!("({filter}) and ({})", Vec::from_iter(terms).join(" or "));
         }
-        // Printing it again drops the brackets that it does not need.
+        // Parsing and printing the filter removes unneeded brackets.
         let filter = Filter::parse(Table::Messages, &filter).map_or(filter.clone(), |filter| filter.to_string());
         link(request, &self.range, PATH, &[("filter", &filter)])
     }

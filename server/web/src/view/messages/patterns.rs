@@ -1,4 +1,4 @@
-//! The messages of a search grouped by pattern, and the switch between that and their rows.
+//! The card that groups a search's messages by pattern, and the switch between patterns and rows.
 use super::{PATH, PATTERNS};
 use crate::part::search::Search;
 use crate::part::{block, patterns};

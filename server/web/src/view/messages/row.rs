@@ -1,4 +1,5 @@
-//! One message: its full contents, a filter for each value, its trace, and the surrounding messages.
+//! The page of one message: the full contents, filter links for each value, a link to the trace, and the surrounding
+//! messages.
 use super::lookup::find;
 use super::message::{self, Message};
 use super::{PATH, context, rows};
@@ -26,7 +27,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page
 }
 
-/// The message without the page frame, for expanding in the list.
+/// Serves the message without the page frame, for expanding a row of the list.
 pub(super) async fn alone(request: RequestContext) -> Response {
     let search = Search::new(&request, PATH);
     let shown = async {

@@ -34,18 +34,18 @@ const OFFERED: [&str; 11] = [
     "received_at",
 ];
 
-/// The columns selected in the URL.
+/// Returns the columns that the URL selects.
 pub(super) fn columns(request: &RequestContext) -> Vec<&str> {
     request.get("columns").unwrap_or(USUAL).split(',').filter(|name| !name.is_empty()).take(COLUMNS_MAX).collect()
 }
 
-/// The value of `columns` with one column added or removed.
+/// Returns the value of the URL parameter `columns` with one column added or removed.
 pub(super) fn toggled(request: &RequestContext, column: &str) -> String {
     let mut columns = columns(request);
     match columns.iter().position(|other| *other == column) {
         Some(at) => drop(columns.remove(at)),
         None => {
-            // Before the payload, which fills the remaining space.
+            // Insert before the payload, which fills the remaining width.
             let at = columns.iter().position(|other| *other == "payload").unwrap_or(columns.len());
             columns.insert(at, column);
         }
@@ -77,7 +77,7 @@ fn choice(request: &RequestContext) -> Markup {
     }
 }
 
-/// A page of the messages that meet an SQL condition.
+/// Renders one page of the messages that meet an SQL condition.
 pub(super) async fn matching(request: &RequestContext, search: &Search, condition: &str) -> Result<Markup, ViewError> {
     let skip: usize = request.get("skip").and_then(|skip| skip.parse().ok()).unwrap_or(0).min(SKIP_MAX);
     let (rows, scanned) = lookup::newest(request, condition, ROWS + 1, skip).await?;
@@ -110,7 +110,7 @@ fn nothing(skip: usize, search: &Search) -> Markup {
     }
 }
 
-/// Links to newer and older pages. The range is pinned so that new messages do not shift the pages.
+/// Renders links to newer and older pages. The links pin the range, so that new messages do not shift the pages.
 fn pages(request: &RequestContext, skip: usize, count: usize, has_more: bool) -> Markup {
     let from = iso(request.range.start);
     let to = iso(request.range.end);
@@ -128,7 +128,7 @@ fn pages(request: &RequestContext, skip: usize, count: usize, has_more: bool) ->
     }
 }
 
-/// A table of messages. `this` is the id of the message in focus.
+/// Renders a table of messages. `this` is the ID of the message to highlight.
 pub(super) fn table(request: &RequestContext, search: &Search, messages: &[Message], this: Option<&str>) -> Markup {
     let columns = columns(request);
     html! {
@@ -160,14 +160,14 @@ fn class(column: &str) -> &'static str {
     }
 }
 
-/// The URL of one message, including the way back.
+/// Returns the URL of one message. The URL keeps the search and the columns, for the link back to the list.
 pub(super) fn address(request: &RequestContext, search: &Search, message: &Message, id: &str) -> String {
     let at = message.timestamp.to_string();
     let columns = request.get("columns").unwrap_or_default();
     request.link(ROW, &[("at", &at), ("id", id), ("filter", &search.text), ("columns", columns)])
 }
 
-/// The URL of the list.
+/// Returns the URL of the list, with the same search and columns.
 pub(super) fn back(request: &RequestContext, search: &Search) -> String {
     let columns = request.get("columns").unwrap_or_default();
     request.link(PATH, &[("filter", &search.text), ("columns", columns)])

@@ -1,4 +1,4 @@
-//! The messages behind a chart of a report, which an SQL condition selects instead of a filter.
+//! Lists the messages behind a report's chart, which are selected by an SQL condition instead of a filter.
 use super::{PATH, rows};
 use crate::part::search::Search;
 use crate::request::RequestContext;
@@ -16,7 +16,7 @@ pub(super) fn show(request: &RequestContext, condition: &str) -> Page {
             a href=(request.link(PATH, &[])) title="Remove this condition" { "×" span.sr { " Remove this condition" } }
         } }
     });
-    // Like any query in Explore, it runs with the reader's permissions.
+    // The condition is arbitrary SQL from the URL. As in Explore, the query runs with the user's own permissions.
     let mut values = of_range(&request.range);
     values.push(time_zone(request.calendar()));
     let condition = fill(condition, &values).sql;

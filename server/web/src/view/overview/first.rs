@@ -1,4 +1,4 @@
-//! What an empty installation shows: examples that send data to this server's addresses, and a notice once some arrives.
+//! The card that an empty installation shows: examples that send data to this server, and a notice once data arrives.
 use crate::live::Snapshot;
 use crate::request::RequestContext;
 use axum::http::uri::Authority;
@@ -6,22 +6,22 @@ use axum::http::{HeaderMap, header};
 use maud::{Markup, html};
 use std::net::SocketAddr;
 
-/// A way to send something.
+/// An example of sending data with one client or protocol.
 struct Example {
-    /// Its name, and its id in lower case.
+    /// The heading. In lower case, the title also forms the element's ID.
     title: &'static str,
-    /// A command that installs its client.
+    /// A command that installs the client.
     install: Option<&'static str>,
     code: String,
     note: &'static str,
 }
 
-/// True until something is accepted: after a rejected first attempt the examples are still needed.
+/// Returns true until some input is accepted. After a rejected first attempt, the examples are still needed.
 pub(super) fn is_needed(status: &Snapshot) -> bool {
     status.ledger.received == status.ledger.rejected
 }
 
-/// The card. Its script shows whichever of the notices applies.
+/// Renders the card with all three notices. `first.js` shows whichever notice applies.
 pub(super) fn card(request: &RequestContext, headers: &HeaderMap, status: &Snapshot) -> Markup {
     let is_rejected = status.ledger.rejected > 0;
     let link = |path: &str, title: &str| html! { a href=(request.link(path, &[])) { (title) } };
@@ -56,7 +56,8 @@ pub(super) fn card(request: &RequestContext, headers: &HeaderMap, status: &Snaps
     }
 }
 
-/// The name by which the browser reached this host. It becomes part of commands, so it is only ever a plain name or address.
+/// Returns the name by which the browser reached this host. The name becomes part of shell commands, so only a plain
+/// name or address is accepted.
 fn host(headers: &HeaderMap) -> String {
     let authority = headers.get(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
     let is_plain = |host: &&str| host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]".contains(c));
@@ -65,7 +66,8 @@ fn host(headers: &HeaderMap) -> String {
     host.unwrap_or("127.0.0.1").to_owned()
 }
 
-/// The host and port at which a socket is reached; `None` if it is disabled, or only a Unix socket.
+/// Returns the host and port at which clients reach a socket, or `None` if the socket is disabled or only a Unix
+/// socket.
 fn address(status: &Snapshot, key: &str, host: &str) -> Option<(String, u16)> {
     let mut bound = status.addresses.iter().filter(|(name, _)| name == key);
     let bound: SocketAddr = bound.find_map(|(_, address)| address.parse().ok())?;
@@ -107,7 +109,7 @@ curl "$OTEL_EXPORTER_OTLP_ENDPOINT/v1/logs" \
     examples
 }
 
-/// Examples for metlog's own clients.
+/// Returns the examples for metlog's own clients.
 fn of_clients(to: &str, statsd: Option<&str>) -> Vec<Example> {
     let [rust, python, javascript] = match statsd {
         Some(to) => [

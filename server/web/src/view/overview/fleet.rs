@@ -1,4 +1,4 @@
-//! Every listener of the warehouse with its ledger, and their sum.
+//! The card that lists every listener of the warehouse with its ledger, and the sum of the ledgers.
 use crate::cell::time;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -9,15 +9,16 @@ use metlog_model::status::Ledger;
 use metlog_reports::number::{counted, grouped, span};
 use std::cmp::Reverse;
 
-/// Maximum listeners listed. Those that need attention come first.
+/// The most listeners in the table. Listeners that need attention come first.
 const LISTENERS_MAX: usize = 100;
 /// Maximum warnings above the table.
 const WARNINGS_MAX: usize = 10;
 
-/// The state of all listeners. They are asked once, when a part of the page first waits for it.
+/// A shared future for the state of all listeners. The listeners are asked only once, when a part of the page first
+/// awaits the future.
 pub(super) type PendingStatus = Shared<BoxFuture<'static, FleetStatus>>;
 
-/// Lists no listeners if this server has no fleet.
+/// Returns the future for the listeners' state, which lists no listeners if this server has no fleet.
 pub(super) fn status(request: &RequestContext) -> PendingStatus {
     let pool = request.site.pool.clone();
     let status = async move {
@@ -27,7 +28,7 @@ pub(super) fn status(request: &RequestContext) -> PendingStatus {
     status.boxed().shared()
 }
 
-/// The card; nothing if this server's own listener is the only one.
+/// Renders the card, or nothing if this server's own listener is the only one.
 pub(super) async fn card(request: RequestContext, status: PendingStatus) -> Markup {
     let status = status.await;
     let has_peers = status.listeners.len() > usize::from(request.site.live.is_some());

@@ -1,4 +1,5 @@
-//! The ledger as a flow: from what was created to what is stored, each loss where it happens and linked to its rows.
+//! Draws the ledger as a flow from created to stored messages. Each loss appears at the stage where it happens, with a
+//! link to details.
 use super::REJECTED;
 use super::links::SENDERS_WITH_LOSSES;
 use crate::live::Snapshot;
@@ -7,7 +8,7 @@ use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_reports::number::counted;
 
-/// The flow.
+/// Renders the card "Where every message is".
 pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Markup {
     let ledger = &status.ledger;
     let senders = || request.link("/explore", &[("sql", SENDERS_WITH_LOSSES)]);

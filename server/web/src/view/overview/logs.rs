@@ -1,4 +1,4 @@
-//! How the listener reads log files, and what it cannot read or understand in them and in syslog.
+//! The cards that show how the listener parses log files, and any problems with reading log files and syslog.
 use crate::part::block;
 use crate::text::visible;
 use maud::{Markup, html};
@@ -8,7 +8,7 @@ const PROBLEMS_MAX: usize = 20;
 /// Maximum logs whose plans are listed.
 const PLANS_MAX: usize = 200;
 
-/// Nothing if there are no problems.
+/// Renders the card of problems, or nothing if there are none.
 pub(super) fn card(problems: &[String]) -> Markup {
     html! {
         @if !problems.is_empty() {
@@ -21,7 +21,7 @@ pub(super) fn card(problems: &[String]) -> Markup {
     }
 }
 
-/// Each log's path with the lines of its plan. Nothing if there are no logs.
+/// Renders each log's path with the plan for parsing the log, or nothing if there are no logs.
 pub(super) fn plans(logs: &[(String, Vec<String>)]) -> Markup {
     html! {
         @if !logs.is_empty() {

@@ -1,9 +1,9 @@
-//! The overview, which says what is wrong with the services, and the page of the pipeline, which says where every
-//! message is.
+//! The Overview page, which says what is wrong with the services, and the Pipeline page, which says where every message
+//! is.
 //!
-//! `state` is the one-word status and its reasons, on both. The overview has cards of other views, and `first` is
-//! what an empty installation shows. Of the pipeline, `ledger` is the flow, `fleet` all listeners, `servers` those
-//! that share queries, `rates` the incoming data, and `places` the sinks, journal and senders.
+//! Both pages start with the one-word status from `state`. The overview adds cards from other views, or `first` on an
+//! empty installation. On the Pipeline page, `ledger` draws the flow, `fleet` lists the listeners, `servers` lists the
+//! servers that share queries, `rates` shows incoming data, and `places` shows the sinks, journal and senders.
 mod first;
 mod fleet;
 mod ledger;
@@ -32,7 +32,7 @@ use maud::html;
 use metlog_model::time::{MINUTE, minute_of};
 use metlog_reports::saved::Library;
 
-/// Its path for users who land on their service instead.
+/// The overview's second path, for users whose home page at `/` is a service.
 pub(super) const PATH: &str = "/overview";
 
 /// The path of the pipeline's page.
@@ -101,8 +101,8 @@ async fn show(library: Library, request: RequestContext, headers: HeaderMap) -> 
     page
 }
 
-/// The request, with a long range that ends now widened to whole minutes. An object in which a range begins must be
-/// read again whenever that start moves, and this lets it move only once a minute.
+/// Returns the request with a long range that ends now widened to whole minutes. The stored object in which a range
+/// begins must be read again whenever the start moves, and rounding moves the start only once a minute.
 fn by_whole_minutes(request: &RequestContext) -> RequestContext {
     let mut request = request.clone();
     let range = &mut request.range;
@@ -113,8 +113,8 @@ fn by_whole_minutes(request: &RequestContext) -> RequestContext {
     request
 }
 
-/// Adds what says whether anything was lost, and the incidents of the services if there is `health`. `status` is that
-/// of this server's listener, if the user may see it.
+/// Adds the status banner, and the services' incidents if `health` is given. `status` is the state of this server's
+/// listener, if the user may see that state.
 fn add_state(
     page: &mut Page,
     request: &RequestContext,
@@ -122,11 +122,11 @@ fn add_state(
     listeners: fleet::PendingStatus,
     health: Option<&Health>,
 ) {
-    // Without a listener of its own, only the others can lose something.
+    // A server without a listener counts as healthy, since only the other listeners can lose messages.
     let status = status.unwrap_or_else(|| Snapshot { ok: true, ..Snapshot::default() });
     let is_allowed = !request.rights.is_restricted();
     let banner = is_allowed.then(|| state::Banner::read(request.clone(), status, listeners).boxed().shared());
-    // Trouble in the pipeline comes first, and waits for no query: it may be why services look silent.
+    // Show pipeline trouble first and without waiting for a query, because the trouble may be why services look silent.
     if let Some(banner) = banner.clone() {
         page.when_ready(banner.map(|banner| {
             if banner.is_urgent() {
@@ -207,7 +207,7 @@ fn add_pipeline(page: &mut Page, request: &RequestContext, listeners: fleet::Pen
     }
 }
 
-/// A sample of refused input, for tracking down a sender's mistake.
+/// Builds the page with a sample of rejected input, for tracking down a sender's mistake.
 async fn rejected(request: RequestContext) -> Page {
     let mut page = request.page("Rejected input");
     let Some(live) = request.site.live.as_ref().filter(|_| !request.rights.is_restricted()) else {
@@ -231,7 +231,7 @@ async fn rejected(request: RequestContext) -> Page {
         }
         section.card {
             div.card-head { h2 { "Sample, newest first" } }
-            // As at /api/rejected: raw input may hold anything.
+            // Raw input may contain anything, so only admins see the sample, as at /api/rejected.
             @if !request.rights.is_admin() { (block::empty("Only admins can see the sample.", "")) }
             @else if sample.is_empty() { (block::empty("No samples yet.", "The sample is cleared when the server restarts.")) } @else {
                 div.scroll tabindex="0" role="group" aria-label="Sample of rejected input" { table.data {

@@ -1,4 +1,4 @@
-//! Sinks and their lag, journal usage, and senders, listing those with losses first.
+//! The Pipeline page's cards for the sinks, the journal and the senders.
 use crate::cell::time;
 use crate::live::Snapshot;
 use crate::part::bars::track;
@@ -16,7 +16,7 @@ const SENDERS_MAX: usize = 50;
 /// A sink this far behind is reported as late.
 const LATE_SECONDS: f64 = 300.0;
 
-/// Sinks.
+/// Renders the card with each sink's state and lag.
 pub(super) fn sinks(status: &Snapshot) -> Markup {
     html! {
         section.card #sinks {
@@ -43,7 +43,7 @@ pub(super) fn sinks(status: &Snapshot) -> Markup {
     }
 }
 
-/// The journal and the last hour's rate.
+/// Renders the card with the journal's size and the rate of intake over the last hour.
 pub(super) fn journal(request: &RequestContext, status: &Snapshot) -> Markup {
     let journal = &status.journal;
     let share = if journal.budget_bytes > 0 { journal.bytes as f64 / journal.budget_bytes as f64 } else { 0.0 };
@@ -63,7 +63,7 @@ pub(super) fn journal(request: &RequestContext, status: &Snapshot) -> Markup {
     }
 }
 
-/// Senders, losses first.
+/// Renders the card of the senders that the user may see, with the largest losses first.
 pub(super) fn senders(request: &RequestContext, mut senders: Vec<SenderRow>) -> Markup {
     senders.retain(|sender| request.rights.sees_logger(&sender.logger));
     senders.sort_by_key(|sender| std::cmp::Reverse((sender.lost + sender.dropped, sender.last_seen)));

@@ -1,4 +1,4 @@
-//! Incoming data by table, type and logger.
+//! The Pipeline page's cards that count incoming data by table, type and logger.
 mod read;
 
 use crate::cell::time;
@@ -20,7 +20,7 @@ const SPARK_BUCKETS: i64 = 30;
 /// Maximum types or loggers listed.
 const LISTED_MAX: usize = 12;
 
-/// The cards of this part.
+/// Adds the cards "By type" and "By logger".
 pub(super) fn cards(page: &mut Page, request: &RequestContext) {
     page.begin("grid");
     for (title, column) in [("By type", "type"), ("By logger", "logger")] {
@@ -30,13 +30,13 @@ pub(super) fn cards(page: &mut Page, request: &RequestContext) {
     page.end();
 }
 
-/// The tables card.
+/// Adds the card "By table".
 pub(super) fn tables(page: &mut Page, request: &RequestContext) {
     let asking = request.clone();
     page.later("By table", async move { by_table(&asking).await });
 }
 
-/// Counts of one column's values, each with its trend.
+/// Renders the number of messages for each value of a column, with a trend.
 async fn by(request: &RequestContext, column: &'static str) -> Result<Markup, ViewError> {
     let bucket = request.range.bucket_seconds(SPARK_BUCKETS);
     let rows = read::by_column(request, column, bucket).await?;

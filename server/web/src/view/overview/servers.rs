@@ -1,4 +1,4 @@
-//! The servers that share distributed queries, with their shares of the work.
+//! The card that lists the servers taking part in distributed queries, with each server's share of the work.
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_model::fleet::{ServerRow, ServersStatus};
@@ -7,7 +7,7 @@ use metlog_reports::number::{bytes, grouped};
 /// Maximum warnings above the table.
 const WARNINGS_MAX: usize = 10;
 
-/// The card; nothing unless queries are distributed.
+/// Renders the card, or nothing if queries are not distributed.
 pub(super) fn card(status: &ServersStatus) -> Markup {
     if status.servers.is_empty() {
         return html! {};

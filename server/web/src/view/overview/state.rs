@@ -1,4 +1,5 @@
-//! A one-word status and, if it is not good, what is wrong, since when, and where to read more.
+//! The status banner: one word for the pipeline's state and, for each problem, what is wrong, since when, and where to
+//! read more.
 use super::fleet::PendingStatus;
 use crate::cell::time;
 use crate::live::Snapshot;
@@ -23,24 +24,25 @@ enum State {
     Losing,
 }
 
-/// A problem.
+/// One problem that the banner lists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Wrong {
     what: String,
-    /// µs since 1970.
+    /// When the problem began, in µs since 1970, if known.
     since: Option<i64>,
-    /// Where to read more: a URL and its title.
+    /// Where to read more: the anchor of a card, and the link's text.
     read: (String, &'static str),
 }
 
-/// The place to read more about alerts. All others are on the pipeline's page.
+/// The anchor for problems with alerts, which is on the Alerts page. All other anchors are on the Pipeline page.
 const ALERTS: &str = "#alerts";
 /// Maximum listeners listed individually in the banner.
 const LISTENERS_MAX: usize = 5;
-/// How long the banner, and so the page, waits for the fleet: longer than the default `fleet.timeout`.
+/// How long the banner, and so the page, waits for the other listeners. This is longer than the default
+/// `fleet.timeout`.
 const FLEET_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How many alerts are firing, and any webhook failure. The card of alerts lists them.
+/// Returns one problem for all firing alerts, and one for a failing webhook. The card of alerts has the details.
 fn firing(rules: &[Seen], webhook_error: Option<&str>) -> Vec<Wrong> {
     let firing = rules.iter().flat_map(|rule| &rule.alerts).filter(|alert| alert.phase == Phase::Firing);
     let of_alerts = |what, since| Wrong { what, since, read: (ALERTS.to_owned(), "Alerts") };
@@ -55,7 +57,8 @@ fn in_fleet(what: String) -> Wrong {
     Wrong { what, since: None, read: ("#listeners".to_owned(), "Listeners") }
 }
 
-/// Listeners that are down or gone, and why there may be unknown ones.
+/// Returns problems for listeners that are down or gone, and for any reason why the list of listeners may be
+/// incomplete.
 fn missing(fleet: &FleetStatus) -> Vec<Wrong> {
     let mut warnings = fleet.warnings();
     let more = warnings.len().saturating_sub(LISTENERS_MAX);
@@ -66,7 +69,7 @@ fn missing(fleet: &FleetStatus) -> Vec<Wrong> {
     warnings.into_iter().map(in_fleet).collect()
 }
 
-/// Each kind of loss: its count, what is counted, what happened, and the place and title to read more.
+/// Lists each kind of loss as a count, a unit, a description, and the anchor and title of the card with details.
 fn losses(ledger: &Ledger) -> [(u64, &'static str, &'static str, &'static str, &'static str); 5] {
     [
         (
@@ -114,7 +117,8 @@ fn judge(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> (S
     (state, wrong)
 }
 
-/// The card that has more about a problem. It is either a sink's, and labelled with its name, or the intake's.
+/// Returns the anchor and title of the card with details on a problem. A sink's problem starts with the sink's name,
+/// and any other problem concerns intake.
 fn place_of(status: &Snapshot, problem: &str) -> (String, &'static str) {
     let label = problem.split_once(": ").map(|(label, _)| label);
     match status.sinks.iter().any(|sink| label == Some(&sink.sink)) {
@@ -123,7 +127,7 @@ fn place_of(status: &Snapshot, problem: &str) -> (String, &'static str) {
     }
 }
 
-/// The banner at the top.
+/// The status banner at the top of the Overview and Pipeline pages.
 #[derive(Clone)]
 pub(super) struct Banner {
     request: RequestContext,
@@ -136,7 +140,7 @@ impl Banner {
     pub(super) async fn read(request: RequestContext, status: Snapshot, fleet: PendingStatus) -> Banner {
         let late =
             || FleetStatus::new(Vec::new(), Some("the state of the other listeners is not known yet".to_owned()));
-        // Silences are otherwise read only for a receiver, and there may be none.
+        // Refresh the silences, which otherwise happens only if a receiver is configured.
         let silences = async {
             let fires = |rule: &Seen| rule.alerts.iter().any(|alert| alert.phase == Phase::Firing);
             if let Some(alerts) = request.site.alerts.as_ref().filter(|alerts| alerts.seen().iter().any(fires)) {
@@ -150,17 +154,17 @@ impl Banner {
         Banner { request, state: is_known.then_some(state), wrong }
     }
 
-    /// True if something is wrong with the pipeline itself.
+    /// Returns true if something is wrong with the pipeline itself, and not only with alerts.
     pub(super) fn is_urgent(&self) -> bool {
         self.state == Some(State::Losing) || self.wrong.iter().any(|wrong| wrong.read.0 != ALERTS)
     }
 
-    /// It does not say "Good" unless the services are well too.
+    /// Renders the banner, which says "Good" only if the services are healthy too.
     pub(super) fn show(&self, are_services_well: bool) -> Markup {
         let Banner { request, state: Some(state), wrong } = self else { return html! {} };
         let link = |place: &str| request.link(if place == ALERTS { "/alerts" } else { super::PIPELINE }, &[]) + place;
         let is_overview = request.path != super::PIPELINE;
-        // The overview has the card of active alerts, which would say the same.
+        // The overview has the card of active alerts, so the banner need not list alerts there.
         let wrong: &[Wrong] = if is_overview && !self.is_urgent() { &[] } else { wrong };
         let nothing_lost = "Every message is accounted for, and nothing was lost.";
         let (class, word, sentence) = match state {
@@ -217,7 +221,7 @@ mod tests {
         judge(&RequestContext::new(site, Permissions::everything(), "/", "", 0), status, &FleetStatus::default())
     }
 
-    /// The banner of a healthy server whose peer is in this state.
+    /// Renders the banner of a healthy server whose only peer has this state and ledger.
     async fn with_peer(state: Peer, ledger: Ledger) -> String {
         let own = ListenerRow { name: "a".to_owned(), state: Peer::Up, ..ListenerRow::default() };
         let peer = ListenerRow {

@@ -1,4 +1,5 @@
-//! The loggers and patterns that take the most bytes, each with the rule that would drop it, and what rules have dropped.
+//! The Volume page: the loggers and patterns that take the most bytes, each with a rule that would drop them, and
+//! counts of what existing rules have dropped.
 mod read;
 
 use crate::part::bars::track;
@@ -42,7 +43,7 @@ fn filtered(ledger: &Ledger) -> Markup {
     } } }
 }
 
-/// The groups of messages with the same values in these columns of a filter.
+/// Renders the largest groups of messages, grouped by `columns`. The columns must also be valid in a filter.
 async fn largest(request: RequestContext, columns: &'static [&'static str]) -> Result<Markup, ViewError> {
     let keys = columns.join(", ");
     let groups = read::largest(&request, &keys).await?;
@@ -74,7 +75,8 @@ async fn largest(request: RequestContext, columns: &'static [&'static str]) -> R
     })
 }
 
-/// The rule that drops what a filter finds, named after the words of a text.
+/// Returns the TOML for a rule that drops the messages matching `filter`. The rule is named after the first words of
+/// `text`.
 fn rule(text: &str, filter: &str) -> String {
     let words = text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).take(NAME_WORDS_MAX);
     let name = Vec::from_iter(words).join("-").to_lowercase();
@@ -82,7 +84,8 @@ fn rule(text: &str, filter: &str) -> String {
     format!("[[rules]]\nname = {}\nwhere = {}\ndrop = true", toml_string(name), toml_string(filter))
 }
 
-/// A string that the configuration reads as this text. Senders choose it, so it must not name a variable or a file.
+/// Quotes text as a TOML string for the configuration. Senders control the text, so `${env:…}` and `${file:…}` are
+/// escaped.
 fn toml_string(text: &str) -> String {
     let text = text.replace("${env:", "$${env:").replace("${file:", "$${file:");
     if !text.contains('\'') && harmless(&text) == text {

@@ -1,4 +1,4 @@
-//! What the warehouse holds, and how far merging lags.
+//! The card that shows how much the warehouse holds, and how far merging lags.
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_model::merge_status::{MergeStatus, Outlook};
@@ -6,7 +6,7 @@ use metlog_model::time::Hour;
 use metlog_model::warehouse_status::WarehouseStatus;
 use metlog_reports::number::{bytes, grouped, span, with_unit};
 
-/// Nothing before the first pass of a compactor. `now` is in µs.
+/// Renders the card, or nothing before the first pass of a compactor. `now` is in µs.
 pub(super) fn card(status: &WarehouseStatus, merging: &MergeStatus, now: i64) -> Markup {
     let tables: Vec<_> = status.used_tables().collect();
     let warnings: Vec<String> = merging.loss_warning().into_iter().chain(status.warnings()).collect();

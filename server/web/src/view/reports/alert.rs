@@ -1,4 +1,4 @@
-//! A report's alert on its page: its condition, its state, and the values that it compares over time.
+//! Shows a report's alert on the report's page: the condition, the current state, and the compared values over time.
 use crate::cell::time;
 use crate::part::alert::{self, badge, labels};
 use crate::part::bars::link_to;
@@ -24,28 +24,29 @@ use metlog_reports::statement::{Language, Prepared, Statement};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Maximum evaluations for a chart of a rule's past. Each is a query.
+/// The most evaluations for a chart of a rule's past values. Each evaluation is a query.
 const EVALUATIONS_MAX: i64 = 60;
 pub(super) const CONCURRENT_EVALUATIONS: usize = 2;
-/// The earlier evaluations are left out after this time.
+/// The time limit for these evaluations. The newest run first, so a timeout drops the oldest.
 const TIME_MAX: Duration = Duration::from_secs(5);
-/// So many windows are shown if the time range is a single one, as that of a notification's link.
+/// The number of windows to chart if the time range covers only one, as in a notification's link.
 const WINDOWS: i64 = 6;
 /// Maximum alerts listed.
 const ALERTS_MAX: usize = 10;
 
-/// The rule that is evaluated for a report. That of a built-in one is only there to be copied.
+/// Returns the rule that is evaluated for a report. A built-in report's rule is never evaluated, and only serves as a
+/// template for copies.
 pub(super) fn rule_of(report: &Report) -> Option<Rule> {
     Rule::read(&report.name, &report.text).ok().flatten().filter(|_| !report.is_built_in)
 }
 
-/// A link to the runbook of a report's alert, if all of its alerts have the same.
+/// Renders a link to the rule's runbook, if all alerts of the rule share one runbook.
 pub(super) fn runbook(report: &Report) -> Markup {
     let definition = Definition::read(&report.name, &report.text).ok().flatten();
     alert::runbook(definition.as_ref().and_then(|it| it.details.runbook()))
 }
 
-/// When it fires, in words.
+/// Describes in words when a rule fires.
 pub(super) fn condition(rule: &Rule) -> Markup {
     let rule = &rule.with_own_threshold().unwrap_or_else(|| rule.clone());
     html! {
@@ -61,12 +62,13 @@ fn seconds(length: Micros) -> String {
     span(length as f64 / 1e6)
 }
 
-/// True if a chart of the range can have the buckets that the rule evaluates.
+/// Returns true if a chart of the range can use the rule's bucket length without having too many points.
 fn fits(rule: &Rule, range: &Range) -> bool {
     rule.bucket_seconds().is_none_or(|seconds| (range.end - range.start) / 1_000_000 / seconds <= POINTS_MAX as i64)
 }
 
-/// A report's query with the buckets of its alert, whatever the time range, unless they are too many.
+/// Returns a report's query with the bucket length that the alert uses, unless the range would then have too many
+/// buckets.
 pub(super) fn with_its_buckets(report: &Report, query: &Statement, range: &Range) -> Statement {
     let Some(rule) = rule_of(report).filter(|rule| report.description.is_none() && fits(rule, range)) else {
         return query.clone();
@@ -75,18 +77,18 @@ pub(super) fn with_its_buckets(report: &Report, query: &Statement, range: &Range
     query.with(bucket.as_slice()).with(&[time_zone(Calendar::default())])
 }
 
-/// The query for a chart of the values that a report's alert compares, and the rule to mark in it.
+/// Returns the query for a chart of the values that a report's alert compares, and the rule to mark on that chart.
 pub(super) fn charted(report: &Report, query: &Statement, range: &Range) -> Option<(Statement, Rule)> {
-    // The alert of a described chart has a query of its own.
+    // Skip described charts, whose alerts run a different query from the chart.
     let rule = rule_of(report).filter(|rule| report.description.is_none() && fits(rule, range))?;
     let window = [("__range".to_owned(), Value::Seconds((rule.window / 1_000_000).max(1)))];
     let query = with_its_buckets(report, query, range).with(&window);
-    // The reader may have chosen other parameters than the defaults.
+    // Split the threshold off the query as filled in, since the user may have changed the parameters.
     let split = (query.language == Language::Promql).then(|| rule.with_promql(&query.text).with_own_threshold());
     Some(split.flatten().map_or((query, rule), |rule| (rule.statement(), rule)))
 }
 
-/// The rule's current alerts, and what became of the one that the URL names by its labels.
+/// Renders the rule's current alerts. If the URL names an alert by labels and that alert has resolved, says so too.
 pub(super) async fn status(request: RequestContext, name: String, description: String) -> Markup {
     let Some((_, state, _)) = alert::with_silences(&request).await.into_iter().find(|(rule, ..)| *rule == name) else {
         return html! {};
@@ -109,7 +111,7 @@ pub(super) async fn status(request: RequestContext, name: String, description: S
                 (labels(&tracked.alert.labels))
                 span.note { "since " (to_the_second(tracked.alert.since)) }
                 (alert::runbook_of(tracked))
-                // One without placeholders is already on the page.
+                // A description without placeholders is already at the top of the page.
                 @if let Some(context) = tracked.context.as_ref().filter(|it| it.description != description) {
                     div.note { (visible(&context.description)) }
                 }
@@ -123,7 +125,7 @@ fn to_the_second(at: Micros) -> Markup {
     time(at - at.rem_euclid(1_000_000))
 }
 
-/// The rows that a rule compares at a time, read with the user's permissions.
+/// Reads the rows that a rule would compare at the time `at`, with the user's permissions.
 pub(super) async fn rows(request: &RequestContext, rule: &Rule, at: Micros) -> Result<Vec<RecordBatch>, ViewError> {
     let run = |query: Prepared| async move {
         let mut found = request.run(&query).await?;
@@ -133,7 +135,7 @@ pub(super) async fn rows(request: &RequestContext, rule: &Rule, at: Micros) -> R
     rule.rows(at, run).await
 }
 
-/// A card with the values that the rule would have found over the time range.
+/// Renders a card with the values that the rule would have found over the time range.
 pub(super) async fn replay(request: RequestContext, rule: Rule) -> Markup {
     let chart = async { past_values(&request, &rule).await.unwrap_or_else(|error| block::error(&error)) };
     let chart = block::with_partial_banner(chart).await;
@@ -169,7 +171,7 @@ async fn past_values(request: &RequestContext, rule: &Rule) -> Result<Markup, Vi
     let breaches = lines.values().map(|values| {
         times.iter().zip(values).filter(|(_, value)| is_breach(value)).map(|(at, _)| [*at, at + step]).collect()
     });
-    // The newest evaluation counts too.
+    // Extend the range by 1 µs, so that a breach in the newest evaluation is marked too.
     let marks = Marks::new(rule, breaches, &pinned(range.start, end + 1));
     let mut series: Vec<Series> =
         lines.into_iter().map(|(labels, values)| Series { name: name(rule, &labels), values }).collect();

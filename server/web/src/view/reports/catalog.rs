@@ -1,17 +1,18 @@
-//! All reports: the built-in ones, those in the owner's folder and the saved ones, which are reread each time.
+//! Finds all reports: built in, in the configured folder, and saved in the warehouse. The reports are read again for
+//! every request.
 use crate::request::RequestContext;
 use metlog_reports::report::{Problem, Report, files_in, name_of, text_of};
 use metlog_reports::saved::{self, Item, Kind, Library};
 use std::path::Path;
 
-/// Maximum files read from the owner's folder.
+/// The most files that are read from the folder of reports.
 const FILES_MAX: usize = 500;
 
 macro_rules! shipped {
     ($($name:literal),* $(,)?) => { [$(($name, include_str!(concat!("../../../reports/", $name, ".toml")))),*] };
 }
 
-/// In display order.
+/// The name and TOML of each built-in report, in display order.
 pub(super) const SHIPPED: [(&str, &str); 10] = shipped![
     "unique-users",
     "request-time",
@@ -30,11 +31,11 @@ pub(super) const SHIPPED: [(&str, &str); 10] = shipped![
 pub(in crate::view) struct ReportCatalog {
     pub(in crate::view) reports: Vec<Report>,
     pub(super) broken: Vec<Broken>,
-    /// Why the saved reports are missing.
+    /// The error, if the saved reports could not be listed.
     pub(in crate::view) error: Option<saved::Error>,
 }
 
-/// A file, and what is wrong with it.
+/// A file or saved item that is not a valid report, with the problems found.
 #[derive(Debug, PartialEq)]
 pub(super) struct Broken {
     pub(super) file: String,
@@ -49,14 +50,15 @@ impl Broken {
 }
 
 impl ReportCatalog {
-    /// All current reports, the saved ones first. An owner's file overrides any other report with the same name.
+    /// Reads all reports, with the saved ones first. A file in the folder overrides any other report with the same
+    /// name.
     pub(in crate::view) async fn all(request: &RequestContext, library: &Library) -> ReportCatalog {
         let mut catalog = ReportCatalog::of_files(request).await;
         catalog.add_saved(library).await;
         catalog
     }
 
-    /// At least the reports with these names. Files do not wait for the warehouse.
+    /// Reads at least the reports with these names. Skips the warehouse if all are built in or in the folder.
     pub(in crate::view) async fn with(request: &RequestContext, library: &Library, names: &[&str]) -> ReportCatalog {
         let mut catalog = ReportCatalog::of_files(request).await;
         if !names.iter().all(|name| catalog.has(name)) {

@@ -1,4 +1,5 @@
-//! The choices of parameters that a query lists: the first column of SQL, or Grafana's `label_values(selector, label)`.
+//! Finds the choices of parameters that get them from a query: the first column of SQL, or Grafana's
+//! `label_values(selector, label)`.
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use futures::future::join_all;
@@ -9,7 +10,7 @@ use std::collections::HashSet;
 /// Maximum choices of a parameter.
 const CHOICES_MAX: usize = 1_000;
 
-/// Gives parameters the choices that their queries find in the time range, with the reader's permissions.
+/// Runs each parameter's query over the time range, with the user's permissions, and stores the results as choices.
 pub(in crate::view) async fn fill(request: &RequestContext, parameters: &mut [Parameter]) {
     let each = parameters.iter_mut().map(|parameter| async move {
         let Some(query) = &parameter.query else { return };
@@ -42,7 +43,7 @@ fn statement(query: &str) -> Statement {
 async fn find(request: &RequestContext, query: &str) -> Result<Vec<String>, ViewError> {
     let statement = statement(query);
     let rows = request.run(&statement.at_end_of(&request.range)).await?;
-    // If no series has the label, the only column is their value.
+    // If no series has the label, the result has only the column of values.
     if statement.language == Language::Promql && rows.schema.fields().len() < 2 {
         return Ok(Vec::new());
     }

@@ -1,4 +1,5 @@
-//! A dashboard's TOML: its reports in order, and the defaults of the parameters that they share.
+//! A dashboard's TOML format: the panels in order, and the defaults of shared parameters. Also adds new panels from the
+//! report form.
 use super::catalog::ReportCatalog;
 use super::draft::{Fields, KEEP_RANGE, path};
 use crate::part::save::{FOR_DASHBOARD, NEW_REPORT};
@@ -12,13 +13,13 @@ use metlog_reports::saved::{Item, Kind, Library};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The URL parameter with the own parameters of a panel that is being added.
+/// The URL parameter that holds the fixed parameter values of a panel being added, as JSON.
 pub(in crate::view) const ADD_WITH: &str = "add-with";
-/// The field of a new panel's form that names its dashboard.
+/// The field in a new panel's form that names the dashboard.
 pub(super) const CHOSEN: &str = "dashboard";
-/// The action that saves a new panel, and leads to the form of the next.
+/// The action that saves a new panel, and then opens the form for another.
 pub(super) const ANOTHER: &str = "save-and-add";
-/// Each panel is a query.
+/// The most panels in a dashboard, limited because each panel runs a query.
 pub(in crate::view) const PANELS_MAX: usize = 24;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -26,11 +27,11 @@ pub(in crate::view) struct Dashboard {
     pub(in crate::view) title: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(in crate::view) answers: String,
-    /// The start of its time range, unless the URL gives one.
+    /// The start of the time range, used unless the URL gives a range.
     pub(in crate::view) from: Option<String>,
-    /// Its end; otherwise the present.
+    /// The end of the time range. Defaults to now.
     pub(in crate::view) to: Option<String>,
-    /// How often it is loaded again, such as `30s`, unless the URL says otherwise.
+    /// The refresh interval, such as `30s`, used unless the URL gives one.
     pub(in crate::view) refresh: Option<String>,
     /// Values that replace the reports' defaults, by parameter.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -41,60 +42,67 @@ pub(in crate::view) struct Dashboard {
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::view) struct Panel {
-    /// The name of a report of any origin.
+    /// The name of a report, which may be built in, a file or saved.
     pub(in crate::view) report: String,
-    /// It takes a whole row, whatever its width.
+    /// True if the panel takes a whole row, regardless of `width`.
     #[serde(default)]
     pub(in crate::view) wide: bool,
-    /// In twelfths of a row; otherwise half of one.
+    /// The width in twelfths of a row. Defaults to half a row.
     pub(in crate::view) width: Option<u8>,
-    /// In units of which a chart usually has four.
+    /// The height in grid rows. Defaults to 4, which suits a chart.
     pub(in crate::view) height: Option<u8>,
-    /// Its own values for parameters, which it then does not share with the other panels.
+    /// Parameter values that are fixed for this panel, and not shared with the other panels.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(in crate::view) parameters: BTreeMap<String, String>,
 }
 
 impl Panel {
-    /// Its own parameters, as a form or a URL carries them.
+    /// Returns the panel's fixed parameters as JSON for a form or a URL, or an empty string if there are none.
     pub(in crate::view) fn parameters_json(&self) -> String {
         if self.parameters.is_empty() { String::new() } else { serde_json::json!(self.parameters).to_string() }
     }
 
-    /// Its report's title, and its own parameters.
+    /// Returns the report's title, followed by the panel's fixed parameters.
     pub(in crate::view) fn title(&self, report: Option<&Report>) -> String {
         let title = report.map_or(&self.report, |report| &report.title);
         let own = self.parameters.iter().map(|(name, text)| format!(" · {name}: {}", text.trim().replace('\n', ", ")));
         visible_plain(&format!("{title}{}", own.collect::<String>()))
     }
 
-    /// Its width and height, within what the style sheet has.
+    /// Returns the width and height, clamped to the sizes that the style sheet supports.
     pub(in crate::view) fn size(&self) -> (u8, u8) {
         (if self.wide { 12 } else { self.width.unwrap_or(6).clamp(2, 12) }, self.height.unwrap_or(4).clamp(1, 10))
     }
 }
 
-/// The seconds of a refresh interval such as `30s`; `None` if it is none, or is out of bounds.
+/// Parses a refresh interval such as `30s` into seconds. Returns `None` unless the interval is between a second and a
+/// day.
 pub(in crate::view) fn refresh_seconds(interval: &str) -> Option<u32> {
     u32::try_from(millis(interval)? / 1_000).ok().filter(|seconds| (1..=86_400).contains(seconds))
 }
 
 impl Dashboard {
+    /// Parses and validates a dashboard's TOML.
+    ///
     /// # Errors
-    /// Everything that is wrong with it.
+    /// A message for each problem found.
     pub(in crate::view) fn read(text: &str) -> Result<Dashboard, Vec<String>> {
         let dashboard: Dashboard = toml::from_str(text).map_err(|error| vec![error.message().to_owned()])?;
         dashboard.check().map(|()| dashboard)
     }
 
+    /// Reads a dashboard that is saved in the library.
+    ///
     /// # Errors
-    /// Same as [`Dashboard::read`].
+    /// If the item is damaged, or as for [`Dashboard::read`].
     pub(in crate::view) fn from_item(item: &Item) -> Result<Dashboard, Vec<String>> {
         Dashboard::read(item.text.as_ref().map_err(|damage| vec![damage.to_string()])?)
     }
 
+    /// Validates the dashboard, and serializes it as TOML.
+    ///
     /// # Errors
-    /// Same as [`Dashboard::read`].
+    /// A message for each problem found.
     pub(in crate::view) fn text(&self) -> Result<String, Vec<String>> {
         self.check()?;
         toml::to_string(self).map_err(|error| vec![error.to_string()])
@@ -112,7 +120,7 @@ impl Dashboard {
         if problems.is_empty() { Ok(()) } else { Err(problems) }
     }
 
-    /// The URL of the form that adds a chart to it, given its name.
+    /// Returns the URL of the form that adds a chart to this dashboard, which is saved as `name`.
     pub(in crate::view) fn new_chart(&self, request: &RequestContext, name: &str) -> String {
         let range =
             [("from", &self.from), ("to", &self.to)].map(|(key, end)| (key, end.as_deref().unwrap_or_default()));
@@ -120,8 +128,10 @@ impl Dashboard {
         request.link(NEW_REPORT, &[range.as_slice(), &form].concat())
     }
 
-    /// The parameters of its reports, each name once, as the first report declares it that has several values or a query
-    /// for it, or else as the first that has it.
+    /// Returns the parameters that the panels share, one for each name.
+    ///
+    /// If reports declare a name differently, a declaration with several values wins, then one with a query, and then
+    /// the first.
     pub(in crate::view) fn parameters(&self, catalog: &ReportCatalog) -> Vec<Parameter> {
         let declared = self.panels.iter().flat_map(|panel| {
             let all = catalog.find(&panel.report).into_iter().flat_map(|report| &report.parameters);
@@ -142,7 +152,7 @@ impl Dashboard {
     }
 }
 
-/// Names the dashboards that show a report, for someone who is about to delete it.
+/// Renders a warning that lists the dashboards showing a report, for a user who is about to delete the report.
 pub(super) async fn showing(request: &RequestContext, library: &Library, report: &str) -> Markup {
     let Ok(items) = library.list(Kind::Dashboard).await else {
         return html! { p.banner.warn { "The dashboards cannot be read, so some may still show this report." } };
@@ -157,7 +167,7 @@ pub(super) async fn showing(request: &RequestContext, library: &Library, report:
     } } }
 }
 
-/// The control for a new panel's dashboard, if there is one that the user may change.
+/// Renders the menu that chooses a new panel's dashboard, if the user may change any dashboard.
 pub(super) async fn choice(request: &RequestContext, library: &Library, fields: &Fields) -> Markup {
     let items = library.list(Kind::Dashboard).await.unwrap_or_default();
     let own = items.iter().filter(|item| item.can_be_changed_by(&request.rights));
@@ -169,7 +179,8 @@ pub(super) async fn choice(request: &RequestContext, library: &Library, fields: 
     html! { @if !own.is_empty() { (fields.select("Dashboard", CHOSEN, &options)) } }
 }
 
-/// Adds a report to the dashboard of that [`choice`], and leads there. Without one, it leads to their list.
+/// Adds a report to the dashboard selected in [`choice`], and redirects there. Without a selection, redirects to the
+/// list of dashboards.
 pub(super) async fn add_to_chosen(
     request: &RequestContext,
     library: &Library,
@@ -185,7 +196,7 @@ pub(super) async fn add_to_chosen(
         if let Ok(text) = dashboard.text()
             && library.change(Kind::Dashboard, &name, item.version, Some(&text), &request.rights).await.is_ok()
         {
-            // A range that the panel keeps for itself is not the dashboard's.
+            // If the panel keeps a range of its own, do not carry that range over to the dashboard.
             let own_range: &[_] = if fields.get(KEEP_RANGE) == "true" { &[("from", ""), ("to", "")] } else { &[] };
             return Redirect::to(&match fields.get("action") {
                 ANOTHER => dashboard.new_chart(request, &name),
@@ -193,6 +204,6 @@ pub(super) async fn add_to_chosen(
             });
         }
     }
-    // Its form can try again, and says what is in the way.
+    // Adding failed. The dashboard's form lets the user retry, and reports the cause.
     Redirect::to(&request.link(&format!("{page}/edit"), &[("add", report)]))
 }

@@ -1,5 +1,5 @@
-//! What the forms for reports and dashboards share: their fields, saving and deleting, and failures, after which the
-//! form is shown again with everything that the user typed.
+//! The common part of the forms for reports and dashboards: the fields, saving and deleting. After a failure, the form
+//! is shown again with everything that the user typed.
 use crate::cell::time;
 use crate::part::block;
 use crate::request::{RequestContext, pairs, segment};
@@ -15,7 +15,7 @@ use metlog_reports::saved::{Error, Item, Kind, Library};
 const TITLE_MAX: usize = 200;
 /// The action that undoes a deletion.
 pub(in crate::view) const RESTORE: &str = "restore";
-/// The field that makes a report's panels show its own time range.
+/// The field that makes a report keep its own time range on dashboards.
 pub(in crate::view) const KEEP_RANGE: &str = "keep_range";
 /// The URL parameter that fills the form from an earlier version.
 const EARLIER: &str = "earlier";
@@ -25,7 +25,7 @@ const EARLIER: &str = "earlier";
 pub(in crate::view) struct Fields(pub(in crate::view) Vec<(String, String)>);
 
 impl Fields {
-    /// Browsers send line breaks as CRLF.
+    /// Parses a posted form, and converts the CRLF line breaks that browsers send.
     pub(in crate::view) fn posted(body: &str) -> Fields {
         Fields(pairs(body).into_iter().map(|(name, value)| (name, value.replace("\r\n", "\n"))).collect())
     }
@@ -34,12 +34,12 @@ impl Fields {
         self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
-    /// Empty if it is missing.
+    /// Returns a field's value, or an empty string if the field is missing.
     pub(in crate::view) fn get(&self, name: &str) -> &str {
         self.find(name).unwrap_or_default()
     }
 
-    /// Trimmed; `None` if it is blank.
+    /// Returns a field's trimmed value, or `None` if the field is blank.
     pub(in crate::view) fn text(&self, name: &str) -> Option<String> {
         Some(self.get(name).trim().to_owned()).filter(|text| !text.is_empty())
     }
@@ -59,7 +59,7 @@ impl Fields {
         html! { label { (label) input name=(name) value=(self.get(name)) placeholder=(placeholder) autocomplete="off" spellcheck="false"; } }
     }
 
-    /// `options` are values and their labels.
+    /// Renders a menu for a field. `options` are pairs of a value and a label.
     pub(in crate::view) fn select(&self, label: &str, name: &str, options: &[(&str, &str)]) -> Markup {
         html! { label { (label) select name=(name) {
             @for (value, words) in options { option value=(value) selected[self.get(name) == *value] { (words) } }
@@ -77,22 +77,23 @@ enum Failure {
     Library(Error),
 }
 
-/// A report or dashboard that is being edited. Its field `version` is the version that it replaces; without one it is new.
+/// A report or dashboard that is being edited. The field `version` names the saved version to replace, and is empty for
+/// a new item.
 #[derive(Debug)]
 pub(in crate::view) struct Draft {
     kind: Kind,
     pub(super) name: Option<String>,
     pub(in crate::view) fields: Fields,
     failure: Option<Failure>,
-    /// The number and time of its earlier versions.
+    /// The version number and time of each earlier version.
     history: Vec<(u64, Micros)>,
-    /// What to know before deleting it.
+    /// A warning to show beside the delete button.
     pub(super) before_deleting: Markup,
 }
 
 impl Draft {
     pub(in crate::view) fn new(kind: Kind, name: Option<String>, mut fields: Fields) -> Draft {
-        // Only the button that says so overwrites a version that someone else saved meanwhile.
+        // Only the button "Replace their version" overwrites a version that someone else has saved in the meantime.
         let replaced = fields.get("replace").to_owned();
         if !replaced.is_empty() {
             fields.set("version", replaced);
@@ -101,10 +102,10 @@ impl Draft {
         Draft { kind, name, fields, failure: None, history: Vec::new(), before_deleting: html! {} }
     }
 
-    /// A draft of a saved item. `read` turns its text into fields, or says why it cannot.
+    /// Opens a saved item for editing. `read` converts the item's text into fields, or lists the problems.
     ///
     /// # Errors
-    /// The page to show instead.
+    /// The page to show instead, if the item is missing, cannot be read, or may not be changed by the user.
     pub(in crate::view) async fn open(
         request: &RequestContext,
         library: &Library,
@@ -140,24 +141,24 @@ impl Draft {
         Ok(draft)
     }
 
-    /// Makes the form list the earlier versions. It works without them too.
+    /// Loads the list of earlier versions. Errors are ignored, because the form works without the list.
     pub(in crate::view) async fn read_history(&mut self, library: &Library) {
         let Some((name, current)) = self.base() else { return };
         let all = library.history(self.kind, name).await.unwrap_or_default();
         self.history = all.into_iter().rev().filter(|(version, _)| *version < current).collect();
     }
 
-    /// The name and version of the item that it replaces.
+    /// Returns the name and version of the saved item that the draft replaces.
     pub(in crate::view) fn base(&self) -> Option<(&str, u64)> {
         self.name.as_deref().zip(self.fields.get("version").parse().ok())
     }
 
-    /// The button that submitted the form.
+    /// Returns the value of the button that submitted the form.
     pub(in crate::view) fn action(&self) -> &str {
         self.fields.get("action")
     }
 
-    /// Saves the text, and returns where to go next; `None` if the form must be shown again.
+    /// Saves the text, and returns the redirect to the item. Returns `None` if the form must be shown again.
     pub(in crate::view) async fn save(
         &mut self,
         request: &RequestContext,
@@ -183,14 +184,14 @@ impl Draft {
         self.finish(request, target)
     }
 
-    /// Deletes the item, and returns where to go next; `None` if the form must be shown again.
+    /// Deletes the item, and returns the redirect to the list. Returns `None` if the form must be shown again.
     pub(in crate::view) async fn delete(&mut self, request: &RequestContext, library: &Library) -> Option<Redirect> {
         let (name, base) = self.base()?;
         let deleted = library.change(self.kind, name, base, None, &request.rights).await;
         self.finish(request, deleted.map(|()| format!("/{}", self.kind.plural())))
     }
 
-    /// Undoes its deletion, and leads to it.
+    /// Restores a deleted item, and redirects to the item's page.
     pub(in crate::view) async fn restore(&self, request: &RequestContext, library: &Library) -> Response {
         let name = self.name.as_deref().unwrap_or_default();
         match library.restore(self.kind, name, &request.rights).await {
@@ -201,7 +202,7 @@ impl Draft {
 
     fn finish(&mut self, request: &RequestContext, target: Result<String, Error>) -> Option<Redirect> {
         let error = match target {
-            // Without a range, so that it opens with its own.
+            // Omit the time range, so that the item opens with the range that was saved.
             Ok(path) => return Some(Redirect::to(&request.link(&path, &[("from", ""), ("to", "")]))),
             Err(error) => error,
         };
@@ -212,14 +213,14 @@ impl Draft {
         None
     }
 
-    /// The form, with the common fields before `body`, and `buttons` after Save.
+    /// Renders the form, with the common fields before `body`, and `buttons` after Save.
     pub(in crate::view) fn form(&self, request: &RequestContext, body: Markup, buttons: Markup) -> Markup {
         let is_posted = !self.action().is_empty();
         let back = self.base().map_or_else(|| format!("/{}", self.kind.plural()), |(name, _)| path(self.kind, name));
         let back = if request.path.starts_with("/alerts/") { "/alerts".to_owned() } else { back };
         html! {
             form.card.draft method="post" data-unsaved[is_posted] {
-                // Enter in a field presses a form's first button.
+                // Pressing Enter in a field triggers the form's first button, so a hidden Save comes first.
                 button type="submit" name="action" value="save" hidden {}
                 input type="hidden" name="version" value=(self.fields.get("version"));
                 @if let Some(failure) = &self.failure { div.fault role="alert" tabindex="-1" autofocus { (failure.show(is_posted)) } }
@@ -263,7 +264,7 @@ impl Draft {
         }
     }
 
-    /// The response with the page that holds the form.
+    /// Turns the page with the form into a response, with an HTTP status that reflects any failure.
     pub(in crate::view) fn respond(&self, mut page: Page) -> Response {
         page.script("draft.js");
         match &self.failure {
@@ -302,12 +303,12 @@ pub(in crate::view) fn status(error: &Error) -> StatusCode {
     }
 }
 
-/// The path of a report or dashboard.
+/// Returns the URL path of a report or dashboard.
 pub(in crate::view) fn path(kind: Kind, name: &str) -> String {
     format!("/{}/{}", kind.plural(), segment(name))
 }
 
-/// A page that shows only an error.
+/// Returns a page that shows only an error.
 pub(in crate::view) fn refusal(request: &RequestContext, error: &Error) -> Page {
     let mut page = request.page(if status(error) == StatusCode::FORBIDDEN { "Not allowed" } else { "Not available" });
     page.status(status(error));
@@ -315,7 +316,7 @@ pub(in crate::view) fn refusal(request: &RequestContext, error: &Error) -> Page 
     page
 }
 
-/// The page for a name that has nothing to show, with the reasons if there are any.
+/// Returns the 404 page for a report or dashboard. `reasons` may explain that the item is invalid or deleted.
 pub(in crate::view) fn not_found(request: &RequestContext, kind: Kind, reasons: Markup) -> Page {
     let plural = kind.plural();
     let noun = kind.plural().trim_end_matches('s');
@@ -329,13 +330,13 @@ pub(in crate::view) fn not_found(request: &RequestContext, kind: Kind, reasons: 
     page
 }
 
-/// A link to an item's form, for those who may change it.
+/// Renders a link to an item's form, if the user may change the item.
 pub(in crate::view) fn edit_link(request: &RequestContext, kind: Kind, item: &Item, label: &str) -> Markup {
     let address = request.link(&format!("{}/edit", path(kind, &item.name)), &[]);
     html! { @if item.can_be_changed_by(&request.rights) { a.button href=(address) { (label) } } }
 }
 
-/// A link to the form for a copy, for those who can save.
+/// Renders a link to the form for a copy, if the user can save.
 pub(in crate::view) fn copy_link(request: &RequestContext, kind: Kind, name: &str) -> Markup {
     let address = match kind {
         Kind::Report => request.link(&format!("{}/copy", path(kind, name)), &[]),
@@ -344,7 +345,7 @@ pub(in crate::view) fn copy_link(request: &RequestContext, kind: Kind, name: &st
     html! { @if request.rights.can_edit() { a.button href=(address) { "Save a copy" } } }
 }
 
-/// Says that an item was deleted, with a button that undoes it for those who may.
+/// Renders a notice that an item was deleted, with a Restore button if the user may change the item.
 pub(in crate::view) fn deleted(request: &RequestContext, kind: Kind, last: &Item) -> Markup {
     html! { form.banner.warn method="post" action=(request.link(&format!("{}/edit", path(kind, &last.name)), &[])) {
         "The " (kind.plural().trim_end_matches('s')) " was deleted. "

@@ -1,4 +1,4 @@
-//! A report's result as the chart that its file asks for.
+//! Draws a report's result as the type of chart that the report asks for.
 use crate::part::bars::{Bar, bars, link_to};
 use crate::part::chart::Shape;
 use crate::part::heat;
@@ -17,10 +17,10 @@ use std::collections::BTreeMap;
 const BARS_MAX: usize = 25;
 const HEAT_MAX: usize = 50;
 
-/// The chart, if there is one. Big numbers are drawn by `number`.
+/// Draws the chart, or returns `None` if the report has none. Big numbers are drawn by the module `number` instead.
 ///
 /// # Errors
-/// If the file names a column that the result lacks, or names none and the result has none that suits.
+/// If the report names a column that the result lacks, or names no column and the result has no suitable one.
 pub(super) fn chart(report: &Report, rows: &ResultSet, origin: &Origin<'_>) -> Result<Option<Drawn>, ViewError> {
     let Some(chart) = &report.chart else { return Ok(suggest_for(rows, origin)) };
     match chart.kind {
@@ -32,7 +32,7 @@ pub(super) fn chart(report: &Report, rows: &ResultSet, origin: &Origin<'_>) -> R
     }
 }
 
-/// The settings, with columns of the result in place of those that are left out.
+/// Returns the chart's settings, with suitable columns of the result filled in wherever the report names none.
 fn completed(given: &Chart, rows: &ResultSet) -> Result<Chart, ViewError> {
     let lacks =
         |what: &str| ViewError::new(format!("this type of chart needs a column of {what}, and the result has none"));
@@ -40,7 +40,7 @@ fn completed(given: &Chart, rows: &ResultSet) -> Result<Chart, ViewError> {
     let mut numbers = columns_of(rows, DataType::is_numeric);
     numbers.retain(|name| ![given.name.as_deref(), Some(&*given.rows), Some(&*given.columns)].contains(&Some(*name)));
     if given.values.is_empty() {
-        // A heat map's rows and columns may be numbers too.
+        // A heat map takes only the last numeric column, because the axes may be numbers too.
         let chosen = if given.kind == ChartKind::Heat { &numbers[numbers.len().saturating_sub(1)..] } else { &numbers };
         chart.values = chosen.iter().map(|&name| name.to_owned()).collect();
     }
@@ -79,7 +79,7 @@ fn over_time(report: &Report, chart: &Chart, rows: &ResultSet, origin: &Origin<'
         name: chart.name.as_deref(),
         values: chart.values.iter().map(String::as_str).collect(),
         bucket_seconds: origin.step().unwrap_or(0),
-        // A rule does not take a missing row for 0.
+        // An alert rule does not treat a missing row as 0, so the rule's chart must not either.
         missing: if is_stack && origin.rule.is_none() { Missing::Zero } else { Missing::Gap },
     };
     let mut drawn = pivot.chart(rows, &origin.request.range)?;

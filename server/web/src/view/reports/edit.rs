@@ -1,4 +1,4 @@
-//! Creating, copying, changing and deleting a saved report, with a preview of its result and its alert.
+//! The handlers that create, copy, change and delete a saved report, with previews of the result and the alert.
 use super::catalog::ReportCatalog;
 use super::draft::{self, Draft, Fields, KEEP_RANGE, not_found, refusal};
 use super::threshold::{self, SUGGEST};
@@ -22,21 +22,23 @@ use metlog_reports::saved::{Error, Kind, Library};
 use metlog_reports::statement::Language;
 use std::time::Duration;
 
-/// The URL parameter for a copy that only replaces a panel, and must not notify anyone a second time.
+/// The URL parameter that drops the alert from a copy. A copy that only replaces a panel must not send duplicate
+/// notifications.
 pub(in crate::view) const WITHOUT_ALERT: &str = "without-alert";
-/// The URL parameter for a form that the editor of a dashboard shows, and adds to the layout by itself.
+/// The URL parameter for a form that is opened from the dashboard editor, which adds the saved report to the layout
+/// itself.
 pub(in crate::view) const AS_PANEL: &str = "as-panel";
-/// How long saving waits for the first evaluation of an alert, so that the next page can show it.
+/// How long saving waits for an alert's first evaluation, so that the next page can show the alert's state.
 const EVALUATION_WAIT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// What a new alert starts from.
+/// The initial condition of a new alert.
 const EXAMPLE: [(&str, &str); 3] =
     [("alert.comparison", ">"), ("alert.threshold", "10"), ("alert.window", form::WINDOW)];
-/// What it measures, unless the URL has a chart or a query.
+/// The initial chart of a new alert, used unless the URL has a chart or a query.
 const EXAMPLE_CHART: [(&str, &str); 3] =
     [("query.kind", "measure"), ("query.filter", "severity<=error"), ("query.by", "service")];
 
-/// The form for a new alert: an example, unless the URL has the fields.
+/// Shows the form for a new alert, with example values for the fields that the URL does not give.
 pub(in crate::view) async fn new_alert(library: Library, mut request: RequestContext) -> Response {
     let is_suggested = request.get(SUGGEST).is_some();
     if request.get("alert.threshold").is_none() && !is_suggested {
@@ -56,11 +58,12 @@ pub(in crate::view) async fn new_alert(library: Library, mut request: RequestCon
     new(library, request).await
 }
 
-/// The form for a new report, filled in from the URL.
+/// Shows the form for a new report, filled in from the URL.
 pub(super) async fn new(library: Library, request: RequestContext) -> Response {
     let mut fields = Fields(request.parameters.clone());
     fields.set_range(&request.range);
-    // Yesterday's revenue must stay that on any dashboard, and in its usual day retention would be a single cell.
+    // Keep the range on dashboards for a report such as yesterday's revenue, and for retention, which would be a single
+    // cell in a dashboard's usual day.
     let is_retention = form::keys(&fields).is_some_and(|keys| keys.kind() == "retention");
     if fields.find(KEEP_RANGE).is_none() && (is_retention || !request.range.is_trailing()) {
         fields.set(KEEP_RANGE, "true");
@@ -70,9 +73,10 @@ pub(super) async fn new(library: Library, request: RequestContext) -> Response {
     show(request, library, Draft::new(Kind::Report, None, fields)).await
 }
 
-/// The fields, where PromQL is its own condition as in Prometheus, unless the user chose a threshold for it.
+/// Expands a pasted Prometheus rule. For PromQL, also replaces the example threshold with "returned at all", which is
+/// how Prometheus alerts work.
 fn as_meant(request: &RequestContext, fields: Fields) -> Fields {
-    // Reading the form says what is wrong with a pasted rule.
+    // Ignore errors in a pasted rule here, since `form::read` reports them.
     let mut fields = pasted::adopt(&fields).ok().flatten().unwrap_or(fields);
     let mut of_threshold = EXAMPLE.iter().filter(|(name, _)| matches!(*name, "alert.comparison" | "alert.threshold"));
     let is_example = fields.find(form::IS_EXAMPLE).is_some() && of_threshold.all(|(name, it)| fields.get(name) == *it);
@@ -87,7 +91,7 @@ fn as_meant(request: &RequestContext, fields: Fields) -> Fields {
     fields
 }
 
-/// The form for a copy of any report, with the URL's parameter values as defaults.
+/// Shows the form for a copy of any report, with the URL's parameter values as defaults.
 pub(super) async fn copy(Path(name): Path<String>, library: Library, mut request: RequestContext) -> Response {
     let catalog = ReportCatalog::with(&request, &library, &[&name]).await;
     let Some(report) = catalog.find(&name) else { return not_found(&request, Kind::Report, html! {}).into_response() };
@@ -116,7 +120,7 @@ pub(super) async fn edit(Path(name): Path<String>, library: Library, request: Re
     }
 }
 
-/// Handles the buttons of all forms.
+/// Handles every button of the report and alert forms.
 pub(in crate::view) async fn submit(
     name: Option<Path<String>>,
     library: Library,
@@ -127,7 +131,8 @@ pub(in crate::view) async fn submit(
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
     let mut fields = as_meant(&request, Fields::posted(&body));
-    // The URL has a dashboard's variables, for a query that uses one for the first time.
+    // The URL declares the dashboard's variables. Take the declarations that the form does not have yet, in case the
+    // query now uses one.
     let is_unset = |key: &str| {
         key.rsplit_once('.').is_some_and(|(parameter, _)| fields.find(&format!("{parameter}.type")).is_none())
     };
@@ -144,7 +149,7 @@ pub(in crate::view) async fn submit(
             let text = checked_text(&request, &library, &draft).await;
             let saved = draft.save(&request, &library, text).await;
             if saved.is_some() && request.path == NEW_ALERT {
-                // After a timeout, the page shows it when it refreshes.
+                // After a timeout, the alert appears when the Alerts page refreshes.
                 let _ = tokio::time::timeout(EVALUATION_WAIT, until_listed(&request, &draft)).await;
             }
             match (saved, draft.name.as_deref().filter(|_| request.get(FOR_DASHBOARD).is_some())) {
@@ -161,7 +166,7 @@ pub(in crate::view) async fn submit(
     }
 }
 
-/// Makes filters of what was typed into a chart's search boxes, as its own page does.
+/// Translates the free-form text in a chart's search boxes into filters, as the chart's own page does.
 fn write_out_searches(fields: &mut Fields) {
     let Some(table) = form::keys(fields).map(|keys| keys.table()) else { return };
     for (_, text) in fields.0.iter_mut().filter(|(name, _)| name.strip_prefix(PREFIX).is_some_and(is_search)) {
@@ -169,7 +174,7 @@ fn write_out_searches(fields: &mut Fields) {
     }
 }
 
-/// Gives a chart without a title its description in words.
+/// Fills in a missing title with the chart's description in words.
 fn name_after_chart(fields: &mut Fields) {
     let chart = form::keys(fields).and_then(|keys| Description::from_keys(&keys).ok());
     if let Some(chart) = chart.filter(|_| fields.text("title").is_none()) {
@@ -177,7 +182,7 @@ fn name_after_chart(fields: &mut Fields) {
     }
 }
 
-/// Links to the same form with other kinds of chart, each given with its title.
+/// Renders links to the same form with other kinds of chart. `offered` pairs each kind with a title.
 fn kinds(request: &RequestContext, chosen: &str, offered: &[(&str, &str)]) -> Markup {
     let link = |kind: &str| match kind {
         // Retention needs more days than most dashboards show.
@@ -198,13 +203,14 @@ async fn until_listed(request: &RequestContext, draft: &Draft) {
     }
 }
 
-/// The time range in a form's fields.
+/// Parses the time range in a form's fields.
 pub(in crate::view) fn range_of(request: &RequestContext, fields: &Fields) -> Result<Range, InvalidRange> {
     let [from, to] = ["from", "to"].map(|name| fields.text(name));
     Range::read_in(request.calendar(), from.as_deref().unwrap_or(FROM), to.as_deref().unwrap_or("now"), request.now)
 }
 
-/// The text to save. A rule that cannot be evaluated would notify someone, so it is tried first.
+/// Validates the form, and returns the TOML to save. A rule is evaluated once first, because a rule that fails would
+/// notify someone.
 async fn checked_text(request: &RequestContext, library: &Library, draft: &Draft) -> Result<String, Vec<String>> {
     let (report, definition) = form::read(&draft.fields)?;
     range_of(request, &draft.fields).map_err(|error| vec![error.to_string()])?;
@@ -228,13 +234,13 @@ async fn checked_text(request: &RequestContext, library: &Library, draft: &Draft
     }
 }
 
-/// The names of the configured receivers.
+/// Returns the names of the configured receivers.
 fn receivers(request: &RequestContext) -> Vec<String> {
     let all = request.site.alerts.iter().flat_map(|alerts| alerts.receivers_for(&request.rights));
     all.map(|receiver| receiver.name).collect()
 }
 
-/// The request with the permissions that the draft's rule will have.
+/// Returns the request with the permissions that the draft's rule will run with.
 async fn as_rule(request: &RequestContext, library: &Library, draft: &Draft) -> RequestContext {
     let mut request = request.clone();
     if let Some((name, _)) = draft.base()
@@ -247,7 +253,7 @@ async fn as_rule(request: &RequestContext, library: &Library, draft: &Draft) -> 
 
 async fn evaluate(request: &RequestContext, rule: &Rule) -> Result<Evaluation, ViewError> {
     let batches = alert::rows(request, rule, request.now).await?;
-    // Otherwise a wrong column would go unnoticed until there are rows.
+    // Check the schema too, since a wrong column would otherwise go unnoticed until there are rows.
     batches.iter().try_for_each(|batch| compared_column(rule, &batch.schema()).map(drop))?;
     Ok(instances(rule, &batches)?)
 }
@@ -256,7 +262,7 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
     if !request.rights.can_edit() {
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
-    // The preview needs no title.
+    // Supply a title, so that a missing one does not prevent the preview.
     let mut titled = draft.fields.clone();
     titled.set("title", draft.fields.text("title").unwrap_or_else(|| "Preview".to_owned()));
     let read = form::read(&titled);

@@ -9,11 +9,11 @@ pub(in crate::view) use metlog_reports::report::chosen;
 use metlog_reports::report::{ChartKind, Parameter, ParameterType, Report, Summary};
 use metlog_reports::statement::Statement;
 
-/// The user's input.
+/// The user's input for a report's parameters.
 pub(in crate::view) struct Typed {
-    /// Each parameter's input, or its default.
+    /// The text entered for each parameter, or the parameter's default.
     pub(in crate::view) texts: Vec<String>,
-    /// The parsed values, or the first invalid input.
+    /// The parsed values, or the error for the first invalid input.
     values: Result<Values, ViewError>,
 }
 
@@ -26,15 +26,15 @@ struct Values {
 /// A report's query for some values of its parameters.
 pub(in crate::view) struct ReportQuery {
     pub(in crate::view) statement: Statement,
-    /// What that is made from, unless the report has its text.
+    /// The chart's description, from which `statement` is made. `None` if the report has the text of a query.
     pub(in crate::view) chart: Option<Description>,
 }
 
 impl Typed {
-    /// A report's query with these values filled in.
+    /// Returns a report's query with these values filled in.
     ///
     /// # Errors
-    /// The first invalid input.
+    /// If an input is invalid.
     pub(in crate::view) fn fill(&self, report: &Report) -> Result<ReportQuery, ViewError> {
         let Values { single, lists } = self.values.as_ref().map_err(ViewError::clone)?;
         let chart = report.description.as_ref().map(|template| template.fill(single, lists)).transpose()?;
@@ -47,7 +47,7 @@ impl Typed {
     }
 }
 
-/// A description, shown as the report's type of chart needs them.
+/// Adjusts a chart's description to produce the shape of data that the report's chart type needs.
 fn as_chart_type(chart: Description, report: &Report) -> Result<Description, InvalidChart> {
     let Some(settings) = &report.chart else { return Ok(chart) };
     match (&chart.kind, settings.kind) {
@@ -59,7 +59,8 @@ fn as_chart_type(chart: Description, report: &Report) -> Result<Description, Inv
         (Kind::Grouped(grouped), ChartKind::Number) if grouped.show != Show::Time => {
             chart.with("show", "number")?.with("previous", "true")
         }
-        // A total is not the sum of the points: a user of several days is still one, and a rate's total is its count.
+        // Query the total directly instead of adding up points. A user who is active on several days counts once, and
+        // the total of a rate is a count.
         (kind, ChartKind::Number) if settings.summary == Summary::Sum => {
             let is_rate = match kind {
                 Kind::Metric(metric) => metric.statistics == [Statistic::Rate],
@@ -74,10 +75,10 @@ fn as_chart_type(chart: Description, report: &Report) -> Result<Description, Inv
     }
 }
 
-/// The input of a parameter with several values if none is chosen. Unlike an empty one, it stays in links.
+/// The input of a multi-valued parameter when nothing is chosen. Links would drop an empty string.
 const NONE_CHOSEN: &str = "\n";
 
-/// Reads the input, such as a URL's parameters.
+/// Parses the values of `parameters` from name-value pairs, such as a URL's query.
 pub(in crate::view) fn read(parameters: &[Parameter], input: &[(String, String)]) -> Typed {
     let text = |parameter: &Parameter| {
         let mut given =
@@ -102,7 +103,7 @@ pub(in crate::view) fn read(parameters: &[Parameter], input: &[(String, String)]
     Typed { texts, values }
 }
 
-/// The form.
+/// Renders the form with a control for each parameter.
 pub(in crate::view) fn form(parameters: &[Parameter], request: &RequestContext, typed: &Typed) -> Markup {
     html! {
         @if !parameters.is_empty() {
@@ -122,7 +123,7 @@ pub(in crate::view) fn form(parameters: &[Parameter], request: &RequestContext, 
     }
 }
 
-/// The control for a parameter, named `name`, with its label.
+/// Renders the label and control for a parameter. `name` is the name of the form field.
 pub(in crate::view) fn field(parameter: &Parameter, name: &str, text: &str) -> Markup {
     let mut choices: Vec<&str> = match parameter.kind {
         ParameterType::Boolean => vec!["true", "false"],
@@ -132,7 +133,7 @@ pub(in crate::view) fn field(parameter: &Parameter, name: &str, text: &str) -> M
     let is_free = choices.is_empty() || parameter.unlisted.is_some();
     let given: Vec<&str> = if parameter.is_multiple { chosen(text).collect() } else { vec![text] };
     if parameter.query.is_some() {
-        // The query may no longer find what was chosen.
+        // Keep offering the chosen values, even if the query no longer returns them.
         let others: Vec<&str> = given.iter().copied().filter(|value| !choices.contains(value)).collect();
         choices.extend(others);
     }
@@ -164,7 +165,7 @@ mod tests {
     use metlog_reports::alert::Rule;
     use metlog_reports::statement::Language;
 
-    /// A parameter's `type`, and three values as a file may write them, each with its literal in SQL.
+    /// A parameter's `type` line, and three values as written in a file, each with the expected SQL literal.
     const TYPES: [(&str, [(&str, &str); 3]); 8] = [
         ("", [("'a'", "'a'"), ("\"o'x\"", "'o''x'"), ("'7'", "'7'")]),
         ("type = 'text'", [("' b '", "' b '"), ("'true'", "'true'"), ("'1h'", "'1h'")]),
@@ -183,7 +184,7 @@ mod tests {
         ),
     ];
 
-    /// The ways to give a parameter its default, each with the literals that the default stands for.
+    /// Returns the ways to declare a parameter's default, each with the SQL literals that the default should give.
     fn declarations(values: [(&str, &str); 3]) -> Vec<(String, String)> {
         let [(a, a_sql), (b, b_sql), (c, c_sql)] = values;
         let choices = format!("choices = [{a}, {b}, {c}]");
@@ -201,7 +202,7 @@ mod tests {
         ]
     }
 
-    /// The queries that a file's page opens with, and that its alert runs.
+    /// Returns the query that a report's page opens with, and the query that the report's alert runs.
     fn queries(text: &str) -> [String; 2] {
         let report = Report::read("r", text).unwrap_or_else(|problems| panic!("{text}: {problems:?}"));
         let rule = Rule::read("r", text).unwrap().unwrap();
@@ -218,7 +219,7 @@ mod tests {
             for first in 0..values.len() {
                 let rotated = [0, 1, 2].map(|at| values[(first + at) % values.len()]);
                 let each = declarations(rotated).into_iter();
-                // Only `choice` needs its choices, to tell numbers from text.
+                // The type `choice` needs a list of choices, to tell numbers from text.
                 let each = each.filter(|(keys, _)| !kind.contains("choice") || keys.contains("choices"));
                 all.extend(each.map(|(keys, literals)| (format!("{kind}\n{keys}"), literals)));
             }

@@ -1,5 +1,5 @@
-//! A report as the fields of its form, and back. Fields are named after their keys in the file: `chart.type`,
-//! `alert.for`, `parameters.NAME.default`.
+//! Converts between a report's TOML and the fields of the report form, and renders the form. Fields are named after the
+//! keys in the file: `chart.type`, `alert.for`, `parameters.NAME.default`.
 use super::draft::{Fields, KEEP_RANGE};
 use crate::part::chart_kinds::controls;
 use crate::part::save::described::PREFIX;
@@ -12,18 +12,19 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use toml::{Table, Value};
 
-/// Shorter than most reports' ranges, so that an alert resolves soon after its cause.
+/// The default window of a new alert. This is shorter than most reports' ranges, so that an alert resolves soon after
+/// the cause has gone.
 pub(super) const WINDOW: &str = "5m";
 const CHART_KEYS: [&str; 9] = ["time", "name", "rows", "columns", "unit", "legend", "warning", "critical", "summary"];
 const ALERT_KEYS: [&str; 6] = ["column", "window", "for", "every", "severity", "runbook"];
-/// The field for a rule's first receiver, and the one that is repeated for each further one.
+/// The field for a rule's first receiver, and the field that is repeated for each further receiver.
 const RECEIVER: &str = "alert.receiver";
 const ALSO: &str = "alert.also";
 const PARAMETER_TYPES: [(&str, &str); 4] =
     [("text", "text"), ("number", "number"), ("boolean", "true or false"), ("interval", "duration")];
 /// The comparison that needs no threshold.
 pub(super) const ANY: &str = "any";
-/// The field that says that the threshold is still that of the example for SQL.
+/// The field that marks the threshold as still being the example's, and not the user's choice.
 pub(super) const IS_EXAMPLE: &str = "example";
 const COMPARISONS: [(&str, &str); 7] = [
     (">", "above"),
@@ -51,12 +52,12 @@ struct File<'f> {
     alert: Option<Table>,
 }
 
-/// The language of the field `sql`, which holds either.
+/// Returns the language of the field `sql`, which holds either SQL or PromQL.
 pub(super) fn language(fields: &Fields) -> Language {
     if fields.get("language") == Language::Promql.key() { Language::Promql } else { Language::Sql }
 }
 
-/// The description of its chart, if the form has that instead of a query.
+/// Returns the keys of the form's described chart, or `None` if the form has a query instead.
 pub(super) fn keys(fields: &Fields) -> Option<Keys> {
     Some(Keys::from_fields(&fields.0, PREFIX)).filter(|keys| keys.get("kind").is_some())
 }
@@ -65,7 +66,7 @@ fn is_declared(fields: &Fields, parameter: &str) -> bool {
     fields.find(&format!("parameters.{parameter}.type")).is_some()
 }
 
-/// The parameters that the query needs declared: in the order of their fields, and new ones last.
+/// Returns the parameters that the query uses and must declare, in the order of the form's fields, with new ones last.
 fn parameter_names(fields: &Fields) -> Vec<String> {
     let mut names = match keys(fields) {
         Some(keys) => keys.variables(|name| is_declared(fields, name)),
@@ -79,7 +80,7 @@ fn parameter_names(fields: &Fields) -> Vec<String> {
     names
 }
 
-/// The non-blank lines of a field, as a list.
+/// Returns the non-blank lines of a field as a TOML array.
 fn lines(fields: &Fields, name: &str) -> Option<Value> {
     let lines: Vec<&str> = fields.get(name).lines().filter(|line| !line.trim().is_empty()).collect();
     (!lines.is_empty()).then(|| lines.into())
@@ -89,10 +90,10 @@ fn table<'k>(entries: impl IntoIterator<Item = (&'k str, Option<Value>)>) -> Tab
     entries.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
 }
 
-/// The report and the rule that the fields describe.
+/// Builds the report and the alert rule that the fields describe.
 ///
 /// # Errors
-/// Everything that is wrong with them.
+/// A message for each problem found.
 pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Definition>), Vec<String>> {
     super::pasted::adopt(fields).map_err(|error| vec![error.to_string()])?;
     let labels = labels(fields)?;
@@ -150,7 +151,7 @@ fn further_receivers(fields: &Fields) -> impl Iterator<Item = &str> {
     fields.0.iter().filter(|(key, _)| key == ALSO).map(|(_, name)| name.as_str())
 }
 
-/// The name of the alert's receiver, or a list if it has several.
+/// Returns the name of the alert's receiver, or an array if there are several.
 fn chosen_receivers(fields: &Fields) -> Option<Value> {
     let chosen = fields.text(RECEIVER);
     let first = chosen.as_deref().unwrap_or(DEFAULT_RECEIVER);
@@ -158,7 +159,7 @@ fn chosen_receivers(fields: &Fields) -> Option<Value> {
     if all.len() > 1 { Some(all.into()) } else { chosen.as_deref().map(Value::from) }
 }
 
-/// The alert's own labels, as a table.
+/// Parses the alert's `name=value` lines into a TOML table.
 fn labels(fields: &Fields) -> Result<Option<Value>, Vec<String>> {
     let label = |line: &str| {
         let wrong = || vec![format!("alert.labels: `{line}` is not name=value")];
@@ -176,10 +177,10 @@ fn parse(text: &str) -> Result<(Report, Option<Definition>), Vec<String>> {
     Ok((report, Definition::read("", text).map_err(without_lines)?))
 }
 
-/// The fields of a report's text.
+/// Converts a report's TOML into the fields of the form.
 ///
 /// # Errors
-/// Everything that is wrong with it.
+/// A message for each problem found.
 pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
     let (report, definition) = parse(text)?;
     let mut fields = Fields::default();
@@ -223,7 +224,7 @@ pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
         let mut receivers = receivers.into_iter();
         fields.set(RECEIVER, receivers.next().unwrap_or_default());
         fields.0.extend(receivers.map(|name| (ALSO.to_owned(), name)));
-        // As written, not as parsed.
+        // Take these keys from the raw TOML, so that durations keep the user's spelling.
         let file: Table = text.parse().unwrap_or_default();
         for key in ALERT_KEYS {
             let value = file.get("alert").and_then(|alert| alert.get(key)?.as_str());
@@ -233,7 +234,7 @@ pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
     Ok(fields)
 }
 
-/// The names and values of the fields that declare a parameter.
+/// Returns the names and values of the fields that declare a parameter.
 pub(in crate::view) fn fields_of_parameter(parameter: &Parameter) -> [(String, String); 6] {
     let kind = match parameter.kind {
         ParameterType::Text => "text",
@@ -253,7 +254,8 @@ pub(in crate::view) fn fields_of_parameter(parameter: &Parameter) -> [(String, S
     fields.map(|(key, value)| (format!("parameters.{}.{key}", parameter.name), value.to_owned()))
 }
 
-/// The value of a field for one of some settings. The default is empty, so that a file need not have it.
+/// Returns the field value for one choice of a setting. The default gives an empty value, so that the file omits the
+/// key.
 fn name_in<T: PartialEq + Default>(known: &[(&'static str, T, &str)], value: T) -> &'static str {
     known.iter().find(|(_, it, _)| *it == value && value != T::default()).map_or("", |(name, ..)| name)
 }
@@ -264,12 +266,13 @@ fn options<T: PartialEq + Default + Copy>(
     known.iter().map(|(_, value, words)| (name_in(known, *value), *words)).collect()
 }
 
-/// The controls that choose among the configured receivers.
+/// Renders the controls that choose among the configured receivers.
 fn notify(fields: &Fields, receivers: &[String]) -> Markup {
     let has_default = receivers.iter().any(|name| name == DEFAULT_RECEIVER);
     let mut choices = vec![("", if has_default { DEFAULT_RECEIVER } else { "nobody" })];
     let chosen = fields.get(RECEIVER);
-    // Another server may have the chosen one, and saving must not drop it unseen.
+    // Keep offering a chosen receiver that this server lacks. Another server may have the receiver, and saving must not
+    // drop it silently.
     let unknown = Some(chosen).filter(|chosen| !chosen.is_empty() && receivers.iter().all(|name| name != chosen));
     let names = receivers.iter().map(String::as_str).chain(unknown).filter(|name| *name != DEFAULT_RECEIVER);
     choices.extend(names.map(|name| (name, name)));
@@ -283,7 +286,7 @@ fn notify(fields: &Fields, receivers: &[String]) -> Markup {
     }
 }
 
-/// The fields for a query's text and its parameters.
+/// Renders the fields for a query's text and parameters.
 fn query(fields: &Fields) -> Markup {
     let language = language(fields);
     let sigil = language.sigil();
@@ -302,7 +305,7 @@ fn query(fields: &Fields) -> Markup {
     }
 }
 
-/// The controls of a described chart, and the fields of its variables.
+/// Renders the controls of a described chart, and the fields for the chart's variables.
 fn chart(fields: &Fields, keys: &Keys) -> Markup {
     html! {
         fieldset { legend { "Chart" }
@@ -316,7 +319,7 @@ fn chart(fields: &Fields, keys: &Keys) -> Markup {
     }
 }
 
-/// The fields that declare each parameter. A described chart has no language.
+/// Renders the fields that declare each parameter. `language` is `None` for a described chart.
 fn parameters(fields: &Fields, language: Option<Language>) -> Markup {
     let sigil = language.map_or('$', Language::sigil);
     html! {
@@ -341,7 +344,7 @@ fn parameters(fields: &Fields, language: Option<Language>) -> Markup {
     }
 }
 
-/// The fields of the alert. `keys` are those of the chart, if it is a described one.
+/// Renders the fields of the alert. `keys` is the chart's description, if the report has one.
 fn alert(fields: &Fields, keys: Option<&Keys>, receivers: &[String]) -> Markup {
     let has_one_value = keys.is_some_and(|keys| MEASURE_KEYS[1..].iter().all(|it| keys.get(it[0]).is_none()));
     html! {
@@ -374,11 +377,11 @@ fn alert(fields: &Fields, keys: Option<&Keys>, receivers: &[String]) -> Markup {
     }
 }
 
-/// The fields besides title, description and time range. `receivers` are the names of the configured ones. A new
-/// panel is offered no alert.
+/// Renders the fields that follow the title, description and time range. `receivers` names the configured receivers.
+/// The form for a new panel has no alert fields.
 pub(super) fn show(fields: &Fields, receivers: &[String], is_panel: bool) -> Markup {
     let mut fields = fields.clone();
-    // A new alert should reach somebody.
+    // Without a default receiver, preselect the first one, so that a new alert reaches somebody.
     if fields.find(RECEIVER).is_none() && receivers.iter().all(|name| name != DEFAULT_RECEIVER) {
         fields.set(RECEIVER, receivers.first().cloned().unwrap_or_default());
     }

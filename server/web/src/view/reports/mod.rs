@@ -1,9 +1,13 @@
-//! Reports: saved queries, with form fields for their parameters.
+//! Reports: saved queries, with form fields for the parameters. This file has the list of reports and the page of one.
 //!
-//! `catalog` finds all reports (built in, in the owner's folder and saved), `fields` turns
-//! parameters and their `choices` into a form and input into values, and `draw` and `number` show the result. `edit`
-//! saves reports, with the fields of `form`, a `pasted` Prometheus rule, and what `draft` shares with dashboards.
-//! `alert` shows a report's rule, and `threshold` suggests one.
+//! | module | purpose |
+//! |---|---|
+//! | `catalog` | finds all reports: built in, in the configured folder, and saved |
+//! | `fields`, `choices` | turn parameters into a form, and input into values |
+//! | `draw`, `number` | show the result as a chart or as big numbers |
+//! | `edit`, `form`, `pasted` | the report form, which also takes a pasted Prometheus rule |
+//! | `draft`, `dashboard` | the code that is shared with dashboards |
+//! | `alert`, `threshold` | show a report's rule, and suggest a threshold |
 mod alert;
 pub(super) mod catalog;
 pub(super) mod choices;
@@ -149,7 +153,7 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
     page
 }
 
-/// Who saved the report, and its threshold.
+/// Renders who saved the report, and the condition of the report's alert.
 fn origin(request: &RequestContext, report: &Report) -> Markup {
     let rule = alert::rule_of(report);
     html! { @if report.saved.is_some() || rule.is_some() { p.note.origin {
@@ -158,7 +162,8 @@ fn origin(request: &RequestContext, report: &Report) -> Markup {
     } } }
 }
 
-/// Actions on the report and its result. The time range carries over to Explore as a range.
+/// Renders the buttons for editing, copying and downloading a report. The link to Explore passes the time range
+/// separately from the query.
 fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &ReportQuery) -> Markup {
     let chart = query.chart.as_ref();
     let read = chart.map(|chart| described::with_its_range(request, chart));
@@ -191,7 +196,8 @@ fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &Rep
     }
 }
 
-/// Adds the card with a report's chart and table. Unless that shows what its alert compares, a chart of that follows.
+/// Adds the card with a report's chart and table. If the report has an alert that this chart does not mark, also adds a
+/// chart of the alert's values.
 fn add_result(page: &mut Page, title: &str, report: &Report, request: &RequestContext, query: ReportQuery) {
     let (unmarked, is_unmarked) = tokio::sync::oneshot::channel();
     let shown = report.clone();
@@ -199,7 +205,7 @@ fn add_result(page: &mut Page, title: &str, report: &Report, request: &RequestCo
     page.later(title, async move {
         let found = run(&shown, &asking, &query).await?;
         if !found.is_marked {
-            // Nobody waits for it if the report has no alert.
+            // The receiver is gone if the report has no alert.
             let _ = unmarked.send(());
         }
         Ok(html! { (found.notes) @if let Some(chart) = found.chart { (chart) } (found.table) })
@@ -216,7 +222,8 @@ fn add_result(page: &mut Page, title: &str, report: &Report, request: &RequestCo
     }
 }
 
-/// A report on a dashboard: its chart, and as much of its table as that leaves out.
+/// Renders a report for a dashboard panel. If the chart omits rows or columns, the table is folded below the chart, or
+/// replaces a chart that was only suggested.
 pub(super) async fn panel(report: &Report, request: &RequestContext, query: &ReportQuery) -> Result<Markup, ViewError> {
     let ResultParts { notes, chart, table, left_out, is_marked } = run(report, request, query).await?;
     Ok(html! {
@@ -232,18 +239,18 @@ pub(super) async fn panel(report: &Report, request: &RequestContext, query: &Rep
     })
 }
 
-/// The parts of a report's result.
+/// The rendered parts of a report's result.
 struct ResultParts {
     notes: Markup,
     chart: Option<Markup>,
     table: Markup,
-    /// What the table has and the chart has not, in words.
+    /// A description of the rows and columns that only the table shows.
     left_out: Option<Markup>,
-    /// True if nothing remains to be shown of its alert.
+    /// True if the alert needs no separate chart.
     is_marked: bool,
 }
 
-/// How a described chart is drawn; `None` if its table is drawn like the result of any query.
+/// Returns the appearance of a described chart, or `None` if the chart's rows are drawn like the result of any query.
 fn look(chart: &Description, settings: &Chart) -> Option<Look> {
     let has_groups = matches!(chart.kind, chart::Kind::Grouped(_) | chart::Kind::Metric(_) | chart::Kind::Scraped(_));
     let form = match settings.kind {
@@ -257,7 +264,8 @@ fn look(chart: &Description, settings: &Chart) -> Option<Look> {
     has_groups.then(|| Look { style: Style::from_chart(settings), form, columns: settings.values.clone() })
 }
 
-/// Runs a report's query, whose own parameters are filled in, with the reader's permissions.
+/// Runs a report's query with the user's permissions, and renders the result. The report's parameters must already be
+/// filled in.
 async fn run(report: &Report, request: &RequestContext, query: &ReportQuery) -> Result<ResultParts, ViewError> {
     let settings = report.chart.clone().unwrap_or_default();
     let description = query.chart.as_ref();

@@ -1,4 +1,5 @@
-//! A result as big numbers. One over time shows its course; any other is compared with the period before the range.
+//! Shows a report's result as big numbers. A result over time gets a sparkline, and any other is compared with the
+//! previous period.
 use crate::cell::Cell;
 use crate::part::measure::periods;
 use crate::part::pivot::{Missing, Pivot, spread};
@@ -15,7 +16,7 @@ use metlog_reports::statement::Statement;
 /// Maximum numbers in a panel.
 const NUMBERS_MAX: usize = 12;
 
-/// True for a result that is nothing but one number.
+/// Returns true if a result consists of a single number.
 pub(super) fn is_one(rows: &ResultSet) -> bool {
     rows.len() == 1 && rows.schema.fields().len() == 1 && columns_of(rows, DataType::is_numeric).len() == 1
 }
@@ -47,8 +48,8 @@ pub(super) async fn draw(
     Ok(Drawn::new(markup, columns, has_all_rows && tiles.len() <= NUMBERS_MAX))
 }
 
-/// The columns to show, and the column of times over which they run. A time, a date or a duration can be shown as one
-/// value, but makes no line.
+/// Returns the columns to show, and the time column if the result is over time. A time, a date or a duration can be
+/// shown as a single value, but not as a line.
 fn values_and_time<'c>(chart: &'c Chart, rows: &'c ResultSet) -> (Vec<&'c str>, Option<&'c str>) {
     let temporal = columns_of(rows, DataType::is_temporal);
     let mut values = Vec::from_iter(chart.values.iter().map(String::as_str));
@@ -90,11 +91,11 @@ fn over_time(
     Ok(tiles.collect())
 }
 
-/// One value of a result, with the text that names it.
+/// One value of a result, with a label.
 struct Named {
     label: String,
     value: Cell,
-    /// True if its column has times, dates or durations.
+    /// True if the value's column holds times, dates or durations.
     is_temporal: bool,
 }
 

@@ -1,12 +1,18 @@
-//! An alerting rule in Prometheus's YAML, pasted in place of a query, as the fields of the form.
+//! Converts a Prometheus alerting rule, pasted as YAML in place of a query, into the fields of the report form.
 //!
-//! Whatever has no field is an error, so that no part of a rule is dropped unseen.
+//! | in the rule | field |
+//! |---|---|
+//! | `alert: Down` | `title` |
+//! | `expr: up == 0` | `sql`, with the language set to PromQL |
+//! | `for: 5m` | `alert.for` |
+//!
+//! A key without a matching field is an error, so that no part of a rule is dropped silently.
 use super::draft::Fields;
 use super::form::ANY;
 use metlog_reports::statement::Language;
 use saphyr_parser::{Event, Parser};
 
-/// Why a rule cannot be taken over.
+/// Why a pasted rule cannot be converted.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub(super) enum Error {
     #[error("The pasted rule cannot be read in line {line}: {reason}.")]
@@ -23,15 +29,16 @@ impl Error {
     }
 }
 
-/// A key whose value is text. Numbers stay as they were written, as in Prometheus: `1.10` is not `1.1`.
+/// A YAML key with a scalar value. Numbers stay as written, as in Prometheus: `1.10` is not `1.1`.
 struct Entry {
-    /// The key that it is nested in; empty at the top.
+    /// The key of the enclosing map, or empty at the top level.
     section: String,
     key: String,
     value: String,
 }
 
-/// The fields with those of the rule in the query's field; `None` if that holds none.
+/// Returns the fields updated from a rule that was pasted into the query's field, or `None` if that field holds no
+/// rule.
 pub(super) fn adopt(fields: &Fields) -> Result<Option<Fields>, Error> {
     let text = fields.get("sql");
     let has_key = |key: &str| text.lines().any(|line| line.trim_start_matches([' ', '-']).starts_with(key));
@@ -51,7 +58,7 @@ pub(super) fn adopt(fields: &Fields) -> Result<Option<Fields>, Error> {
         match (entry.section.as_str(), entry.key.as_str()) {
             ("labels", "severity") => {
                 adopted.set("alert.severity", value);
-                // Only a label replaces that of a series.
+                // Keep the severity as a label too, because only a label overrides a series' label of the same name.
                 labels.push(format!("severity={value}"));
             }
             ("labels", name) => labels.push(format!("{name}={value}")),
@@ -77,12 +84,13 @@ pub(super) fn adopt(fields: &Fields) -> Result<Option<Fields>, Error> {
     Ok(Some(adopted))
 }
 
-/// True for the sections whose keys the user chooses.
+/// Returns true for the sections whose keys the user chooses, and whose values must be scalars.
 fn has_only_text(section: &str) -> bool {
     matches!(section, "labels" | "annotations")
 }
 
-/// A selection in an editor often begins at the name of a rule or group, and lacks the indentation before it.
+/// Restores the indentation of the first line. Text selected in an editor often begins at the name of a rule or group,
+/// without the spaces before.
 fn with_first_line_indented(text: &str) -> String {
     let column_of_key = |line: &str| line.len() - line.trim_start_matches([' ', '-']).len();
     let mut lines = text.lines().filter(|line| !line.trim().is_empty() && !line.trim().starts_with('#'));
@@ -92,10 +100,10 @@ fn with_first_line_indented(text: &str) -> String {
     " ".repeat(column_of_key(second).saturating_sub(column_of_key(first))) + text
 }
 
-/// The entries at every depth, in their order.
+/// Returns the scalar entries at every depth, in document order.
 fn entries(text: &str) -> Result<Vec<Entry>, Error> {
     let mut entries = Vec::new();
-    // The lists and maps that are open: the key of each, and whether it is a map.
+    // The stack of open lists and maps, each with its key and whether it is a map.
     let mut open: Vec<(String, bool)> = Vec::new();
     let mut pending_key = None;
     for event in Parser::new_from_str(text) {

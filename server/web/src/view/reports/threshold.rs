@@ -1,4 +1,5 @@
-//! Suggests a new alert's threshold from what its own query finds in the last hour, whatever range was on screen.
+//! Suggests a threshold for a new alert, from the median value of the alert's query over the last hour. The time range
+//! on screen is ignored.
 use super::alert;
 use super::draft::Fields;
 use super::form;
@@ -11,10 +12,10 @@ use serde::{Deserialize, Serialize};
 
 /// The URL parameter that holds a [`Suggestion`].
 pub(in crate::view) const SUGGEST: &str = "suggest-threshold";
-/// Their windows of five minutes cover the hour.
+/// The number of evaluations. With the default window of five minutes, these cover the hour.
 const EVALUATIONS: i64 = 12;
 
-/// How a threshold follows from the usual value.
+/// How to derive a threshold from the usual value: multiply by `factor`, and clamp to `min` and `max`.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(in crate::view) struct Suggestion {
     pub(in crate::view) factor: f64,
@@ -23,27 +24,28 @@ pub(in crate::view) struct Suggestion {
 }
 
 impl Suggestion {
-    /// A multiple of the usual value, without bounds.
+    /// Creates a suggestion that is a multiple of the usual value, without bounds.
     pub(in crate::view) const fn new(factor: f64) -> Suggestion {
         Suggestion { factor, min: None, max: None }
     }
 
-    /// The value of [`SUGGEST`].
+    /// Serializes the suggestion as the value of [`SUGGEST`].
     pub(in crate::view) fn to_json(self) -> String {
         serde_json::json!(self).to_string()
     }
 }
 
-/// The threshold for a form's fields, if the URL asks for one and there is something to go by.
+/// Returns a threshold for the alert in `fields`. Returns `None` unless the URL asks for one and there is data or a
+/// bound to go by.
 pub(super) async fn suggested(request: &RequestContext, mut fields: Fields) -> Option<String> {
     let Suggestion { factor, min, max } = serde_json::from_str(request.get(SUGGEST)?).ok()?;
-    // Only a report with a threshold has a rule.
+    // Set a dummy threshold, because only a report with a threshold has a rule.
     fields.set("alert.threshold", "0");
     let rule = form::read(&fields).ok()?.1?.rule;
     let times = Vec::from_iter((0..EVALUATIONS).map(|back| request.now - back * HOUR / EVALUATIONS));
     let evaluations = stream::iter(times).map(|at| alert::rows(request, &rule, at));
     let found: Vec<_> = evaluations.buffered(alert::CONCURRENT_EVALUATIONS).collect().await;
-    // The form's preview says why a query fails.
+    // Ignore failed queries, since the form's preview shows the error.
     let mut values: Vec<f64> = found.iter().flatten().filter_map(|rows| instances(&rule, rows).ok()?.worst).collect();
     values.sort_by(f64::total_cmp);
     let scaled = values.get(values.len() / 2).map(|median| factor * median).or(min).or(max)?;

@@ -1,4 +1,5 @@
-//! Which names and tags have high or growing cardinality, to spot what is filling a metrics store before it is full.
+//! The Cardinality page, which lists the names and tags with many or growing series, to spot what is filling a metrics
+//! store before the store is full.
 mod read;
 
 use super::PATH;
@@ -59,7 +60,7 @@ async fn sample_labels(request: &RequestContext) -> Result<Markup, ViewError> {
     })
 }
 
-/// Describes the growth since the previous period.
+/// Describes the growth since the previous period. Also returns whether the count has at least doubled.
 fn growth(now: u64, before: u64) -> (String, bool) {
     match (now, before) {
         (now, before) if now == before => ("same".to_owned(), false),

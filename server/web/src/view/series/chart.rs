@@ -1,4 +1,4 @@
-//! Describes the selected names as charts, one per type, since milliseconds and counts cannot share an axis.
+//! Draws the selected metrics, with one chart for each type, since milliseconds and counts cannot share an axis.
 use super::choice::Choice;
 use super::names::{self, Name};
 use crate::part::block;
@@ -25,7 +25,7 @@ async fn all(request: &RequestContext, choice: &Choice) -> Result<Markup, ViewEr
     let tags = names::tags(request, &names).await.unwrap_or_default();
     let mut shown = Vec::new();
     for keys in describe(request, choice, &names) {
-        // Show this one even if another fails.
+        // A chart that fails must not hide the others.
         shown.push(one(request, choice, &keys).await.unwrap_or_else(|error| block::error(&error)));
     }
     Ok(html! {
@@ -65,7 +65,7 @@ fn describe(request: &RequestContext, choice: &Choice, names: &[Name]) -> Vec<Ke
 async fn one(request: &RequestContext, choice: &Choice, keys: &Keys) -> Result<Markup, ViewError> {
     let chart = Description::from_keys(keys)?;
     let is_per_interval = matches!(&chart.kind, Kind::Metric(metric) if metric.is_per_interval());
-    // A total depends on the length of its bucket, so a report must have the one that is on screen.
+    // A total depends on the bucket length, so a saved report must fix the length that is on screen.
     let shown = match is_per_interval {
         true => Description::from_keys(&keys.clone().with("every", &length(choice.every)))?,
         false => chart.clone(),
@@ -83,7 +83,8 @@ async fn one(request: &RequestContext, choice: &Choice, keys: &Keys) -> Result<M
     } })
 }
 
-/// Offers each of two counters, or of two scraped metrics of one type, as a percentage of the other.
+/// If two counters, or two scraped metrics of one type, are selected, renders links that chart each as a percentage of
+/// the other.
 fn ratios(request: &RequestContext, choice: &Choice, names: &[Name]) -> Markup {
     let [one, two] = names else { return html! {} };
     if one.kind != two.kind || one.is_scraped != two.is_scraped || !(one.is_scraped || one.kind == "counter") {

@@ -1,4 +1,5 @@
-//! The selection in the view's URL: names, statistics, grouping and resolution.
+//! The selection on the Metrics page (names, statistics, grouping and bucket length): parses the selection from the
+//! URL, and renders the forms that change it.
 use super::PATH;
 use crate::part::search::{bar, typed};
 use crate::request::{RequestContext, address};
@@ -28,18 +29,18 @@ const EVERY: [(i64, &str); 9] = [
     (MONTH_SECONDS, "month"),
 ];
 
-/// What is drawn.
+/// The metrics that the user has selected, and how to draw them.
 #[derive(Debug, Clone)]
 pub(super) struct Choice {
     pub(super) text: String,
-    /// Which series are found and drawn.
+    /// The parsed search, which limits both the list of names and the drawn series.
     pub(super) filter: Filter,
     pub(super) error: Option<FilterError>,
     pub(super) names: Vec<String>,
-    /// If empty, each kind's defaults are used.
+    /// The statistics to draw. If empty, each kind's defaults are used.
     pub(super) statistics: Vec<Statistic>,
     pub(super) every: i64,
-    /// A bucket without a value is 0.
+    /// True if a bucket without a value is drawn as 0.
     pub(super) is_filled: bool,
     /// The displayed subtree of names, including the trailing dot.
     pub(super) under: String,
@@ -70,7 +71,7 @@ impl Choice {
         }
     }
 
-    /// This URL with a name added or removed.
+    /// Returns the current URL with a name added or removed.
     pub(super) fn toggled(&self, request: &RequestContext, name: &str) -> String {
         let mut names: Vec<&str> = self.names.iter().map(String::as_str).collect();
         match names.iter().position(|other| *other == name) {
@@ -103,7 +104,7 @@ impl Choice {
         }
     }
 
-    /// The form for changing what is drawn. `tags` are the series' tag keys.
+    /// Renders the form for changing what is drawn. `tags` are the tag keys that the series can be grouped by.
     pub(super) fn form(&self, request: &RequestContext, tags: &BTreeSet<String>) -> Markup {
         let chosen = request.get("by").unwrap_or_default();
         let by = |value: &str| value == chosen || (chosen != "host" && value.strip_prefix("tag:") == Some(chosen));

@@ -1,4 +1,4 @@
-//! Series names, as a tree split at dots, or as a list if there are few or a search is active.
+//! Lists the names of metrics: as a tree split at dots, or as a flat list if there are few.
 use super::choice::{Choice, NAMES_MAX};
 use super::names::{READ_MAX, found};
 use crate::part::block;
@@ -21,7 +21,7 @@ pub(super) fn part(page: &mut Page, request: &RequestContext, choice: &Choice) {
     page.later("Names", async move { names(&asking, &choosing).await });
 }
 
-/// A tree node's children: branches with their name counts, and names with their kinds.
+/// The children of one node of the tree: branches with the number of names below, and names with their kinds.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Level {
     branches: BTreeMap<String, usize>,
@@ -32,7 +32,8 @@ fn level(names: &[(String, String)], under: &str, is_list: bool) -> Level {
     let mut level = Level::default();
     for (name, kind) in names {
         let Some(rest) = name.strip_prefix(under) else { continue };
-        // Prometheus's names have no dots, and begin with that of their exporter.
+        // Prometheus names have no dots, so split a long list at the first underscore, which follows the exporter's
+        // name.
         let end = rest.find('.').or_else(|| rest.find('_').filter(|_| under.is_empty() && names.len() > SHOWN_MAX));
         match end.filter(|_| !is_list) {
             Some(end) => *level.branches.entry(rest[..=end].to_owned()).or_default() += 1,

@@ -1,7 +1,7 @@
-//! Metrics: find names, chart any statistic for several of them over time, and inspect cardinality.
+//! The Metrics page: find names, chart statistics of several metrics over time, and inspect cardinality.
 //!
-//! `choice` is the selection in the URL, `names` reads what there is, `finder` is the tree and search, `chart`
-//! describes what is drawn, and `cardinality` lists the names and tags with high or growing cardinality.
+//! `choice` parses the selection in the URL, `names` reads the available metrics, `finder` shows them as a tree,
+//! `chart` draws the selected ones, and `cardinality` lists the names and tags with many or growing series.
 mod cardinality;
 mod chart;
 mod choice;
@@ -24,7 +24,7 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![Route::get(PATH, show), Route::get(CARDINALITY, cardinality::show)]
 }
 
-/// This view's tabs.
+/// Renders the tabs of the Metrics view.
 pub(super) fn tabs(request: &RequestContext) -> Markup {
     let tabs = [(PATH, "Search", ""), (CHART, "Ratio", "ratio"), (CARDINALITY, "Cardinality", "")];
     html! { nav.tabs aria-label="Metrics" { @for (path, title, kind) in tabs {

@@ -1,4 +1,5 @@
-//! Reads which metrics there are, whether sent or scraped, and which tags they have.
+//! Reads the names and tags of the available metrics, both sent (the table `metrics`) and scraped (the table
+//! `samples`).
 use super::choice::Choice;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -10,19 +11,19 @@ use metlog_reports::window::overlapping;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
-/// Maximum names read of each table.
+/// The most names that are read from each table.
 pub(super) const READ_MAX: usize = 20_000;
 /// How many names are drawn if none is selected.
 const FIRST_NAMES: usize = 3;
-/// Maximum tags offered of each table.
+/// The most tags that are offered from each table.
 const TAGS_MAX: usize = 50;
 
-/// A metric.
+/// The name and kind of a metric.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub(super) struct Name {
     pub(super) name: String,
     pub(super) kind: String,
-    /// True if it is in the table `samples`.
+    /// True if the metric is in the table `samples`.
     pub(super) is_scraped: bool,
 }
 
@@ -30,7 +31,7 @@ fn is_among<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
     format!("name in ({})", Vec::from_iter(names.into_iter().map(|name| string(name))).join(", "))
 }
 
-/// The most active first.
+/// Reads the names in the table `metrics`, most active first.
 async fn sent(request: &RequestContext, condition: &str, limit: usize) -> Result<Vec<Name>, ViewError> {
     let sql = format!(
         "select name, kind, false as is_scraped from metrics where {} and ({condition}) \
@@ -40,7 +41,8 @@ async fn sent(request: &RequestContext, condition: &str, limit: usize) -> Result
     request.query(&sql).await?.parse()
 }
 
-/// None match a search that means nothing for them, such as one for a column of `metrics`.
+/// Reads the names of scraped metrics. Returns none if the filter cannot apply to samples, as with a column that only
+/// `metrics` has.
 async fn scraped(request: &RequestContext, filter: &Filter, condition: &str) -> Result<Vec<Name>, ViewError> {
     let (Ok(all), Some(_)) = (scraped_names(filter, !request.rights.is_restricted()), Table::from_name("samples"))
     else {
@@ -50,7 +52,7 @@ async fn scraped(request: &RequestContext, filter: &Filter, condition: &str) -> 
     request.query_over(sql, &request.range).await?.parse()
 }
 
-/// Those that match the search, by name.
+/// Reads all metrics that match the search, sorted by name.
 pub(super) async fn found(request: &RequestContext, filter: &Filter) -> Result<Vec<Name>, ViewError> {
     let mut names = sent(request, &filter.to_sql(), READ_MAX).await?;
     names.extend(scraped(request, filter, "true").await?);
@@ -58,7 +60,7 @@ pub(super) async fn found(request: &RequestContext, filter: &Filter) -> Result<V
     Ok(names)
 }
 
-/// The selected ones in their order, or else a few that match the search.
+/// Returns the selected metrics in the order of selection, or a few that match the search if none is selected.
 pub(super) async fn drawn(request: &RequestContext, choice: &Choice) -> Result<Vec<Name>, ViewError> {
     if choice.names.is_empty() {
         let mut names = sent(request, &choice.filter.to_sql(), FIRST_NAMES).await?;
@@ -74,7 +76,7 @@ pub(super) async fn drawn(request: &RequestContext, choice: &Choice) -> Result<V
     Ok(names)
 }
 
-/// The keys of their tags and labels.
+/// Reads the keys of the tags and labels that these metrics have.
 pub(super) async fn tags(request: &RequestContext, names: &[Name]) -> Result<BTreeSet<String>, ViewError> {
     let named = is_among(names.iter().map(|it| &it.name));
     let sources = [

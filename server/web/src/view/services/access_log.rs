@@ -1,11 +1,11 @@
-//! The lines of access logs, as the requests of a service that has no spans.
+//! Treats the lines of access logs as the requests of a service that has no spans.
 use super::service::{ACCESSES, FAILED_ACCESSES, filter};
 use crate::part::durations;
 use crate::query::ViewError;
 use metlog_model::table::Table;
 
-/// Makes the query that [`durations::of_spans`] makes for spans, of the lines that meet a condition. They are grouped
-/// by an SQL expression, which becomes the column `subject`.
+/// Returns a function that writes the query of [`durations::of_spans`] for the access log lines that meet a condition.
+/// The lines are grouped by the SQL expression `by`, which becomes the column `subject`.
 pub(super) fn totals(by: &str) -> Result<impl Fn(&str) -> String, ViewError> {
     let requests = filter(Table::Messages, ACCESSES)?.to_sql();
     let failed = filter(Table::Messages, FAILED_ACCESSES)?.to_sql();

@@ -1,5 +1,5 @@
-//! What each version of each service sent in the time range and the period before. It takes one pass over each table,
-//! which the lists of deploys and versions share.
+//! Counts what each version of each service sent in the time range and the period before. The lists of deploys and
+//! versions share one pass over each table.
 use super::service::{ERRORS, filter};
 use crate::part::measure::with_lead_up;
 use crate::query::periods::over;
@@ -14,10 +14,10 @@ use metlog_reports::range::{Micros, Range};
 use metlog_reports::version;
 use serde::Deserialize;
 
-/// Rows are also counted by this many buckets of a period, to tell steady senders from those that send in bursts.
+/// Each period is split into about this many buckets, to tell steady senders from senders with bursts.
 const BUCKETS: i64 = 60;
 
-/// What a version sent in a period.
+/// A result row: what one version of a service sent in one period.
 #[derive(Deserialize)]
 struct Sent {
     period: usize,
@@ -31,7 +31,7 @@ struct Sent {
     latest: Micros,
 }
 
-/// A query that runs once, when a card first needs it.
+/// The query for one table's senders, which runs once, when a card first needs the result.
 #[derive(Clone)]
 pub(super) struct Senders {
     rows: Shared<BoxFuture<'static, Result<ResultSet, ViewError>>>,
@@ -48,7 +48,7 @@ impl Senders {
 
     pub(super) async fn get(&self) -> Result<Vec<Sender>, ViewError> {
         let rows = self.rows.clone().await?;
-        // The query itself tells only the card that happened to run it.
+        // Report a partial result again, because the shared query reports only to the card that happened to run it.
         crate::partial::note(rows.partial.as_deref());
         let senders = rows.parse::<Sent>()?.into_iter().map(|sent| {
             let Sent { period, owner, environment, version, n, errors, buckets, earliest, latest } = sent;
@@ -84,7 +84,7 @@ fn sql(periods: &[Range], table: Table, service: Option<&str>, seconds: i64) -> 
     ))
 }
 
-/// The senders of one service, or of all.
+/// The senders of messages and of spans, for one service or for all.
 #[derive(Clone)]
 pub(super) struct Activity {
     pub(super) messages: Senders,
@@ -92,7 +92,7 @@ pub(super) struct Activity {
 }
 
 impl Activity {
-    /// For the time range and the time right before it, since a deploy shows only where no time is left out.
+    /// Covers the time range and the period immediately before. A gap between the two periods could hide a deploy.
     pub(super) fn new(request: &RequestContext, service: Option<&str>) -> Activity {
         let periods = &with_lead_up(&request.range);
         Activity {

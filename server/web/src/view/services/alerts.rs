@@ -1,4 +1,4 @@
-//! A service's alerts: those of rules that name it, and those whose labels do.
+//! The card of a service's alerts: alerts whose labels name the service, and rules whose query or parameters do.
 use super::service::{Service, is_under};
 use crate::part::alert::report_link;
 use crate::part::alert::{self, labels};
@@ -33,7 +33,7 @@ pub(super) async fn card(service: &Service) -> Markup {
     }
 }
 
-/// True if a parameter or a string in the SQL is the service, or the name of one of its metrics.
+/// Returns true if a parameter or a string in the rule's SQL names the service or one of the service's metrics.
 fn rule_names(rule: &Rule, service: &str) -> bool {
     let is_parameter =
         rule.parameters.iter().any(|(_, value)| matches!(value, Value::Text(text) if is_under(text, service)));
@@ -41,11 +41,12 @@ fn rule_names(rule: &Rule, service: &str) -> bool {
     is_parameter || rule.sql.contains(&string(service)) || rule.sql.contains(metric.trim_end_matches('\''))
 }
 
-/// Whether an alert is about the service; `None` if its labels name no service at all.
+/// Returns whether an alert is about the service, or `None` if the alert's labels name no service at all.
 fn belongs(alert: &Alert, service: &str) -> Option<bool> {
     let label = |name: &str| alert.labels.get(name).map(String::as_str);
     let mut tags = Vec::from_iter(OWNER_TAGS.into_iter().filter_map(|tag| Some((tag, label(tag)?))));
-    // PromQL has a service's name as `job`, after its namespace if it has one. That gives no permission to read.
+    // In PromQL, `job` is the service's name, after the namespace if there is one. This match only selects alerts to
+    // list, and grants no permission.
     let jobs = label("job").into_iter().flat_map(|job| [job, job.rsplit('/').next().unwrap_or(job)]);
     tags.extend(jobs.chain(label("service_name")).map(|name| ("service", name)));
     let is_named = !tags.is_empty();

@@ -1,4 +1,5 @@
-//! The services, databases, queues and hosts that a service calls, and the services that call it.
+//! The card of a service's dependencies: the services, databases, queues and hosts that the service calls, and the
+//! service's callers.
 mod sql;
 
 use super::one::Data;
@@ -58,7 +59,7 @@ pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
     })
 }
 
-/// A row for each database, cache, queue and outside host that it calls.
+/// Renders a row for each database, cache, queue and outside host that the service calls.
 async fn outside(service: &Service) -> Result<Markup, ViewError> {
     let request = &service.request;
     let [now, before] =

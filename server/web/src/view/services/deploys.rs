@@ -1,4 +1,4 @@
-//! Deploys on pages: the overview lists them, and charts mark them.
+//! Finds deploys (changes of a service's version), for the overview's card and for the marks on charts.
 use super::activity::Activity;
 use super::service::Service;
 use crate::cell::time;
@@ -14,11 +14,11 @@ use maud::{Markup, html};
 use metlog_incidents::deploys::{Deploy, between};
 use serde_json::{Value, json};
 
-/// Maximum deploys listed, and marked on a chart.
+/// The most deploys in the card, and the most that are marked on a chart.
 const LISTED_MAX: usize = 8;
 const MARKED_MAX: usize = 100;
 
-/// The deploys in the time range, the latest first.
+/// Returns the deploys in the time range, latest first.
 pub(super) async fn find(request: &RequestContext, activity: &Activity) -> Result<Vec<Deploy>, ViewError> {
     let (spans, messages) = try_join!(activity.spans.get(), activity.messages.get())?;
     let [_, before] = with_lead_up(&request.range);
@@ -37,12 +37,13 @@ fn for_charts(deploys: &[Deploy]) -> String {
     Value::from_iter(deploys.iter().take(MARKED_MAX).map(mark)).to_string()
 }
 
-/// What the charts of a page mark, so that they need not ask for it.
+/// Embeds the deploys in the page, so that the charts need not fetch them.
 pub(super) fn marks(deploys: &[Deploy]) -> Markup {
     html! { span hidden data-deploys=(for_charts(deploys)) {} }
 }
 
-/// The deploys that the charts of any other page mark, as JSON: those of each `service` that is given, or of all.
+/// Serves the deploys as JSON, for charts on pages that do not embed them. `service` parameters limit the result to
+/// these services.
 pub(super) async fn as_json(request: RequestContext) -> Response {
     let services: Vec<&str> = request.all("service").collect();
     let activity = Activity::new(&request, services.first().copied().filter(|_| services.len() == 1));
@@ -56,7 +57,7 @@ pub(super) async fn as_json(request: RequestContext) -> Response {
     }
 }
 
-/// The overview's card.
+/// Renders the overview's card of recent deploys.
 pub(super) fn card(request: &RequestContext, deploys: &[Deploy]) -> Markup {
     if deploys.is_empty() {
         let advice = "A deploy is a change of the service.version of spans or messages.";

@@ -1,4 +1,5 @@
-//! A service's errors, grouped: its error messages by exception or else by pattern, and its failed spans by exception.
+//! The cards of a service's errors. Error messages are grouped by exception or else by pattern, and failed spans by
+//! exception and name.
 mod read;
 
 use super::one::Data;
@@ -54,12 +55,13 @@ pub(super) async fn of_spans(data: Data) -> Result<Markup, ViewError> {
     Ok(table("stored spans", &groups, describe).unwrap_or_default())
 }
 
-/// The first line of a group's newest text.
+/// Renders the first line of a group's newest text.
 fn example(row: &Group) -> Markup {
     html! { div.note { (visible(row.example.lines().next().unwrap_or_default())) } }
 }
 
-/// `None` without groups. `describe` gives a group's title, and the links to its rows.
+/// Renders a table of groups, or returns `None` if there are none. `describe` returns a group's title and the links to
+/// the group's rows.
 fn table(what: &str, groups: &[Group], describe: impl Fn(&Group) -> (Markup, Periods<String>)) -> Option<Markup> {
     let total = groups.first()?.total;
     let body = html! { @for row in groups { tr {

@@ -1,11 +1,13 @@
-//! The table of services. The list fills it with the time range, and the overview with the last minutes.
+//! Renders the table of services, for both the Services page (the whole time range) and the overview (the last
+//! minutes).
 use crate::part::spark::spark;
 use maud::{Markup, html};
 
-/// The names of the numbers that have a small chart, which are also the classes of their colours.
+/// The names of the numbers that have a sparkline. The names are also the CSS classes for the colours.
 pub(super) const CHARTED: [&str; 3] = ["errors", "p95", "rate"];
 
-/// `first` and `rate` are the headings of the names and of the rate, and `last` those after the charted numbers.
+/// Renders the table around `rows`. `first` and `rate` head the names and the rate, and `last` heads the columns after
+/// the sparklines.
 pub(super) fn show(caption: &str, [first, rate]: [&str; 2], last: &[&str], rows: Markup) -> Markup {
     html! { div.scroll tabindex="0" role="group" aria-label=(caption) { table.data.health {
         thead { tr {
@@ -17,7 +19,7 @@ pub(super) fn show(caption: &str, [first, rate]: [&str; 2], last: &[&str], rows:
     } } }
 }
 
-/// The cell with the small chart of one of the [`CHARTED`] numbers. It is blank without values.
+/// Renders the cell with the sparkline of one of the [`CHARTED`] numbers. The cell is blank without values.
 pub(super) fn course(name: &str, values: &[f64]) -> Markup {
     let is_flat = values.iter().all(|value| *value == 0.0 || value.is_nan());
     html! { td class={ "course " (if is_flat { "flat" } else { name }) } {
@@ -25,7 +27,7 @@ pub(super) fn course(name: &str, values: &[f64]) -> Markup {
     } }
 }
 
-/// The cell of a number that a service sends no data for.
+/// Renders the cell for a number that a service sends no data for.
 pub(super) fn unknown() -> Markup {
     html! { td.n { span.null { "–" } } }
 }

@@ -1,4 +1,4 @@
-//! What a service's clients lost before the listener received it.
+//! The card that counts a service's data that was lost before reaching the listener.
 mod read;
 
 use super::one::Data;
@@ -21,7 +21,7 @@ pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
         return Ok(html! {});
     }
     let measures = LOSS_COUNTERS.map(|name| {
-        // A period may have only the late arrival of a datagram that the one before counted as lost.
+        // A period's count can be negative, if a datagram that the previous period counted as lost arrives late.
         let values = totals.get(name).copied().unwrap_or_default().map(|period| Some(period.count.max(0.0)));
         Measure { unit: Unit::Count, values, links: service.metric_links("counter", name) }
     });
@@ -31,7 +31,7 @@ pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
     })
 }
 
-/// The share that was lost by the service's senders, if a running listener knows any.
+/// Renders the share of datagrams that the service's senders have lost, if a running listener knows any such senders.
 async fn known_senders(service: &Service) -> Result<Option<Markup>, ViewError> {
     let request = &service.request;
     let read::Datagrams { senders, received, lost } = read::datagrams(service).await?;

@@ -1,11 +1,11 @@
-//! The mean duration of a service's requests in the time range.
+//! Computes the mean duration of a service's requests in the time range.
 use super::service::{ACCESSES, REQUESTS, Service, Source, filter};
 use crate::query::ViewError;
 use metlog_engine::trace::find::span_weight;
 use metlog_model::table::Table;
 use metlog_reports::window;
 
-/// In ms; `None` if no request has a duration.
+/// Returns the mean in ms, or `None` if no request has a duration.
 pub(super) async fn request_time(service: &Service, source: &Source) -> Result<Option<f64>, ViewError> {
     let time = service.request.range.condition("timestamp");
     let sql = match source {

@@ -1,8 +1,14 @@
-//! Services: a list of all of them, and everything about one.
+//! The Services view: the `list` of all services, and the page of `one`.
 //!
-//! `service` says which rows belong to a service and links to them, `totals` aggregates those rows, and `summary` turns
-//! totals into the numbers that `list` and `one` share. `activity` is what each version sent, and `access_log` the
-//! requests in messages. `health` is the overview's judgement, and the other modules are parts of `one`.
+//! | module | purpose |
+//! |---|---|
+//! | `service` | the filters and links for a service's rows |
+//! | `totals`, `access_log` | aggregate messages, spans, metrics and access logs |
+//! | `summary` | turns totals into the numbers that `list` and `one` share |
+//! | `activity`, `deploys` | what each version sent, and when versions changed |
+//! | `health` | incidents, and the overview's tables |
+//!
+//! Most other modules are cards on the page of one service.
 mod access_log;
 mod activity;
 mod alerts;
@@ -35,7 +41,7 @@ use maud::{Markup, html};
 use service::Service;
 
 const PATH: &str = "/services";
-/// Where charts ask for the deploys to mark.
+/// The path from which charts fetch the deploys to mark.
 pub(super) const DEPLOYS: &str = "/services/deploys";
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -46,7 +52,7 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-/// The name is a parameter, since browsers rewrite path segments such as `..`.
+/// Shows one service, or the list. The name is a query parameter because browsers rewrite path segments such as `..`.
 async fn show(request: RequestContext) -> Page {
     match request.get("service").map(str::to_owned) {
         Some(name) => one::page(Service::new(&request, &name)),
@@ -54,13 +60,14 @@ async fn show(request: RequestContext) -> Page {
     }
 }
 
-/// The service that the user lands on: their logger, if they may read only one.
+/// Returns the service that is the user's home page. A user who may read only one logger lands on that logger's
+/// service.
 pub(super) fn home(request: &RequestContext) -> Option<&str> {
     let loggers = request.rights.loggers().filter(|loggers| loggers.len() == 1 && request.site.pool.is_some())?;
     loggers.first().map(String::as_str).filter(|name| !name.is_empty())
 }
 
-/// The page of the service that the user lands on, if there is one.
+/// Builds the page of the user's home service, if there is one.
 pub(super) fn home_page(request: &RequestContext) -> Option<Page> {
     let name = home(request)?;
     let mut request = request.clone();
@@ -70,7 +77,8 @@ pub(super) fn home_page(request: &RequestContext) -> Option<Page> {
     Some(one::page(Service::new(&request, name)))
 }
 
-/// A table. The headings of its `numbers` are aligned with them, between those of the `first` and `last` columns.
+/// Renders a table around `rows`. The headings are `first`, then `numbers`, which are aligned like numbers, and then
+/// `last`.
 fn table(caption: &str, first: &[&str], numbers: &[&str], last: &[&str], rows: Markup) -> Markup {
     html! {
         div.scroll tabindex="0" role="group" aria-label=(caption) { table.data.measures {
@@ -85,7 +93,7 @@ fn table(caption: &str, first: &[&str], numbers: &[&str], last: &[&str], rows: M
 }
 
 impl Service {
-    /// Its name, as a link to its page.
+    /// Renders the service's name as a link to the service's page.
     fn link(&self) -> Markup {
         match self.name.as_str() {
             "" => html! { span.null { "(no name)" } },

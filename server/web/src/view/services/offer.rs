@@ -1,4 +1,5 @@
-//! "Alert on this" and "Add to dashboard" below a service's charts, and the descriptions that they save.
+//! The links "Alert on this" and "Add to dashboard" below a service's charts, and the chart descriptions that the links
+//! save.
 use super::service::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS, Service, Source};
 use crate::part::save::{self, Forms, described};
 use crate::query::ViewError;
@@ -7,7 +8,7 @@ use crate::view::reports::threshold::{SUGGEST, Suggestion};
 use maud::{Markup, html};
 use metlog_reports::chart::{Description, Keys};
 
-/// What a chart shows.
+/// The quantity that one of a service's charts shows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Subject {
     Traffic,
@@ -16,7 +17,7 @@ pub(super) enum Subject {
     ErrorMessages,
 }
 
-/// Both links; nothing for users who cannot save.
+/// Renders both links, or nothing for users who cannot save.
 pub(super) fn links(request: &RequestContext, Forms { panel, alert }: Forms<'_>) -> Markup {
     html! { @if request.rights.can_edit() { p.offers {
         (save::alert_link(request, alert))
@@ -24,14 +25,14 @@ pub(super) fn links(request: &RequestContext, Forms { panel, alert }: Forms<'_>)
     } } }
 }
 
-/// The links for a chart. `source` is that of the service's requests, if it has any.
+/// Renders the links for one chart. `source` is where the service's requests come from, if there are any.
 pub(super) fn of_chart(
     service: &Service,
     source: Option<&Source>,
     subject: Subject,
     title: &str,
 ) -> Result<Markup, ViewError> {
-    // No kind of chart divides one metric by another.
+    // A timer's error rate cannot be saved, because no kind of chart divides one metric by another.
     if subject == Subject::ErrorRate && matches!(source, Some(Source::Timer(_))) {
         return Ok(html! {});
     }

@@ -1,4 +1,4 @@
-//! The page of one service: its cards, and the queries that several of them need.
+//! The page of one service. Lays out the cards, and holds the queries that several cards share.
 use super::health::Health;
 use super::service::{REQUESTS, Service, Source};
 use super::summary::{Requests, Summary, TITLES};
@@ -17,7 +17,7 @@ use metlog_read::service::OF_MESSAGE;
 
 const USERS: &str = "Unique users per day";
 
-/// A query that runs once, when a card first needs it.
+/// A query that runs once, when a card first needs the result.
 #[derive(Clone)]
 pub(super) struct SharedQuery(Shared<BoxFuture<'static, Result<Groups, ViewError>>>);
 
@@ -30,17 +30,17 @@ impl SharedQuery {
 
     pub(super) async fn get(&self) -> Result<Groups, ViewError> {
         let groups = self.0.clone().await?;
-        // The query itself tells only the card that happened to run it.
+        // Report a partial result again, because the shared query reports only to the card that happened to run it.
         crate::partial::note(groups.partial.as_deref());
         Ok(groups)
     }
 }
 
-/// A service, and the totals that its cards share.
+/// A service, and the totals that the service's cards share.
 #[derive(Clone)]
 pub(super) struct Data {
     pub(super) service: Service,
-    /// Messages by the bucket of the charts.
+    /// Messages, grouped by the buckets of the charts.
     pub(super) messages: SharedQuery,
     /// All spans by operation.
     pub(super) operations: SharedQuery,
@@ -51,7 +51,8 @@ pub(super) struct Data {
 }
 
 impl Data {
-    /// The timer in the URL, or else the most complete of the request spans, the access log and the likeliest timer.
+    /// Returns the service's requests from the best source: the timer named in the URL, or else request spans, the
+    /// access log or the likeliest timer. A timer replaces spans that are only a sample.
     pub(super) async fn requests(&self) -> Result<Option<Requests>, ViewError> {
         let (metrics, has_spans) = try_join!(self.metrics.get(), self.has_spans())?;
         let mut timers = metrics.of_kind("timer");
@@ -98,7 +99,7 @@ pub(super) fn page(service: Service) -> Page {
         html! { span.note { "Compared with the previous period. Percentiles are estimates." } },
         summary(data.clone()),
     );
-    // A service that sends only events leads with its users, and a traced one with its requests.
+    // The card of users comes first for a service without spans, and after the requests for a traced service.
     page.if_any(USERS, users_if(data.clone(), false));
     trends::cards(&mut page, &data);
     page.when_ready(versions::card(service.clone()));
@@ -116,7 +117,8 @@ pub(super) fn page(service: Service) -> Page {
     page.if_any("Alerts", async move { Ok(alerts::card(&alerted).await) });
     page.if_any("Lost on the way", losses::card(data));
     page.end();
-    // Judging all services must not hold up the cards, so this is sent late, and the style sheet moves it up.
+    // Finding incidents reads all services and must not hold up the cards. The part is sent last, and the style sheet
+    // moves it up.
     page.begin("moved-up");
     page.when_ready(Health::new(&service.request).incidents_of(service.name.clone()));
     page.end();
@@ -124,9 +126,10 @@ pub(super) fn page(service: Service) -> Page {
     page
 }
 
-/// The card of its users, provided that the service has spans, or that it has none.
+/// Renders the card of users, but only if `has_spans` matches the service. The page calls this at two positions.
 async fn users_if(data: Data, has_spans: bool) -> Result<Markup, ViewError> {
-    // Other cards say so if the spans cannot be read. The same warning must not add this card a second time.
+    // Discard errors and partial warnings here, or the card would appear at both positions. Other cards report
+    // unreadable spans.
     let (found, _) = crate::partial::collect(data.has_spans()).await;
     if found.unwrap_or(false) != has_spans {
         return Ok(html! {});
@@ -135,7 +138,7 @@ async fn users_if(data: Data, has_spans: bool) -> Result<Markup, ViewError> {
     users::card(data.service, messages).await
 }
 
-/// What a service must send to get more cards.
+/// Renders a note on what a service must send to get more cards.
 fn left_out(service: &Service) -> Markup {
     let name = visible(&service.name);
     html! { p.note {
@@ -147,7 +150,7 @@ fn left_out(service: &Service) -> Markup {
     } }
 }
 
-/// The other views, narrowed to the service.
+/// Renders links to the other views, narrowed to the service.
 fn links(service: &Service) -> Markup {
     let request = &service.request;
     let messages = service.rows("");

@@ -15,7 +15,7 @@ use maud::{Markup, html};
 use metlog_reports::chart::Description;
 use read::Found;
 
-/// The card, which is left out if the service is known to have none of these metrics.
+/// Renders the card, or nothing if the service is known to have none of these metrics.
 pub(super) async fn card(service: Service) -> Markup {
     let (body, partial) = crate::partial::collect(charts(&service)).await;
     let body = body.unwrap_or_else(|error| block::error(&error));
@@ -35,7 +35,7 @@ async fn chart(service: &Service, Found { standard, keys }: Found) -> Result<Mar
     let look = Look { style: Style::default().or_unit(standard.unit), ..Look::default() };
     let drawn = chart_kinds::draw(request, &Description::from_keys(&keys)?, &look).await?;
     let comparison = if standard.trouble < 1.0 { "<" } else { ">" };
-    // A share never exceeds 1.
+    // A ratio never exceeds 1, so cap the suggested threshold below that.
     let suggestion = Suggestion { factor: standard.trouble, min: None, max: (standard.unit == "ratio").then_some(0.9) };
     let suggestion = suggestion.to_json();
     let fields = described::fields(&keys, &format!("{}: {}", service.name, standard.title));

@@ -1,4 +1,5 @@
-//! The rows of a service, as filters and as links to the views that show them. [`metlog_read::service`] defines them.
+//! Builds the filters that select a service's rows, and links to the views that show these rows.
+//! [`metlog_read::service`] defines which rows belong to a service.
 use crate::part::measure::{self, Periods};
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -11,17 +12,18 @@ use metlog_reports::window;
 pub(super) use metlog_incidents::Source;
 pub(super) use metlog_incidents::requests::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS};
 
-/// Parses a filter that a link also carries, so that a number and its rows cannot differ.
+/// Parses a filter. Queries and links use the same filter text, so that a number always matches the rows behind its
+/// link.
 pub(super) fn filter(table: Table, text: &str) -> Result<Filter, ViewError> {
     Filter::parse(table, text).map_err(|error| ViewError::new(format!("invalid name: {error}")))
 }
 
-/// True if a series of this name belongs to the service whatever its tags.
+/// Returns true if a series with this name belongs to the service, whatever the series' tags.
 pub(super) fn is_under(name: &str, service: &str) -> bool {
     metlog_read::service::rules().of_series(name, []).any(|owner| owner == service)
 }
 
-/// A service, as one request sees it.
+/// A service, with the request and the two periods that the service is viewed in.
 #[derive(Clone)]
 pub(super) struct Service {
     pub(super) request: RequestContext,
@@ -34,23 +36,23 @@ impl Service {
         Service { request: request.clone(), name: name.to_owned(), periods: measure::periods(request) }
     }
 
-    /// The filter for its rows, of any table, that match `more`.
+    /// Returns the filter for the service's rows that also match `more`. The filter works for any table.
     pub(super) fn rows(&self, more: &str) -> String {
         format!("{} {more}", term("service", "=", &self.name)).trim_end().to_owned()
     }
 
-    /// The filter for its series of one kind and name.
+    /// Returns the filter for the service's series of one kind and name.
     pub(super) fn metric(&self, kind: &str, name: &str) -> String {
         self.rows(&format!("{} {}", term("kind", "=", kind), term("name", "=", name)))
     }
 
-    /// The filter for its counters with these names.
+    /// Returns the filter for the service's counters with these names.
     pub(super) fn counters(&self, names: &[String]) -> String {
         let names = Vec::from_iter(names.iter().map(|name| term("name", "=", name)));
         self.rows(&format!("kind=counter ({})", names.join(" or ")))
     }
 
-    /// A view's URL for each period.
+    /// Returns a view's URL for each of the two periods.
     pub(super) fn links(&self, path: &str, more: &[(&str, &str)]) -> Periods<String> {
         self.periods.each_ref().map(|range| measure::link(&self.request, range, path, more))
     }
@@ -63,7 +65,8 @@ impl Service {
         self.links("/traces", &[("filter", &self.rows(more)), ("results", "spans"), ("sort", sort)])
     }
 
-    /// The URLs of its requests that match the filter `more`, or only of those that failed. `sort` orders spans.
+    /// Returns the URLs of the service's requests that match the filter `more`, optionally only the failed requests.
+    /// `sort` is the order of spans.
     pub(super) fn request_links(&self, source: &Source, more: &str, are_failed: bool, sort: &str) -> Periods<String> {
         let only = |failed: &'static str| if are_failed { failed } else { "" };
         match source {
@@ -92,7 +95,7 @@ impl Service {
         })
     }
 
-    /// The URL of Metrics with all its series, and the chart of one name unless that is empty.
+    /// Returns the URL of the Metrics page with all of the service's series listed, and `name` charted unless empty.
     pub(super) fn chart_link(&self, name: &str) -> String {
         self.request.link("/series", &[("find", &self.rows("")), ("name", name)])
     }

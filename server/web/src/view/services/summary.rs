@@ -1,4 +1,4 @@
-//! A service's traffic, errors and latency: the numbers of the list, and the tiles of its own page.
+//! Computes a service's traffic, errors and latency, for the list of services and for the tiles on the service's page.
 //!
 //! *Error rate* always means the share of requests that failed. Messages are only counted.
 use super::service::{ERRORS, Service, Source};
@@ -17,13 +17,13 @@ pub(super) const REQUEST_TITLES: [&str; 7] =
 pub(super) const TITLES: [&str; 7] =
     ["requests", "request rate", "error rate", "p95", "p99", "messages", "error messages"];
 
-/// A service's requests: its request spans, or else the lines of its access log, or else the samples of a timer.
-/// A timer also takes the place of spans that are only a sample.
+/// The totals of a service's requests, taken from request spans, or else an access log, or else a timer. A timer also
+/// replaces spans that are only a sample.
 #[derive(Debug, Clone)]
 pub(super) struct Requests {
     pub(super) source: Source,
     pub(super) totals: Periods<Totals>,
-    /// The counters that tell how many requests failed, if the timer does not.
+    /// The names of the counters that count failed requests, if the timer has no statuses.
     pub(super) counters: Vec<String>,
 }
 
@@ -36,7 +36,8 @@ impl Requests {
         Requests::new(Source::Spans, totals)
     }
 
-    /// The timer that most likely measures requests: the busiest of those named so, or else of all.
+    /// Picks the timer that most likely measures requests: the busiest with a name that suggests requests, or else the
+    /// busiest of all.
     pub(super) fn from_timers(timers: &ByName, counters: &ByName) -> Option<Requests> {
         let rank = |(name, totals): &(&String, &Periods<Totals>)| {
             let has_durations = totals.iter().any(|of| of.p95().is_some());
@@ -47,7 +48,8 @@ impl Requests {
         Some(Requests::from_timer(name, *totals, counters))
     }
 
-    /// `counters` are all of the service's.
+    /// Takes the requests from one timer. If the timer has no statuses, looks for failures in `counters`, which are all
+    /// of the service's counters.
     pub(super) fn from_timer(name: &str, totals: Periods<Totals>, counters: &ByName) -> Requests {
         let mut requests = Requests::new(Source::Timer(name.to_owned()), totals);
         if requests.tells_failures() || !is_of_requests(name) {
@@ -60,7 +62,8 @@ impl Requests {
         requests
     }
 
-    /// These requests, or those of a timer that has far more samples than they have spans.
+    /// Returns `timed` instead of these spans if the timer measures requests, tells failures, and has far more samples
+    /// than there are spans.
     pub(super) fn or_more_complete(self, timed: Option<Requests>) -> Requests {
         let is_better = |timed: &Requests| {
             let is_named_so = matches!(&timed.source, Source::Timer(name) if is_of_requests(name));
@@ -73,7 +76,7 @@ impl Requests {
         !matches!(self.source, Source::Timer(_)) || has_statuses(&self.totals) || !self.counters.is_empty()
     }
 
-    /// Where the numbers come from.
+    /// Renders a note on where the numbers come from.
     pub(super) fn source(&self) -> Markup {
         let Totals { count, stored, .. } = self.totals[0];
         html! { @match &self.source {
@@ -83,7 +86,7 @@ impl Requests {
         } }
     }
 
-    /// The numbers that [`REQUEST_TITLES`] names, of the requests that match the filter `more`.
+    /// Returns the numbers that [`REQUEST_TITLES`] names. The links lead to the requests that match the filter `more`.
     pub(super) fn measures(&self, service: &Service, more: &str) -> [Option<Measure>; 7] {
         let seconds = (service.request.range.end - service.request.range.start) as f64 / 1e6;
         let measure = |unit, value: &dyn Fn(Totals) -> Option<f64>, are_failed: bool, sort| {
@@ -108,7 +111,7 @@ fn has_statuses(totals: &Periods<Totals>) -> bool {
     totals.iter().any(|of| of.has_statuses)
 }
 
-/// Adds the failures that a counter has counted to the samples of a timer.
+/// Adds the failures from a counter to the totals of a timer, up to the timer's count.
 pub(super) fn add_failures(timed: &mut Periods<Totals>, counted: &Periods<Totals>) {
     for (timed, counted) in timed.iter_mut().zip(counted) {
         timed.errors = timed.count.min(timed.errors + counted.errors);
@@ -119,12 +122,12 @@ pub(super) fn add_failures(timed: &mut Periods<Totals>, counted: &Periods<Totals
 pub(super) struct Summary {
     pub(super) requests: Option<Requests>,
     pub(super) messages: Option<Periods<Totals>>,
-    /// True if nothing but the start of a metric's name suggests that it is a service.
+    /// True if the only evidence for this service is the first part of a metric's name.
     pub(super) is_prefix: bool,
 }
 
 impl Summary {
-    /// The numbers that [`TITLES`] names; `None` for those that the service sends no data for.
+    /// Returns the numbers that [`TITLES`] names, with `None` where the service sends no data.
     pub(super) fn measures(&self, service: &Service) -> [Option<Measure>; 7] {
         let [requests, rate, _, error_rate, _, p95, p99] =
             self.requests.as_ref().map(|requests| requests.measures(service, "")).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! A service's routes, operations, counters and timers: a row for each name.
+//! The tables of a service's routes, operations, counters and timers, with a row for each name.
 use super::one::Data;
 use super::service::{REQUESTS, Service, Source};
 use super::summary::{REQUEST_TITLES, Requests};
@@ -18,7 +18,7 @@ const OPERATIONS_MAX: usize = 10;
 /// Maximum routes, counters or timers listed.
 const NAMES_MAX: usize = 50;
 
-/// Request spans by name and route, busiest first.
+/// Renders the request spans by name and route, busiest first.
 pub(super) async fn routes(data: Data) -> Result<Markup, ViewError> {
     let service = &data.service;
     if !data.has_spans().await? {
@@ -31,7 +31,7 @@ pub(super) async fn routes(data: Data) -> Result<Markup, ViewError> {
         let (operator, value) = if route.is_empty() { ("!~", ".") } else { ("=", route.as_str()) };
         let narrowed = format!("{} {}", term("name", "=", name), term("attributes.http.route", operator, value));
         html! {
-            // Some tracers name a span only after its method.
+            // Add the route, because some tracers name a span only after the HTTP method.
             th scope="row" {
                 (visible(name)) @if !name.contains(route.as_str()) { " " (visible(route)) }
                 @if has_routes && route.is_empty() { span.note { " no route" } }
@@ -42,7 +42,7 @@ pub(super) async fn routes(data: Data) -> Result<Markup, ViewError> {
     Ok(table(routes, "route", &REQUEST_TITLES, &[], |of| Some(of.count), NAMES_MAX, row).unwrap_or_default())
 }
 
-/// The slowest operations by their spans.
+/// Renders the operations whose spans have the highest p95.
 pub(super) async fn operations(data: Data) -> Result<Markup, ViewError> {
     let service = &data.service;
     let row = |name: &str, totals: Periods<Totals>| {
@@ -91,7 +91,8 @@ pub(super) async fn timers(data: Data) -> Result<Markup, ViewError> {
     Ok(table.unwrap_or_default())
 }
 
-/// The `limit` names with the highest `rank` in the time range; `None` if there are none.
+/// Renders a table of the `limit` names with the highest `rank` in the time range. Returns `None` if there are no
+/// names.
 fn table<K: Borrow<Q>, Q: ?Sized>(
     groups: BTreeMap<K, Periods<Totals>>,
     subject: &str,
@@ -121,7 +122,7 @@ fn count(totals: Periods<Totals>, links: Periods<String>) -> Markup {
     Measure { unit: Unit::Count, values: totals.map(|totals| Some(totals.count)), links }.cell()
 }
 
-/// The cells for p50 and p95.
+/// Renders the cells for p50 and p95.
 fn durations(totals: Periods<Totals>, links: &Periods<String>) -> Markup {
     html! { @for at in 0..2 {
         (Measure { unit: Unit::Milliseconds, values: totals.map(|of| of.durations[at]), links: links.clone() }.cell())

@@ -1,4 +1,4 @@
-//! Counts, errors and durations of messages, spans and metrics, in one shape for all of them.
+//! Aggregates messages, spans and metrics into one common shape: a count, errors and duration percentiles.
 use super::access_log;
 use super::service::{ERRORS, filter};
 use crate::part::durations::{self, PERCENTILES};
@@ -15,15 +15,15 @@ use metlog_reports::window;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
-/// More buckets than a chart has.
+/// The most buckets that one flush window is spread over. No chart has this many.
 const SPREAD_MAX: i64 = 200;
 
 fn percentiles(of: impl Fn(f64) -> String) -> String {
     PERCENTILES.map(|(name, fraction)| format!("{} as {name}", of(fraction))).join(", ")
 }
 
-/// The totals of rows with the columns `count`, `samples`, `sketch`, `unit` and `has_failed`. They get percentiles only
-/// if all have the same unit of time.
+/// Returns the select list that totals rows with the columns `count`, `samples`, `sketch`, `unit` and `has_failed`. The
+/// percentiles are null unless all rows have the same unit of time.
 pub(super) fn of_sketches() -> String {
     let each = "coalesce(unit_ms(unit), 0.0)";
     let ms = format!("case when min({each}) = max({each}) then nullif(max({each}), 0.0) end");
@@ -34,14 +34,14 @@ pub(super) fn of_sketches() -> String {
     )
 }
 
-/// A group of rows.
+/// The totals of a group of rows.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Totals {
-    /// Messages, spans, increments or samples, scaled by their sampling rate.
+    /// The number of messages, spans, increments or samples, scaled by the sampling rate.
     pub(super) count: f64,
-    /// How many of them are errors.
+    /// The part of `count` that is errors.
     pub(super) errors: f64,
-    /// For metrics, true if they tell which requests failed.
+    /// For metrics, true if the series tell which requests failed.
     pub(super) has_statuses: bool,
     /// How many spans or samples `count` was estimated from.
     pub(super) stored: f64,
@@ -60,20 +60,20 @@ impl Totals {
     }
 }
 
-/// Which rows are aggregated: those that match a filter.
+/// The rows to aggregate. Each variant holds the text of a filter.
 pub(super) enum Rows {
     Messages(String),
-    /// Those messages that are lines of an access log.
+    /// Messages that are lines of an access log.
     AccessLog(String),
     Spans(String),
-    /// Spans that are also grouped by their `route`.
+    /// Spans, additionally grouped by `route`.
     Routes(String),
-    /// They are also grouped by `kind`, and come with the `seconds` of their longest window.
+    /// Metrics, additionally grouped by `kind`. Each group has the `seconds` of its longest flush window.
     Metrics(String),
 }
 
 impl Rows {
-    /// The totals in each range, grouped by an SQL expression, which becomes the column `subject`.
+    /// Queries the totals in each range, grouped by the SQL expression `by`, which becomes the column `subject`.
     pub(super) async fn totals(
         &self,
         request: &RequestContext,
@@ -126,7 +126,7 @@ impl Rows {
 
 pub(super) type ByName = BTreeMap<String, Periods<Totals>>;
 
-/// What rows are grouped by.
+/// The value that a group's rows share: a bucket's start or a name.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(untagged)]
 enum Subject {
@@ -134,7 +134,7 @@ enum Subject {
     Name(String),
 }
 
-/// A row of a query for totals. [`Rows`] says which have a route, a kind and seconds.
+/// A row of a query for totals. [`Rows`] says which queries have `route`, `kind` and `seconds`.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Group {
@@ -171,7 +171,7 @@ impl Group {
 #[derive(Debug, Clone)]
 pub(super) struct Groups {
     pub(super) rows: Vec<Group>,
-    /// Why they are partial, if they are.
+    /// The reason why rows are missing, if any are.
     pub(super) partial: Option<String>,
 }
 
@@ -180,7 +180,7 @@ impl Groups {
         self.by(|row| Some(row.name()))
     }
 
-    /// The metrics of one kind.
+    /// Returns the totals of the metrics of one kind, by name.
     pub(super) fn of_kind(&self, kind: &str) -> ByName {
         self.by(|row| (row.kind == kind).then(|| row.name()))
     }
@@ -189,7 +189,8 @@ impl Groups {
         self.by(Group::time)
     }
 
-    /// Metrics by buckets of this length. A longer window is spread over the buckets up to its end.
+    /// Returns the totals of metrics by bucket. A flush window that is longer than a bucket is spread evenly over the
+    /// buckets up to the window's end.
     pub(super) fn by_window(&self, calendar: Calendar, bucket_seconds: i64) -> BTreeMap<i64, Periods<Totals>> {
         let mut groups: BTreeMap<i64, Periods<Totals>> = BTreeMap::new();
         for row in &self.rows {
@@ -200,14 +201,14 @@ impl Groups {
                 let slot = &mut groups.entry(calendar.shifted(bucket_seconds, end, -back)).or_default()[row.period];
                 let count = slot.count + totals.count / buckets;
                 let errors = slot.errors + totals.errors / buckets;
-                // A bucket's own percentiles take precedence.
+                // Percentiles cannot be added, so prefer those of the window that ends in this bucket.
                 *slot = Totals { count, errors, ..if back == 0 || slot.count == 0.0 { totals } else { *slot } };
             }
         }
         groups
     }
 
-    /// The rows that have a key.
+    /// Returns the totals of both periods by `key`. Rows for which `key` returns `None` are skipped.
     pub(super) fn by<K: Ord>(&self, key: impl Fn(&Group) -> Option<K>) -> BTreeMap<K, Periods<Totals>> {
         let mut groups: BTreeMap<K, Periods<Totals>> = BTreeMap::new();
         for row in &self.rows {

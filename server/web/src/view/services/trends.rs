@@ -1,4 +1,4 @@
-//! A service's traffic, request time and errors over time, with those of the previous period.
+//! The charts of a service's traffic, request time and errors, each compared with the previous period.
 use super::mean;
 use super::offer::{self, Subject};
 use super::one::Data;
@@ -21,31 +21,32 @@ const BUCKETS: i64 = 60;
 
 pub(super) fn bucket_seconds(request: &RequestContext) -> i64 {
     match request.range.bucket_seconds(BUCKETS) {
-        // Shorter buckets than statsd's usual window would be empty.
+        // Buckets shorter than statsd's usual flush window would be empty.
         ..10 => 10,
-        // Rollups have sketches only for whole hours.
+        // Rollups have sketches only for whole hours, so round half an hour up.
         1_800 => 3_600,
         seconds => seconds,
     }
 }
 
-/// The SQL expression for the point in the charts that a time belongs to.
+/// Returns the SQL expression for the start of the bucket that `time` falls in.
 pub(super) fn bucket(request: &RequestContext, time: &str) -> String {
     request.calendar().bucket_sql(bucket_seconds(request), time)
 }
 
-/// What the charts are drawn from, by bucket.
+/// The totals that the charts are drawn from, by the start of each bucket.
 #[derive(Clone, Default)]
 struct Buckets {
     messages: BTreeMap<i64, Periods<Totals>>,
     requests: BTreeMap<i64, Periods<Totals>>,
-    /// Where the requests are from, if there are any.
+    /// The source of the requests, if there are any.
     source: Option<Source>,
-    /// True if that source tells which requests failed.
+    /// True if the source of the requests tells which requests failed.
     tells_failures: bool,
 }
 
-/// A line: its name, its rows, and its value for a bucket's totals and the seconds that they cover.
+/// A line of a chart: the name, a function that selects the totals, and a function that computes a point from a
+/// bucket's totals and length in seconds.
 type Line =
     (&'static str, fn(&Buckets) -> Option<&BTreeMap<i64, Periods<Totals>>>, fn(Totals, Option<f64>) -> Option<f64>);
 
@@ -100,11 +101,11 @@ pub(super) fn cards(page: &mut Page, data: &Data) {
             let series: Vec<String> =
                 chart.series[..current].iter().map(|it| rows(&service, &buckets, subject, &it.name)).collect();
             let all = series.first().cloned().unwrap_or_default();
-            // Percentiles are of the same rows.
+            // Lines with the same rows, such as percentiles, need no separate links.
             let series = if series.iter().all(|link| *link == all) { Vec::new() } else { series };
             let offers = offer::of_chart(&service, buckets.source.as_ref(), subject, title)?;
             let note = note(&service, buckets.source.as_ref(), subject, &chart).await?;
-            // Only a count is too low in a bucket that the range cuts.
+            // Mark incomplete buckets only in the chart of a count. Rates and percentiles are not too low there.
             let request = &service.request;
             let cut = block::cut_ends(request, request.range.start, &chart.times, bucket_seconds(request));
             let cut = cut.map(|is_cut| is_cut && subject == Subject::ErrorMessages);
@@ -114,7 +115,7 @@ pub(super) fn cards(page: &mut Page, data: &Data) {
     page.end();
 }
 
-/// What the points of a chart do not tell.
+/// Renders the note below a chart: the mean request time, or which buckets are incomplete.
 async fn note(
     service: &Service,
     source: Option<&Source>,
@@ -136,7 +137,7 @@ async fn note(
     })
 }
 
-/// The URL of the rows behind a line.
+/// Returns the URL of the rows behind a line.
 fn rows(service: &Service, buckets: &Buckets, subject: Subject, line: &str) -> String {
     let [link, _] = match buckets.source.as_ref().filter(|_| line != MESSAGES) {
         Some(source) => {
@@ -178,7 +179,7 @@ async fn read(data: Data) -> Result<Buckets, ViewError> {
     Ok(buckets)
 }
 
-/// The totals of the series that match a filter, by bucket.
+/// Reads the totals of the series that match a filter, by bucket.
 async fn by_window(service: &Service, filter: String) -> Result<BTreeMap<i64, Periods<Totals>>, ViewError> {
     let request = &service.request;
     let by = bucket(request, "timestamp - interval '1 microsecond'");
@@ -186,7 +187,8 @@ async fn by_window(service: &Service, filter: String) -> Result<BTreeMap<i64, Pe
     Ok(groups.by_window(request.calendar(), bucket_seconds(request)))
 }
 
-/// The chart, and how many of its series are of the time range. The same of the previous period follow, if it has data.
+/// Builds a chart, and returns the number of current series too. The previous period's series follow if that period has
+/// data.
 fn chart(service: &Service, buckets: &Buckets, lines: &[Line]) -> (Chart, usize) {
     let request = &service.request;
     let range = &service.request.range;
@@ -196,7 +198,8 @@ fn chart(service: &Service, buckets: &Buckets, lines: &[Line]) -> (Chart, usize)
     let shift = request.shift().in_buckets(bucket_seconds(request));
     let start_in =
         |period: usize, at: i64| if period == 0 { Some(at) } else { shift.bucket(bucket_seconds(request), at) };
-    // A period cuts its first and last bucket, and a small part of one gives a wild rate.
+    // A period may cover only part of the first and last bucket. Less than half a bucket gives no rate, which would be
+    // erratic.
     let seconds = |period: usize, at: i64| {
         let within = &service.periods[period];
         let covered = calendar.end(bucket_seconds(request), at).min(within.end).min(request.now) - at.max(within.start);

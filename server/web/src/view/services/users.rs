@@ -1,4 +1,5 @@
-//! A service's unique users on each of the reader's days, as the report of that name counts them.
+//! The card of a service's unique users on each day of the user's calendar, counted as in the built-in report
+//! `unique-users`.
 mod read;
 
 use super::service::Service;
@@ -13,14 +14,16 @@ use metlog_read::filter::term;
 use metlog_reports::calendar::DAY_SECONDS;
 use std::collections::BTreeMap;
 
-/// Days shown, however short the time range.
+/// The fewest days shown, however short the time range.
 const DAYS_MIN: i64 = 7;
-/// Days shown, however long it is.
+/// The most days shown, however long the time range.
 const DAYS_MAX: i64 = 400;
-/// If the days are likely to have more messages, users are counted only on request, so that the page stays quick.
+/// If the days are likely to have more messages than this, users are counted only on request, so that the page stays
+/// quick.
 const UNASKED_MESSAGES_MAX: f64 = 1e6;
 
-/// Blank if no message names a user. `in_range` is the number of the service's messages in the time range.
+/// Renders the card, or nothing if no message names a user. `in_range` is the number of the service's messages in the
+/// time range.
 pub(super) async fn card(service: Service, in_range: f64) -> Result<Markup, ViewError> {
     let request = &service.request;
     let is_asked_for = request.parameters.iter().any(|(key, _)| key == "user");

@@ -1,4 +1,4 @@
-//! A service's versions side by side: the error rate and latency of each, against the one before it.
+//! The card that compares a service's versions: the error rate and latency of each version against the one before.
 use super::activity::Activity;
 use super::deploys;
 use super::service::{ERRORS, REQUESTS, Service};
@@ -18,10 +18,10 @@ use std::collections::BTreeMap;
 
 /// Maximum versions listed.
 const VERSIONS_MAX: usize = 10;
-/// Where a span names its version, in a filter.
+/// The filter names of the attributes that can hold a span's version.
 const SPAN_KEYS: [&str; 2] = ["resource_attributes.service.version", "attributes.service.version"];
 
-/// The card, which is left out if the service names no version.
+/// Renders the card, or omits it if the service reports no version.
 pub(super) async fn card(service: Service) -> Markup {
     let body = async { table(&service).await.unwrap_or_else(|error| block::error(&error)) };
     let body = block::with_partial_banner(body).await;
@@ -33,7 +33,7 @@ pub(super) async fn card(service: Service) -> Markup {
     } }
 }
 
-/// The filter for the rows of a version, with or without its `v`.
+/// Returns the filter for the rows of a version, written with or without a leading `v`.
 fn of_version(keys: impl Iterator<Item = String>, version: &str) -> String {
     let pattern = format!("^[vV]?{}$", regex::escape(version));
     format!("({})", keys.map(|key| term(&key, "~", &pattern)).collect::<Vec<_>>().join(" or "))
@@ -48,7 +48,8 @@ async fn table(service: &Service) -> Result<Markup, ViewError> {
     if versions.is_empty() {
         return Ok(html! {});
     }
-    // Those that ended before the range come last. When they began says little, since that may be before both periods.
+    // Versions that ended before the range come last, ordered by their end. Their start says little, since it may lie
+    // before both periods.
     versions.sort_by_key(|(_, seen)| std::cmp::Reverse((seen.last.min(request.range.start), seen.first)));
     let both = [pinned(service.periods[1].start, request.range.end)];
     let requests = match spans.iter().any(|it| !it.version.is_empty()) {
@@ -80,7 +81,7 @@ async fn table(service: &Service) -> Result<Markup, ViewError> {
             (of_spans(Unit::Milliseconds, |of| of.durations[0], "", "longest").cell_against("Previous version"))
             (of_spans(Unit::Milliseconds, Totals::p95, "", "longest").cell_against("Previous version"))
             (of_messages(Unit::Count, |of| of.errors).alone().cell())
-            // A version that sent from the start of what was read has probably sent before.
+            // A version that was already sending at the start of the period has probably sent earlier too.
             @let is_older = silence(seen).is_some_and(|silence| seen.first - both[0].start <= silence);
             @let [first, last] = [seen.first, seen.last].map(|at| time(at - at.rem_euclid(1_000_000)));
             td.t { (first) @if is_older { " " span.note { "or earlier" } } }

@@ -1,5 +1,5 @@
-//! Milo's two views: the call table (each span with its self time) and the call graph (a trace's services and the calls
-//! between them).
+//! Two views of a trace, as in the Milo tracing system: the call table (each span with its self time), and the call
+//! graph (the trace's services and the calls between them).
 use super::map::{Edge, draw};
 use super::waterfall::View;
 use super::{colour, format};
@@ -42,7 +42,7 @@ pub(super) fn graph(request: &RequestContext, outline: &Outline) -> Markup {
     let mut edges: BTreeMap<(&str, &str), (u64, u64)> = BTreeMap::new();
     for node in &nodes {
         let child = &outline.trace.spans[node.span];
-        // A span that was joined from two halves knows its caller, even if it is the root.
+        // A span that was merged from a client half and a server half records the caller, even if the span is the root.
         let caller = match (value_of(&child.attributes, halves::CLIENT), node.parent) {
             (Some(Value::Text(client)), _) => client,
             (_, Some(parent)) => &outline.trace.spans[nodes[parent].span].service,

@@ -1,4 +1,5 @@
-//! Span details: times, attributes, events, links in both directions, warnings, and a link to its messages.
+//! Renders the details of a span: times, attributes, events, links in both directions, warnings, and a link to the
+//! span's messages.
 use super::format;
 use super::links::spans_linking_to;
 use super::waterfall::{ROWS, View};
@@ -12,10 +13,11 @@ use metlog_engine::trace::{Attribute, Span, value_of};
 /// Maximum events listed.
 const EVENTS_MAX: usize = 500;
 
-/// Attributes, and links, that are listed in one place.
+/// The most attributes or links in one list.
 const LISTED_MAX: usize = 500;
 
-/// `outlined` is the span as drawn, possibly shifted; `span` is as sent.
+/// Renders the details. `span` is the span as sent, and `outlined` is the span as drawn, which may be shifted for clock
+/// skew.
 pub(super) fn show(
     request: &RequestContext,
     outlined: &Span,
@@ -25,7 +27,7 @@ pub(super) fn show(
     logs: &Logs,
 ) -> Markup {
     let trace_start = view.start;
-    // In a long trace the parent may be in another window.
+    // In a long trace, the parent may be on another page of the waterfall.
     let is_windowed = view.is_stored && view.rows.len() > ROWS;
     let of_parent = is_windowed.then(|| request.here_with(&[("span", &span.parent_id.to_string()), ("at", "")]));
     let warnings: Vec<&String> = outlined.warnings.iter().chain(&span.warnings).collect();

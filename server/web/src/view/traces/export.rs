@@ -38,7 +38,7 @@ async fn file(request: &RequestContext, ids: &[TraceId], name: &str) -> Result<R
         "jaeger" => {
             let found = traces.load(ids).await?;
             let data: Vec<_> = found.traces().iter().map(|trace| trace_json(trace, Vec::new())).collect();
-            // A tree of values would take many times the text's size.
+            // Write the envelope by hand, because a tree of JSON values would take many times the memory of the text.
             let mut body = br#"{"data":"#.to_vec();
             serde_json::to_writer(&mut body, &data).map_err(unwritable)?;
             body.extend(br#","errors":null,"limit":0,"offset":0,"total":0}"#);

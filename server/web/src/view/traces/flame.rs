@@ -1,5 +1,13 @@
-//! The flame graph: spans with the same path of operations from the root are one box, as wide as the self time of them and
-//! of everything below them. Concurrent spans therefore add up, and never hide each other.
+//! Draws a trace as a flame graph.
+//!
+//! Spans with the same path of operations from the root share one box. A box is as wide as the self time of these spans
+//! and all their descendants, so concurrent spans add up and never hide each other. Two parallel `get` calls of 90 ms,
+//! under a root span of 100 ms, give:
+//!
+//! ```text
+//! [ root: 190 ms, self 10 ms             ]
+//! [ get ×2: 180 ms                     ]
+//! ```
 use super::waterfall::{View, number};
 use super::{colour, format};
 use crate::request::RequestContext;
@@ -17,13 +25,13 @@ const BOXES_MAX: usize = 4_000;
 const HEIGHT: f64 = 20.0;
 /// Deeper boxes are left out.
 const DEPTH_MAX: usize = 60;
-/// Approximate character width.
+/// The approximate width of a character, in thousandths of the graph's width.
 const LETTER: f64 = 7.0;
 
-/// One box. Times are in nanoseconds.
+/// One box of the graph. Times are in nanoseconds.
 #[derive(Debug, Default)]
 struct Frame {
-    /// The first of its spans, by its place in the trace.
+    /// The index in the trace of the box's first span.
     span: usize,
     parent: Option<usize>,
     depth: usize,
@@ -33,7 +41,7 @@ struct Frame {
     left: f64,
 }
 
-/// All boxes, each after its parent.
+/// Merges spans into boxes, and positions the boxes. Every box comes after its parent.
 fn frames(spans: &[Span], nodes: &[Node]) -> Vec<Frame> {
     let mut frames = Vec::<Frame>::new();
     let mut of_node = Vec::<usize>::with_capacity(nodes.len());
@@ -55,7 +63,7 @@ fn frames(spans: &[Span], nodes: &[Node]) -> Vec<Frame> {
             frames[parent].total += frames[at].total;
         }
     }
-    // Where the next child of each box begins, and last of all the next root.
+    // `next[i]` is where the next child of box `i` begins. The last entry is for the next root.
     let roots = frames.len();
     let mut next = vec![0.0; roots + 1];
     for (at, frame) in frames.iter_mut().enumerate() {

@@ -1,16 +1,16 @@
-//! Formatting of span times.
+//! Formats the durations and IDs of traces.
 pub(super) use crate::part::measure::percent;
 use metlog_engine::trace::TraceId;
 use metlog_reports::number::with_unit;
 
-/// Formats nanoseconds in a unit that suits their size: `850 ns`, `12.3 ms`, `3.984 s`.
+/// Formats nanoseconds in a suitable unit: `850 ns`, `12.3 ms`, `3.984 s`.
 pub(super) fn nanos(nanos: u64) -> String {
     let units = [(1_000_000_000, "s"), (1_000_000, "ms"), (1_000, "µs")];
     let (size, unit) = units.into_iter().find(|(size, _)| nanos >= *size).unwrap_or((1, "ns"));
     with_unit(nanos as f64 / size as f64, unit)
 }
 
-/// A trace id prefix that distinguishes it from others on a page.
+/// Returns the first digits of a trace ID, which are enough to tell the traces on a page apart.
 pub(super) fn short_id(id: TraceId) -> String {
     id.short().chars().take(8).collect()
 }

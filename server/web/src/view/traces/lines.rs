@@ -1,4 +1,5 @@
-//! What happened during a span, under its row in the waterfall: its messages and exceptions, or else why it failed.
+//! The lines below a span's row in the waterfall: the span's messages and exceptions, or else the reason why the span
+//! failed.
 use super::format;
 use crate::request::RequestContext;
 use crate::text::{self, headline};
@@ -12,7 +13,7 @@ use std::collections::HashMap;
 /// Maximum lines under a span; the most severe are kept.
 const LINES_MAX: usize = 10;
 
-/// The messages of each span, by its index in the trace. Those of no known span go to `fallback`.
+/// Groups messages by the index of their span in the trace. Messages without a known span go to `fallback`.
 pub(super) fn by_span<'l>(outline: &Outline, logs: &'l Logs, fallback: usize) -> HashMap<usize, Vec<&'l Line>> {
     let places: HashMap<_, usize> = outline.ids.iter().enumerate().map(|(place, id)| (*id, place)).collect();
     let mut found: HashMap<usize, Vec<&Line>> = HashMap::new();
@@ -23,7 +24,8 @@ pub(super) fn by_span<'l>(outline: &Outline, logs: &'l Logs, fallback: usize) ->
     found
 }
 
-/// A span's exceptions; without any, the reason for its failure.
+/// Returns a line for each of a span's exceptions. A failed span without exceptions gets a line with the status
+/// message.
 pub(super) fn failures(span: &Span) -> Vec<Line> {
     let line = |at: u64, word: &str, words: &str, details: &str| Line {
         at,
@@ -45,10 +47,10 @@ pub(super) fn failures(span: &Span) -> Vec<Line> {
     lines
 }
 
-/// The lines in order of time, which is counted from `start`. `indent` is the class of their span's depth.
+/// Renders the lines in order of time, counted from `start`. `indent` is the CSS class for the span's depth.
 pub(super) fn show(request: &RequestContext, logs: &Logs, lines: Vec<&Line>, start: u64, indent: &str) -> Markup {
     let has_more = lines.len() > LINES_MAX;
-    // Lines of the same time keep their order.
+    // Remember the positions, so that lines with the same time keep their order.
     let mut lines = Vec::from_iter(lines.into_iter().enumerate());
     lines.sort_by_key(|(_, line)| (line.severity, line.at));
     lines.truncate(LINES_MAX);

@@ -1,7 +1,7 @@
 //! The SQL that a span's links open in the editor.
 use metlog_engine::trace::Span;
 
-/// The newest spans that have a link to `span`.
+/// Returns the query for the newest spans that have a link to `span`.
 pub(super) fn spans_linking_to(span: &Span) -> String {
     let Span { trace_id, span_id, .. } = span;
     format!(

@@ -1,4 +1,4 @@
-//! Live spans: the newest, reloaded periodically.
+//! The page of live spans, which lists the newest spans and reloads periodically.
 mod read;
 
 use super::{colour, format, tabs};

@@ -1,5 +1,10 @@
-//! The service map: services and their dependencies as boxes in call order from left to right, and the calls
-//! between them.
+//! The service map, which draws services and their dependencies as boxes, and calls as arrows. Callers are to the left
+//! of callees:
+//!
+//! ```text
+//! [front] --> [shop] --> [bank]
+//!    \____________________^         a call that skips a column runs below the boxes
+//! ```
 use super::peers;
 use super::waterfall::number;
 use super::{colour, format, tabs, traces};
@@ -14,16 +19,16 @@ use metlog_incidents::figures::Figures;
 use metlog_reports::number::{counted, grouped};
 use std::collections::{BTreeMap, HashMap};
 
-/// Maximum services drawn; the table lists them all.
+/// The most services in the drawing. The table lists all calls.
 const DRAWN_MAX: usize = 80;
 
 const BOX: (f64, f64) = (170.0, 34.0);
 const GAP: (f64, f64) = (90.0, 26.0);
 /// Room on both sides for edges that turn back.
 const MARGIN: f64 = 40.0;
-/// Edges are highlighted if one call in this many is an error.
+/// An edge is highlighted if at least one call in this many is an error.
 const FAULTY: u64 = 20;
-/// How many characters of a name fit in its box.
+/// How many characters of a name fit in a box.
 const LETTERS: usize = 22;
 
 /// Calls from one service to another.
@@ -46,7 +51,8 @@ async fn of_range(request: &RequestContext) -> Result<Markup, ViewError> {
     let nanos = |micros: i64| u64::try_from(micros).unwrap_or_default().saturating_mul(1_000);
     let traces = traces(request)?;
     let between = traces.dependencies(nanos(request.range.start), nanos(request.range.end));
-    // These need the spans themselves, so in a long range they may fail where the summaries of traces do not.
+    // Finding outside dependencies reads the spans themselves, so in a long range that may fail while the summaries of
+    // traces still work.
     let (between, dependencies) = join!(between, peers::dependencies(request, &request.range, None));
     let (found, partial) = between?;
     let mut edges: Vec<Edge> = found
@@ -56,7 +62,7 @@ async fn of_range(request: &RequestContext) -> Result<Markup, ViewError> {
         .collect();
     let mut outside = BTreeMap::new();
     for peer in dependencies.iter().flatten() {
-        // Its kind also keeps it apart from a service of the same name.
+        // Adding the kind also keeps the dependency apart from a service of the same name.
         let name = format!("{} ({})", peer.name, peer.kind);
         for caller in peer.callers() {
             let Figures { stored, stored_errors, .. } = peer.calls_from(caller).unwrap_or_default();
@@ -78,7 +84,7 @@ async fn of_range(request: &RequestContext) -> Result<Markup, ViewError> {
     })
 }
 
-/// The drawing and its table. `outside` has the URL of each box that is no service.
+/// Renders the map and a table of the calls. `outside` has the URL for each box that is not a service.
 pub(super) fn draw(request: &RequestContext, edges: &[Edge], outside: &BTreeMap<String, String>) -> Markup {
     if edges.is_empty() {
         return block::empty("No calls between services.", "Choose a longer time range.");
@@ -140,8 +146,9 @@ fn cut(name: &str) -> String {
 
 type Point = (f64, f64);
 
-/// The way from one box to another, given by their corners: cubic Bézier curves, which straight lines join. Unless the
-/// callee is in the next column, it follows the lane below the caller's row, so that no box hides it.
+/// Routes an edge between two boxes, given by their top left corners, as cubic Bézier curves that straight lines join.
+/// Unless the callee is in the next column, the edge follows the lane below the caller's row, so that no box hides the
+/// edge.
 fn route(from: Point, to: Point) -> Vec<[Point; 4]> {
     let start = (from.0 + BOX.0, from.1 + BOX.1 / 2.0);
     let end = (to.0, to.1 + BOX.1 / 2.0);
@@ -157,7 +164,7 @@ fn route(from: Point, to: Point) -> Vec<[Point; 4]> {
     }
 }
 
-/// A route as SVG path data.
+/// Formats a route as SVG path data.
 fn path(route: &[[Point; 4]]) -> String {
     let curve = |points: &[Point; 4]| {
         let [a, b, c, d] = points.map(|(x, y)| format!("{x:.1} {y:.1}"));
@@ -166,7 +173,7 @@ fn path(route: &[[Point; 4]]) -> String {
     format!("M{}", route.iter().map(curve).collect::<Vec<_>>().join(" L"))
 }
 
-/// The point halfway along a curve.
+/// Returns the point halfway along a curve.
 fn middle([a, b, c, d]: [Point; 4]) -> Point {
     ((a.0 + 3.0 * (b.0 + c.0) + d.0) / 8.0, (a.1 + 3.0 * (b.1 + c.1) + d.1) / 8.0)
 }
@@ -193,8 +200,8 @@ fn place(edges: &[&Edge]) -> BTreeMap<String, (usize, usize)> {
     placed
 }
 
-/// Services are taken callers first, each one column right of its callers. A cycle is entered at the service that the
-/// remaining ones call least.
+/// Assigns columns in topological order, placing each service one column to the right of its rightmost caller. A cycle
+/// is broken at the service that gets the fewest calls from the services not yet placed.
 fn columns<'a>(names: &[&'a str], edges: &[&Edge]) -> HashMap<&'a str, usize> {
     let mut incoming: HashMap<&str, Vec<&Edge>> = HashMap::new();
     for edge in edges.iter().filter(|edge| names.contains(&edge.from.as_str())) {

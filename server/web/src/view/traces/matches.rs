@@ -1,5 +1,5 @@
-//! The matches of a search: the traces of one page, and the chart of all. A page of results may cover only seconds of
-//! the time range.
+//! Reads the matches of a trace search: one page of traces, and a chart of all matches. The chart is needed because one
+//! page may cover only seconds of the time range.
 use super::traces;
 use crate::part::block;
 use crate::part::chart::{Chart, Links, Series};
@@ -17,14 +17,14 @@ use metlog_reports::parameter::bucket_seconds;
 use metlog_reports::range::Micros;
 use std::sync::Arc;
 
-/// The counts, and why they are partial.
+/// The counts over time, and the reason if the counts are partial.
 type Outcome = (Result<Arc<OverTime>, ViewError>, Option<String>);
 
 #[derive(Clone)]
 pub(super) struct Matches {
     request: RequestContext,
     pub(super) search: Search,
-    /// Read once, when a part first needs them.
+    /// The query for the counts, which runs once, when a part first needs the result.
     counts: Shared<BoxFuture<'static, Outcome>>,
 }
 
@@ -45,8 +45,8 @@ impl Matches {
         counts
     }
 
-    /// The traces of the requested page. A search by their duration reads all that the chart does, so both
-    /// share a query.
+    /// Returns the IDs of the traces on the requested page. A search by trace duration reads the same rows as the
+    /// chart, so the two share one query.
     pub(super) async fn page(&self) -> Result<Vec<TraceId>, ViewError> {
         if self.search.has_trace_duration() {
             return Ok(self.counts().await?.page.clone());
@@ -55,7 +55,7 @@ impl Matches {
         Ok(ids)
     }
 
-    /// What the chart counts.
+    /// Returns the name of what the chart counts.
     fn noun(&self) -> &'static str {
         if self.search.has_trace_duration() { "traces" } else { "spans" }
     }
@@ -64,14 +64,14 @@ impl Matches {
         format!("Matching {}", self.noun())
     }
 
-    /// The URL of the first page of what the chart counts.
+    /// Returns the URL of the first page of results for what the chart counts.
     fn link(&self, changes: &[(&str, &str)]) -> String {
         let results = if self.search.has_trace_duration() { "" } else { "spans" };
         self.request.here_with(&[&[("results", results), ("offset", "")], changes].concat())
     }
 
     fn link_to_errors(&self) -> String {
-        // A trace's error need not be in the span that matches.
+        // A trace's error need not be in the matching span, so sort by errors instead of filtering.
         if self.search.has_trace_duration() {
             return self.link(&[("sort", Order::MostErrors.name())]);
         }
@@ -79,7 +79,7 @@ impl Matches {
         self.link(&[("filter", &all_of(filters.map(str::to_owned)))])
     }
 
-    /// A plot of their number and errors, and one of their duration.
+    /// Renders one plot of the number of matches and errors, and one plot of the p95 duration.
     pub(super) async fn chart(self) -> Result<Markup, ViewError> {
         let counts = self.counts().await?;
         let request = &self.request;

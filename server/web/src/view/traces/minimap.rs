@@ -1,4 +1,5 @@
-//! A minimap of the whole trace: some of its rows as lines, and the visible window.
+//! Draws a minimap of the whole trace, with a sample of the rows as lines, and marks for the visible rows and the
+//! zoomed time.
 use super::colour;
 use super::waterfall::{ROWS, View, number};
 use crate::request::RequestContext;
@@ -9,7 +10,7 @@ use metlog_engine::trace::find::Outline;
 const LINES_MAX: usize = 240;
 const HEIGHT: f64 = 72.0;
 
-/// The number of sections, each linking to its window.
+/// The most clickable sections, each of which jumps to that part of the waterfall.
 const PARTS: usize = 20;
 
 pub(super) fn show(request: &RequestContext, outline: &Outline, view: &View) -> Markup {

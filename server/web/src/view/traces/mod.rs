@@ -1,5 +1,5 @@
-//! Traces: search with a scatter plot, waterfall and other single-trace views, the service map, and rate, errors and
-//! durations. All state is in the URL; nothing needs a script.
+//! The Traces view: search, the views of a single trace such as the waterfall, the service map, and the rate, errors
+//! and durations of operations. All state is in the URL, and nothing needs a script.
 mod calls;
 mod detail;
 mod export;
@@ -44,7 +44,7 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-/// The traces that the visitor sees.
+/// Returns a reader of traces with the user's permissions.
 pub(super) fn traces(request: &RequestContext) -> Result<Traces, ViewError> {
     let pool = request.site.pool.clone();
     let pool =
@@ -53,21 +53,22 @@ pub(super) fn traces(request: &RequestContext) -> Result<Traces, ViewError> {
     Ok(if partial::can_be_shown() { traces.reporting(|reason| partial::note(Some(reason))) } else { traces })
 }
 
-/// Another path with this URL's parameters, some of them replaced.
+/// Returns the URL of another path with this request's parameters, some of them replaced.
 fn with(request: &RequestContext, path: &str, changes: &[(&str, &str)]) -> String {
     let kept = request.parameters.iter().filter(|(key, _)| changes.iter().all(|(changed, _)| changed != key));
     let kept = kept.map(|(key, value)| (key.as_str(), value.as_str()));
     crate::request::address(path, kept.chain(changes.iter().copied()))
 }
 
-/// The URL's limits on a span's duration, as terms of a filter.
+/// Returns the URL's limits on a span's duration as terms of a filter.
 fn duration_terms(request: &RequestContext) -> impl Iterator<Item = String> {
     [("min", ">="), ("max", "<=")].into_iter().filter_map(|(key, sign)| {
         Some(format!("duration_nanos{sign}{}", metlog_traces::jaeger::duration(request.get(key)?).ok()?))
     })
 }
 
-/// The search in the URL as two filters: for its service and operation, and for its other conditions on spans.
+/// Returns the URL's search as two filters: one for the service and operation, and one for the other conditions on
+/// spans.
 fn searched(request: &RequestContext) -> [String; 2] {
     let service =
         request.get("service").map(|name| term("service", "=", if name == shown_service("") { "" } else { name }));
@@ -80,7 +81,7 @@ fn searched(request: &RequestContext) -> [String; 2] {
     [request.get("base").map_or_else(|| all_of(among), str::to_owned), all_of(selected)]
 }
 
-/// This view's tabs. Those that take a search keep it.
+/// Renders the tabs of the Traces view. The tabs that take a search keep the current one.
 pub(super) fn tabs(request: &RequestContext) -> Markup {
     let [among, selected] = searched(request);
     let whole = all_of([among.clone(), selected.clone()]);
@@ -89,7 +90,7 @@ pub(super) fn tabs(request: &RequestContext) -> Markup {
         ("/traces/chart", "Chart", vec![("filter", whole.as_str())]),
         ("/traces/services", "Operations", Vec::new()),
         ("/traces/map", "Map", Vec::new()),
-        // Compare sets the spans that were searched for against the others of their service and operation.
+        // Compare contrasts the matching spans with the other spans of the same service and operation.
         ("/traces/compare", "Compare", vec![("base", among.as_str()), ("filter", selected.as_str())]),
         ("/traces/live", "Live", Vec::new()),
     ];

@@ -1,4 +1,5 @@
-//! One trace: its header, then the view selected in the URL: waterfall, flame graph, statistics or calls.
+//! The page of one trace: a header, followed by the view that the URL selects (waterfall, flame graph, statistics,
+//! calls or call graph).
 use super::waterfall::View;
 use super::{calls, flame, format, minimap, statistics, tabs, traces, waterfall};
 use crate::cell::time;
@@ -17,7 +18,7 @@ use metlog_engine::trace::find::Outline;
 use metlog_engine::trace::{Status, TraceId};
 use metlog_reports::number::{counted, grouped};
 
-/// The views of a trace: URL name and label.
+/// The views of a trace, each with the value of the URL parameter `way` and a label.
 const WAYS: [(&str, &str); 5] = [
     ("", "Waterfall"),
     ("flame", "Flame graph"),
@@ -37,7 +38,7 @@ pub(super) async fn show(Path(text): Path<String>, request: RequestContext) -> P
         ))));
         return page;
     };
-    // The whole page is about one trace, so look it up first to determine the status code.
+    // Look up the trace before streaming starts, because the result determines the HTTP status.
     match partial::collect(load(&request, id)).await {
         (Ok(Some((outline, view))), partial) => parts(&mut page, &request, Outline { partial, ..outline }, view).await,
         (Ok(None), Some(reason)) => {
@@ -59,7 +60,7 @@ pub(super) async fn show(Path(text): Path<String>, request: RequestContext) -> P
 async fn load(request: &RequestContext, id: TraceId) -> Result<Option<(Outline, View)>, ViewError> {
     let Some(mut outline) = traces(request)?.outline(id).await? else { return Ok(None) };
     let is_moved = request.get("skew") == Some("on");
-    // Skew is only reported, unless the user asks to correct it.
+    // Clock skew is only reported, unless the user asks for a correction.
     let delta_max = if is_moved { SKEW_MAX } else { std::time::Duration::ZERO };
     let adjustments =
         Adjustments { shared_ids: true, duplicates: true, clock_skew: Some(delta_max), ..Adjustments::NONE };
@@ -69,7 +70,7 @@ async fn load(request: &RequestContext, id: TraceId) -> Result<Option<(Outline, 
 }
 
 async fn parts(page: &mut Page, request: &RequestContext, outline: Outline, view: View) {
-    // The spans are worth showing even if their messages cannot be read.
+    // Show the spans even if the trace's messages cannot be read.
     let (logs, of_logs) = partial::collect(Logs::read(request, &outline.trace)).await;
     let failed = html! { @if let Err(error) = &logs {
         p.banner.warn { "The messages of this trace could not be read: " (visible(&error.message)) }
@@ -88,7 +89,7 @@ async fn parts(page: &mut Page, request: &RequestContext, outline: Outline, view
         }
     };
     let (shown, reason) = partial::collect(shown).await;
-    // The head may have said it already.
+    // Skip the banner if the header already says that the result is partial.
     let reason = reason.or(of_logs).filter(|_| outline.partial.is_none());
     let shown = shown.unwrap_or_else(|error| block::error(&error));
     page.now(html! { section.card.trace { (block::partial(reason.as_deref())) (shown) } });

@@ -1,4 +1,4 @@
-//! The databases, caches, queues and outside hosts that services call, and links to those calls.
+//! Finds *peers* (the databases, caches, queues and outside hosts that services call), and links to the calls.
 use crate::part::measure;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -6,10 +6,11 @@ use metlog_incidents::Peer;
 use metlog_model::time::{MINUTE, SECOND};
 use metlog_reports::range::Range;
 
-/// Each bucket of time offers one call by which to tell a host from a service, so a range is cut into about so many.
+/// The approximate number of buckets in a range. Each bucket supplies one sample call, which shows whether a host is
+/// really a service.
 const BUCKETS: i64 = 16;
 
-/// The peers in a time range that are no services: those of one `caller`, or of all.
+/// Returns the peers in a time range that are not services. `caller` limits the result to one service's peers.
 pub(in crate::view) async fn dependencies(
     request: &RequestContext,
     range: &Range,
@@ -20,7 +21,7 @@ pub(in crate::view) async fn dependencies(
     Ok(metlog_incidents::dependencies(&reader, range.start..range.end, caller, bucket).await?)
 }
 
-/// The URL that lists the calls to a peer in a range. `more` is empty, or SQL that begins with `and`.
+/// Returns the URL that lists the calls to a peer in a range. `more` is empty, or SQL that begins with `and`.
 pub(in crate::view) fn link(peer: &Peer, request: &RequestContext, range: &Range, more: &str) -> String {
     measure::link(request, range, "/explore", &[("sql", &peer.listing(more))])
 }

@@ -1,4 +1,5 @@
-//! Rate, errors and durations: their trends by service, or a table and trends of one service's operations.
+//! The Operations tab, which shows rate, errors and durations (RED): trends by service, or a table and trends of one
+//! service's operations.
 mod read;
 
 use super::{colour, format, tabs};
@@ -39,7 +40,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page
 }
 
-/// Says which spans are counted, with links to count others.
+/// Renders a note on which spans are counted, with links to change the choice.
 fn switch(request: &RequestContext) -> Markup {
     let link = |key: &str, value: &str, label: &str| html! { a href=(request.here_with(&[(key, value)])) { (label) } };
     html! { p.note {
@@ -57,7 +58,7 @@ fn switch(request: &RequestContext) -> Markup {
     } }
 }
 
-/// Links to the operations of each service. Services has the table of their numbers.
+/// Renders links to the operations of each service. The numbers for whole services are on the Services page.
 async fn services(request: &RequestContext) -> Result<Markup, ViewError> {
     let names = read::services(request).await?;
     Ok(html! {
@@ -122,7 +123,8 @@ async fn course(request: &RequestContext, title: &str, value: &str, unit: &str) 
     let pivot = Pivot { time: "at", name: Some("what"), values: vec!["value"], bucket_seconds: bucket, missing };
     let mut chart = pivot.chart_for(&rows, request)?;
     for series in chart.series.iter_mut().filter(|_| unit == "/s") {
-        // The range cuts its first and last bucket, and days differ in length.
+        // Divide by each bucket's real length, since the range cuts the first and last bucket, and days differ in
+        // length.
         for (start, value) in chart.times.iter().zip(&mut series.values) {
             let end = request.calendar().end(bucket, *start).min(request.range.end);
             let seconds = (end - request.range.start.max(*start)) as f64 / 1e6;

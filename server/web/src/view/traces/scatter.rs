@@ -1,4 +1,5 @@
-//! Durations over time: one linked dot per result, on a logarithmic scale.
+//! Draws the results of a search as a scatter plot of duration over time, on a logarithmic scale. Each dot links to its
+//! trace.
 use super::format;
 use crate::request::RequestContext;
 use crate::text::visible_plain;
@@ -10,9 +11,9 @@ const HEIGHT: f64 = 110.0;
 const LEFT: f64 = 64.0;
 const EDGE: f64 = 8.0;
 
-/// One result.
+/// One trace or span in the plot.
 pub(super) struct Dot {
-    /// Nanoseconds since 1970.
+    /// The start, in ns since 1970.
     pub(super) at: u64,
     pub(super) nanos: u64,
     pub(super) is_error: bool,
@@ -20,7 +21,7 @@ pub(super) struct Dot {
     pub(super) link: String,
 }
 
-/// The plot; empty for fewer than two dots.
+/// Renders the plot, or nothing for fewer than two dots.
 pub(super) fn show(request: &RequestContext, dots: Vec<Dot>) -> Markup {
     if dots.len() < 2 {
         return html! {};

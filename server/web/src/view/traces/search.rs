@@ -1,5 +1,5 @@
-//! Search: a form with its state in the URL, a scatter plot of the matches, and results as traces or spans, sorted
-//! across all matches.
+//! The trace search page: a form whose state is in the URL, a scatter plot, and the results as traces or spans. Sorting
+//! applies to all matches, not only to one page.
 use super::matches::Matches;
 use super::{colour, duration_terms, format, scatter, searched, tabs, traces, with};
 use crate::cell::time;
@@ -21,14 +21,14 @@ use metlog_read::filter::Filter;
 use metlog_reports::chart::{Description, Keys, all_of};
 use metlog_reports::number::{counted, grouped};
 
-/// Results per page unless the URL overrides it, and the maximum.
+/// The default and the maximum number of results on a page.
 const LIMIT: usize = 50;
 const LIMIT_MAX: usize = 1_000;
 
 /// Maximum services named in a trace's row.
 const SERVICES_MAX: usize = 6;
 
-/// The ID of the query bar's form. The controls that need a query arrive later, and join it by that.
+/// The ID of the query bar's form. Controls that need a query are streamed later, and join the form through this ID.
 const FORM: &str = "query";
 
 /// Labels for the sort orders.
@@ -41,18 +41,18 @@ const ORDERS: [(Order, &str); 6] = [
     (Order::MostErrors, "most errors first"),
 ];
 
-/// Parses a span filter; `name` identifies it in errors.
+/// Parses a filter on spans. `name` identifies the filter in errors.
 ///
 /// # Errors
-/// The part that cannot be parsed.
+/// If the filter is invalid.
 pub(super) fn filter(text: &str, name: &str) -> Result<Filter, ViewError> {
     Filter::parse(Table::Spans, text).map_err(|error| ViewError::new(format!("{name}: {error}")))
 }
 
-/// The search that the URL requests.
+/// Returns the search that the URL asks for.
 ///
 /// # Errors
-/// The part that cannot be parsed.
+/// If the filter or a duration is invalid.
 pub(super) fn wanted(request: &RequestContext) -> Result<Search, ViewError> {
     let filter = request.get("filter").map(|text| filter(text, "filter")).transpose()?;
     let nanos = |name: &str| -> Result<Option<u64>, ViewError> {
@@ -81,7 +81,8 @@ pub(super) fn wanted(request: &RequestContext) -> Result<Search, ViewError> {
     })
 }
 
-/// What the query bar shows: the filter, and the limits on durations that the URL has beside it.
+/// Returns the text for the query bar: the filter, plus the limits on durations that the URL keeps in separate
+/// parameters.
 fn typed_search(request: &RequestContext) -> String {
     let filter = request.get("filter").map(str::to_owned);
     all_of(filter.into_iter().chain(duration_terms(request)).chain(trace_limits::typed(request)))
@@ -104,10 +105,10 @@ pub(super) async fn show(request: RequestContext) -> Page {
     let asking = request.clone();
     let matches = wanted(&request).map(|search| Matches::new(&request, search));
     let listed = matches.clone();
-    // The results do not wait for the chart, which the style sheet puts above them.
+    // The results are sent first so that they do not wait for the chart, which the style sheet moves above them.
     page.begin("found-traces");
     page.later("Results", async move { results(&asking, listed?).await });
-    // The durations of whole traces are no condition on spans, so spans could not be counted with them.
+    // The hints for an empty result count spans, and a limit on a whole trace's duration cannot be applied to spans.
     if let Some(search) = wanted(&request).ok().filter(|search| !search.has_trace_duration()) {
         let others = Search { filter: None, from: 0, until: u64::MAX, ..search }.condition();
         page.if_empty(Searched::new(&request, Table::Spans, "filter").and(others).explain());
@@ -178,7 +179,8 @@ async fn form(request: &RequestContext) -> Result<Markup, ViewError> {
     })
 }
 
-/// Links that save the number of matching spans. The duration of a whole trace is no condition on those.
+/// Renders links that save a count of the matching spans. A search by trace duration gets none, because a filter on
+/// spans cannot express that limit.
 fn save_links(request: &RequestContext) -> Markup {
     let is_of_spans = wanted(request).is_ok_and(|search| !search.has_trace_duration());
     let keys = Keys::new([("of", "spans"), ("filter", &all_of(searched(request)))]);
@@ -254,7 +256,7 @@ fn row(request: &RequestContext, trace: &Summary, longest: u64) -> Markup {
     } }
 }
 
-/// Links to the previous and next pages.
+/// Renders links to the previous and next pages, and to downloads.
 fn pages(request: &RequestContext, search: &Search, shown: usize) -> Markup {
     let before = search.offset.saturating_sub(search.limit);
     html! {

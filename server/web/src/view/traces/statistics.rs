@@ -1,4 +1,5 @@
-//! Times grouped by any attribute: span count, and total, self, mean, minimum and maximum time.
+//! The Statistics view of a trace, which groups spans by any attribute and shows the count and the total, self, mean,
+//! minimum and maximum time.
 mod read;
 
 use super::format;

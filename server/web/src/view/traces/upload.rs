@@ -1,4 +1,4 @@
-//! An uploaded trace: shown like any other, but not stored.
+//! Shows the traces in an uploaded OTLP or Jaeger file, without storing them.
 use super::waterfall::{self, ROWS, View};
 use super::{calls, colour, flame, format, tabs};
 use crate::part::block;
@@ -21,7 +21,7 @@ pub(super) const BODY_BYTES_MAX: usize = 64 << 20;
 /// Maximum traces shown per file.
 const TRACES_MAX: usize = 20;
 
-/// Maximum rows per trace.
+/// The most failed spans that are listed for one trace.
 const ROWS_MAX: usize = 500;
 
 pub(super) async fn show(request: RequestContext, body: Bytes) -> Page {
@@ -42,7 +42,7 @@ pub(super) async fn show(request: RequestContext, body: Bytes) -> Page {
     page
 }
 
-/// Parses OTLP or Jaeger, detected by content, from either the file itself or a `json=…` form field.
+/// Parses OTLP or Jaeger JSON, detected by content. The body is either the file itself or a `json=…` form field.
 fn read(body: &[u8]) -> Result<Vec<Trace>, ViewError> {
     let body = body.strip_prefix(b"json=").unwrap_or(body);
     let value: serde_json::Value =

@@ -1,5 +1,8 @@
-//! The waterfall: a window of a trace's rows, each with a bar. The critical path is highlighted, and details expand in
-//! place. Collapsed spans and the window position are kept in the URL.
+//! Draws a trace as a waterfall, with a row and a bar for each span. The critical path is highlighted, and details
+//! expand in place.
+//!
+//! Only a *window* of consecutive rows is rendered at a time. The window's position, the zoom and the collapsed spans
+//! are kept in the URL.
 use super::{colour, detail, format, lines, traces};
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -22,25 +25,25 @@ const INDENTED_MAX: usize = 24;
 /// Divisions of the ruler.
 const QUARTERS: u128 = 4;
 
-/// The full width in the bars' own units.
+/// The full width of a bar's track, in `viewBox` units.
 const WIDTH: f64 = 1_000.0;
 
-/// A trace's view state.
+/// The layout of a trace, and which rows and times the URL selects.
 pub(super) struct View {
-    /// All rows, including collapsed ones.
+    /// A node for every span in display order, including hidden ones.
     pub(super) nodes: Vec<Node>,
     /// Indices into `nodes` of the rows that have no collapsed ancestor.
     pub(super) rows: Vec<usize>,
     pub(super) path: Vec<Section>,
     /// Spans whose descendants are hidden.
     closed: HashSet<SpanId>,
-    /// First row of the window.
+    /// The index in `rows` of the window's first row.
     pub(super) first: usize,
     pub(super) start: u64,
     pub(super) nanos: u64,
     /// The time range that the bars show, in nanoseconds since the start; the whole trace unless zoomed in.
     pub(super) zoom: (u64, u64),
-    /// False for an uploaded trace, which has no address that a link could lead back to.
+    /// False for an uploaded trace, which has no URL that links could lead back to.
     pub(super) is_stored: bool,
 }
 
@@ -80,17 +83,18 @@ impl View {
         self.rows.iter().position(|node| outline.ids[self.nodes[*node].span] == id)
     }
 
-    /// The rows of the window.
+    /// Returns the rows of the window, as indices into `nodes`.
     fn window(&self) -> &[usize] {
         &self.rows[self.first..(self.first + ROWS).min(self.rows.len())]
     }
 
-    /// A timestamp's position within the whole trace, in the bars' units.
+    /// Returns a timestamp's position within the whole trace, from 0 to [`WIDTH`].
     pub(super) fn x(&self, at: u64) -> f64 {
         at.saturating_sub(self.start) as f64 / self.nanos as f64 * WIDTH
     }
 
-    /// A timestamp's position within the zoomed range; negative or beyond the width if outside it.
+    /// Returns a timestamp's position within the zoomed range. A time outside the range gives less than 0 or more than
+    /// [`WIDTH`].
     fn x_zoomed(&self, at: u64) -> f64 {
         let (from, to) = self.zoom;
         (at.saturating_sub(self.start) as f64 - from as f64) / (to - from) as f64 * WIDTH
@@ -109,7 +113,7 @@ fn zoomed(text: &str, nanos: u64) -> Option<(u64, u64)> {
     (from < to).then_some((from, to))
 }
 
-/// The window's rows.
+/// Reads the full spans of the window, and renders the waterfall.
 ///
 /// # Errors
 /// If the spans cannot be read.
@@ -134,7 +138,7 @@ pub(super) async fn show(
     })
 }
 
-/// The rows of the window; `details` has their spans in full.
+/// Renders the rows of the window. `details` has the full spans for these rows.
 pub(super) fn rows(request: &RequestContext, outline: &Outline, view: &View, details: &[Span], logs: &Logs) -> Markup {
     let mut whole: HashMap<(SpanId, &str, &str), &Span> = HashMap::new();
     for span in details {
@@ -166,7 +170,7 @@ pub(super) fn rows(request: &RequestContext, outline: &Outline, view: &View, det
 /// What one span's row shows.
 struct Row<'r> {
     node: usize,
-    /// Its parts of the critical path.
+    /// The span's sections of the critical path.
     path: &'r [Section],
     full: Option<&'r Span>,
     lines: Vec<&'r Line>,
@@ -215,7 +219,7 @@ fn row(request: &RequestContext, outline: &Outline, view: &View, logs: &Logs, ro
     }
 }
 
-/// Time labels along the bars; each zooms into the quarter that follows it.
+/// Renders the time labels above the bars. Each label links to a zoom into the quarter that follows.
 fn ruler(request: &RequestContext, view: &View) -> Markup {
     let (from, to) = view.zoom;
     let at = |part: u64| from + (u128::from(to - from) * u128::from(part) / QUARTERS).min(u128::from(u64::MAX)) as u64;
@@ -235,7 +239,8 @@ fn ruler(request: &RequestContext, view: &View) -> Markup {
     }
 }
 
-/// A bar clipped to the visible range: its start and end in the bars' units.
+/// Returns the start and width of a bar, clipped to the zoomed range and at least `least` wide. Returns `None` for a
+/// bar outside the range.
 fn clipped(view: &View, start: u64, end: u64, least: f64) -> Option<(f64, f64)> {
     let from = view.x_zoomed(start);
     let to = view.x_zoomed(end.max(start));
@@ -264,7 +269,7 @@ fn bar(view: &View, span: &Span, path: &[Section], lines: &[&Line]) -> Markup {
     }
 }
 
-/// The URL with a span's collapsed state toggled.
+/// Returns the current URL with a span's collapsed state toggled.
 fn folded(request: &RequestContext, view: &View, id: SpanId) -> String {
     let mut closed: Vec<String> = view.closed.iter().filter(|other| **other != id).map(ToString::to_string).collect();
     if !view.closed.contains(&id) {

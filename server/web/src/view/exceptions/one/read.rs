@@ -7,7 +7,7 @@ use metlog_read::service::OF_MESSAGE;
 use metlog_reports::exceptions::{self, Exception, Source};
 use serde::Deserialize;
 
-/// A version or a host, and its occurrences.
+/// A version or a host, with the number of occurrences there.
 #[derive(Deserialize)]
 pub(super) struct Share {
     pub(super) name: String,
@@ -24,20 +24,20 @@ fn occurrences(request: &RequestContext, exception: &Exception, source: Source) 
     exceptions::occurrences(source, &exception.service, &exception.id, &(request.range.start..request.range.end))
 }
 
-/// The condition for its messages.
+/// Returns the SQL condition for the messages that contain the exception.
 pub(super) fn logs_condition(exception: &Exception) -> String {
     let service = string(&exception.service);
     format!("{OF_MESSAGE} = {service} and severity <= 4 and {}", exceptions::has_id(&exception.id))
 }
 
-/// The payload and the fields of its last occurrence.
+/// Reads the payload and the fields of the exception's last occurrence.
 pub(super) async fn last(request: &RequestContext, exception: &Exception) -> Result<ResultSet, ViewError> {
     let last = exception.last..exception.last + 1;
     let rows = exceptions::occurrences(exception.source(), &exception.service, &exception.id, &last);
     request.query(&format!("select payload, fields from ({rows}) limit 1")).await
 }
 
-/// The most frequent values of `version` or `host`.
+/// Reads the most frequent values of `version` or `host` among the occurrences.
 pub(super) async fn shares(
     request: &RequestContext,
     exception: &Exception,
@@ -49,7 +49,7 @@ pub(super) async fn shares(
     request.query(&format!("{sql} limit {limit}")).await?.parse()
 }
 
-/// The latest traces that have it, and when.
+/// Reads the IDs and times of the latest traces that contain the exception.
 pub(super) async fn traces(
     request: &RequestContext,
     exception: &Exception,
@@ -58,7 +58,8 @@ pub(super) async fn traces(
     let each = [Source::Messages, Source::Spans].map(|source| {
         format!("select timestamp, trace from ({}) where trace != ''", occurrences(request, exception, source))
     });
-    // A trace has it in a message and in several spans, but seldom in more than ten.
+    // Read ten rows for each wanted trace. A trace can have the exception in a message and several spans, but seldom in
+    // more than ten rows.
     let sql = format!("select * from ({}) order by timestamp desc limit {}", each.join(" union all "), 10 * limit);
     let mut listed: Vec<(TraceId, i64)> = Vec::new();
     for row in request.query(&sql).await?.parse::<Traced>()? {

@@ -1,4 +1,4 @@
-//! The queries about a pair of nodes. A `pair` is the condition that [`both`] gives.
+//! The queries about a pair of nodes. Each argument `pair` is the SQL condition that [`both`] returns.
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use metlog_model::sql;
@@ -22,12 +22,12 @@ pub(super) fn both(source: &str, target: &str) -> String {
     format!("((source = {source} and target = {target}) or (source = {target} and target = {source}))")
 }
 
-/// The condition for the rows of a trend, or of one of its lines.
+/// Returns the condition for the rows behind a whole trend chart, or behind one line of the chart.
 pub(super) fn line_condition(pair: &str, line: Option<&str>) -> String {
     line.map_or_else(|| pair.to_owned(), |name| format!("{pair} and {LINE} = {}", sql::string(name)))
 }
 
-/// A `value` for each bucket, `at`, and each line, `what`; and the seconds of a bucket.
+/// Queries `value` for each bucket (`at`) and line (`what`). Also returns the bucket length in seconds.
 pub(super) async fn trend(request: &RequestContext, pair: &str, value: &str) -> Result<(ResultSet, i64), ViewError> {
     let condition = format!("{} and {pair}", request.range.condition("timestamp"));
     let interval =
@@ -66,7 +66,7 @@ pub(super) async fn probes(request: &RequestContext, pair: &str) -> Result<Resul
     request.query(&sql).await
 }
 
-/// The title and the query of each list of what both hosts sent.
+/// Returns the title and SQL of the lists of both hosts' messages and spans.
 pub(super) fn host_lists(request: &RequestContext, source: &str, target: &str) -> [(&'static str, String); 2] {
     let within = request.range.condition("timestamp");
     let hosts = [source, target].map(sql::string).join(", ");

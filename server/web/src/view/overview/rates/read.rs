@@ -1,10 +1,10 @@
-//! Counts the rows of the time range.
+//! Counts the rows in the time range by table, and the messages by type or logger.
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use metlog_model::table::Table;
 use serde::Deserialize;
 
-/// The messages of a bucket that have one value.
+/// The number of messages in one bucket (`at`) with one value of a column (`what`).
 #[derive(Deserialize)]
 pub(super) struct Bucket {
     pub(super) what: String,
@@ -12,7 +12,7 @@ pub(super) struct Bucket {
     pub(super) messages: f64,
 }
 
-/// The rows of a table.
+/// The number of rows in one table, and the time of the newest row.
 #[derive(Deserialize)]
 pub(super) struct Total {
     pub(super) what: String,
@@ -21,7 +21,7 @@ pub(super) struct Total {
 }
 
 impl Total {
-    /// The query for the table's newest rows.
+    /// Returns the query for the table's newest rows.
     pub(super) fn newest_sql(&self) -> String {
         let time = Table::from_name(&self.what).map_or("timestamp", |table| table.definition().time);
         format!("select * from {} order by {time} desc limit 100", self.what)
@@ -37,7 +37,7 @@ pub(super) async fn by_column(request: &RequestContext, column: &str, bucket: i6
     request.query(&sql).await?.parse()
 }
 
-/// The largest first.
+/// Counts the rows of each table that the user may see, largest first.
 pub(super) async fn by_table(request: &RequestContext) -> Result<Vec<Total>, ViewError> {
     let counted = |table: &Table| {
         let definition = table.definition();

@@ -8,8 +8,8 @@ const LISTED_MAX: usize = 15;
 const BYTES: &str = "octet_length(payload) + coalesce(octet_length(array_to_string(map_keys(fields), '')) \
     + octet_length(array_to_string(map_values(fields), '')), 0)";
 
-/// A row for each of the largest groups by the columns `keys`: those columns, its messages `n`, its `bytes`, and the
-/// `total` bytes of all groups.
+/// Queries the largest groups by the columns `keys`. Each row has these columns, the number of messages `n`, the
+/// group's `bytes`, and the `total` bytes of all groups.
 pub(super) async fn largest(request: &RequestContext, keys: &str) -> Result<ResultSet, ViewError> {
     let sql = format!(
         "select *, sum(bytes) over () as total from ( \

@@ -8,25 +8,26 @@ use serde::Deserialize;
 
 /// Maximum rows per table.
 pub(super) const ROWS_MAX: usize = 50;
-/// Distinguishes series with the same name.
+/// The SQL for a string that distinguishes series with the same name.
 const TAGS: &str = "concat(array_to_string(map_keys(tags), ','), '=', array_to_string(map_values(tags), ','))";
 
-/// A row of any of these queries.
+/// A result row of any query in this file.
 #[derive(Deserialize)]
 pub(super) struct Counted {
     #[serde(alias = "tag", alias = "label")]
     pub(super) name: String,
     pub(super) now: u64,
     pub(super) before: u64,
-    /// Only a name of `metrics` has one.
+    /// The metric's kind. Only the query for names in `metrics` has this column.
     #[serde(default)]
     pub(super) kind: String,
-    /// The names that have a tag, or the series that have a label.
+    /// The number of names that have the tag, or of series that have the label.
     #[serde(default)]
     pub(super) used_in: u64,
 }
 
-/// The range, and the equally long period before it.
+/// Returns the condition that covers the range and an equally long period before, and the SQL for the time between the
+/// two.
 fn both(request: &RequestContext) -> (String, String) {
     let start = request.range.start;
     let end = request.range.end;
@@ -54,7 +55,7 @@ pub(super) async fn tags(request: &RequestContext) -> Result<ResultSet, ViewErro
     request.query(&sql).await
 }
 
-/// Each series of `samples` once for the range and once for the period before it, as far as it occurs there.
+/// Returns a subquery with a row for each series of `samples` and each of the two periods in which the series occurs.
 fn sample_series(request: &RequestContext) -> String {
     let start = request.range.start;
     let end = request.range.end;

@@ -1,12 +1,12 @@
-//! The SQL that links to a service's calls lead to.
+//! The SQL behind the links on the card of a service's dependencies.
 use metlog_model::sql::string;
 
-/// What narrows a condition on spans to those of a service, or to its failed ones.
+/// Returns the `and …` clause that narrows a condition to a service's spans, or to the failed ones.
 pub(super) fn from_service(name: &str, are_failed: bool) -> String {
     format!("and service = {}{}", string(name), if are_failed { " and status = 'error'" } else { "" })
 }
 
-/// The spans that count as calls from one service to another, or only those that failed.
+/// Returns the query for the spans that count as calls from one service to another, optionally only the failed calls.
 pub(super) fn calls(caller: &str, callee: &str, are_failed: bool) -> String {
     let more = if are_failed { " and callee.status = 'error'" } else { "" };
     format!(

@@ -12,7 +12,7 @@ pub(super) const GROUPS_MAX: usize = 10;
 /// Maximum length of a group's example.
 const EXAMPLE_CHARS_MAX: usize = 300;
 
-/// Errors that are alike.
+/// A group of errors with the same exception and detail.
 #[derive(Deserialize)]
 pub(super) struct Group {
     pub(super) exception: String,
@@ -40,7 +40,7 @@ pub(super) async fn in_messages(service: &Service) -> Result<Vec<Group>, ViewErr
     largest(service, rows).await
 }
 
-/// The condition for the service's failed spans.
+/// Returns the SQL condition for the service's failed spans.
 pub(super) fn failed_spans(service: &Service) -> Result<String, ViewError> {
     Ok(filter(Table::Spans, &service.rows("status=error"))?.to_sql())
 }
@@ -56,7 +56,7 @@ pub(super) async fn in_spans(service: &Service, failed: &str) -> Result<Vec<Grou
     largest(service, rows).await
 }
 
-/// The query for a group's spans. Filters cannot look into a span's events.
+/// Returns the query for a group's spans. The link needs SQL, because filters cannot look into a span's events.
 pub(super) fn spans_sql(failed: &str, group: &Group) -> String {
     format!(
         "select timestamp, trace_id, status_message, duration_nanos / 1e6 as duration_ms\nfrom spans\n\
@@ -67,7 +67,8 @@ pub(super) fn spans_sql(failed: &str, group: &Group) -> String {
     )
 }
 
-/// The largest groups of `rows`, which have the columns `exception`, `detail`, `timestamp` and `example`.
+/// Queries the largest groups. `rows` takes a condition on time, and returns SQL with the columns `exception`,
+/// `detail`, `timestamp` and `example`.
 async fn largest(service: &Service, rows: impl Fn(&str) -> String) -> Result<Vec<Group>, ViewError> {
     let periods = over(&service.periods, |time| {
         format!(

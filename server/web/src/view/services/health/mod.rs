@@ -1,5 +1,5 @@
-//! Shows what [`metlog_incidents`] finds: a `sentence` for each incident, their `page`, and a `table` with a row for
-//! each service and dependency.
+//! Shows the findings of [`metlog_incidents`]. `sentence` describes each incident, `page` is the Incidents page, and
+//! `table` has a row for each service and dependency.
 pub(super) mod page;
 mod sentence;
 mod table;
@@ -17,7 +17,7 @@ use metlog_incidents::{Incident, PAGE, Report};
 use metlog_reports::number::counted;
 use std::sync::Arc;
 
-/// Maximum incidents described: in all, and of those that are over.
+/// The most incidents that are described in total, and the most that have already ended.
 const INCIDENTS_MAX: usize = 8;
 const RECOVERED_MAX: usize = 3;
 
@@ -26,7 +26,7 @@ async fn report(request: RequestContext) -> Result<Arc<Report>, ViewError> {
     Ok(Arc::new(reader.report(&request.range, request.now).await?))
 }
 
-/// The sentences of some incidents. So many `more` are left out.
+/// Renders a sentence for each incident. `more` is the number of incidents that are left out.
 fn list(request: &RequestContext, report: &Report, incidents: &[&Incident], more: usize) -> Markup {
     html! { @if !incidents.is_empty() {
         section #incidents aria-label="Incidents" {
@@ -39,10 +39,10 @@ fn list(request: &RequestContext, report: &Report, incidents: &[&Incident], more
     } }
 }
 
-/// A report, and why it is partial.
+/// A health report, and the reason if the report is partial.
 type ReportOutcome = (Result<Arc<Report>, ViewError>, Option<String>);
 
-/// The queries that the overview's parts share. They run once, when a part first needs them.
+/// The health report that the overview's parts share. The queries run once, when a part first needs the report.
 #[derive(Clone)]
 pub(in crate::view) struct Health {
     request: RequestContext,
@@ -60,7 +60,7 @@ impl Health {
         report
     }
 
-    /// True if all services could be judged, and none has an incident now.
+    /// Returns true if all services could be judged, and no incident is ongoing.
     pub(in crate::view) async fn is_well(&self) -> bool {
         let is_over = |report: Arc<Report>| report.incidents.iter().all(|incident| incident.until.is_some());
         self.report()
@@ -68,12 +68,12 @@ impl Health {
             .is_ok_and(|report| !report.system.is_partial && report.histogram_error.is_none() && is_over(report))
     }
 
-    /// A sentence for each incident. If the services cannot be judged, their card says why.
+    /// Renders a sentence for each incident. Renders nothing after an error, which the card of services shows.
     pub(in crate::view) async fn incidents(self) -> Markup {
         self.sentences(|_| true).await
     }
 
-    /// The same for the incidents that a service has a part in.
+    /// Like `incidents`, for the incidents that involve one service.
     pub(super) async fn incidents_of(self, service: String) -> Markup {
         self.sentences(|incident| incident.members.iter().any(|member| member.name == service)).await
     }
@@ -100,7 +100,7 @@ impl Health {
         })
     }
 
-    /// The card, which is left out if there are none.
+    /// Renders the card of dependencies, or nothing if there are none.
     pub(in crate::view) async fn dependencies(self) -> Markup {
         let Ok(report) = self.report().await else { return html! {} };
         html! { @if report.system.peers.iter().any(|peer| peer.is_dependency()) {

@@ -1,4 +1,4 @@
-//! The page of incidents: for each, its sentence, its timeline, and where the time went.
+//! The Incidents page, which shows each incident's sentence, timeline, and where slow requests lost time.
 use super::sentence::{badge, class, clock};
 use super::{Health, list};
 use crate::part::bars::{Bar, bars};
@@ -14,7 +14,7 @@ use metlog_incidents::{Incident, Loss};
 use metlog_reports::number::with_unit;
 use metlog_reports::range::Micros;
 
-/// The width of a moment on a timeline, in per cent.
+/// The width of an instant's mark on a timeline, in per cent.
 const MARK_WIDTH: f64 = 0.6;
 
 pub(in crate::view) async fn show(request: RequestContext) -> Page {
@@ -32,7 +32,7 @@ pub(in crate::view) async fn show(request: RequestContext) -> Page {
     page
 }
 
-/// The form for a new alert, filled in.
+/// Returns the URL of the alert form, filled in for incidents.
 fn alert_link(request: &RequestContext) -> String {
     let report =
         [("title", "Incidents"), ("query.kind", "incidents"), ("from", "-5m"), ("to", ""), ("chart.type", "none")];
@@ -61,7 +61,7 @@ async fn content(request: RequestContext) -> Result<Markup, ViewError> {
     })
 }
 
-/// When each member was in trouble, as a bar across some time, between the deploy and the rollback.
+/// Renders a bar over `time` for each affected service or dependency. The deploy comes first, and the rollback last.
 fn timeline(incident: &Incident, time: std::ops::Range<Micros>) -> Markup {
     let percent =
         |at: Micros| (100.0 * (at - time.start) as f64 / (time.end - time.start).max(1) as f64).clamp(0.0, 100.0);

@@ -1,4 +1,4 @@
-//! Incidents as a list of sentences, in which each claim links to the rows that show it.
+//! Renders an incident as a sentence, in which each claim links to the rows that support the claim.
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
@@ -7,7 +7,7 @@ use metlog_model::time::minute_of;
 use metlog_reports::number::{iso, readable};
 use metlog_reports::range::Micros;
 
-/// A time of day, without its seconds.
+/// Renders a time of day as hours and minutes.
 pub(super) fn clock(at: Micros) -> Markup {
     let at = minute_of(at);
     let whole = readable(at);
@@ -15,12 +15,12 @@ pub(super) fn clock(at: Micros) -> Markup {
     html! { time datetime=(iso(at)) { (of_day) } }
 }
 
-/// The class that gives a symptom its colour.
+/// Returns the CSS class for a symptom's colour.
 pub(super) fn class(symptom: Symptom) -> &'static str {
     if symptom.is_outage() { "bad" } else { "warn" }
 }
 
-/// The badge of a symptom, or of recovery.
+/// Renders the badge of a symptom, or "recovered" for `None`.
 pub(super) fn badge(symptom: Option<Symptom>) -> Markup {
     html! { span class={ "badge " (symptom.map_or("good", class)) } { (symptom.map_or("recovered", Symptom::name)) } }
 }

@@ -1,4 +1,5 @@
-//! A row for each service and dependency, the worst first: its state, and its last minutes beside its usual level.
+//! The overview's tables of services and dependencies, worst first. Each row has the state, and the numbers of the last
+//! minutes beside the usual level.
 use super::super::list_table::{CHARTED, course, show, unknown};
 use super::super::service::{ERRORS, Service};
 use super::sentence::{badge, clock};
@@ -14,27 +15,27 @@ use metlog_reports::number::counted;
 use metlog_reports::range::{Micros, Range};
 use std::cmp::Reverse;
 
-/// Maximum rows listed, and the same if they have symptoms.
+/// The usual number of rows, and the limit when more rows than that have symptoms.
 const ROWS_MAX: usize = 10;
 const TROUBLED_MAX: usize = 50;
-/// The numbers are of the current minute and of this much before it.
+/// The recent numbers cover the current minute and this much time before.
 const RECENT: Micros = 4 * MINUTE;
-/// A small chart shows the time range, but at least this much, in at most so many points.
+/// A sparkline covers the time range but at least `CHARTED_MIN`, in at most `POINTS_MAX` points.
 const CHARTED_MIN: Micros = 15 * MINUTE;
 const POINTS_MAX: i64 = 60;
 
-/// A number, from some figures and the seconds that they cover.
+/// Computes a cell's number from some figures and the seconds that the figures cover.
 type Value = fn(&Figures, f64) -> Option<f64>;
 
-/// A service or a dependency.
+/// The table row of a service or a dependency.
 struct Line<'l> {
     request: &'l RequestContext,
     report: &'l Report,
     node: &'l Node,
     episodes: &'l [Episode],
-    /// Its requests, or the calls to it.
+    /// The figures for each minute: a service's requests, or the calls to a dependency.
     minutes: Minutes,
-    /// The last minutes, and all before them.
+    /// The recent minutes, and all the time before.
     periods: Periods<Range>,
     recent: Figures,
 }
@@ -44,7 +45,8 @@ impl<'l> Line<'l> {
         let system = &report.system;
         let minutes = system.requests(node);
         let end = system.observed.end;
-        // They must not be averaged with what came before a change, nor be empty only because it is quiet.
+        // Start the recent period no earlier than the last change of state, so that the numbers do not mix both states.
+        // For a quiet service, reach back to the last minute with requests.
         let changed = |episode: &Episode| match episode.until {
             None if episode.symptom == Symptom::Silent => minute_of(episode.since) + MINUTE,
             until => minute_of(until.unwrap_or(episode.since)),
@@ -58,7 +60,7 @@ impl<'l> Line<'l> {
         Line { request, report, node, episodes, minutes, periods, recent }
     }
 
-    /// Its symptoms now, the worst first.
+    /// Returns the ongoing episodes, one for each symptom, worst first.
     fn lasting(&self) -> Vec<&Episode> {
         let mut lasting = Vec::from_iter(self.episodes.iter().filter(|episode| episode.until.is_none()));
         lasting.sort_by_key(|episode| (episode.symptom, episode.since));
@@ -66,12 +68,12 @@ impl<'l> Line<'l> {
         lasting
     }
 
-    /// When its last episode in the time range ended.
+    /// Returns when the last episode in the time range ended.
     fn recovered(&self) -> Option<Micros> {
         self.episodes.iter().filter_map(|episode| episode.until).filter(|at| *at >= self.request.range.start).max()
     }
 
-    /// Its place: by its worst symptom, then its error rate, then its traffic.
+    /// Returns the sort key: the worst symptom, then recent recovery, the error rate and the traffic.
     fn rank(&self) -> impl Ord + use<> {
         let worst = self.lasting().first().map(|episode| episode.symptom);
         let errors = worst.and(self.recent.error_percent()).unwrap_or_default() as u64;
@@ -91,7 +93,7 @@ impl<'l> Line<'l> {
         }
     }
 
-    /// The figures of the earlier minutes in which nothing was wrong, and the seconds that they cover.
+    /// Returns the sum over the earlier minutes in which nothing was wrong, and the seconds that these minutes cover.
     fn usual(&self, minutes: &Minutes) -> (Figures, f64) {
         let is_in = |episode: &Episode, at: Micros| (minute_of(episode.time().start)..episode.time().end).contains(&at);
         let earlier = (self.periods[1].start..self.periods[1].end).step_by(MINUTE as usize);
@@ -103,7 +105,7 @@ impl<'l> Line<'l> {
         (self.periods[0].end - self.periods[0].start) as f64 / 1e6
     }
 
-    /// The figures for each point of a small chart, and the seconds that they cover.
+    /// Returns the figures for each point of a sparkline, with the seconds that the point covers.
     fn points(&self) -> Vec<(Figures, f64)> {
         let end = self.periods[0].end;
         let start = minute_of(self.request.range.start.min(end - CHARTED_MIN)).max(self.report.system.read_from);
@@ -115,8 +117,8 @@ impl<'l> Line<'l> {
         (start..end).step_by(step as usize).map(point).collect()
     }
 
-    /// The cells for the error rate, p95 and the rate. `links` gives the URLs of failed, slowest and all requests; a
-    /// number without any is not known.
+    /// Renders the cells for the error rate, p95 and the rate. `links` has the URLs of the failed, the slowest and all
+    /// requests. A number whose links are `None` is shown as unknown.
     fn cells(&self, links: [Option<Periods<String>>; 3]) -> Markup {
         let (usual, seconds) = self.usual(&self.minutes);
         let points = self.points();
@@ -128,7 +130,7 @@ impl<'l> Line<'l> {
         html! { @for ((name, (unit, value)), links) in CHARTED.into_iter().zip(values).zip(links) {
             @match links.filter(|_| !self.minutes.is_empty()) {
                 Some(links) => {
-                    // The rate of a minute that has just begun would be wild.
+                    // Skip the rate of a minute that has just begun, which would be erratic.
                     @let shown = points.iter().filter(|(_, seconds)| unit != Unit::PerSecond || *seconds >= 45.0);
                     @let line = shown.map(|(figures, seconds)| value(figures, *seconds).unwrap_or(f64::NAN));
                     (course(name, &Vec::from_iter(line)))
@@ -176,7 +178,8 @@ impl<'l> Line<'l> {
     }
 }
 
-/// `headings` are of the first column, the rate and the last column. Rows that are left out are at `rest`.
+/// Renders the table of services or of dependencies. `headings` are for the first column, the rate and the last column.
+/// `rest` is the path of the page that has the omitted rows.
 fn table(request: &RequestContext, report: &Report, are_services: bool, headings: [&str; 3], rest: &str) -> Markup {
     let nodes = report.episodes.iter().filter(|(node, _)| matches!(node, Node::Service(_)) == are_services);
     let mut lines = Vec::from_iter(nodes.map(|(node, episodes)| Line::new(request, report, node, episodes)));

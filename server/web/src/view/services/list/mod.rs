@@ -1,4 +1,4 @@
-//! All services that sent something in the time range or the period before, busiest first.
+//! The list of all services that sent something in the time range or the previous period, busiest first.
 mod read;
 
 use super::list_table as table;
@@ -13,9 +13,9 @@ use maud::{Markup, html};
 use read::Courses;
 use std::collections::BTreeMap;
 
-/// So many of the busiest services are listed, and up to as many others that have errors.
+/// The number of busiest services that are listed. Up to as many quieter services are added if they have errors.
 const SERVICES_MAX: usize = 200;
-/// The headings after those of the charted numbers.
+/// The headings of the columns that follow the numbers with sparklines.
 const HEADINGS: [&str; 4] = ["error messages", "messages", "requests", "requests from"];
 
 pub(super) fn page(request: RequestContext) -> Page {
@@ -38,7 +38,7 @@ pub(super) fn page(request: RequestContext) -> Page {
     page
 }
 
-/// A service's requests and messages in the time range itself.
+/// Returns the totals of a service's requests and messages in the time range, without the previous period.
 fn present(summary: &Summary) -> impl Iterator<Item = Totals> {
     summary.requests.iter().map(|requests| requests.totals).chain(summary.messages).map(|totals| totals[0])
 }

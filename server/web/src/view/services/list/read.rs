@@ -1,4 +1,4 @@
-//! Finds all services, and the totals of each.
+//! Finds all services from their messages, spans and metrics, and reads the totals of each.
 use crate::part::durations;
 use crate::part::measure::periods;
 use crate::query::periods::over;
@@ -18,10 +18,11 @@ use metlog_reports::window;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
-/// What the clients' middlewares call their series. These add up the requests of all services.
+/// The name prefixes that the clients' middlewares use. All services share these series, so the prefixes are not
+/// services.
 const SHARED_PREFIXES: [&str; 3] = ["http.request", "http.response", "http.grpc"];
 
-/// The series of one name that belong to a service.
+/// A result row: the series of one name and kind that belong to the service `owner`.
 #[derive(Deserialize)]
 struct Owned {
     name: String,
@@ -29,11 +30,11 @@ struct Owned {
     owner: String,
     /// True if a tag names the owner.
     is_tagged: bool,
-    /// True if one of them has no tag that names any.
+    /// True if some of the series have no tag that names a service.
     has_untagged: bool,
 }
 
-/// For each service with request spans, its error rate, p95 and rate in each bucket of the time range.
+/// For each service with request spans, the error rate, p95 and request rate in each bucket of the time range.
 pub(super) type Courses = BTreeMap<String, [Vec<f64>; 3]>;
 
 /// A service's request spans in one bucket.
@@ -51,13 +52,13 @@ async fn courses(request: &RequestContext) -> Result<Courses, ViewError> {
     let condition = format!("{} and ({})", range.condition("timestamp"), filter(Table::Spans, REQUESTS)?.to_sql());
     let bucket = trends::bucket(request, "timestamp");
     let totals = durations::of_spans(&[("service", "service_name"), (&bucket, "at")], &condition);
-    // The other percentiles are then not computed.
+    // Selecting only p95 lets the engine skip the other percentiles.
     let sql = format!("select service_name, at, n, errors, p95 from ({totals})");
     let points: Vec<Point> = request.query(&sql).await?.parse()?;
     let seconds = trends::bucket_seconds(request);
     let calendar = request.calendar();
     let mut starts = request.bucket_starts(seconds);
-    // A bucket that the range cuts would look like a fall of the rate.
+    // Drop incomplete buckets, which would look like a fall in the rate.
     starts.retain(|start| *start >= range.start && calendar.end(seconds, *start) <= range.end.min(request.now));
     let blank = || [f64::NAN, f64::NAN, 0.0].map(|missing| vec![missing; starts.len()]);
     let mut courses = Courses::new();
@@ -104,12 +105,13 @@ pub(super) async fn summaries(request: &RequestContext) -> Result<(BTreeMap<Stri
         }
     }
     add_series(&mut services, &series)?;
-    // A visible series may also be tagged with somebody else's service.
+    // A series that the user may read can also be tagged with a service that the user may not.
     services.retain(|name, summary| request.rights.sees_logger(name) || summary.messages.is_some());
     Ok((services, courses))
 }
 
-/// Each series counts once for each of its services, the `owner`.
+/// Returns the SQL for the totals of each metric by `owner`. A series that belongs to several services counts once for
+/// each.
 fn series_sql(periods: &[Range]) -> String {
     let tags = OWNER_TAGS.map(|tag| format!("coalesce(tags['{tag}'], '')")).join(", ");
     let parts = window::over(periods, |time| {
@@ -127,10 +129,11 @@ fn series_sql(periods: &[Range]) -> String {
     )
 }
 
-/// Adds the services that only series name, and a timer to each service that has no better source.
+/// Adds the services that are known only from metrics, and takes requests from a timer for each service without a
+/// better source.
 fn add_series(services: &mut BTreeMap<String, Summary>, series: &ResultSet) -> Result<(), ViewError> {
     let mut rows = Vec::from_iter(series.parse::<Owned>()?.into_iter().zip(series.parse::<Group>()?));
-    // The listener writes these, not a service.
+    // The loss counters are written by the listener, so they do not show that a service exists.
     rows.retain(|(Owned { name, owner, .. }, _)| !LOSS_COUNTERS.contains(&name.as_str()) && !owner.is_empty());
     for (Owned { name, owner, is_tagged, .. }, _) in &rows {
         let is_only_prefix = !is_tagged
@@ -140,7 +143,7 @@ fn add_series(services: &mut BTreeMap<String, Summary>, series: &ResultSet) -> R
             services.entry(owner.clone()).or_default();
         }
     }
-    // The first part of a name is a service only if the series has no other.
+    // List the first part of a name as a service only if the series belongs to no known service.
     let unowned = rows.iter().filter(|(Owned { name, has_untagged, .. }, _)| {
         let is_known = |owner: &str| services.contains_key(owner) || SHARED_PREFIXES.contains(&owner);
         *has_untagged && !rules().of_series(name, []).any(is_known)

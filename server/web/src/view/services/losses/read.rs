@@ -1,10 +1,10 @@
-//! Reads what the running listeners know of a service's senders.
+//! Reads the running listeners' counters for a service's senders.
 use crate::query::ViewError;
 use crate::view::services::service::Service;
 use metlog_model::sql::string;
 use serde::Deserialize;
 
-/// Since each sender started.
+/// The number of a service's senders, and their datagrams since each sender started.
 #[derive(Default, Deserialize)]
 pub(super) struct Datagrams {
     pub(super) senders: u64,

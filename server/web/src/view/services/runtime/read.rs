@@ -1,4 +1,4 @@
-//! Finds which standard metrics a service and its hosts have.
+//! Finds which standard metrics a service and the service's hosts have sent.
 use super::standards::{STANDARDS, Standard};
 use crate::part::style::promql_label;
 use crate::query::ViewError;
@@ -9,15 +9,16 @@ use metlog_reports::chart::{Keys, scraped_among};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
-/// The labels by which series name their host: an exporter's address, the listener that scrapes it, or OTLP's resource.
+/// The labels that can name a series' host: an exporter's address, the scraping listener, or the host in OTLP's
+/// resource.
 const HOST_LABELS: [&str; 3] = ["instance", "scraped_by", "host_name"];
 /// The most hosts whose charts are shown.
 const HOSTS_MAX: usize = 20;
-/// These keep a host's pattern, and the search for all hosts, within the limits of a filter.
+/// These limits keep one host's pattern, and the search for all hosts, within the size limits of a filter.
 const HOST_CHARACTERS_MAX: usize = 190;
 const HOST_SEARCH_BYTES_MAX: usize = 3_900;
 
-/// A standard metric that was sent, and the description of its chart.
+/// A standard metric that was sent, with the keys that describe the metric's chart.
 pub(super) struct Found {
     pub(super) standard: &'static Standard,
     pub(super) keys: Keys,
@@ -29,7 +30,7 @@ struct Sample {
 }
 
 pub(super) async fn all(service: &Service) -> Result<Vec<Found>, ViewError> {
-    // OTLP's `job` has the service's namespace before its name.
+    // OTLP's `job` label has the service's namespace before the name.
     let own = term("service", "~", &format!("(^|/){}$", regex::escape(&service.name).replace('"', "\\x22")));
     let mut found = among(service, &Vec::from_iter(&STANDARDS), &own, "instance").await?;
     let of_hosts = Vec::from_iter(STANDARDS.iter().filter(|standard| standard.is_of_host));
@@ -43,11 +44,12 @@ pub(super) async fn all(service: &Service) -> Result<Vec<Found>, ViewError> {
     Ok(found)
 }
 
-/// The search for the series whose label names one of these hosts, or of as many as a search has room for.
+/// Returns a search for the series whose `label` names one of `hosts`. Hosts that do not fit into the search are left
+/// out.
 fn host_search(label: &str, hosts: &[String]) -> String {
     let mut search = String::new();
     for host in hosts {
-        // A listener's name has `_` in place of the other signs in its host's.
+        // A listener's name is the host's name with `_` in place of punctuation, so accept any separator.
         let name = host.replace(|c: char| !c.is_ascii_alphanumeric(), "[-._]");
         let one = term(&format!("tags.{label}"), "~", &format!("^{name}(:[0-9]+)?$"));
         if search.len() + one.len() <= HOST_SEARCH_BYTES_MAX {
@@ -57,7 +59,7 @@ fn host_search(label: &str, hosts: &[String]) -> String {
     format!("({search})")
 }
 
-/// The hosts that the service's messages and spans come from.
+/// Returns the hosts that the service's messages and spans come from.
 async fn hosts(service: &Service) -> Result<Vec<String>, ViewError> {
     let time = service.request.range.condition("timestamp");
     let of = |table: Table, host: &str| {
@@ -73,7 +75,7 @@ async fn hosts(service: &Service) -> Result<Vec<String>, ViewError> {
     Ok(service.request.query(&sql).await?.texts())
 }
 
-/// Those of some standards that have series matching a search. The label `by` tells their senders apart.
+/// Returns the standards that have series matching `search`. Each chart has a line for each value of the label `by`.
 async fn among(
     service: &Service,
     standards: &[&'static Standard],
@@ -82,7 +84,7 @@ async fn among(
 ) -> Result<Vec<Found>, ViewError> {
     let request = &service.request;
     let names = Vec::from_iter(standards.iter().flat_map(|standard| standard.metrics()).map(|(name, _)| name));
-    // A service that has stopped has them only earlier in the range.
+    // Search the whole range, because a service that has stopped has samples only earlier in the range.
     let samples: Vec<Sample> = request.run(&scraped_among(&names, search)?.over(&request.range)).await?.parse()?;
     let sent = BTreeSet::from_iter(samples.iter().filter_map(|sample| promql_label(&sample.series, "__name__")));
     let found = |standard: &'static Standard| Some(Found { standard, keys: standard.describe(&sent, search, by)? });

@@ -1,19 +1,20 @@
-//! The standard metrics of runtimes and hosts, under the names that OpenTelemetry's and Prometheus's libraries give
-//! them.
+//! The standard metrics of runtimes and hosts, under the names that OpenTelemetry's and Prometheus's libraries use.
 use metlog_reports::chart::Keys;
 use std::collections::BTreeSet;
 
-/// A chart with a line for each instance.
+/// A standard metric, which is charted with a line for each instance.
 pub(super) struct Standard {
     pub(super) title: &'static str,
     pub(super) unit: &'static str,
-    /// What is computed from an instance's series.
+    /// The statistic that combines an instance's series.
     statistic: &'static str,
-    /// Its names, the preferred one first. Each may be followed by a space and a search for its series.
+    /// The alternative names of the metric, preferred first. A name may be followed by a space and a search that
+    /// selects series.
     metrics: &'static [&'static str],
-    /// True if it describes the host rather than the process.
+    /// True if the metric describes the host rather than the process.
     pub(super) is_of_host: bool,
-    /// The multiple of its usual value at which an alert is suggested. Below 1, it is low values that are bad.
+    /// The multiple of the usual value that is suggested as an alert's threshold. A factor below 1 means that low
+    /// values are bad.
     pub(super) trouble: f64,
 }
 
@@ -101,7 +102,7 @@ pub(super) static STANDARDS: [Standard; 17] = [
             "node_cpu_seconds_total tags.mode!=idle",
         ],
     ),
-    // Twice the usual amount may be more than the host has.
+    // Use a smaller factor, because twice the usual amount may be more than the host has.
     Standard {
         trouble: 1.25,
         ..host_standard(
@@ -119,12 +120,13 @@ pub(super) static STANDARDS: [Standard; 17] = [
 ];
 
 impl Standard {
-    /// Each of its names, and the search for that metric's series.
+    /// Returns each alternative name, with the search for that metric's series.
     pub(super) fn metrics(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         self.metrics.iter().map(|&metric| metric.split_once(' ').unwrap_or((metric, "")))
     }
 
-    /// Its chart of the series that match a search, by a label, if one of its names is among those `sent`.
+    /// Describes the chart of the series that match `search`, grouped by the label `by`. Returns `None` if none of the
+    /// metric's names is in `sent`.
     pub(super) fn describe(&self, sent: &BTreeSet<String>, search: &str, by: &str) -> Option<Keys> {
         let (name, more) = self.metrics().find(|(name, _)| sent.contains(*name))?;
         let kind = if self.statistic == RATE { "counter" } else { "gauge" };

@@ -1,4 +1,4 @@
-//! Counts a service's users, and finds the field that names them.
+//! Counts a service's users, and finds the field that identifies a user.
 use crate::query::ViewError;
 use crate::view::services::service::{Service, filter};
 use metlog_model::sql::string;
@@ -10,10 +10,10 @@ use serde::Deserialize;
 /// Fields that identify a user, the likeliest first.
 pub(super) const FIELDS: [&str; 8] =
     ["user", "user_id", "userid", "userId", "user.id", "enduser.id", "uid", "username"];
-/// How many of the newest messages are searched for one of them.
+/// How many of the newest messages are searched for one of these fields.
 const SAMPLE: usize = 1_000;
 
-/// The users of a day, and their messages.
+/// The number of distinct users on one day, and of their messages.
 #[derive(Deserialize)]
 pub(super) struct Day {
     pub(super) day: Micros,
@@ -21,7 +21,7 @@ pub(super) struct Day {
     pub(super) messages: f64,
 }
 
-/// The table and its `where`.
+/// Returns `messages where …` for the service's messages in a range.
 fn messages(service: &Service, range: &Range) -> Result<String, ViewError> {
     let own = filter(Table::Messages, &service.rows(""))?.to_sql();
     Ok(format!("messages where {} and {own}", range.condition("timestamp")))
@@ -38,8 +38,8 @@ pub(super) async fn by_day(service: &Service, range: &Range, field: &str) -> Res
     service.request.query(&sql).await?.parse()
 }
 
-/// The first of [`FIELDS`] in the newest messages. Looking up all of them in every message would take several times as
-/// long.
+/// Returns the first of [`FIELDS`] that occurs in the newest messages. Looking up all candidates in every message would
+/// take several times as long.
 pub(super) async fn user_field(service: &Service, range: &Range) -> Result<Option<&'static str>, ViewError> {
     let newest = format!("select fields from {} order by timestamp desc limit {SAMPLE}", messages(service, range)?);
     let sql = format!("select distinct unnest(map_keys(fields)) as name from ({newest})");

@@ -7,7 +7,8 @@ use serde::Deserialize;
 
 const SPANS: usize = 100;
 
-/// How far back to look, by arrival time; spans may have started much earlier.
+/// How far back to look by arrival time. Spans may have started much earlier, so start times get the longer limit
+/// below.
 const BACK_MICROS: i64 = 600_000_000;
 const BEGUN_MICROS: i64 = 86_400_000_000;
 

@@ -7,7 +7,7 @@ use serde::Deserialize;
 /// Maximum rows listed.
 const ROWS_MAX: usize = 300;
 
-/// The span kinds that count as served, unless the URL selects all.
+/// The condition for spans that serve a request, which are the only ones counted unless the URL selects all kinds.
 const SERVED: &str = "kind in ('server', 'consumer')";
 
 /// The title, value and unit of each [`trend`].
@@ -26,7 +26,7 @@ pub(super) struct Totals {
     pub(super) p50: Option<f64>,
     pub(super) p95: Option<f64>,
     pub(super) p99: Option<f64>,
-    /// The stored spans that report their sampling probability.
+    /// The number of stored spans that report a sampling probability.
     pub(super) sampled: u64,
     pub(super) stored: u64,
 }
@@ -35,7 +35,7 @@ pub(super) fn is_scaled(request: &RequestContext) -> bool {
     request.get("scaled") == Some("on")
 }
 
-/// The SQL for the calls and the errors in a row of [`durations::of_spans`].
+/// Returns the SQL for the calls and the errors in a row of [`durations::of_spans`], scaled if the URL asks for that.
 fn counts(request: &RequestContext) -> [&'static str; 2] {
     if is_scaled(request) { ["n", "coalesce(errors, 0.0)"] } else { ["stored", "stored_errors"] }
 }
@@ -51,14 +51,14 @@ fn condition(request: &RequestContext) -> String {
     conditions.join(" and ")
 }
 
-/// The names of the services, the busiest first.
+/// Returns the names of the services, busiest first.
 pub(super) async fn services(request: &RequestContext) -> Result<Vec<String>, ViewError> {
     let condition = condition(request);
     let sql = format!("select service from spans where {condition} group by 1 order by count(*) desc limit {ROWS_MAX}");
     Ok(request.query(&sql).await?.texts())
 }
 
-/// By operation, the busiest first.
+/// Queries the totals of each operation, busiest first.
 pub(super) async fn totals(request: &RequestContext) -> Result<ResultSet, ViewError> {
     let [calls, errors] = counts(request);
     let totals = durations::of_spans(&[("name", "what")], &condition(request));
@@ -69,7 +69,7 @@ pub(super) async fn totals(request: &RequestContext) -> Result<ResultSet, ViewEr
     request.query(&sql).await
 }
 
-/// A `value` for each bucket, `at`, and each of a column's busiest values, `what`.
+/// Queries `value` for each bucket (`at`) and each of the eight busiest values of `column` (`what`).
 pub(super) async fn trend(
     request: &RequestContext,
     column: &str,

@@ -5,7 +5,7 @@ use metlog_engine::trace::SpanId;
 use metlog_engine::trace::find::Outline;
 use std::collections::HashMap;
 
-/// Each span's value for an attribute, from the span or its resource.
+/// Returns each span's value of an attribute, taken from the span or else from the span's resource.
 pub(super) async fn attribute(
     request: &RequestContext,
     outline: &Outline,
