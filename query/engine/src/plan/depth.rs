@@ -1,5 +1,8 @@
-//! Query depth limits. The parser, planner and evaluation all recurse on threads with small stacks, and a stack
-//! overflow kills the process, so depth is checked before anything recurses.
+//! Limits the depth of a query's text and plan.
+//!
+//! The parser, the planner and evaluation all recurse on threads with small stacks, and a stack overflow kills the
+//! process. So depth is checked before anything recurses. The text's depth is estimated from its tokens: a chain such
+//! as `a + b + c` is as deep as it is long, whereas the list in `a IN (1, 2, 3)` adds the same depth at any length.
 use crate::error::{Error, ErrorKind};
 use crate::plan::expansion::too_large;
 use crate::walk::WalkPlan;
@@ -10,17 +13,17 @@ use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 
-/// Maximum expression depth, in chained tokens: a chain such as `a + b + c…` is as deep as it is long; a list is not.
+/// Maximum expression depth, in chained tokens.
 const DEPTH_TOKENS_MAX: usize = 400;
 /// Maximum plan depth, in operators.
 const PLAN_DEPTH_MAX: usize = 200;
 /// Maximum number of operators in a plan.
 const PLAN_NODES_MAX: usize = 4_000;
 
-/// Checks only the text, in one pass.
+/// Checks the depth of SQL text in one pass, without parsing it.
 ///
 /// # Errors
-/// [`ErrorKind::Limit`] if it is too deep. Text that cannot be tokenised is left for the parser to report.
+/// [`ErrorKind::Limit`] if the query is too deep. Text that cannot be tokenised is left for the parser to report.
 pub(crate) fn check_text(sql: &str) -> Result<(), Error> {
     match depth(&tokens(sql)) {
         ..=DEPTH_TOKENS_MAX => Ok(()),
@@ -37,14 +40,14 @@ fn tokens(sql: &str) -> Vec<Token> {
 #[derive(Default)]
 struct Level {
     is_case: bool,
-    /// In a `FROM` clause a comma joins; everywhere else it separates.
+    /// True in a `FROM` clause, where a comma is a join and so continues a chain. Elsewhere a comma separates.
     is_from: bool,
-    /// Counts set operations, which chain across the whole level.
+    /// The depth that set operations such as `UNION` add, since they chain across the whole level.
     links: usize,
-    /// Tokens since the last separator, and the deepest level among them.
+    /// The number of tokens since the last separator, and the depth of the deepest nested level among them.
     run: usize,
     below: usize,
-    /// The deepest finished run.
+    /// The depth of the deepest finished run.
     deepest: usize,
 }
 

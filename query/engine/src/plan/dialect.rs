@@ -1,4 +1,8 @@
-//! Parses SQL in DataFusion's generic dialect, with PostgreSQL's precedence for `->`, `->>`, `@>` and `IS DISTINCT FROM`.
+//! Parses SQL in DataFusion's generic dialect, with PostgreSQL's precedence for `->`, `->>`, `@>` and
+//! `IS DISTINCT FROM`.
+//!
+//! The dialect also accepts some syntax that the generic parser rejects: `AS MATERIALIZED`, Hive's `array(1, 2)`, and
+//! grouping keys such as `ROLLUP ((a + b) / 2)`.
 use crate::error::{Error, ErrorKind};
 use datafusion::error::DataFusionError;
 use datafusion::sql::parser::{DFParser, DFParserBuilder, Statement};
@@ -12,7 +16,7 @@ use std::any::TypeId;
 /// Parses exactly one statement.
 ///
 /// # Errors
-/// [`ErrorKind::Sql`].
+/// [`ErrorKind::Sql`] for a syntax error, or unless there is exactly one statement.
 pub(crate) fn statement(sql: &str) -> Result<Statement, Error> {
     let mut statements = parser(sql)?.parse_statements()?;
     match statements.pop_front() {
@@ -25,12 +29,13 @@ pub(crate) fn statement(sql: &str) -> Result<Statement, Error> {
 /// Parses exactly one expression.
 ///
 /// # Errors
-/// [`ErrorKind::Sql`].
+/// [`ErrorKind::Sql`] for a syntax error.
 pub(crate) fn expression(sql: &str) -> Result<ExprWithAlias, Error> {
     Ok(parser(sql)?.parse_into_expr()?)
 }
 
-/// The query, unwrapped from any `explain`; `None` for other statements.
+/// Returns the read-only statement inside any `EXPLAIN`, or `None` if the statement is not a query, `DESCRIBE` or
+/// `SHOW`.
 pub(crate) fn query_in(statement: &mut Statement) -> Option<&mut Sql> {
     match statement {
         Statement::Statement(sql) => query_of(sql),
@@ -52,7 +57,7 @@ fn query_of(sql: &mut Sql) -> Option<&mut Sql> {
     }
 }
 
-/// The names of the steps that are written `AS MATERIALIZED`.
+/// Returns the names of the `WITH` steps that are declared `AS MATERIALIZED`.
 pub(crate) fn materialized_steps(sql: &str) -> Vec<String> {
     if !sql.to_ascii_lowercase().contains("materialized") {
         return Vec::new();
@@ -60,8 +65,8 @@ pub(crate) fn materialized_steps(sql: &str) -> Vec<String> {
     take_materialized(&mut Tokenizer::new(&Metlog, sql).tokenize_with_location().unwrap_or_default())
 }
 
-/// Blanks the words of `AS [NOT] MATERIALIZED (`, which the parser knows only in PostgreSQL's dialect. Returns the
-/// names of the steps without `NOT`.
+/// Blanks out `[NOT] MATERIALIZED` after `AS`, which the parser accepts only in PostgreSQL's dialect. Returns the names
+/// of the steps that had no `NOT`.
 fn take_materialized(tokens: &mut [TokenWithSpan]) -> Vec<String> {
     use Keyword::{AS, FROM, MATERIALIZED, NOT, SELECT, VALUES, WITH};
     let mut tokens: Vec<&mut Token> = tokens.iter_mut().map(|it| &mut it.token).collect();
@@ -69,7 +74,7 @@ fn take_materialized(tokens: &mut [TokenWithSpan]) -> Vec<String> {
     let keyword = |token: &Token| if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword };
     let mut names = Vec::new();
     for at in 2..tokens.len().saturating_sub(2) {
-        // A table's alias may be `materialized (a, b)`.
+        // `materialized (a, b)` can also be a table's alias, so a query must follow the parenthesis.
         let starts_query =
             matches!(keyword(tokens[at + 2]), SELECT | WITH | VALUES | FROM) || *tokens[at + 2] == Token::LParen;
         if keyword(tokens[at]) != MATERIALIZED || *tokens[at + 1] != Token::LParen || !starts_query {
@@ -85,7 +90,7 @@ fn take_materialized(tokens: &mut [TokenWithSpan]) -> Vec<String> {
     names
 }
 
-/// The name in `step` or `step (a, b)`, at the end of these tokens.
+/// Returns the name from the `step` or `step (a, b)` with which `tokens` end.
 fn name_of_step(tokens: &[&mut Token]) -> Option<String> {
     let has_columns = **tokens.last()? == Token::RParen;
     let end = if has_columns { tokens.iter().rposition(|token| **token == Token::LParen)? } else { tokens.len() };
@@ -100,11 +105,11 @@ fn parser(sql: &str) -> Result<DFParser<'_>, Error> {
     Ok(DFParserBuilder::new(enclose_grouping_keys(tokens)).with_dialect(&Metlog).build()?)
 }
 
-/// Adds parentheses around a key such as that of `ROLLUP ((a + b) / 2)`. The parser would take its `(a + b)` for a list
-/// of keys, and fail at what follows.
+/// Adds parentheses around a grouping key such as the one in `ROLLUP ((a + b) / 2)`. Otherwise the parser would take
+/// `(a + b)` for a list of keys, and fail at what follows.
 fn enclose_grouping_keys(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut enclosed: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
-    // For each open bracket that holds grouping keys, where its current key begins.
+    // One entry for each open bracket. If the bracket holds grouping keys, the entry is where the current key begins.
     let mut brackets: Vec<Option<usize>> = Vec::new();
     let mut follows_keyword = false;
     for token in tokens {
@@ -151,7 +156,8 @@ fn goes_on_after_parentheses(key: &[TokenWithSpan]) -> bool {
 #[derive(Debug)]
 struct Metlog;
 
-/// A dialect cannot extend another, so it repeats each method that `GenericDialect` overrides.
+/// Delegates flag methods to `GenericDialect`. A dialect cannot extend another, so each overridden method must be
+/// repeated.
 macro_rules! as_generic {
     ($($flag:ident)*) => {
         $(fn $flag(&self) -> bool {
@@ -165,7 +171,7 @@ impl Dialect for Metlog {
         GenericDialect.dialect()
     }
 
-    /// Doubling makes room between the comparisons and `|`.
+    /// Doubles every precedence, to make room for `->` and its like between the comparisons and `|`.
     fn prec_value(&self, precedence: Precedence) -> u8 {
         match precedence {
             Precedence::PgOther => 2 * GenericDialect.prec_value(Precedence::Eq) + 1,
@@ -260,7 +266,8 @@ fn starts_any_of_list(parser: &Parser) -> bool {
         && (*token(3) == Token::LBracket || is(3, Keyword::ARRAY))
 }
 
-/// Reads that as `IN`. DataFusion would make it false, and not null, if the list has a null and not the value.
+/// Parses `x = ANY ([a, b])` as `x IN (a, b)`. DataFusion's `ANY` gives false rather than null if the list contains a
+/// null but not the value.
 fn any_of_list(parser: &mut Parser, left: &Expr) -> Result<Expr, ParserError> {
     (0..3).for_each(|_| parser.advance_token());
     let left = Box::new(left.clone());
@@ -272,7 +279,8 @@ fn any_of_list(parser: &mut Parser, left: &Expr) -> Result<Expr, ParserError> {
     })
 }
 
-/// True for `a ->> 'b' || c`. Here `||` makes the key, while PostgreSQL appends to the value.
+/// True for `a ->> 'b' || c`, which is ambiguous. This parser would append `c` to the key, whereas PostgreSQL appends
+/// it to the value.
 fn has_concatenated_key(expr: &Expr) -> bool {
     let Expr::BinaryOp { op: BinaryOperator::Arrow | BinaryOperator::LongArrow, left, right } = expr else {
         return false;

@@ -1,5 +1,8 @@
-//! Limits on how far a short query can expand. A `WITH` query is planned again at every reference, `CUBE` of n columns
-//! is 2^n groupings, and a number can request an allocation, so expansion is checked before planning.
+//! Limits how far a short query can expand.
+//!
+//! A `WITH` query is planned again at every reference, `CUBE` of n columns is 2^n groupings, and an approximate
+//! percentile allocates as many centroids as an argument asks for. Each of these could exhaust the planner's time or
+//! memory, so the syntax tree is checked before planning.
 use crate::error::{Error, ErrorKind};
 use crate::walk;
 use datafusion::sql::sqlparser::ast::{
@@ -19,7 +22,8 @@ const CENTROIDS_MAX: usize = 10_000;
 /// Checks a query before it is planned.
 ///
 /// # Errors
-/// [`ErrorKind::Limit`] if it expands to too many tables and subqueries, or has too many grouping sets.
+/// [`ErrorKind::Limit`] if the query expands to too many tables and subqueries, or has too many grouping sets or
+/// centroids.
 pub(crate) fn check(statement: &Sql) -> Result<(), Error> {
     match walk::sql::visit(statement, &mut Expansion::default()) {
         ControlFlow::Continue(()) => Ok(()),
@@ -37,11 +41,11 @@ struct Expansion(Vec<Open>);
 
 #[derive(Default)]
 struct Open {
-    /// Its tables and subqueries, including those of the queries it references.
+    /// The number of the query's tables and subqueries, including those of the `WITH` queries that it references.
     size: usize,
-    /// Its `WITH` names, by query address; the pointer is never dereferenced.
+    /// The query's `WITH` queries that are not finished yet, by address and name. The pointer is never dereferenced.
     named: Vec<(*const Query, String)>,
-    /// The sizes of those already visited.
+    /// The sizes of the finished `WITH` queries, by name.
     sizes: HashMap<String, usize>,
 }
 
@@ -101,7 +105,7 @@ impl Visitor for Expansion {
     }
 }
 
-/// Each is planned and computed separately.
+/// Counts the grouping sets of a `SELECT`. Each set is planned and computed separately.
 fn grouping_sets(select: &Select) -> usize {
     let (columns, sets, modifiers) = match &select.group_by {
         GroupByExpr::All(modifiers) => (select.projection.len(), 1, modifiers),
@@ -135,7 +139,8 @@ fn cube(columns: usize) -> usize {
     u32::try_from(columns).ok().and_then(|columns| 2usize.checked_pow(columns)).unwrap_or(usize::MAX)
 }
 
-/// They are all allocated up front.
+/// True if an approximate percentile asks for too many centroids, or for a number that is not constant. DataFusion
+/// allocates all centroids up front.
 fn has_many_centroids(function: &Function) -> bool {
     let name = function.name.to_string().to_lowercase();
     let before = match name.as_str() {

@@ -1,4 +1,5 @@
-//! What a restricted reader may see of a query's execution: the plan, but not what was found while running it.
+//! Limits `EXPLAIN` for readers who are restricted to some loggers. Such a reader may see a query's plan, but no counts
+//! or statistics, which would also cover other loggers' rows.
 use crate::error::{Error, ErrorKind};
 use crate::permissions::Permissions;
 use datafusion::common::format::ExplainFormat;
@@ -7,7 +8,7 @@ use datafusion::logical_expr::LogicalPlan;
 /// Refuses plans that would reveal how much hidden data was read.
 ///
 /// # Errors
-/// [`ErrorKind::Forbidden`].
+/// [`ErrorKind::Forbidden`] if a restricted reader asks for more than a plain `EXPLAIN`.
 pub(crate) fn check(plan: &LogicalPlan, permissions: &Permissions) -> Result<(), Error> {
     if !permissions.is_restricted() {
         return Ok(());

@@ -1,8 +1,8 @@
 //! Adds the key of an offending row to the error of a failed cast.
 //!
 //! By the time a cast fails, the key columns have usually been projected away. So the cast's operand is traced back to
-//! its table, and a second query looks for a row with the reported value. It reuses the table scans of the first one,
-//! and therefore its snapshot and its permissions.
+//! its table, and a second query looks for a row with the reported value. The second query reuses the original's table
+//! scans, and therefore has the same snapshot and permissions.
 use crate::error::Error;
 use crate::error::{message, predicate};
 use crate::plan::{meaning, steps};
@@ -32,7 +32,7 @@ const LOOKUPS_MAX: usize = 16;
 /// Limits the size of a traced condition, which can double with each subquery.
 const NODES_MAX: usize = 200;
 
-/// What the search needs of the original query.
+/// The parts of the original query that the search for the offending row needs.
 pub(crate) struct RowSearch {
     pub(crate) state: SessionState,
     pub(crate) plan: LogicalPlan,
@@ -42,7 +42,8 @@ pub(crate) struct RowSearch {
 }
 
 impl RowSearch {
-    /// Passes `rows` through with their [`meaning`], and searches only if they end in a failed cast.
+    /// Passes `rows` through, with each column's [`meaning`] added to the schema. The search runs only if the stream
+    /// ends in a failed cast.
     pub(crate) fn watch(self, rows: SendableRecordBatchStream) -> SendableRecordBatchStream {
         let schema = meaning::described(&rows.schema(), &self.plan);
         let watched = stream::unfold(Some((Box::new(self), rows)), |running| async {
@@ -87,7 +88,7 @@ impl RowSearch {
         None
     }
 
-    /// One query per cast and source table, for the key of a row where that cast fails on `value`.
+    /// Builds one query per cast and source table, which finds the key of a row where that cast fails on `value`.
     fn lookups(&self, value: &str) -> Result<Vec<(Table, LogicalPlan)>> {
         // The analyzer inserts the implicit casts.
         let plan =
@@ -114,7 +115,7 @@ impl RowSearch {
         Ok(lookups)
     }
 
-    /// The first row of a lookup, as an SQL condition.
+    /// Runs a lookup, and returns the key of its first row as an SQL condition.
     async fn first_key(&self, lookup: &LogicalPlan) -> Option<String> {
         let plan = self.state.create_physical_plan(lookup).await.ok()?;
         let batches = collect(plan, Arc::clone(&self.context)).await.ok()?;
@@ -140,12 +141,12 @@ fn fails_on(failed: &Cast, value: &str) -> Expr {
     let operand = failed.expr.as_ref();
     let target = failed.field.data_type();
     let text = cast(operand.clone(), DataType::Utf8);
-    // Arrow normalises a would-be boolean before it reports it.
+    // Arrow trims and lowercases the text before reporting that it is not a boolean.
     let text = if *target == DataType::Boolean { lower(btrim(vec![text])) } else { text };
     text.eq(lit(value)).and(try_cast(operand.clone(), target.clone()).is_null())
 }
 
-/// The node's WHERE conditions, except those that depend on the failed cast or on another query.
+/// Returns the node's WHERE conditions, except the ones that depend on the failed cast or on another query.
 fn filters(node: &LogicalPlan, failed: &Expr) -> Vec<Expr> {
     let LogicalPlan::Filter(filter) = node else { return Vec::new() };
     let is_unusable = |expr: &Expr| {
@@ -156,8 +157,8 @@ fn filters(node: &LogicalPlan, failed: &Expr) -> Vec<Expr> {
     terms.filter(|term| matches!(term.has_node(is_unusable), Ok(false))).cloned().collect()
 }
 
-/// Follows conditions on the output of `node` down to table scans. The first condition is essential; the others only
-/// narrow the search, and are dropped if they cannot follow.
+/// Follows conditions on the output of `node` down to table scans, and adds a lookup for each scan. The first condition
+/// is essential. The others only narrow the search, and are dropped where they cannot be followed.
 fn trace(node: &LogicalPlan, failed: &Expr, conditions: &[Expr], lookups: &mut Vec<(Table, LogicalPlan)>) {
     let applies = |expr: &&Expr| expr.column_refs().iter().all(|column| node.schema().has_column(column));
     let Some(essential) = conditions.first().filter(applies).filter(|_| lookups.len() < LOOKUPS_MAX) else { return };
@@ -177,7 +178,7 @@ fn trace(node: &LogicalPlan, failed: &Expr, conditions: &[Expr], lookups: &mut V
     }
 }
 
-/// Rewrites a condition on the output of `node` in terms of one of its inputs; `None` if it becomes too large.
+/// Rewrites a condition on the output of `node` in terms of `input`. Returns `None` if the result is too large.
 fn on_input(condition: &Expr, node: &LogicalPlan, input: &LogicalPlan) -> Option<Expr> {
     let rewritten = condition.clone().rewrite_up(|expr| {
         let Expr::Column(column) = &expr else { return Ok(Transformed::no(expr)) };

@@ -1,6 +1,8 @@
-//! Moves `map['key']` and `log_pattern(text)` down into the scans of objects, which may have them without decoding anything.
+//! Pushes `map['key']` and `log_pattern(text)` down into object scans, which may get these values from an index without
+//! decoding the map or the text.
 //!
-//! DataFusion moves a projection through a union only if it has fewer columns than its input.
+//! DataFusion does not do this itself. Hot and stored rows meet in a union, and DataFusion moves a projection through a
+//! union only if the projection has fewer columns than its input.
 use crate::scan::objects::ObjectScan;
 use crate::scan::objects::search::takes_fields;
 use crate::walk::Walk;
@@ -31,7 +33,7 @@ impl PhysicalOptimizerRule for PushDownFields {
             let columns = projection.projection_expr();
             let input = projection.input();
             let expressions: Vec<_> = columns.expr_iter().collect();
-            // As in `select 1`: a scan that is asked for constants need not decode the columns of its conditions.
+            // Also push constants, as in `select 1`: the scan then need not decode the columns of its conditions.
             let is_constant =
                 !expressions.is_empty() && expressions.iter().all(|it| it.downcast_ref::<Literal>().is_some());
             if expressions.iter().any(is_volatile) || !(is_constant || takes_fields(&expressions, &input.schema())?) {
@@ -52,7 +54,8 @@ impl PhysicalOptimizerRule for PushDownFields {
     }
 }
 
-/// These columns of a plan, with the same partitions; `None` if no scan would compute them.
+/// Returns a plan that computes `columns` from `plan` inside the scans, with the same partitions. Returns `None` if no
+/// scan would compute them.
 fn push(columns: &ProjectionExprs, plan: &Plan) -> Result<Option<Plan>> {
     let above = |input: &Plan| ProjectionExec::try_new(columns.iter().cloned(), Arc::clone(input));
     if ObjectScan::of(plan).is_some() {

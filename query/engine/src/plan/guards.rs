@@ -1,7 +1,14 @@
 //! Keeps an expression that can fail, such as a cast, behind the conditions that guard it: see [`short_circuit`].
 //!
-//! **Invariant.** Such an expression sees the same rows whether they are hot, stored or merged, unless a limit ends the
-//! query early.
+//! ```text
+//! select * from messages join web using (hostname) where cast(fields['v'] as int) > 1
+//! ```
+//!
+//! DataFusion would push this condition below the join, where the cast fails on rows that the join was going to drop.
+//! The rules here keep the condition above the join, and push down only a lenient copy that never fails.
+//!
+//! **Invariant.** A fallible expression sees the same rows whether the rows are hot, stored or merged, unless a limit
+//! ends the query early.
 use super::workarounds;
 use crate::functions::short_circuit;
 use crate::functions::short_circuit::fallible::{can_fail, node_can_fail};
@@ -26,7 +33,7 @@ use std::sync::Arc;
 
 type Rule = Arc<dyn OptimizerRule + Send + Sync>;
 
-/// Wraps the rules that move expressions, and adds a last one to the physical rules.
+/// Wraps the optimiser rules that move expressions, and appends `GuardsFirst` to the physical rules.
 pub(crate) fn install(builder: SessionStateBuilder) -> SessionStateBuilder {
     let wrap = |rule: Rule| -> Vec<Rule> {
         match rule.name() {
@@ -39,12 +46,14 @@ pub(crate) fn install(builder: SessionStateBuilder) -> SessionStateBuilder {
     builder.with_optimizer_rules(rules).with_physical_optimizer_rule(Arc::new(GuardsFirst))
 }
 
-/// Gives short circuits to the expressions of an optimised plan. Filters get theirs later, so that scans can look into them.
+/// Gives short circuits to the expressions of an optimised plan. Filters are left until physical planning, so that
+/// scans can still inspect the conditions.
 ///
 /// # Errors
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
 pub(crate) fn apply(plan: LogicalPlan, state: &mut SessionState) -> Result<LogicalPlan> {
-    // Only scans of objects apply the filter that a join derives from its other side.
+    // Only object scans apply the dynamic filter that a join derives from its other side. A fallible expression below a
+    // join would then see different rows for hot and stored data, so such a plan gets no dynamic filters.
     let below_joins = plan.walk_with_subqueries(|node| {
         Ok(match node {
             LogicalPlan::Join(_) if node.inputs().into_iter().any(has_fallible) => TreeNodeRecursion::Stop,
@@ -71,7 +80,7 @@ pub(crate) fn apply(plan: LogicalPlan, state: &mut SessionState) -> Result<Logic
 fn seal_guards(expr: Expr, schema: &DFSchema, props: &ExecutionProps) -> Result<Transformed<Expr>> {
     match expr {
         Expr::Alias(_) | Expr::AggregateFunction(_) | Expr::WindowFunction(_) => Ok(Transformed::no(expr)),
-        // What cannot be sealed cannot be planned either, and the planner says why.
+        // An expression that cannot be sealed cannot be planned either, so let the planner report the error.
         _ if has_guard(&expr, schema) => {
             let sealed = Seal::Value.apply(expr.clone(), schema, props).unwrap_or(expr);
             Ok(Transformed::new(sealed, true, TreeNodeRecursion::Jump))
@@ -86,7 +95,8 @@ fn props(options: Arc<ConfigOptions>) -> ExecutionProps {
     props
 }
 
-/// Arithmetic on the results of an aggregate does not count: searches for traces have it, and need the join's filter.
+/// True if a plan has an expression that can fail. Arithmetic on an aggregate's results does not count, because trace
+/// searches have such arithmetic and need the join's dynamic filter.
 fn has_fallible(plan: &LogicalPlan) -> bool {
     any_node(plan, |node| {
         let schema = merge_schema(&node.inputs());
@@ -95,7 +105,7 @@ fn has_fallible(plan: &LogicalPlan) -> bool {
     })
 }
 
-/// True if it has an `AND` or `OR` with an operand that can fail.
+/// True if `expr` contains an `AND` or `OR` with an operand that can fail.
 fn has_guard(expr: &Expr, schema: &DFSchema) -> bool {
     expr.has_node(|part| Ok(is_logic(part) && can_fail(part, schema))).unwrap_or(true)
 }
@@ -110,7 +120,7 @@ fn is_logic(expr: &Expr) -> bool {
     matches!(expr, Expr::BinaryExpr(BinaryExpr { op: Operator::And | Operator::Or, .. }))
 }
 
-/// DataFusion's pushdown of filters, except that a condition that can fail overtakes nothing that may guard it.
+/// Wraps DataFusion's filter pushdown, so that a fallible condition never moves below anything that may guard it.
 #[derive(Debug)]
 struct PushDownGuards(Rule);
 
@@ -142,7 +152,7 @@ impl OptimizerRule for PushDownGuards {
                 && would_overtake(&condition, &input)
                 && let Some((held, lenient)) = sealed(Seal::Held).zip(sealed(Seal::Lenient))
             {
-                // The copy keeps joins and groups as small as the condition itself would.
+                // The lenient copy keeps joins and groups as small as pushing the condition itself would.
                 above.push(held);
                 below.push(lenient);
             } else {
@@ -163,7 +173,7 @@ impl OptimizerRule for PushDownGuards {
     }
 }
 
-/// The conditions of a filter and of those directly below it, lowest first, and the input of them all.
+/// Returns the conditions of a filter and of the filters directly below it, lowest first, and the input below them all.
 fn conditions_of(filter: &Filter) -> Result<(Vec<Expr>, Arc<LogicalPlan>)> {
     let (mut conditions, input) = match filter.input.as_ref() {
         LogicalPlan::Filter(lower) => conditions_of(lower)?,
@@ -178,7 +188,8 @@ fn conditions_of(filter: &Filter) -> Result<(Vec<Expr>, Arc<LogicalPlan>)> {
     Ok((conditions, input))
 }
 
-/// DataFusion moves no condition into a projection that takes its column from a map.
+/// True if DataFusion will not push `condition` through the projection `input`, because the condition uses a column
+/// that is volatile or is taken from a map.
 fn stays_above_projection(condition: &Expr, input: &LogicalPlan) -> bool {
     let LogicalPlan::Projection(projection) = input else { return false };
     let mut columns = condition.column_refs().into_iter().filter_map(|it| projection.schema.maybe_index_of_column(it));
@@ -203,7 +214,8 @@ fn would_overtake(condition: &Expr, node: &LogicalPlan) -> bool {
     }
 }
 
-/// DataFusion computes a repeated expression once, for all rows. That is skipped if one may have a guard.
+/// Wraps DataFusion's common subexpression elimination, which computes a repeated expression once, for all rows. The
+/// rule is skipped if a repeated fallible expression may have a guard.
 #[derive(Debug)]
 struct ShareUnguarded(Rule);
 

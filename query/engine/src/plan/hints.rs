@@ -1,5 +1,5 @@
-//! What was probably meant: the nearest table, column or function, what other engines call it, and text in the wrong
-//! quotes.
+//! Adds hints to planning errors: the nearest table, column or function name, the equivalent of another engine's name,
+//! or a reminder that strings take single quotes.
 use crate::error::message::{root_of, wrong_call};
 use crate::error::nearest::{called_elsewhere, nearest};
 use crate::error::{Error, ErrorKind, advice};
@@ -49,7 +49,7 @@ fn wrong_call_in(error: &DataFusionError) -> Option<String> {
     wrong_call(text)
 }
 
-/// The documented syntax of a function that was called with wrong arguments.
+/// Returns the documented syntax of a function that was called with wrong arguments.
 fn form_of(call: &str, state: &SessionState) -> Option<String> {
     let name = call.split_once('(')?.0.to_lowercase();
     let scalar = state.scalar_functions().get(&name).and_then(|function| function.documentation());

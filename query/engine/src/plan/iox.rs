@@ -1,4 +1,5 @@
-//! The schema `iox`, where clients of InfluxDB look for tables: each of ours, with its time also in a column `time`.
+//! The schema `iox`, where InfluxDB clients look for tables. The schema has a view of each of metlog's tables, with the
+//! time repeated in a column named `time`.
 use super::prepare;
 use crate::error::Error;
 use crate::scan::snapshot::{CATALOG, SCHEMA};
@@ -15,10 +16,10 @@ use std::sync::Arc;
 const IOX: &str = "iox";
 const TIME: &str = "time";
 
-/// Plans a query. Only one that names the schema has it, or each table would be listed twice.
+/// Plans a query. The schema `iox` exists only for a query that mentions it, or each table would be listed twice.
 ///
-/// A client of InfluxDB also gets it if its query has no meaning without the column `time`. Not sooner: that column
-/// would take the place of a result's `time` in `GROUP BY time`.
+/// For an InfluxDB client, `iox` also becomes the default schema if planning fails for lack of a column `time`. That is
+/// only a fallback, because the column would take the place of a result's own `time` in `GROUP BY time`.
 ///
 /// # Errors
 /// If [`prepare::plan`] refuses the text.
@@ -27,7 +28,7 @@ pub(crate) async fn plan(state: &mut SessionState, sql: &str, is_for_influxdb: b
         register(state)?;
     }
     if is_for_influxdb {
-        // Grafana's query builder offers it.
+        // Grafana's query builder offers `variance`.
         let variance = AggregateUDF::clone(&*state.udaf("var")?).with_aliases(["variance"]);
         state.register_udaf(Arc::new(variance))?;
     }
@@ -47,7 +48,7 @@ fn register(state: &SessionState) -> Result<()> {
     catalog.register_schema(IOX, Arc::new(Iox(tables))).map(drop)
 }
 
-/// Views of the tables that the query's permissions leave.
+/// Views of the tables that the query's permissions allow.
 #[derive(Debug)]
 struct Iox(Arc<dyn SchemaProvider>);
 

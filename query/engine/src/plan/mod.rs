@@ -1,4 +1,5 @@
-//! From SQL text to a plan that may run: limits checked before planning, rewrites after it, and what a plan has read.
+//! Turns SQL text into a plan that may run: limits that are checked before planning, rewrites of the syntax and of the
+//! plan, and statistics on what a plan has read.
 pub(crate) mod aggregate_cache;
 pub(crate) mod buckets;
 pub(crate) mod depth;

@@ -1,8 +1,11 @@
-//! `order by timestamp desc limit n` without reading, or even listing, the older hours.
+//! Answers `order by timestamp desc limit n` without reading, or even listing, the older hours.
 //!
 //! The sort's input is replaced by a node that runs the same sort over one [window](HourWindow) of stored hours after
-//! another, newest first and each as long as the rate of matches so far suggests. It stops once `n` rows are newer than
-//! all that is left. The windows cover all time, so where they are cut affects only the cost.
+//! another, newest first. Each window is as long as the rate of matches so far suggests. For example, if a full first
+//! hour has 10 of the 100 wanted rows, the next window has 9 hours.
+//!
+//! The node stops once `n` rows are newer than every unread hour. The windows together cover all time, so their
+//! boundaries affect only the cost.
 use crate::plan::distribution;
 use crate::scan::forward::forward_scan;
 use crate::scan::partition::{HourWindow, Hours, Pruning, WantedRows};
@@ -44,15 +47,15 @@ type Plan = Arc<dyn ExecutionPlan>;
 /// With a higher limit, sorting twice costs more than the hours that may be skipped.
 const LIMIT_MAX: usize = 100_000;
 
-/// The newest days, whose hours are listed so that the first windows are not empty.
+/// The number of newest days whose hours are listed one by one, so that the first windows are not empty.
 const DAYS_BY_HOUR: usize = 2;
 
-/// Since matches may come in bursts, a window has at most this many times the hours of all before it, or else
-/// [`SHORT_HOURS`].
+/// Matches may come in bursts, so growth is limited. A window has at most this multiple of the hours of all earlier
+/// windows, or [`SHORT_HOURS`] if that is more.
 const GROWTH_MAX: usize = 4;
 const SHORT_HOURS: usize = 32;
 
-/// The window in which only the rest of the peers' rows is read.
+/// A window without stored hours, for reading only the rest of the peers' rows.
 const NO_HOURS: HourWindow = HourWindow { from: None, before: Some(Hour(0)) };
 
 /// Rewrites the sorts of an optimised plan that want the newest rows of a table.
@@ -62,7 +65,8 @@ const NO_HOURS: HourWindow = HourWindow { from: None, before: Some(Hour(0)) };
 pub(crate) fn apply(plan: LogicalPlan, state: &SessionState, sources: &Arc<Sources>) -> Result<LogicalPlan> {
     let rewritten = plan.rewrite_down(|node| {
         let sort = match &node {
-            // EXPLAIN shows one plan, and a recursive query may call its own rows by the name of a table.
+            // EXPLAIN can show only one plan, and a recursive query may give its working table the name of a stored
+            // table.
             LogicalPlan::Explain(_) | LogicalPlan::Analyze(_) | LogicalPlan::RecursiveQuery(_) => {
                 return Ok(Transformed::new(node, false, TreeNodeRecursion::Jump));
             }
@@ -85,7 +89,8 @@ pub(crate) fn apply(plan: LogicalPlan, state: &SessionState, sources: &Arc<Sourc
     rewritten.map(|rewritten| rewritten.data)
 }
 
-/// The scan that a column comes from unchanged, with its name there, if every node in between treats each row by itself.
+/// Returns the scan that a column comes from unchanged, and the column's name in that scan. Returns `None` unless every
+/// node in between treats each row independently.
 fn origin<'p>(plan: &'p LogicalPlan, column: &Column) -> Option<(&'p TableScan, String)> {
     let at = plan.schema().maybe_index_of_column(column)?;
     let mut has_subquery = false;
@@ -106,14 +111,15 @@ fn origin<'p>(plan: &'p LogicalPlan, column: &Column) -> Option<(&'p TableScan, 
     }
 }
 
-/// Some rows of a sort's input, among them all that the sort keeps.
+/// The table that replaces a sort's input. The table has a subset of the input's rows, which includes every row that
+/// the sort keeps.
 #[derive(Debug, Clone)]
 struct NewestRows {
     sort: Sort,
     limit: usize,
     table: Table,
     filters: Vec<Expr>,
-    /// The place of the time among the sort's columns.
+    /// The index of the time column in the sort's input.
     time: usize,
     state: Arc<SessionState>,
     sources: Arc<Sources>,
@@ -165,19 +171,19 @@ impl NewestRows {
 /// Cuts all time into windows, newest first.
 #[derive(Debug, Clone)]
 struct Windows {
-    /// The stored periods that no window has had, oldest first.
+    /// The stored periods that no window has covered yet, oldest first.
     unread: Vec<Hours>,
     hours_read: usize,
-    /// Where the last window starts.
+    /// The start of the most recent window. `None` before the first window, and after the last.
     from: Option<Hour>,
     /// The latest time at which rows are expected.
     end: i64,
-    /// True if rows must have some value, which indexes can look up.
+    /// True if the filters ask for a specific value, which indexes can look up.
     is_search: bool,
 }
 
 impl Windows {
-    /// The next window, which has at least this many stored hours, or all that are left.
+    /// Returns the next window, which has at least `hours` stored hours, or all that are left.
     fn next(&mut self, hours: usize) -> HourWindow {
         let before = self.from;
         let wanted = self.hours_read + hours;
@@ -191,15 +197,17 @@ impl Windows {
         HourWindow { from: self.from, before }
     }
 
-    /// The next window, unless rows with these times are enough. Each window costs a plan and a round of requests.
+    /// Returns the next window, or `None` if the rows found so far, which have these `times`, are enough. Each window
+    /// costs a plan and a round of requests, so the window is sized to be the last.
     fn after(&mut self, times: &[i64], limit: usize) -> Option<HourWindow> {
         let start = self.from?.start();
         let found = times.iter().filter(|at| **at >= start).count();
         let missing = limit.checked_sub(found).filter(|missing| *missing > 0)?;
-        // The newest hour may just have begun.
+        // The newest hour may only just have begun, so measure the time that was really covered.
         let hours_seen = (self.end.saturating_sub(start) as f64 / HOUR as f64).min(self.hours_read as f64);
         let hours = match found {
-            // A value that was not found is probably rare. Other rows, such as a logger's, may have ended recently.
+            // Without a match, a searched value is probably rare, and gets a long window. Other rows, such as one
+            // logger's, may just have stopped recently, so start with short windows.
             0 if !self.is_search => GROWTH_MAX * (self.hours_read - 1),
             _ => (hours_seen * missing as f64 / found.max(1) as f64).ceil() as usize,
         };
@@ -224,7 +232,8 @@ impl NewestRows {
         let mut windows = self.windows().await?;
         let limit = Limit { rows: self.limit, has_ties: self.sort.expr.len() > 1 };
         let of_peers = Arc::new(PeerPortion::new(self.table.definition().time, limit));
-        // Planned now, so that a mistake in the query or a failing store is known before the result starts.
+        // Plan the first window now, so that a mistake in the query or a failing store is known before the result
+        // starts.
         let first = self.plan(windows.next(1), Some(Arc::clone(&of_peers))).await?;
         let properties = Arc::new(PlanProperties::new(
             EquivalenceProperties::new(first.schema()),
@@ -247,16 +256,16 @@ impl NewestRows {
 #[derive(Debug, Clone)]
 pub(crate) struct NewestFirstExec {
     rows: Arc<NewestRows>,
-    /// Those after the first.
+    /// The windows after the first.
     windows: Windows,
-    /// What the first window reads from peers, until it has ended.
+    /// The portion of the peers' rows that the first window reads. `None` once that window has ended.
     of_peers: Option<Arc<PeerPortion>>,
     plans: Arc<Mutex<Vec<Plan>>>,
     properties: Arc<PlanProperties>,
 }
 
 impl NewestFirstExec {
-    /// The plans of the windows that have been reached.
+    /// Returns the plans of the windows that have been started so far.
     pub(crate) fn plans(&self) -> Vec<Plan> {
         self.plans.lock().clone()
     }
@@ -266,7 +275,7 @@ struct Progress {
     node: NewestFirstExec,
     context: Arc<TaskContext>,
     rows: SendableRecordBatchStream,
-    /// Those of the rows returned so far. Hot rows come with the first window, but may be of any age.
+    /// The times of the rows returned so far. Hot rows come with the first window, but may be of any age.
     times: Vec<i64>,
 }
 
@@ -336,8 +345,8 @@ impl ExecutionPlan for NewestFirstExec {
 mod tests {
     use super::*;
 
-    /// The hours of the windows after the first, given its minutes so far, and its rows for a limit of 100. No other
-    /// window has any.
+    /// Returns the lengths in hours of the windows after the first, for a limit of 100. The newest hour is `minutes`
+    /// old and has `found` rows. No other hour has any.
     fn lengths(minutes: i64, found: usize, is_search: bool) -> Vec<i64> {
         let unread = (0..=1_000).map(|hour| Hours::of_object(Hour(hour))).collect();
         let start = Hour(1_000).start();

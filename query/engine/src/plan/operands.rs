@@ -1,9 +1,10 @@
-//! What the rules, the workarounds and the notes all ask about an operation and its operands.
+//! Helpers that inspect an operation's operands, shared by the dialect's rules, the workarounds and the notes.
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, Operator};
 use std::iter::once;
 
-/// The values that the outermost operation of an expression compares with each other.
+/// Returns the operands that an expression's outermost operation compares with each other, such as the three of
+/// `BETWEEN`. The list is empty for any other operation.
 pub(super) fn compared(expr: &mut Expr) -> Vec<&mut Expr> {
     match expr {
         Expr::BinaryExpr(BinaryExpr { left, op, right }) if is_comparison(*op) => vec![left, right],
@@ -25,7 +26,7 @@ pub(super) fn text(literal: &Expr) -> Option<&str> {
     literal.as_literal()?.try_as_str().flatten()
 }
 
-/// True for a time in another zone than UTC.
+/// True for a timestamp type with a zone other than UTC.
 pub(super) fn is_local(kind: &DataType) -> bool {
     matches!(kind, DataType::Timestamp(_, Some(zone)) if !matches!(&**zone, "UTC" | "+00:00"))
 }

@@ -1,7 +1,8 @@
-//! Sorts again where an optimised plan no longer shows that its rows are in the order that a node needs.
+//! Assembles the physical optimiser's rules, and repairs the orderings that the optimiser loses track of.
 //!
-//! DataFusion leaves a key out of a sort if a filter makes it constant. Moving a projection into that filter afterwards
-//! can hide the constant, and its final check would then refuse the query.
+//! DataFusion leaves a key out of a sort if a filter makes the key constant. Moving a projection into that filter
+//! afterwards can hide the constant, and DataFusion's final check would then reject the query. The replacement check
+//! adds a sort wherever the plan no longer shows the order that a node needs.
 use super::workarounds::physical::AddFences;
 use super::workarounds::physical::joins::HeldSides;
 use super::workarounds::physical::namesakes::StopAtNamesakes;
@@ -23,7 +24,8 @@ use std::sync::Arc;
 type Plan = Arc<dyn ExecutionPlan>;
 type Rule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
-/// DataFusion's rules, with its final check replaced, and without the scans' estimates once the joins are ordered.
+/// Returns DataFusion's physical rules with metlog's changes. The final check is replaced, the scans' size estimates
+/// are removed once the joins are ordered, and the physical workarounds are added.
 pub(crate) fn rules() -> Vec<Rule> {
     let replace = |rule: Rule| -> Vec<Rule> {
         match rule.name() {
@@ -40,7 +42,7 @@ pub(crate) fn rules() -> Vec<Rule> {
     rules
 }
 
-/// Makes a session choose these sides of the joins without an equality, after the first choice did not fit.
+/// Makes a session hold `sides` in the joins without an equality, after the first choice did not fit into memory.
 pub(crate) fn hold_sides(builder: &mut SessionStateBuilder, sides: HeldSides) {
     let rules = &mut builder.physical_optimizers().get_or_insert_default().rules;
     if let Some(at) = rules.iter().position(|rule| rule.name() == RemoveEstimates.name()) {

@@ -1,9 +1,11 @@
-//! A cache of optimised logical plans. Once a page's aggregates are cached, optimising its queries is most of its cost.
+//! A cache of optimised logical plans. Once a page's aggregates are cached, optimising its queries is most of the
+//! remaining cost.
 //!
-//! The ends of a time range differ from one reload to the next, so they are replaced by placeholders before the plan is
-//! optimised, and put back afterwards. The optimiser never sees their values, so its result is right for any of them.
+//! The bounds of a time range differ from one reload to the next. So a plan is first turned into a *template*, in which
+//! `timestamp >= '2026-03-04T05:06:07Z'` becomes `timestamp >= $1`. The template is optimised and cached, and the times
+//! are put back afterwards. The optimiser never sees the values, so its result is right for any times.
 //!
-//! **Invariant.** A cached plan holds no rows and no snapshot: its tables are those of the query that uses it.
+//! **Invariant.** A cached plan holds no rows and no snapshot. Each query that uses the plan supplies its own tables.
 use crate::scan::time_range::is_bound;
 use crate::walk::{Walk, WalkPlan, any_expression, any_node};
 use arrow::datatypes::{DataType, Field, TimeUnit};
@@ -30,15 +32,15 @@ const NODE_BYTES: usize = 256;
 #[derive(Debug)]
 pub(crate) struct PlanCache {
     is_enabled: bool,
-    /// Optimised plans, by their templates.
+    /// Optimised plans, keyed by their unoptimised templates.
     plans: Mutex<Lru<Arc<LogicalPlan>, Arc<LogicalPlan>>>,
-    /// How often a template was looked for in vain.
+    /// The number of lookups that found no plan.
     #[cfg(test)]
     misses: Mutex<usize>,
 }
 
 impl PlanCache {
-    /// An empty cache of about `bytes_max` at most; 0 disables it.
+    /// Creates an empty cache of at most about `bytes_max`. A size of 0 disables the cache.
     pub(crate) fn new(bytes_max: usize) -> Arc<PlanCache> {
         Arc::new(PlanCache {
             is_enabled: bytes_max > 0,
@@ -48,10 +50,11 @@ impl PlanCache {
         })
     }
 
-    /// Optimises a plan. All callers must have the same rules, and tables that take the same filters.
+    /// Optimises a plan, or takes the result from the cache. All callers must have the same optimiser rules, and tables
+    /// that accept the same filters.
     ///
     /// # Errors
-    /// Those of the optimiser.
+    /// If the optimiser fails.
     pub(crate) fn optimize(&self, plan: &LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
         if !self.is_enabled || any_node(plan, is_uncacheable) {
             return state.optimize(plan);
@@ -66,7 +69,8 @@ impl PlanCache {
         {
             *self.misses.lock() += 1;
         }
-        // An error, or a column that is named after a placeholder, must not show one to the user.
+        // The user must never see a placeholder, in an error or in a column's name. Optimise the original plan in these
+        // cases.
         let optimized = match state.optimize(&template) {
             Ok(optimized) if !any_node(&optimized, has_named_placeholder) => optimized,
             _ => return state.optimize(plan),
@@ -79,8 +83,8 @@ impl PlanCache {
     }
 }
 
-/// True for a node whose optimised form may hold more than its text says, such as the value of `now()`, and for one
-/// that reads something other than a stored table.
+/// True for a node whose optimised form may depend on more than the query's text, such as the value of `now()`, and for
+/// a node that reads anything but a stored table.
 fn is_uncacheable(node: &LogicalPlan) -> bool {
     match node {
         LogicalPlan::TableScan(scan) => {
@@ -132,16 +136,16 @@ fn without_tables(plan: LogicalPlan) -> Result<LogicalPlan> {
     Ok(emptied?.data)
 }
 
-/// What one query has that its template lacks.
+/// The times and tables that distinguish one query from its template.
 #[derive(Default)]
 struct Arguments {
-    /// By the IDs of their placeholders.
+    /// The times, keyed by the IDs of their placeholders.
     times: HashMap<String, ScalarValue>,
     tables: HashMap<String, Arc<dyn TableSource>>,
 }
 
 impl Arguments {
-    /// Notes a node's table, or replaces the times with which its conditions compare columns.
+    /// Records a scan's table, or replaces the times in a node's comparisons with placeholders.
     fn take(&mut self, mut node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         match &mut node {
             LogicalPlan::TableScan(scan) => {
@@ -154,7 +158,7 @@ impl Arguments {
             LogicalPlan::Projection(projection) => {
                 let schema = projection.input.schema();
                 for column in &mut projection.expr {
-                    // A column without an alias is named after its expression.
+                    // A column without an alias is named after its expression, so a placeholder would change the name.
                     if let Expr::Alias(alias) = column {
                         self.take_times(&mut alias.expr, &|column| column.get_type(schema).ok());
                     }
@@ -165,7 +169,8 @@ impl Arguments {
         Ok(Transformed::yes(node))
     }
 
-    /// Only comparisons of a bare column are taken. Scans accept those in the same way, whatever their times.
+    /// Replaces the time in each comparison of a bare column with a constant. Only such comparisons are safe, because
+    /// scans accept them in the same way whatever the time is.
     fn take_times(&mut self, condition: &mut Expr, type_of: &impl Fn(&Expr) -> Option<DataType>) {
         let Expr::BinaryExpr(BinaryExpr { left, op, right }) = condition else { return };
         if matches!(op, Operator::And | Operator::Or) {
@@ -210,8 +215,8 @@ impl Arguments {
     }
 }
 
-/// The value of `'2026-03-04T05:06:07Z'`, also after `timestamp`, and then also with `+ interval '90 seconds'`. Any
-/// other way to write a time is left to DataFusion.
+/// Evaluates a constant time, in µs. The accepted forms are `'2026-03-04T05:06:07Z'`, the same after `timestamp`, and
+/// the latter with an addition such as `+ interval '90 seconds'`. Any other form is left to DataFusion.
 fn micros(constant: &Expr) -> Option<i64> {
     let is_exact =
         |to: &DataType| matches!(to, DataType::Timestamp(TimeUnit::Microsecond | TimeUnit::Nanosecond, None));
@@ -227,7 +232,7 @@ fn micros(constant: &Expr) -> Option<i64> {
     (nanos % 1_000 == 0).then_some(nanos / 1_000)
 }
 
-/// The length of an interval without months or days.
+/// Returns the length in µs of a constant interval without months or days.
 fn length_micros(constant: &Expr) -> Option<i64> {
     let ScalarValue::IntervalMonthDayNano(Some(length)) = constant.as_literal()? else { return None };
     (length.months == 0 && length.days == 0 && length.nanoseconds % 1_000 == 0).then_some(length.nanoseconds / 1_000)

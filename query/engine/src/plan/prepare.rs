@@ -8,10 +8,10 @@ use datafusion::execution::context::SQLOptions;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 
-/// Maximum query length.
+/// The longest SQL text that a query may have, in bytes.
 pub const SQL_BYTES_MAX: usize = 64 * 1024;
 
-/// Plans a query.
+/// Parses and checks a query, and returns the unoptimised logical plan with the dialect's rules applied.
 ///
 /// # Errors
 /// [`ErrorKind::Sql`] with the position, [`ErrorKind::ReadOnly`], or [`ErrorKind::Limit`] if the text is too long.
@@ -32,7 +32,7 @@ pub(crate) async fn plan(state: &SessionState, sql: &str) -> Result<LogicalPlan,
     Ok(workarounds::as_written(rules::as_written(plan, &Scope::default())?.data)?)
 }
 
-/// The parser reports no position for an unexpected end of input.
+/// Gives an unexpected end of input a position, which the parser does not.
 fn at_the_end(error: Error, sql: &str) -> Error {
     if error.position.is_some() || !error.message.ends_with("EOF") {
         return error;

@@ -1,5 +1,7 @@
-//! Runs aggregates whose state is as large as their input in a single stage over all partitions, rather than per
-//! partition with the states copied into a final stage.
+//! Runs `trace_calls` and `summary_calls` in a single stage over all partitions.
+//!
+//! These aggregates have a state as large as their input. Partial aggregates would reduce nothing, and their states
+//! would have to be copied into the final stage.
 use crate::functions::trace_calls;
 use crate::walk::Walk;
 use datafusion::common::tree_node::Transformed;
@@ -10,7 +12,7 @@ use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use std::sync::Arc;
 
-/// Replaces two aggregation stages with one.
+/// Replaces the two stages of each ungrouped aggregate that has a large state with a single stage.
 pub(crate) fn large_aggregates(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let whole = plan.rewrite_up(|plan| match one(&plan)? {
         Some(one) => Ok(Transformed::yes(one)),
@@ -19,7 +21,7 @@ pub(crate) fn large_aggregates(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn E
     whole.map(|whole| whole.data)
 }
 
-/// The replacement for an ungrouped final aggregate over a partial one.
+/// Returns the single-stage replacement, if `plan` is such a final aggregate directly above its partial one.
 fn one(plan: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     let Some(last) = plan.downcast_ref::<AggregateExec>() else { return Ok(None) };
     let is_large = last.aggr_expr().iter().any(|expression| trace_calls::NAMES.contains(&expression.fun().name()));

@@ -1,5 +1,5 @@
-//! Scan statistics: what a query has read from the store and what it pruned. Taken from the plan's metrics, even while
-//! it runs.
+//! Scan statistics: what a query has read from the store, and what it has pruned. The numbers come from the plan's
+//! metrics, and are available while the query runs.
 use crate::plan::aggregate_cache::CachedAggregateExec;
 use crate::plan::newest_first::NewestFirstExec;
 use crate::plan::steps::StepExec;
@@ -13,14 +13,14 @@ use serde::{Deserialize, Serialize};
 use std::ops::AddAssign;
 use std::sync::Arc;
 
-/// What has been read so far.
+/// What a query has read from the store so far, and what it was able to skip.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scanned {
     /// Stored objects that the plan reads, excluding those outside the query's hours.
     pub objects: u64,
     /// How many of `objects` were pruned by the bounds in their footers.
     pub objects_pruned: u64,
-    /// Of `objects`, those whose partial aggregates were cached by an earlier query.
+    /// How many of `objects` had partial aggregates that an earlier query had cached.
     pub objects_cached: u64,
     /// Row groups read.
     pub row_groups: u64,
@@ -44,14 +44,15 @@ impl AddAssign for Scanned {
     }
 }
 
-/// A plan's current scan statistics.
+/// Returns a plan's current scan statistics.
 pub(crate) fn scanned(plan: &Arc<dyn ExecutionPlan>) -> Scanned {
     let mut sum = Scanned::default();
     add(plan, &mut sum);
     sum
 }
 
-/// The bytes that a plan has spilled; `None` if it does more than list rows.
+/// Returns the bytes that a plan has spilled, or `None` if the plan has a limit, an aggregate or a recursion, and so is
+/// no plain export.
 pub(crate) fn spilled_by_export(plan: &Arc<dyn ExecutionPlan>) -> Option<usize> {
     let is_listing = plan.fetch().is_none() && !plan.is::<AggregateExec>() && !plan.is::<RecursiveQueryExec>();
     let own = plan.metrics().and_then(|metrics| metrics.spilled_bytes()).unwrap_or(0);

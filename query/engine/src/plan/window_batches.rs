@@ -1,7 +1,7 @@
 //! Computes `row_number()`, `lag(x)` and `lead(x)` a batch at a time.
 //!
-//! DataFusion makes a value for each row and a state for each partition, which is slow if each user is a partition.
-//! Over sorted rows, these functions need only the row before a batch and the row after it.
+//! DataFusion creates a scalar value for each row and a state for each partition, which is slow if every user is a
+//! partition. Over sorted rows, these functions need only the batch itself, the row before it and the row after it.
 use crate::scan::pass_through::{PassThrough, Through};
 use crate::walk::Walk;
 use arrow::array::{ArrayRef, RecordBatch, UInt64Array};
@@ -25,7 +25,7 @@ use std::sync::Arc;
 type Plan = Arc<dyn ExecutionPlan>;
 type Expression = Arc<dyn PhysicalExpr>;
 
-/// Replaces the windows of a finished plan that have only these functions.
+/// Replaces each window operator of a finished plan whose functions are all among these three.
 pub(crate) fn apply(plan: Plan) -> Result<Plan> {
     let replaced = plan.rewrite_up(|plan| {
         let Some(window) = plan.downcast_ref::<BoundedWindowAggExec>().and_then(Window::from_plan) else {
@@ -57,7 +57,8 @@ impl Function {
             ("lag" | "lead", [value, offset]) if is_one(offset) => value,
             _ => return None,
         };
-        // Only the rows that it asks for tell whether it has been reversed, and whether it ignores nulls.
+        // DataFusion does not expose whether the function was reversed or ignores nulls, so probe which rows it needs
+        // for row 5 of 10.
         let needed = function.create_evaluator().ok()?.get_range(5, 10).ok()?;
         match (needed.start, needed.end) {
             _ if is_volatile(value) => None,
@@ -77,7 +78,7 @@ struct Window {
     before: Option<RecordBatch>,
     /// That row's number within its partition.
     number: u64,
-    /// The batch that waits for the row after it.
+    /// The batch that cannot be computed until the row after it has arrived.
     waiting: Option<RecordBatch>,
 }
 
@@ -111,7 +112,7 @@ impl Window {
         self.waiting.take().map(|last| self.compute(&last)).transpose()
     }
 
-    /// Adds a column for each function to the batch between `before` and `waiting`.
+    /// Adds a column for each function to `batch`, whose rows lie between `before` and `waiting`.
     fn compute(&mut self, batch: &RecordBatch) -> Result<RecordBatch> {
         let before = self.before.replace(batch.slice(batch.num_rows() - 1, 1));
         let after = self.waiting.as_ref().map(|next| next.slice(0, 1));
@@ -140,7 +141,8 @@ impl Window {
         Ok(RecordBatch::try_new(Arc::clone(&self.schema), columns)?)
     }
 
-    /// The number of each row within its partition. The first row is the last that has been returned, if any has.
+    /// Numbers each row of `parts` within its partition. If any row has been returned, `parts` begins with the last
+    /// such row.
     fn row_numbers(&self, parts: &[&RecordBatch]) -> Result<Vec<u64>> {
         let count = parts.iter().map(|part| part.num_rows()).sum();
         let mut first = self.number.max(1);

@@ -1,4 +1,4 @@
-//! Takes the fields that windows use out of their maps before the rows are sorted.
+//! Extracts the map fields that window functions use before the rows are sorted.
 //!
 //! For `row_number() over (partition by fields['pod'] …)`, DataFusion would sort, and spill, every row's whole map.
 use crate::walk::{Walk, WalkPlan};
@@ -16,7 +16,7 @@ pub(crate) struct WindowFields;
 
 impl AnalyzerRule for WindowFields {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        // From the top, so that all windows of a `SELECT` are seen together.
+        // Work from the top, so that all windows of a `SELECT` are seen together.
         let rewritten = plan.rewrite_down_with_subqueries(|node| match &node {
             LogicalPlan::Window(top) => {
                 Ok(rewrite(top)?.map_or_else(|| Transformed::no(node.clone()), Transformed::yes))
@@ -31,7 +31,8 @@ impl AnalyzerRule for WindowFields {
     }
 }
 
-/// The windows from `top` down, above a projection that adds their fields; `None` if they use none.
+/// Rebuilds the stack of windows from `top` down, above a projection that extracts their fields. Returns `None` if the
+/// windows use no field.
 fn rewrite(top: &Window) -> Result<Option<LogicalPlan>> {
     let mut windows = vec![top];
     let mut rows = &top.input;
@@ -65,7 +66,7 @@ fn column_name(field: usize) -> String {
     format!("__window_field_{field}")
 }
 
-/// Replaces each `column['key']` of these rows with a column, and adds it to `fields` unless it is there.
+/// Replaces each `column['key']` over `rows` with a reference to an extracted column, and adds new fields to `fields`.
 fn with_columns(function: Expr, rows: &DFSchema, fields: &mut Vec<Expr>) -> Result<Expr> {
     let is_of_rows = |column: &Column| rows.has_column(column);
     let replaced = function.rewrite_down(|expr| {

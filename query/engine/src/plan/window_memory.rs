@@ -1,6 +1,7 @@
-//! Memory accounting for the input of window functions that DataFusion buffers in full without counting it.
+//! Counts the input of window functions against the query's memory. DataFusion buffers that input in full without
+//! reserving memory for it.
 //!
-//! Those whose frames end at or near the current row stream over sorted rows, and need no accounting.
+//! Windows whose frames end at or near the current row stream over sorted rows, and need no accounting.
 use crate::memory::pool::WINDOW;
 use crate::output::batch_bytes;
 use crate::scan::pass_through::PassThrough;
@@ -16,7 +17,7 @@ use datafusion::physical_plan::{ExecutionPlan, ReplaceChildrenOptions};
 use futures::StreamExt;
 use std::sync::Arc;
 
-/// Inserts an accounting node below each such window function.
+/// Inserts an accounting node below each window operator that buffers its whole input.
 pub(crate) fn count_windows(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let counted = plan.rewrite_up(|plan| {
         if !plan.is::<WindowAggExec>() {

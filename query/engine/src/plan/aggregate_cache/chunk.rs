@@ -1,30 +1,31 @@
 //! Cuts the [parts](super::part) of a scan into chunks, the unit of both caching and parallelism.
 //!
-//! A chunk never spans two days, and each day is cut from its oldest object on. New objects therefore change only the
-//! last chunk, and a sliding time range only the chunks of its first day. Daily objects are cut by longer periods.
+//! A chunk never spans two days, and each day is cut starting from its oldest object. New objects therefore change only
+//! the last chunk, and a sliding time range changes only the chunks of its first day. Daily objects, which each hold a
+//! whole day, are grouped by longer periods.
 //!
-//! The last chunk, and one in which the time range begins or ends, are cut further into [`blocks`].
+//! The last chunk, and any chunk in which the time range begins or ends, are cut further into [`blocks`].
 use super::part::Part;
 use super::window::Overlap;
 use crate::scan::objects::OPEN_BYTES;
 use std::ops::Range;
 
-/// A scan with fewer objects and fewer bytes than these costs too little to be worth an entry.
+/// A scan that is below both of these limits is too cheap to be worth a cache entry.
 const SCAN_OBJECTS_MIN: usize = 8;
 const SCAN_BYTES_MIN: u64 = 256 << 10;
-/// A daily object counts as this many.
+/// A daily object counts as this many objects towards `SCAN_OBJECTS_MIN`.
 const DAILY_WEIGHT: usize = 4;
-/// The days of daily objects that can share a chunk, and so be fetched together.
+/// Daily objects within a period of this many days can share a chunk, and so be fetched together.
 const DAILY_DAYS: i64 = 32;
-/// Each chunk has operators of its own.
+/// The number of chunks is limited, because each chunk gets its own copy of the operators.
 const CHUNKS_MAX: usize = 1_024;
 /// A chunk ends once it has this many compressed bytes.
 const CHUNK_BYTES_MAX: u64 = 64 << 20;
-/// A thread reads one chunk at a time, so smaller ones would leave few requests in flight.
+/// A thread reads one chunk at a time, so smaller chunks would leave few requests in flight.
 const CHUNK_BYTES_MIN: u64 = 2 << 20;
 
-/// The chunks of a scan's parts, small enough to keep `threads` busy; `None` if the scan is too small or too large to
-/// cache.
+/// Groups a scan's parts into chunks that are small enough to keep `threads` busy. Returns `None` if the scan is too
+/// small or too large to cache.
 pub(super) fn split(parts: &[Part], threads: usize) -> Option<Vec<Range<usize>>> {
     let size = |part: &Part| part.bytes().end - part.bytes().start;
     let count: usize = parts.iter().map(|part| if part.object.is_daily() { DAILY_WEIGHT } else { 1 }).sum();
@@ -38,7 +39,7 @@ pub(super) fn split(parts: &[Part], threads: usize) -> Option<Vec<Range<usize>>>
     };
     let total: u64 = parts.iter().map(bytes).sum();
     let share = total / (4 * threads as u64);
-    // A power of two, so that it rarely changes as the scan grows.
+    // A power of two rarely changes as the scan grows, so the chunks of earlier queries stay valid.
     let bytes_max = share.next_power_of_two().clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
     // The hours of a large fleet would otherwise have too many chunks.
     let bytes_max = bytes_max.max((2 * total / CHUNKS_MAX as u64).next_power_of_two());
@@ -57,18 +58,18 @@ pub(super) fn split(parts: &[Part], threads: usize) -> Option<Vec<Range<usize>>>
     (chunks.len() <= CHUNKS_MAX).then_some(chunks)
 }
 
-/// Neighbouring parts that a time range treats alike.
+/// A run of neighbouring parts that have the same overlap with the query's time range.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Block {
     pub(super) parts: Range<usize>,
     pub(super) overlap: Overlap,
 }
 
-/// The blocks of a chunk, which are cached separately. `overlaps` are those of all parts of the scan.
+/// Cuts a chunk into blocks, which are cached separately. `overlaps` has an entry for every part of the scan.
 ///
-/// Where a chunk gains or loses parts from one query to the next, its blocks have 1, 2, 4… parts, and begin at
-/// multiples of their lengths. Most of them then outlast a change, and there are still only a few. Daily objects
-/// change too rarely for that, and are better fetched together.
+/// If a chunk gains or loses parts from one query to the next, its blocks have 1, 2, 4… parts, and each begins at a
+/// multiple of its length. For example, 7 parts are cut into 4, 2 and 1. Most blocks then survive a change, and there
+/// are still only a few. Daily objects change too rarely to benefit, and are better fetched together.
 pub(super) fn blocks(chunk: Range<usize>, overlaps: &[Overlap], is_daily: bool) -> Vec<Block> {
     let mut blocks = Vec::new();
     let mut start = chunk.start;

@@ -6,24 +6,26 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Entries are searched one by one.
+/// The number of entries is limited, because a lookup is a linear search.
 const ENTRIES_MAX: usize = 4_096;
-/// An entry that none of this many later queries has used is dropped. A range that ends `now()` never recurs, and its entries
-/// would otherwise fill the cache.
+/// An entry that has never been used is dropped after this many queries. A range that ends at `now()` never recurs, and
+/// such entries would otherwise fill the cache.
 const FIRST_USE_QUERIES_MAX: u64 = 512;
-/// One entry may take this fraction of the cache.
+/// One entry may take at most the cache's size divided by this number.
 const ENTRY_FRACTION: usize = 4;
-/// The times of at most this many parts are kept, in under 2 MiB. Then all are forgotten, and learned again.
+/// The time ranges of at most this many parts are kept, in under 2 MiB. At the limit, all are forgotten and learned
+/// again.
 const TIMES_MAX: usize = 28_000;
 
-/// What was computed, and over which objects.
+/// Identifies a partial aggregate: what was computed, and over which rows of which objects.
 #[derive(Debug, Clone)]
 pub(super) struct Key {
-    /// From [`Session::intern`], so that addresses can be compared.
+    /// The recipe comes from [`Session::intern`], so that recipes can be compared by address.
     pub(super) recipe: Arc<Recipe>,
-    /// The rows of the objects that were used.
+    /// The time range of the rows that were aggregated.
     pub(super) window: Window,
-    /// For each of the recipe's other comparisons with the time, the rows of the objects for which it was true.
+    /// For each of the recipe's other comparisons with the time column, the time range in which the comparison was
+    /// true.
     pub(super) comparisons: Vec<Window>,
     pub(super) objects: [u8; 32],
 }
@@ -33,7 +35,7 @@ struct Entry {
     key: Key,
     states: RecordBatch,
     bytes: usize,
-    /// The number of the last query that used it.
+    /// The number of the last query that used the entry.
     used_by: u64,
     was_found: bool,
 }
@@ -42,7 +44,7 @@ struct Entry {
 struct Entries {
     list: Vec<Entry>,
     queries: u64,
-    /// The times of parts' rows, by the digest of each part.
+    /// The time range of each part's rows, keyed by the part's digest.
     times: HashMap<[u8; 32], Window>,
 }
 
@@ -54,7 +56,7 @@ pub(crate) struct AggregateCache {
 }
 
 impl AggregateCache {
-    /// An empty cache of at most `bytes_max`; 0 disables it.
+    /// Creates an empty cache of at most `bytes_max`. A size of 0 disables the cache.
     pub(crate) fn new(bytes_max: usize) -> Arc<AggregateCache> {
         Arc::new(AggregateCache { bytes_max, entries: Mutex::default() })
     }
@@ -72,7 +74,7 @@ impl AggregateCache {
     }
 }
 
-/// The cache as one query uses it.
+/// One query's handle to the cache. The query's number marks the entries that the query uses.
 #[derive(Debug, Clone)]
 pub(super) struct Session {
     cache: Arc<AggregateCache>,
@@ -80,7 +82,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// The cache's own copy of a recipe, if it has one.
+    /// Returns the cache's own copy of `recipe` if there is one, so that equal recipes share an address.
     pub(super) fn intern(&self, recipe: Recipe) -> Arc<Recipe> {
         let entries = self.cache.entries.lock();
         let runs = entries.list.chunk_by(|a, b| Arc::ptr_eq(&a.key.recipe, &b.key.recipe));
@@ -102,7 +104,7 @@ impl Session {
         Some(entry.states.clone())
     }
 
-    /// The times of a part's rows, if a query has read its footer.
+    /// Returns the time range of a part's rows, if an earlier query has read the footer.
     pub(super) fn times(&self, part: &[u8; 32]) -> Option<Window> {
         self.cache.entries.lock().times.get(part).copied()
     }
@@ -120,8 +122,8 @@ impl Session {
         self.cache.bytes_max / ENTRY_FRACTION
     }
 
-    /// Adds an entry if there is room. A query never evicts its own entries: one that is larger than the cache would
-    /// otherwise never find any.
+    /// Adds an entry if there is room. A query never evicts its own entries. Otherwise, a query that needs more than
+    /// the whole cache would evict each entry before the next run could use it.
     pub(super) fn put(&self, key: Key, states: RecordBatch) {
         let bytes = states.get_array_memory_size() + key.recipe.bytes;
         if bytes > self.entry_bytes_max() {

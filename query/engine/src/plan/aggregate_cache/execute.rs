@@ -24,20 +24,22 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The work for one chunk, or one block of it.
+/// The work for one chunk, or for one block of a chunk.
 #[derive(Debug, Clone)]
 pub(super) enum Task {
-    /// The cache has the partial aggregate of this many objects.
+    /// The cache has the partial aggregate, which covers this many objects.
     Hit { states: RecordBatch, objects: usize },
-    /// `plan` computes it for these parts of the source, in a single partition.
+    /// `plan` must compute the partial aggregate of these parts of the source, in a single partition.
     Miss { source: Arc<Source>, parts: Range<usize>, plan: Plan },
 }
 
-/// Each partition first aggregates its share of the input that cannot be cached, then takes tasks until none are left.
+/// Produces the same states as a partial aggregate. Each partition first aggregates its share of the input that cannot
+/// be cached, and then takes tasks from a shared list until none are left.
 #[derive(Debug, Clone)]
 pub(crate) struct CachedAggregateExec {
     properties: Arc<PlanProperties>,
-    /// The original aggregate over hot rows and small scans. It has no more partitions than this operator.
+    /// The original aggregate, over only the hot rows and small scans. This plan has no more partitions than the
+    /// operator.
     rest: Option<Plan>,
     tasks: Arc<[Task]>,
     next_task: Arc<AtomicUsize>,
@@ -60,7 +62,7 @@ impl CachedAggregateExec {
         }
     }
 
-    /// The number of objects that need not be read.
+    /// Returns the number of objects that need not be read.
     pub(crate) fn cached_objects(&self) -> usize {
         self.tasks.iter().map(|task| if let Task::Hit { objects, .. } = task { *objects } else { 0 }).sum()
     }
@@ -85,14 +87,15 @@ impl CachedAggregateExec {
     }
 }
 
-/// The states of a rewritten aggregate have the original's types, but say less about their nulls.
+/// Gives a stream the original aggregate's schema. A rewritten aggregate has the same types, but may declare more
+/// columns nullable.
 fn with_schema(states: SendableRecordBatchStream, schema: SchemaRef) -> SendableRecordBatchStream {
     let wanted = Arc::clone(&schema);
     let states = states.map(move |batch| Ok(RecordBatch::try_new(Arc::clone(&wanted), batch?.columns().to_vec())?));
     Box::pin(RecordBatchStreamAdapter::new(schema, states))
 }
 
-/// Passes a chunk's partial aggregate on, and caches it if it turns out to be complete and small.
+/// Passes a chunk's partial aggregate on, and caches the states at the end if they are complete and small enough.
 struct Recorder {
     input: SendableRecordBatchStream,
     source: Arc<Source>,
@@ -107,7 +110,7 @@ impl Recorder {
     async fn advance(mut self) -> Result<Option<(RecordBatch, Recorder)>> {
         let bytes_max = self.session.entry_bytes_max();
         let Some(batch) = self.input.try_next().await? else {
-            // Unless the query is strict, a scan skips objects that it cannot read.
+            // A query that is not strict skips unreadable objects, and such incomplete states must not be cached.
             if !self.gaps.has_skipped_objects()
                 && let Some(key) = self.source.key_after_reading(self.parts)
                 && self.bytes <= bytes_max

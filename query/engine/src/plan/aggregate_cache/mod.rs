@@ -1,9 +1,18 @@
 //! A cache of partial aggregates, so that a repeated report, dashboard or alert reads only the objects that are new.
 //!
 //! DataFusion aggregates in two steps: partial aggregates over parts of the input, then a merge. Where the input is a
-//! scan of stored objects, this module cuts the scan into [chunks](chunk) and keeps each chunk's partial aggregate.
-//! A time range that slides changes the computation only for the [parts](part) at its ends: see [`source`]. A chunk
-//! that is not cached yet is computed from [`weighted`] rows where that is possible.
+//! scan of stored objects, this module cuts the scan into [chunks](chunk) and keeps each chunk's partial aggregate. A
+//! sliding time range changes the computation only for the [parts](part) at the range's ends: see [`source`]. A chunk
+//! that is not cached yet is computed from [`weighted`] rows where possible.
+//!
+//! For example, a dashboard that counts the messages of the last 24 hours does this when it refreshes:
+//!
+//! | input | work |
+//! |---|---|
+//! | the part in which the range now begins | read again |
+//! | the objects that the previous run covered completely | taken from the cache |
+//! | new objects | read, and added to the cache |
+//! | hot rows | read, and never cached |
 //!
 //! **Invariant.** Results are never stale. Every query lists the store and reads the hot rows as usual; an entry is
 //! used only for the same [computation](recipe) over the same versions of the same objects.
@@ -51,7 +60,7 @@ type Plan = Arc<dyn ExecutionPlan>;
 /// # Errors
 /// Only if DataFusion rejects a rebuilt operator, which would be a defect.
 pub(crate) fn apply(plan: Plan, cache: &Arc<AggregateCache>, gaps: &Gaps, threads: usize) -> Result<Plan> {
-    // EXPLAIN ANALYZE shows what the query itself costs.
+    // EXPLAIN ANALYZE should show what the query costs without the cache.
     if !cache.is_enabled() || !gaps.trusts_caches() || plan.is::<AnalyzeExec>() {
         return Ok(plan);
     }
@@ -69,7 +78,8 @@ pub(crate) fn apply(plan: Plan, cache: &Arc<AggregateCache>, gaps: &Gaps, thread
     rewritten.map(|rewritten| rewritten.data)
 }
 
-/// Takes the cacheable scans out of an aggregate's input. Each method returns what is left of the plan it is given.
+/// Turns the cacheable scans below an aggregate into tasks. The visiting methods return what remains of the given plan,
+/// or `None` if tasks cover all of it.
 struct Split<'s> {
     session: &'s Session,
     threads: usize,

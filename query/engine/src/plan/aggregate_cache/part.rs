@@ -1,5 +1,7 @@
-//! The parts of a scan, each of which a time range keeps whole, cuts or leaves out: small objects, and the pieces of
-//! large ones. A range that begins within a merged hour then reads again only the piece in which it begins.
+//! Divides a scan into parts. A part is a small object, or one piece of a large object.
+//!
+//! A time range keeps a part whole, cuts through it, or leaves it out. Because large objects have several parts, a
+//! range that begins within a merged hour rereads only the piece in which the range begins.
 use crate::scan::objects::{Object, ObjectScan, count_pieces, piece_bytes};
 use crate::scan::store::cache::digest_version;
 use metlog_catalog::Side;
@@ -7,25 +9,26 @@ use sha2::{Digest, Sha256};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// An object with so few pieces may be fetched with one request, so it stays whole.
+/// An object with at most this many pieces may be fetched with one request, so it stays one part.
 const WHOLE_PIECES_MAX: usize = 2;
 
 #[derive(Debug, Clone)]
 pub(super) struct Part {
     pub(super) object: Object,
-    /// The object's place in the scan.
+    /// The object's index in the scan.
     place: usize,
     pieces: Range<usize>,
 }
 
 impl Part {
-    /// The parts of a scan, in order. Unless a time range `is_cut` through its objects, each of those is one part.
+    /// Lists the parts of a scan, in order. `is_cut` says that the query has a condition on time. Without one, each
+    /// object is a single part.
     pub(super) fn all(scan: &ObjectScan, is_cut: bool) -> Vec<Part> {
         let mut parts = Vec::new();
         for (place, object) in scan.objects().iter().enumerate() {
             let part = |pieces| Part { object: Arc::clone(object), place, pieces };
             let count = count_pieces(object);
-            // With an index beside the object, a piece's rows are not those of its row groups.
+            // If the object has a search index, the rows that a piece returns do not correspond to its row groups.
             if is_cut && count > WHOLE_PIECES_MAX && object.side(Side::Search).is_none() {
                 parts.extend((0..count).map(|piece| part(piece..piece + 1)));
             } else {
@@ -35,17 +38,17 @@ impl Part {
         parts
     }
 
-    /// It has the row groups that start in these bytes.
+    /// Returns the part's byte range in the object. The part consists of the row groups that start in this range.
     pub(super) fn bytes(&self) -> Range<u64> {
         piece_bytes(&self.object, &self.pieces)
     }
 
-    /// The number of objects that begin in some parts.
+    /// Counts the objects whose first piece is among `parts`.
     pub(super) fn count_objects(parts: &[Part]) -> usize {
         parts.iter().filter(|part| part.pieces.start == 0).count()
     }
 
-    /// A scan of some neighbouring parts of another, in at most so many partitions.
+    /// Returns a scan of only `parts`, which are neighbours in the scan `of`, in at most `partitions_max` partitions.
     pub(super) fn scan(parts: &[Part], of: &ObjectScan, partitions_max: usize) -> ObjectScan {
         let first_object = parts.first().map_or(0, |part| part.place);
         let end_object = parts.last().map_or(0, |part| part.place + 1);
@@ -54,7 +57,7 @@ impl Part {
         of.of_pieces(first_object..end_object, first_piece..first_piece + count, partitions_max)
     }
 
-    /// Identifies parts and the versions of their objects.
+    /// Returns a digest that identifies `parts` and the versions of their objects.
     pub(super) fn digest(parts: &[Part]) -> [u8; 32] {
         let mut digest = Sha256::new();
         for part in parts {

@@ -1,7 +1,10 @@
-//! What is computed from a chunk, in a form that can be compared between queries.
+//! Describes what is computed from a chunk, in a form that can be compared between queries.
 //!
-//! Operators and expressions go by an allow-list. Anything that depends on more than the row itself (`random()`, a
-//! subquery, a dynamic filter, a limit, a reader's permissions) has no recipe and is never cached.
+//! A recipe lists the steps from a partial aggregate down to its scan. Comparisons of the time column with constants
+//! are taken out, so the same query over two time ranges has the same recipe.
+//!
+//! Only operators and expressions on an allow-list are accepted. A computation that depends on more than the row itself
+//! (`random()`, a subquery, a dynamic filter, a limit, a reader's permissions) has no recipe and is never cached.
 use super::Plan;
 use super::window::Window;
 use crate::functions::short_circuit::ShortCircuit;
@@ -34,11 +37,11 @@ const NODE_BYTES: usize = 256;
 /// The steps from a partial aggregate down to its scan. Equal recipes give equal results over equal objects.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Recipe {
-    /// A hash of its expressions, once their times are taken out. It is compared first, since most recipes differ only
-    /// in some constant.
+    /// A hash of the expressions without their time constants. The hash is compared first, since most recipes differ
+    /// only in some constant.
     hash: u64,
     steps: Vec<(Step, Vec<Expression>)>,
-    /// Estimated memory.
+    /// The estimated memory of the recipe.
     pub(super) bytes: usize,
 }
 
@@ -53,13 +56,13 @@ enum Step {
     Scan { table: SchemaRef },
 }
 
-/// The times that were taken out of a recipe.
+/// The conditions on time that were taken out of a recipe.
 #[derive(Debug)]
 pub(super) struct Times {
-    /// The times of the rows that its filters keep.
+    /// The time range that the recipe's filters keep.
     pub(super) window: Window,
-    /// For each other comparison of the time with a constant, as in a column or under `or`, the times for which
-    /// it is true.
+    /// For each other comparison of the time column with a constant, such as one in a selected column or under `or`,
+    /// the time range in which the comparison is true.
     pub(super) comparisons: Vec<Window>,
 }
 
@@ -68,7 +71,7 @@ impl Times {
         self.window == Window::ALWAYS && self.comparisons.is_empty()
     }
 
-    /// Takes the constant out of each comparison with the time, and leaves 0 in its place.
+    /// Records each comparison of the time column with a constant, and replaces the constant with 0.
     fn take_comparisons(&mut self, expression: Expression, is_time: &dyn Fn(&Column) -> bool) -> Result<Expression> {
         let rewritten = expression.rewrite_up(|node| {
             let Some(window) = Window::of_predicate(&node, is_time) else { return Ok(Transformed::no(node)) };
@@ -82,7 +85,8 @@ impl Times {
 }
 
 impl Recipe {
-    /// The recipe of a partial aggregate whose output may come in any order and partition; `None` for anything else.
+    /// Starts a recipe for a partial aggregate whose output may come in any order and partition. Returns `None` for any
+    /// other operator.
     pub(super) fn of_aggregate(plan: &Plan) -> Option<Recipe> {
         let aggregate = plan.downcast_ref::<AggregateExec>()?;
         let is_plain = *aggregate.mode() == AggregateMode::Partial
@@ -100,7 +104,7 @@ impl Recipe {
         let mut recipe =
             Recipe::default().then(Step::Group { output: plan.schema() }, aggregate.group_expr().input_exprs())?;
         for (function, filter) in aggregate.aggr_expr().iter().zip(aggregate.filter_expr()) {
-            // DataFusion's own comparison of functions leaves these two out.
+            // DataFusion ignores these two properties when it compares aggregate functions.
             let is_distinct = function.is_distinct();
             let ignores_nulls = function.ignore_nulls();
             let step = Step::Aggregate { function: Arc::clone(function), is_distinct, ignores_nulls };
@@ -109,7 +113,8 @@ impl Recipe {
         Some(recipe)
     }
 
-    /// Adds an operator that treats each row by itself; `None` for any other.
+    /// Adds a filter, projection or unnest, all of which treat each row independently. Returns `None` for any other
+    /// operator.
     pub(super) fn with_operator(&self, plan: &Plan) -> Option<Recipe> {
         if plan.fetch().is_some() {
             return None;
@@ -139,11 +144,13 @@ impl Recipe {
         self.clone().then(Step::Project, columns)?.then(Step::Scan { table }, filters)
     }
 
-    /// This recipe without its comparisons of the scan's column `time` with constants, and their times.
+    /// Takes out the comparisons of the scan's column `time` with constants. Returns the remaining recipe, and the time
+    /// ranges of the comparisons.
     pub(super) fn without_times(&self, time: &str) -> Result<(Recipe, Times)> {
         let mut recipe = self.clone();
         let mut times = Times { window: Window::ALWAYS, comparisons: Vec::new() };
-        // Where the time is in the input of the step at hand. Expressions of the scan itself go by names.
+        // The indexes of the time column in the current step's input. `None` at the scan, whose expressions refer to
+        // the column by name.
         let mut places: Option<Vec<usize>> = None;
         for (step, expressions) in recipe.steps.iter_mut().rev() {
             let is_time = |column: &Column| match &places {

@@ -1,8 +1,9 @@
-//! A scan below an aggregate, and the keys of its partial aggregates.
+//! A scan below an aggregate, and the cache keys of the scan's partial aggregates.
 //!
-//! A key has only those ends of the query's time range that cut through its parts, so a later query with another
-//! range finds the others. The same holds for any other comparison with the time. The times of a part are learned
-//! from its object's footer, when it is first read.
+//! A key includes an end of the query's time range only if that end cuts through the key's parts. So a block with rows
+//! from 10:00 to 11:00 has the same key for a range from 09:00 as for a range from 09:05. The same holds for any other
+//! comparison with the time column. A part's time range is learned from the object's footer when the part is first
+//! read.
 use super::entries::{Key, Session};
 use super::part::Part;
 use super::recipe::{Recipe, Times};
@@ -18,7 +19,7 @@ pub(super) struct Source {
     pub(super) scan: ObjectScan,
     pub(super) parts: Vec<Part>,
     session: Session,
-    /// What is computed, apart from the `times`.
+    /// What is computed, apart from the conditions in `times`.
     recipe: Arc<Recipe>,
     times: Times,
     /// The name of the time column.
@@ -33,8 +34,9 @@ impl Source {
         Ok(Source { scan: scan.clone(), parts, session: session.clone(), recipe: session.intern(recipe), times, time })
     }
 
-    /// What the time range keeps of each part. One that was never read is expected to be within it, as most are.
-    /// That only decides how chunks are cut: its key has the whole range.
+    /// Returns how the query's time range overlaps each part. A part that was never read is assumed to lie within the
+    /// range, as most do. A wrong guess only affects how chunks are cut, because the key of such a part includes the
+    /// whole range.
     pub(super) fn overlaps(&self) -> Vec<Overlap> {
         let overlap = |part| self.known_times(part).map_or(Overlap::All, |times| self.times.window.overlap(times));
         self.parts.iter().map(overlap).collect()
@@ -48,7 +50,8 @@ impl Source {
         self.session.times(&Part::digest(slice::from_ref(part))).or_else(|| self.learn_times(part))
     }
 
-    /// `None` unless the footer is in memory.
+    /// Takes a part's time range from the object's footer, and remembers it. Returns `None` unless the footer is in
+    /// memory.
     fn learn_times(&self, part: &Part) -> Option<Window> {
         let footer = self.scan.known_footer(&part.object)?;
         let times = Window::of_footer(&footer, &part.bytes(), self.time).unwrap_or(Window::ALWAYS);
@@ -64,7 +67,8 @@ impl Source {
         Key { recipe: Arc::clone(&self.recipe), window, comparisons, objects: Part::digest(parts) }
     }
 
-    /// The key for what was just computed from some parts; `None` if the next query will not ask for it.
+    /// Returns the key for what was just computed from `parts`. Returns `None` if the footers now show that the next
+    /// query will cut these parts into other blocks, or skip them.
     pub(super) fn key_after_reading(&self, parts: Range<usize>) -> Option<Key> {
         let overlap = |part| self.times.window.overlap(self.known_times(part).unwrap_or(Window::ALWAYS));
         let overlaps: Vec<Overlap> = self.parts[parts.clone()].iter().map(overlap).collect();

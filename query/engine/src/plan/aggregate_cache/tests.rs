@@ -1,4 +1,5 @@
-//! Time ranges that slide: results equal those of an engine without the cache, and few rows are read.
+//! Tests the aggregate cache with sliding time ranges. Results must equal those of an engine without the cache, while
+//! few rows are read.
 use crate::plan::statistics::{Scanned, scanned};
 use crate::{Config, Engine};
 use arrow::array::{AsArray, RecordBatch};
@@ -24,7 +25,7 @@ const FLAGGED: &str = "select is_in, count(*) as n from (select RANGE as is_in f
 struct Fixture {
     store: Arc<InMemory>,
     cached: Engine,
-    /// Has the same rows in as few objects as possible, since `plain` reads them all for every query.
+    /// Holds the same rows as `store` in as few objects as possible, since `plain` reads every object for each query.
     plain_store: Arc<InMemory>,
     plain: Engine,
 }
@@ -43,7 +44,7 @@ impl Fixture {
         Fixture::put_into(&[&self.store, &self.plain_store], seconds, payload_bytes).await;
     }
 
-    /// Stores an object with a message for each of these seconds of the hour. Each was received 100 s later.
+    /// Stores an object with a message for each of these seconds of the hour. Each message was received 100 s later.
     async fn put_into(stores: &[&InMemory], seconds: Range<i64>, payload_bytes: usize) {
         let mut rows = MessageRows::default();
         for second in seconds.clone() {
@@ -69,7 +70,8 @@ impl Fixture {
         }
     }
 
-    /// Checks a query's result over some seconds of the hour, and returns what it read.
+    /// Runs a query over some seconds of the hour on both engines, and checks that the results are equal. Returns what
+    /// the cached engine read.
     async fn ask(&self, sql: &str, seconds: Range<i64>) -> Scanned {
         let time = |second: i64| format!("to_timestamp_micros({})", HOUR.start() + second * SECOND);
         let range = format!("timestamp >= {} and timestamp < {}", time(seconds.start), time(seconds.end));

@@ -1,11 +1,17 @@
-//! Rewrites a partial aggregate over a scan so that it takes [tallied](crate::scan::objects::search::tally) rows, each
-//! of which stands for several.
+//! Rewrites a partial aggregate over a scan so that the aggregate reads [tallied](crate::scan::objects::search::tally)
+//! rows. A tallied row stands for several equal rows, and has their count.
 //!
-//! The filters and projections between the two move into the scan. Each function is replaced by one that gives the same
-//! state from the number of rows: `count(*)` becomes `sum(count)`, and `sum(x)` becomes `sum(x * count)`.
-//! The scan itself gives the least and the greatest time of a row's group, and the sum of its durations.
+//! The filters and projections between the aggregate and the scan move into the scan. Each function is replaced by one
+//! that computes the same state from the counts:
 //!
-//! An `unnest` stays between the two, and so repeats each tallied row for the items of its list.
+//! | original | over tallied rows |
+//! |---|---|
+//! | `count(*)` | `sum(count)` |
+//! | `sum(x)` | `sum(x * count)` |
+//!
+//! The scan itself supplies the earliest and latest time, and the total duration, of the rows behind each tallied row.
+//!
+//! An `unnest` stays between the aggregate and the scan, and repeats each tallied row for the items of its list.
 use super::Plan;
 use crate::functions::short_circuit::fallible::can_fail_physical;
 use crate::scan::objects::ObjectScan;
@@ -31,11 +37,12 @@ use std::sync::Arc;
 
 type Expression = Arc<dyn PhysicalExpr>;
 
-/// The nodes that an expression may have once projections are inlined. Nested ones could otherwise multiply them.
+/// The most nodes that an expression may have after inlining. Nested projections could otherwise make it grow
+/// exponentially.
 const INLINED_NODES_MAX: usize = 1_000;
 
-/// The plan that gives the states of `operators`, which lead from a partial aggregate down to a scan. `None` if the
-/// aggregate tells more rows apart than a tally does, or has another function.
+/// Builds a plan over tallied rows that gives the same states as `operators`, which lead from a partial aggregate down
+/// to `scan`. Returns `None` if the aggregate distinguishes rows that a tally merges, or has an unsupported function.
 pub(super) fn plan(operators: &[Plan], scan: &ObjectScan) -> Option<Plan> {
     let (original, between) = operators.split_first()?;
     let aggregate = original.downcast_ref::<AggregateExec>()?;
@@ -65,7 +72,8 @@ pub(super) fn plan(operators: &[Plan], scan: &ObjectScan) -> Option<Plan> {
     as_states(Arc::new(partial), key_count, &rewrite.states, &original.schema())
 }
 
-/// The columns of an aggregate in the types of the `original`'s states. A count is never null, although a sum is.
+/// Gives the rewritten aggregate's columns the names of the `original` states, and checks the types. A sum that stands
+/// for a count must be 0 instead of null.
 fn as_states(partial: Plan, key_count: usize, states: &[State], original: &Schema) -> Option<Plan> {
     let schema = partial.schema();
     (schema.fields().len() == key_count + states.len() && schema.fields().len() == original.fields().len())
@@ -83,7 +91,7 @@ fn as_states(partial: Plan, key_count: usize, states: &[State], original: &Schem
     Some(Arc::new(ProjectionExec::try_new(columns, partial).ok()?))
 }
 
-/// A function over the tallied rows that gives one column of the original's state.
+/// An aggregate function over the tallied rows that gives one column of the original aggregate's state.
 struct State {
     function: Arc<AggregateUDF>,
     argument: Expression,
@@ -93,15 +101,15 @@ struct State {
 
 /// The `unnest` of a single list.
 struct Unnest {
-    /// The list's place in [`Rewrite::columns`].
+    /// The list's index in [`Rewrite::columns`].
     list: usize,
-    /// The place of a column that is added to [`Rewrite::schema`], and stands for the list's item.
+    /// The index of a column that is added to [`Rewrite::schema`] to stand for the list's item.
     item: usize,
     options: UnnestOptions,
 }
 
 impl Unnest {
-    /// The rows of the tallied scan, with an item in place of their list.
+    /// Unnests the list in the output of the tallied scan.
     fn above(self, tallied: Plan, with_item: &Schema) -> Option<Plan> {
         let mut fields = tallied.schema().fields().to_vec();
         fields[self.list] = Arc::new(with_item.field(self.item).clone().with_name(self.list.to_string()));
@@ -111,7 +119,8 @@ impl Unnest {
     }
 }
 
-/// The expressions of `input`, `conditions` and `columns` refer to the scan's output, which has the `schema`.
+/// A rewrite in progress. The expressions in `input`, `conditions` and `columns` refer to the original scan's output,
+/// which `schema` describes.
 struct Rewrite {
     schema: SchemaRef,
     /// The scan's output, in terms of its table.
@@ -140,7 +149,8 @@ impl Rewrite {
         }
     }
 
-    /// An expression over the operator that was added last, as one that the scan can evaluate.
+    /// Rewrites an expression over the last operator's output into one that the scan can evaluate. Returns `None` if
+    /// the expression needs an unnested item.
     fn inline(&self, expr: &Expression) -> Option<Expression> {
         self.inline_with_item(expr).filter(|inlined| !self.has_item(inlined))
     }
@@ -158,7 +168,7 @@ impl Rewrite {
             Ok(if nodes > INLINED_NODES_MAX { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
         };
         (inlined.walk(count).ok()? != TreeNodeRecursion::Stop).then_some(())?;
-        // The scan would evaluate it for rows with an empty list too.
+        // The scan would also evaluate the expression for rows with an empty list, which the unnest drops.
         let may_fail_anew = self.unnest.is_some() && can_fail_physical(&inlined, &self.schema) && !is_bucket(&inlined);
         (!may_fail_anew).then_some(inlined)
     }
@@ -201,7 +211,8 @@ impl Rewrite {
         Some(())
     }
 
-    /// Adds to the scan the parts of a key that need no list's item, and returns the key in terms of those.
+    /// Adds to the scan the parts of a grouping key that need no unnested item, and returns the key in terms of the new
+    /// columns.
     fn key(&mut self, key: &Expression) -> Option<Expression> {
         let key = self.inline_with_item(key)?;
         if !self.has_item(&key) {
@@ -226,7 +237,7 @@ impl Rewrite {
         reference(at)
     }
 
-    /// Returns the reference to one of the totals, and adds `expr` as its column unless it has one.
+    /// Returns a reference to one of the scan's totals. On first use, `expr` is added as that total's column.
     fn total(&mut self, which: fn(&mut Totals) -> &mut Option<usize>, expr: Expression) -> Expression {
         if let Some(known) = *which(&mut self.totals) {
             return reference(known);
@@ -239,7 +250,7 @@ impl Rewrite {
         let [argument] = &function.expressions()[..] else { return None };
         let argument = self.inline(argument).filter(|_| !function.is_distinct())?;
         let filter = match filter {
-            // The scan would compute the argument for the rows that the filter guards it from.
+            // The scan would compute the argument even for the rows that the filter is meant to exclude.
             Some(_) if can_fail_physical(&argument, &self.schema) => return None,
             Some(filter) => Some(self.column(self.inline(filter)?)),
             None => None,

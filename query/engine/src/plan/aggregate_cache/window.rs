@@ -1,7 +1,7 @@
-//! The times that a query asks for, and those that an object holds.
+//! Time ranges: the range that a query asks for, and the range of an object's rows.
 //!
-//! A range that ends now differs in every query. But it keeps all rows of most objects, and none of some others, so
-//! only the objects at its ends depend on where exactly it lies.
+//! A range that ends now differs in every query. But such a range keeps all rows of most objects, and no rows of some
+//! others. Only the objects at the two ends depend on the exact bounds.
 use crate::scan::footers;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
@@ -12,7 +12,7 @@ use parquet::file::metadata::ParquetMetaData;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The first and the last µs since 1970.
+/// An inclusive time range, in µs since 1970.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Window {
     first: i64,
@@ -23,7 +23,7 @@ pub(super) struct Window {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Overlap {
     All,
-    /// Only the rows can tell.
+    /// The window cuts through the object's range, so each row must be tested.
     Unknown,
     Nothing,
 }
@@ -32,7 +32,7 @@ impl Window {
     pub(super) const ALWAYS: Window = Window { first: i64::MIN, last: i64::MAX };
     const NEVER: Window = Window { first: i64::MAX, last: i64::MIN };
 
-    /// The times that a predicate keeps, if it only compares the time column with a constant.
+    /// Returns the range that a predicate keeps, if the predicate only compares the time column with a constant.
     pub(super) fn of_predicate(predicate: &Arc<dyn PhysicalExpr>, is_time: impl Fn(&Column) -> bool) -> Option<Window> {
         let comparison = predicate.downcast_ref::<BinaryExpr>()?;
         comparison.left().downcast_ref::<Column>().filter(|column| is_time(column))?;
@@ -49,15 +49,15 @@ impl Window {
         }
     }
 
-    /// The times of the row groups that start in some bytes of an object, if its footer has them. Another program may
-    /// have stored nulls, or another unit.
+    /// Returns the time range of the row groups that start within `bytes`. Returns `None` if the footer has no usable
+    /// statistics, as when another program has stored a nullable column or another unit.
     pub(super) fn of_footer(footer: &ParquetMetaData, bytes: &Range<u64>, time: &str) -> Option<Window> {
         let leaves = footer.file_metadata().schema_descr().columns();
         let leaf = leaves.iter().find(|leaf| leaf.path().parts() == [time])?;
         if leaf.converted_type() != ConvertedType::TIMESTAMP_MICROS || leaf.max_def_level() != 0 {
             return None;
         }
-        // Without any row group, this stays empty, and so is within every window.
+        // Without any row group, the range stays empty, and so lies within every window.
         let mut all = Window::NEVER;
         for group in footer.row_groups() {
             if bytes.contains(&group.columns().first()?.byte_range().0) {
@@ -68,19 +68,20 @@ impl Window {
         Some(all)
     }
 
-    /// The times that are in both.
+    /// Returns the intersection of two windows.
     pub(super) fn and(self, other: Window) -> Window {
         Window { first: self.first.max(other.first), last: self.last.min(other.last) }
     }
 
-    /// This window, opened at each end that excludes no row of an object with these times.
+    /// Returns this window without any bound that excludes no row of an object with the range `object`.
     pub(super) fn cuts(self, object: Window) -> Window {
         let first = if self.first <= object.first { i64::MIN } else { self.first };
         let last = if object.last <= self.last { i64::MAX } else { self.last };
         Window { first, last }
     }
 
-    /// This window, or one without ends if it keeps all rows or none of the objects with these times.
+    /// Returns `ALWAYS` if the window keeps all rows of all `objects`, `NEVER` if it keeps no row of any, and otherwise
+    /// the window itself.
     pub(super) fn simplified_for(self, objects: &[Window]) -> Window {
         let is_always = |overlap| objects.iter().all(|object| self.overlap(*object) == overlap);
         if is_always(Overlap::All) {
@@ -92,7 +93,7 @@ impl Window {
         }
     }
 
-    /// What it keeps of an object with these times.
+    /// Returns which rows the window keeps of an object with the range `object`.
     pub(super) fn overlap(self, object: Window) -> Overlap {
         if self.first <= object.first && object.last <= self.last {
             Overlap::All

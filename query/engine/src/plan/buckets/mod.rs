@@ -1,8 +1,8 @@
-//! Merges many groups of texts one bucket at a time, where the hash of a group's keys chooses its bucket.
+//! Runs a final aggregate with many text keys one bucket at a time. The hash of a group's keys chooses the bucket.
 //!
-//! DataFusion's final aggregate has one table for all groups, which takes twice the memory of their states, and misses
-//! the CPU's caches. If the table does not fit, DataFusion sorts the texts to spill them, and compares them again to
-//! merge its files. A bucket's table is small, and [spilling a bucket](states) needs no order.
+//! DataFusion's final aggregate has one hash table for all groups. That table takes twice the memory of the states, and
+//! misses the CPU's caches. If the table does not fit, DataFusion sorts the keys to spill them, and compares the keys
+//! again to merge the files. A bucket's table is small, and [spilling a bucket](states) needs no sorting.
 mod states;
 
 use crate::walk::Walk;
@@ -36,7 +36,8 @@ pub(crate) fn apply(plan: Plan) -> Result<Plan> {
     Ok(replaced?.data)
 }
 
-/// Numbers are cheap to sort and to look up. And lists and sketches are better merged as they arrive than held.
+/// True for an unordered final aggregate with a text key and flat states. Numeric keys are already cheap to sort and
+/// look up. Lists and sketches are better merged as they arrive than held in buckets.
 fn is_suitable(aggregate: &AggregateExec) -> bool {
     let schema = aggregate.input().schema();
     let (keys, states) = schema.fields().split_at(aggregate.group_expr().expr().len().min(schema.fields().len()));

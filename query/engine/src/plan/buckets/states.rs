@@ -1,6 +1,7 @@
-//! Divides the partial states of one partition into buckets, and keeps them in memory or on disk until all have come.
+//! Divides the partial states of one partition into buckets, and keeps the buckets in memory or on disk until the input
+//! ends.
 //!
-//! **Invariant.** All states of a group are in one bucket, in the order of their arrival.
+//! **Invariant.** All states of a group are in one bucket, in the order in which they arrived.
 use super::Plan;
 use crate::output::batch_bytes;
 use crate::scan::pass_through::{PassThrough, Through};
@@ -24,26 +25,27 @@ use std::sync::Arc;
 
 type Batches = BoxStream<'static, Result<RecordBatch>>;
 
-/// A remainder of the same hash has chosen the partition. So this number is prime, and an unusual number of cores.
-/// If a bucket's table is still too large, DataFusion spills that table.
+/// The same hash, modulo the number of partitions, has already chosen the partition. To keep all buckets in use, this
+/// number is a prime that is an unusual count of cores. If a bucket's table is still too large, DataFusion spills that
+/// table.
 const BUCKETS: usize = 31;
 
-/// So few states are merged at once, since their table is small anyway.
+/// States up to this size are merged without buckets, since their table is small anyway.
 const UNDIVIDED_BYTES_MAX: usize = 4 << 20;
 
-/// What a held batch takes for each column, besides its rows.
+/// The memory overhead of each column of a held batch.
 const COLUMN_BYTES: usize = 256;
 
 /// The name under which the states reserve memory and disk.
 const CONSUMER: &str = "GROUP BY";
 
 struct Bucket {
-    /// The earlier states.
+    /// The states that arrived before those in `held`, if they were spilled.
     spilled: Option<Arc<dyn SpillFile>>,
     held: Vec<RecordBatch>,
 }
 
-/// The input of a final aggregate.
+/// Collects the input of a final aggregate in one partition, and then runs the aggregate on each bucket.
 pub(super) struct States {
     aggregate: Arc<AggregateExec>,
     context: Arc<TaskContext>,
@@ -74,7 +76,8 @@ impl States {
         Ok(self.into_output(buckets))
     }
 
-    /// The buckets are slices of the same batches, so all memory stays reserved until the last bucket has ended.
+    /// Aggregates the buckets in turn. The buckets are slices of the same batches, so all memory stays reserved until
+    /// the last bucket is done.
     fn into_output(self, buckets: Vec<Bucket>) -> Batches {
         stream::iter(buckets).map(move |bucket| self.finish(bucket)).try_flatten().boxed()
     }
@@ -105,8 +108,8 @@ impl States {
         held.into_iter().zip(files).map(|(held, mut file)| Ok(Bucket { spilled: file.finish()?, held })).collect()
     }
 
-    /// Merges the held states of a bucket. Unless that halves their size, they are taken out and returned for spilling.
-    /// So groups that fit into memory need no disk, however many states they have.
+    /// Merges the held states of a bucket. Unless merging halves their size, the states are removed and returned for
+    /// spilling. Groups that fit into memory therefore need no disk, however many partial states arrive.
     async fn shrink(&self, states: &mut Vec<RecordBatch>) -> Result<Vec<RecordBatch>> {
         let bytes_before: usize = states.iter().map(held_bytes).sum();
         *states = self.merge(take(states)).await?;
@@ -114,7 +117,7 @@ impl States {
         Ok(if 2 * bytes <= bytes_before { Vec::new() } else { take(states) })
     }
 
-    /// One state for each group.
+    /// Merges partial states into one state for each group.
     async fn merge(&self, states: Vec<RecordBatch>) -> Result<Vec<RecordBatch>> {
         let merging = AggregateExec::try_new(
             AggregateMode::PartialReduce,
@@ -127,7 +130,7 @@ impl States {
         merging.execute(0, Arc::clone(&self.context))?.try_collect().await
     }
 
-    /// The aggregate's output for one bucket.
+    /// Runs the final aggregate on one bucket.
     fn finish(&self, bucket: Bucket) -> Result<Batches> {
         let files = self.files.clone();
         let spilled = stream::iter(bucket.spilled).map(move |file| files.read_spill_as_stream_unbuffered(file, None));
@@ -137,7 +140,8 @@ impl States {
         Ok(aggregate.execute(0, Arc::clone(&self.context))?.boxed())
     }
 
-    /// A plan that returns these states, once. It yields now and then, so that the query can be cancelled.
+    /// Wraps `states` in a plan that can be executed once. The plan yields now and then, so that the query can be
+    /// cancelled.
     fn source(&self, states: Batches) -> Plan {
         let schema = self.aggregate.input().schema();
         let states = make_cooperative(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&schema), states)));

@@ -1,4 +1,4 @@
-//! One process's part in one attempt at a distributed query: its memory, its view of the store, and its caches.
+//! One process's share of one attempt at a distributed query: the process's memory, view of the store, and caches.
 use super::{LocalPasses, Plan};
 use crate::plan::statistics::{Scanned, scanned};
 use crate::scan::objects::share::ScanParts;
@@ -9,10 +9,10 @@ use datafusion::execution::session_state::SessionState;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// What all processes of an attempt must do alike.
+/// The settings on which all processes of an attempt must agree.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Terms {
-    /// Only used to choose a worker whose caches know the query.
+    /// The query's text, which is used only to choose a worker that has already cached data for the query.
     pub(crate) sql: String,
     pub(crate) is_strict: bool,
     pub(crate) batch_rows: usize,
@@ -23,29 +23,29 @@ pub struct Terms {
 pub struct Attempt {
     pub(crate) terms: Terms,
     pub(crate) context: Arc<TaskContext>,
-    /// The engine's own state, with the options that all calls of functions share.
+    /// The engine's own session state, with the options that all function calls share.
     pub(crate) state: Arc<SessionState>,
     pub(crate) store: Arc<QueryStore>,
     pub(crate) local_passes: LocalPasses,
 }
 
 impl Attempt {
-    /// The terms on which other workers are borrowed.
+    /// Returns the settings to send along when borrowing another server's worker.
     pub fn terms(&self) -> &Terms {
         &self.terms
     }
 
-    /// The context in which plans run, with the attempt's memory and spill files.
+    /// Returns the context in which plans run, with the attempt's memory pool and spill files.
     pub fn context(&self) -> &Arc<TaskContext> {
         &self.context
     }
 
-    /// The context in which plans are decoded, with the functions that SQL may call.
+    /// Returns the context in which plans are decoded, with the functions that SQL may call.
     pub fn decoding_context(&self) -> TaskContext {
         TaskContext::from(&*self.state)
     }
 
-    /// The scan that these parts describe, on this process's store.
+    /// Rebuilds the scan that `parts` describe, on this process's store.
     ///
     /// # Errors
     /// If the parts name a table, column or key that does not exist.
@@ -53,7 +53,7 @@ impl Attempt {
         parts.into_plan(self.state.config_options(), Arc::clone(&self.store))
     }
 
-    /// Makes the last changes to a part of a plan, which depend on the caches and the disk of this process.
+    /// Applies the last passes to a part of a plan. These passes depend on this process's caches and disk.
     ///
     /// # Errors
     /// Only if DataFusion rejects a rebuilt node, which would be a defect.
@@ -61,12 +61,13 @@ impl Attempt {
         self.local_passes.apply(plan)
     }
 
-    /// What a finished plan has read so far.
+    /// Returns what `plan` has read so far. `plan` must be the result of `finish`.
     pub fn scanned(plan: &Plan) -> Scanned {
         scanned(plan)
     }
 
-    /// False if the query makes do with an earlier listing. The caches of other servers may then have erased rows.
+    /// Returns false if the query has fallen back on an earlier listing. Other servers' caches may then still hold rows
+    /// that have since been erased.
     pub fn has_current_listings(&self) -> bool {
         self.store.gaps.trusts_caches()
     }
@@ -76,12 +77,12 @@ impl Attempt {
         self.store.gaps.is_store_failing()
     }
 
-    /// Why a scan has gone on without an object, if one has.
+    /// Returns the reason why a scan has skipped an object, if any scan has.
     pub fn skipped_object(&self) -> Option<String> {
         self.store.gaps.skipped_object()
     }
 
-    /// Marks the result as partial, because a scan on another server has gone on without an object.
+    /// Marks the result as partial, because a scan on another server has skipped an object.
     pub fn note_skipped_object(&self, cause: &str) {
         self.store.gaps.skip_object(&cause);
     }

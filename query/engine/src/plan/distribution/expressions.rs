@@ -1,4 +1,4 @@
-//! The expressions and functions of physical plans that another process cannot find by a name.
+//! Helps to serialise the expressions and functions of a physical plan that another process cannot look up by name.
 use crate::functions::short_circuit::{Logic, ShortCircuit};
 use crate::functions::{self, short_circuit::sealed::SealedParts};
 use crate::plan::workarounds::groups;
@@ -13,7 +13,7 @@ use std::sync::{Arc, LazyLock};
 
 type Expression = Arc<dyn PhysicalExpr>;
 
-/// One of the engine's own expressions, without its operands.
+/// The serialisable form of one of the engine's own physical expressions, without the operands.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct OwnExpression(Kind);
 
@@ -24,7 +24,7 @@ enum Kind {
 }
 
 impl OwnExpression {
-    /// `None` for any of DataFusion's expressions.
+    /// Describes `expression`, or returns `None` if it is one of DataFusion's.
     pub fn from_expression(expression: &Expression) -> Option<OwnExpression> {
         if let Some(circuit) = expression.downcast_ref::<ShortCircuit>() {
             return Some(OwnExpression(Kind::ShortCircuit(circuit.logic)));
@@ -32,10 +32,10 @@ impl OwnExpression {
         Some(OwnExpression(Kind::PartOf(expression.downcast_ref::<PartOf>()?.part)))
     }
 
-    /// The expression with these operands.
+    /// Rebuilds the expression with `operands`.
     ///
     /// # Errors
-    /// If their number is wrong.
+    /// If the number of operands is wrong.
     pub fn with_operands(self, operands: &[Expression]) -> Result<Expression> {
         match (self.0, operands) {
             (Kind::ShortCircuit(logic), _) => Ok(Arc::new(ShortCircuit { logic, operands: operands.to_vec() })),
@@ -45,8 +45,9 @@ impl OwnExpression {
     }
 }
 
-/// Functions that operators and DataFusion's optimiser put into plans, although SQL cannot call them by name, or gets
-/// a guarded version. All processes of one build have them in the same order.
+/// Returns the functions that operators and DataFusion's optimiser put into plans. SQL either cannot call these by
+/// name, or gets a guarded version. The order is the same in all processes of one build, so an index identifies a
+/// function.
 pub fn unlisted_functions() -> &'static [Arc<ScalarUDF>] {
     static FUNCTIONS: LazyLock<Vec<Arc<ScalarUDF>>> =
         LazyLock::new(|| [functions::of_operators(), SessionStateDefaults::default_scalar_functions()].concat());
@@ -61,12 +62,12 @@ pub fn is_same_function(one: &ScalarUDF, other: &ScalarUDF) -> bool {
     }
 }
 
-/// The function that [`sound_groups`] has wrapped; `None` for any other.
+/// Returns the function that [`sound_groups`] has wrapped, or `None` if `function` is not such a wrapper.
 pub fn without_sound_groups(function: &AggregateUDF) -> Option<&Arc<AggregateUDF>> {
     groups::without_workaround(function)
 }
 
-/// An aggregate function without those of DataFusion's shortcuts that give wrong results.
+/// Wraps an aggregate function to disable the DataFusion shortcuts that give wrong results.
 pub fn sound_groups(mut function: Arc<AggregateUDF>) -> Arc<AggregateUDF> {
     groups::drop_shortcuts(&mut function);
     function

@@ -1,5 +1,7 @@
-//! The last passes over a physical plan, which depend on the caches and the disk of the process that runs it. Each
-//! server applies them to its own part of a distributed query.
+//! The last passes over a physical plan: the aggregate cache, and aggregation in buckets.
+//!
+//! These passes depend on the caches and the disk of the process that runs the plan. In a distributed query, each
+//! server therefore applies them to its own part.
 use super::Plan;
 use crate::plan::aggregate_cache::{self, AggregateCache};
 use crate::plan::buckets;
@@ -7,7 +9,7 @@ use crate::scan::store::Gaps;
 use datafusion::error::Result;
 use std::sync::Arc;
 
-/// What those passes need to know about one attempt at a query.
+/// The state of one attempt at a query that the last passes need.
 pub(crate) struct LocalPasses {
     pub(crate) aggregates: Arc<AggregateCache>,
     pub(crate) gaps: Gaps,

@@ -1,8 +1,8 @@
-//! What the engine offers to the crate that runs one query on several servers, and what it asks of that crate.
+//! The interface between the engine and the crate that runs one query on several servers.
 //!
 //! The engine plans every query as if it ran alone. Each attempt at the query then lets a [`Coordinator`] replace parts
-//! of the physical plan by nodes that run elsewhere. A worker that is lent to another server's query gets an
-//! [`Attempt`] of its own, in which it runs the parts that it is sent.
+//! of the physical plan with nodes that run elsewhere. A worker that is lent to another server's query gets its own
+//! [`Attempt`], in which the worker runs the parts that it is sent.
 mod attempt;
 mod expressions;
 mod local;
@@ -28,34 +28,36 @@ type Plan = Arc<dyn ExecutionPlan>;
 
 /// A server's connections to its workers, over which the workers reach other servers.
 pub trait WorkerLinks: Send + Sync {
-    /// The first argument of each new worker's [`JoinCluster`].
+    /// Returns the settings that each new worker passes to its [`JoinCluster`].
     fn settings(&self) -> Value;
     /// Serves a new worker's link until the worker closes it.
     fn attach(&self, link: tokio::net::UnixStream);
-    /// Asks every server for its state and its counts.
+    /// Asks every server for its state and counters.
     fn status(&self) -> BoxFuture<'_, ServersStatus>;
 }
 
-/// Sets a worker up for distributed queries, given its settings and its end of the link. Called inside the runtime.
+/// Sets a worker up for distributed queries, given the settings and the worker's end of the link. Called inside the
+/// async runtime.
 pub type JoinCluster = fn(Value, UnixStream) -> io::Result<Arc<dyn Cluster>>;
 
 /// The other servers, as a worker sees them.
 pub trait Cluster: Send + Sync {
-    /// The coordinator of one attempt at this worker's own query. Nothing is contacted yet.
+    /// Returns a coordinator for one attempt at this worker's own query. No server is contacted yet.
     fn coordinate(&self, attempt: Attempt) -> Arc<dyn Coordinator>;
     /// Runs parts of another server's query until the loan with this ID ends.
     fn assist(&self, loan: String, attempt: Attempt) -> BoxFuture<'static, ()>;
 }
 
-/// Spreads one attempt at a query. All remote work ends once the coordinator is dropped.
+/// Spreads one attempt at a query over the cluster. All remote work ends once the coordinator is dropped.
 pub trait Coordinator: Send + Sync {
-    /// A plan with the same rows and properties, whose large scans run on several servers.
+    /// Returns a plan with the same rows and properties, whose large scans run on several servers.
     fn spread(&self, plan: Plan) -> BoxFuture<'_, Result<Plan>>;
-    /// Where this plan would run, and why, in lines of text. Those of the plans from earlier calls come first.
+    /// Describes where `plan` would run, and why, in lines of text. The lines for the plans of earlier calls come
+    /// first.
     fn explain(&self, plan: Plan) -> BoxFuture<'_, Result<String>>;
-    /// Set if the attempt has failed on another server, or on the way to it.
+    /// Returns the cause if the attempt has failed on another server, or on the way to one.
     fn failure(&self) -> Option<RemoteFailure>;
-    /// What the spread parts of the plans have read so far, on all servers.
+    /// Returns what the distributed parts of the plans have read so far, on all servers.
     fn scanned(&self) -> Scanned;
 }
 
@@ -64,7 +66,7 @@ pub trait Coordinator: Send + Sync {
 pub enum RemoteFailure {
     /// One server is at fault, and the next attempt will not be offered that server.
     Server,
-    /// The query or its objects may be at fault. Only an attempt on one server gives the usual error or partial result.
+    /// The query or its objects may be at fault. The query must run locally to give the usual error or partial result.
     Query,
     /// The error is one that the engine has a remedy for: an object is gone, or memory has run out.
     Recoverable,
@@ -74,7 +76,7 @@ pub enum RemoteFailure {
 /// coordinator holds plans, and some of those hold the session.
 pub(crate) struct Distribution(pub(crate) Weak<dyn Coordinator>);
 
-/// The coordinator of a session's attempt, if that may be distributed.
+/// Returns the coordinator of a session's attempt, or `None` if the attempt may not be distributed.
 pub(crate) fn coordinator(state: &SessionState) -> Option<Arc<dyn Coordinator>> {
     state.config().get_extension::<Distribution>()?.0.upgrade()
 }

@@ -1,6 +1,7 @@
-//! Other ways to write a `SELECT` whose alias is also the name of an input, as in `sum(value) AS value`.
+//! Rewrites a `SELECT` in which an alias is also the name of an input column, as in `sum(value) AS value`.
 //!
-//! To sort or to unnest, DataFusion puts the inputs beside the aliases, and then cannot tell them apart.
+//! To sort or to unnest, DataFusion puts the input columns beside the aliased ones, and then cannot tell the two apart.
+//! The rewrites here give an equivalent query without that clash.
 use super::{calls, leading_columns, normalized, position};
 use crate::walk;
 use datafusion::execution::session_state::SessionState;
@@ -10,13 +11,13 @@ use datafusion::sql::sqlparser::ast::{
 };
 use std::ops::ControlFlow;
 
-/// Sorts by columns of the `SELECT`, instead of by the keys that DataFusion cannot compute after it. Any column that
-/// is added for this is dropped after the sort.
+/// Moves the sort keys that DataFusion cannot compute after the `SELECT` into the select list, and sorts by these
+/// columns. The added columns are dropped after the sort.
 pub(crate) fn select_sort_keys(query: &mut Query, state: &SessionState) {
     let SetExpr::Select(select) = query.body.as_mut() else { return };
     let Some(OrderByKind::Expressions(keys)) = query.order_by.as_mut().map(|order| &mut order.kind) else { return };
     let aliases = aliases(select);
-    // Only the copy of a column leaves the groups as they are.
+    // With `DISTINCT` or `GROUP BY ALL`, an added column would change the groups unless it copies a selected one.
     let has_fixed_columns =
         matches!(select.distinct, Some(Distinct::Distinct)) || matches!(select.group_by, GroupByExpr::All(_));
     let confusable = confusable(&select.projection);
@@ -65,7 +66,8 @@ pub(crate) fn select_sort_keys(query: &mut Query, state: &SessionState) {
     }
 }
 
-/// Selects `*` before the sorts of `(SELECT …) ORDER BY` and `|> ORDER BY`, so that they see only the result.
+/// Inserts a `SELECT *` before the sorts of `(SELECT …) ORDER BY` and `|> ORDER BY`, so that each sort sees only the
+/// result's columns.
 pub(crate) fn separate_later_sorts(query: &mut Query) {
     let select_all = || PipeOperator::Select { exprs: vec![SelectItem::Wildcard(Default::default())] };
     if query.order_by.is_some()
@@ -81,7 +83,8 @@ pub(crate) fn separate_later_sorts(query: &mut Query) {
     }
 }
 
-/// The aliases that `HAVING` or `QUALIFY` names in a place where an input of that name comes first.
+/// Returns the aliases that `HAVING` or `QUALIFY` mentions in a place where an input column of the same name takes
+/// precedence.
 pub(crate) fn hiding_inputs(select: &Select, state: &SessionState) -> Vec<String> {
     let clauses: Vec<Expr> = select.having.iter().chain(&select.qualify).map(without_subqueries).collect();
     let keys = match &select.group_by {
@@ -98,7 +101,7 @@ pub(crate) fn hiding_inputs(select: &Select, state: &SessionState) -> Vec<String
                 is_aggregate(part, state)
                     || keys.iter().chain(leading_columns(&select.projection)).any(|key| has_key(key, part))
             }
-            // The purpose of `QUALIFY` is to test a window, so the alias of one keeps its meaning.
+            // The purpose of `QUALIFY` is to test a window function, so a window function's alias keeps its meaning.
             false => is_window(part) || find(value, is_window).is_none(),
         };
         let place = find(&clauses, |part| find(part, is_name).is_some() && reads_inputs(part));
@@ -130,8 +133,8 @@ fn without_subqueries(clause: &Expr) -> Expr {
     own
 }
 
-/// The aliases, with their values, that another column reads as an input: the `x` of `x::date AS day, max(x) AS x`.
-/// `ORDER BY x` would sort by that other column.
+/// Returns each alias, with its expression, whose name another selected column reads as an input. An example is the `x`
+/// of `x::date AS day, max(x) AS x`, where DataFusion's `ORDER BY x` would sort by the other column.
 fn confusable(columns: &[SelectItem]) -> Vec<(String, Expr)> {
     let with_value = |column: &SelectItem| {
         let SelectItem::ExprWithAlias { expr, alias } = column else { return None };
@@ -142,8 +145,9 @@ fn confusable(columns: &[SelectItem]) -> Vec<(String, Expr)> {
     columns.iter().filter_map(with_value).collect()
 }
 
-/// DataFusion computes a column after `unnest`, away from the inputs, only if the column has that call in it. So each
-/// alias becomes `CASE WHEN true OR unnest(…) IS NULL THEN … END`, which the optimiser undoes.
+/// Makes DataFusion compute aliased columns after `unnest`, where they cannot clash with the inputs. DataFusion does so
+/// only for a column that contains the `unnest` call. So each aliased value is wrapped in
+/// `CASE WHEN true OR unnest(…) IS NULL THEN … END`, which the optimiser removes again.
 pub(crate) fn compute_after_unnest(select: &mut Select) {
     let is_unnest = |part: &Expr| matches!(part, Expr::Function(call) if calls::name(call) == "unnest");
     let mut own_columns = select.projection.iter().filter(|column| find(*column, is_subquery).is_none());
@@ -169,7 +173,8 @@ pub(super) fn aliases(select: &Select) -> Vec<String> {
     select.projection.iter().filter_map(alias).collect()
 }
 
-/// In `ORDER BY`, a name means the alias, unless it has a table or is inside an aggregate.
+/// True if a sort key refers to an alias. In `ORDER BY`, a name means the alias unless the name is qualified or inside
+/// an aggregate.
 fn reads_alias(key: &Expr, aliases: &[String], state: &SessionState) -> bool {
     let mut without_aggregates = key.clone();
     walk::sql::rewrite_expressions(&mut without_aggregates, |part| {
@@ -202,7 +207,7 @@ fn is_subquery(expr: &Expr) -> bool {
     matches!(expr, Expr::Subquery(_) | Expr::InSubquery { .. } | Expr::Exists { .. })
 }
 
-/// The first part that passes a test, from the outside in.
+/// Returns the first expression in `sql` for which `is_wanted` holds, searching from the outside in.
 fn find(sql: &impl Visit, is_wanted: impl Fn(&Expr) -> bool) -> Option<Expr> {
     let test = |part: &Expr| if is_wanted(part) { ControlFlow::Break(part.clone()) } else { ControlFlow::Continue(()) };
     walk::sql::walk_expressions(sql, test).break_value()

@@ -1,4 +1,5 @@
-//! Hive's operators and functions that are other ways to write ours. The rest are in `functions::hive`.
+//! Rewrites the Hive operators and functions that are only other spellings of metlog's, such as `RLIKE`, `if` and
+//! `collect_list`. Hive's other functions are implemented in `functions::hive`.
 use crate::error::{Error, ErrorKind};
 use crate::walk;
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
@@ -10,14 +11,15 @@ use datafusion::sql::sqlparser::ast::{
 use std::mem::take;
 use std::ops::ControlFlow;
 
-/// An expression with more parts is not copied, since copies of copies would let a short query grow exponentially.
+/// An expression with more nodes than this is never copied, since copies of copies would let a short query grow
+/// exponentially.
 const COPIED_PARTS_MAX: usize = 200;
 
 /// Hive's names for our functions.
 const SYNONYMS: [(&str, &str); 5] =
     [("ceiling", "ceil"), ("lcase", "lower"), ("mid", "substr"), ("sign", "signum"), ("ucase", "upper")];
 
-/// The functions that are part of the syntax here, with their usage.
+/// The Hive functions that become SQL syntax (`CASE`, `IS NULL` or a cast), with their usage for error messages.
 const SYNTAX: [(&str, &str); 5] = [
     ("date", "date(x)"),
     ("if", "if(condition, a, b)"),
@@ -34,7 +36,7 @@ pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
             let op = if *negated { BinaryOperator::PGRegexNotMatch } else { BinaryOperator::PGRegexMatch };
             *expr = Expr::BinaryOp { left: text.clone(), op, right: pattern.clone() };
         }
-        // Within brackets, DataFusion cannot find the columns of an outer query.
+        // Inside a `[…]` literal, DataFusion cannot resolve the columns of an outer query.
         Expr::Array(list) if has_column(&list.elem) => *expr = plain_call("make_array", take(&mut list.elem)),
         Expr::Function(call) => match name(call).as_str() {
             "collect_list" => *expr = collected(call.clone(), None),
@@ -67,7 +69,7 @@ fn has_column(items: &impl Visit) -> bool {
     walk::sql::walk_expressions(items, find).is_break()
 }
 
-/// The `CASE`, `IS NULL` or cast that a call of one of [`SYNTAX`] stands for.
+/// Returns the `CASE`, `IS NULL` or cast that a call stands for, or `None` unless the function is in [`SYNTAX`].
 fn as_syntax(name: &str, call: &mut Function) -> Result<Option<Expr>, Error> {
     let Some((_, usage)) = SYNTAX.iter().find(|(function, _)| *function == name) else { return Ok(None) };
     let given: Vec<Expr> = arguments(call).into_iter().map(|argument| argument.clone()).collect();
@@ -78,7 +80,7 @@ fn as_syntax(name: &str, call: &mut Function) -> Result<Option<Expr>, Error> {
         || !call.within_group.is_empty()
         || call.parameters != FunctionArguments::None
         || matches!(&call.args, FunctionArguments::List(list) if has_modifiers(list));
-    // Hive gives null for a text that is no time. A constant such as SQLite's 'now' had better fail.
+    // Hive gives null for text that is not a time. But a bad constant, such as SQLite's 'now', should be an error.
     let kind = if matches!(given[..], [Expr::Value(_)]) { CastKind::Cast } else { CastKind::TryCast };
     Ok(Some(match (name, &given[..]) {
         _ if has_clauses => return Err(invalid(format!("{name} is no aggregate; usage: {usage}"))),
@@ -95,14 +97,15 @@ fn cast(kind: CastKind, value: &Expr, data_type: DataType) -> Expr {
     Expr::Cast { kind, expr: Box::new(value.clone()), data_type, array: false, format: None }
 }
 
-/// Hive's strings have escapes, so its users write the pattern `\d` as `'\\d'`.
+/// Undoes Hive's string escapes in a regular expression: Hive's users write the pattern `\d` as `'\\d'`.
 fn unescape(pattern: &mut Expr) {
     if let Some(text) = text_in(pattern) {
         *text = text.replace(r"\\", r"\");
     }
 }
 
-/// Unlike `array_agg`, Hive leaves out nulls, and gives an empty list if nothing is left.
+/// Translates `collect_list` and `collect_set`. Unlike `array_agg`, these leave out nulls, and give an empty list if
+/// nothing is left.
 fn collected(mut call: Function, duplicates: Option<DuplicateTreatment>) -> Expr {
     call.name = object_name("array_agg");
     call.null_treatment = Some(NullTreatment::IgnoreNulls);
@@ -129,7 +132,7 @@ fn count_combinations(call: &mut Function) {
     }
 }
 
-/// `CASE WHEN condition THEN result END`.
+/// Builds `CASE WHEN condition THEN result END`.
 pub(super) fn only_if(condition: Expr, result: Expr) -> Expr {
     choice(condition, result, None)
 }
@@ -144,7 +147,8 @@ fn choice(condition: Expr, result: Expr, otherwise: Option<Expr>) -> Expr {
     }
 }
 
-/// Hive's third argument, the size of its histogram, is left out.
+/// Translates `percentile` or `percentile_approx` into calls of `ours`, one for each fraction. Hive's third argument,
+/// the size of the histogram, is ignored.
 fn percentiles(call: &mut Function, ours: &str) -> Result<Expr, Error> {
     let given: Vec<Expr> = arguments(call).into_iter().map(|argument| argument.clone()).collect();
     let ([value, fractions] | [value, fractions, _]) = &given[..] else {
@@ -169,7 +173,7 @@ fn json_object(call: &mut Function) -> Result<Expr, Error> {
     Ok(renamed(call, "json_get", given))
 }
 
-/// The keys and indices of a path such as `$.items[0]['a.b']`.
+/// Parses a path such as `$.items[0]['a.b']` into keys and indices.
 fn json_steps(path: &str) -> Option<Vec<Value>> {
     let mut rest = path.strip_prefix('$')?;
     let mut steps = Vec::new();
@@ -210,7 +214,7 @@ pub(super) fn name(call: &Function) -> String {
     call.name.to_string().to_ascii_lowercase()
 }
 
-/// The arguments of a call; none unless all are plain expressions.
+/// Returns the arguments of a call, or an empty list unless all of them are plain expressions.
 pub(super) fn arguments(call: &mut Function) -> Vec<&mut Expr> {
     let FunctionArguments::List(list) = &mut call.args else { return Vec::new() };
     let plain = list.args.iter_mut().map(|argument| match argument {
@@ -242,7 +246,7 @@ fn list(arguments: Vec<Expr>) -> FunctionArguments {
     })
 }
 
-/// A call of another function, with the same clauses.
+/// Builds a call of the function `name` with `arguments`, keeping the clauses of `call`, such as `FILTER` and `OVER`.
 fn renamed(call: &Function, name: &str, arguments: Vec<Expr>) -> Expr {
     let mut call = Function { name: object_name(name), ..call.clone() };
     if let FunctionArguments::List(list) = &mut call.args {

@@ -1,7 +1,8 @@
 //! Joins each row to the items of its own list or map: `LATERAL VIEW explode(tokens)` and `CROSS JOIN unnest(tokens)`.
 //!
-//! DataFusion lets us plan one table at a time. So [`translate`] puts parentheses around such a join and all that comes
-//! before it, and [`UnnestPerRow`] plans what is between them.
+//! DataFusion's extension point plans only one table at a time, but such a join needs the tables to its left. So
+//! [`translate`] puts parentheses around the join and everything before it, and [`UnnestPerRow`] plans the
+//! parenthesised part as one table.
 use super::calls;
 use crate::walk;
 use arrow::datatypes::DataType;
@@ -35,7 +36,8 @@ pub(super) fn translate(select: &mut Select) {
     }
 }
 
-/// Drops the needless `LATERAL` before `unnest`, with which the parser takes `unnest` for any other table function.
+/// Rewrites `LATERAL unnest(…)` to `unnest(…)`. The keyword is redundant, and makes the parser treat `unnest` as an
+/// ordinary table function.
 pub(super) fn drop_keyword(table: &mut TableFactor) {
     let TableFactor::Function { name, args, with_ordinality, alias, .. } = table else { return };
     let list = |argument: &FunctionArg| match argument {
@@ -55,7 +57,7 @@ pub(super) fn drop_keyword(table: &mut TableFactor) {
     }
 }
 
-/// Its `explode` has been renamed to `unnest` already.
+/// Converts a `LATERAL VIEW explode(…)` into a join. By this point, `explode` has already been renamed to `unnest`.
 fn view_as_join(view: &mut LateralView) -> Option<Join> {
     let SqlExpr::Function(call) = &mut view.lateral_view else { return None };
     (calls::name(call) == "unnest").then_some(())?;
@@ -101,7 +103,7 @@ fn is_per_row(join: &Join) -> bool {
     }
 }
 
-/// True for `unnest` of more than constants and subqueries, which DataFusion can join by itself.
+/// True for an `unnest` that refers to a column. DataFusion itself can join an `unnest` of constants or a subquery.
 fn reads_columns(table: &TableFactor) -> bool {
     let TableFactor::UNNEST { array_exprs, .. } = table else { return false };
     let first_input = walk::sql::walk_expressions(array_exprs, |expr| match expr {
@@ -162,7 +164,8 @@ fn plan_join(rows: LogicalPlan, join: Join, context: &mut dyn RelationPlannerCon
     }
 }
 
-/// As in PostgreSQL, a single column without a name has that of its table.
+/// Names the `count` columns that an `unnest` produces. As in PostgreSQL, a single unnamed column takes the table's
+/// alias.
 fn item_names(alias: Option<TableAlias>, count: usize, context: &dyn RelationPlannerContext) -> Result<Vec<Column>> {
     let table = alias.as_ref().map_or_else(|| "unnest".to_owned(), |alias| context.normalize_ident(alias.name.clone()));
     let given = alias.into_iter().flat_map(|alias| alias.columns);

@@ -1,6 +1,6 @@
-//! Translates the syntax of Hive and PostgreSQL that DataFusion lacks or ignores into what it can plan.
+//! Translates the Hive and PostgreSQL syntax that DataFusion lacks or ignores into SQL that DataFusion can plan.
 //!
-//! A clause that has no translation is left as it is, for `workarounds::syntax` to refuse.
+//! A clause that has no translation is left unchanged, for `workarounds::syntax` to refuse.
 pub(crate) mod aliases;
 mod calls;
 pub(crate) mod lateral;
@@ -27,14 +27,14 @@ pub(crate) fn translate(sql: &mut impl VisitMut) -> Result<(), Error> {
     walk::sql::visit_mut(sql, &mut Idioms).break_value().map_or(Ok(()), Err)
 }
 
-/// The index of the column that a number stands for, as in `ORDER BY 2`.
+/// Returns the zero-based index of the column that a number stands for, as in `ORDER BY 2`.
 pub(crate) fn position(key: &Expr) -> Option<usize> {
     let Expr::Value(value) = key else { return None };
     let Value::Number(number, _) = &value.value else { return None };
     number.parse::<usize>().ok()?.checked_sub(1)
 }
 
-/// The columns before any `*`, whose own columns are not known yet.
+/// Returns the selected expressions before any `*`. Later positions are unknown until the `*` is expanded.
 fn leading_columns(projection: &[SelectItem]) -> impl Iterator<Item = &Expr> {
     projection.iter().map_while(|item| match item {
         SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
@@ -42,12 +42,13 @@ fn leading_columns(projection: &[SelectItem]) -> impl Iterator<Item = &Expr> {
     })
 }
 
-/// A name as DataFusion looks it up.
+/// Returns a name as DataFusion looks it up: in lower case, unless it is quoted.
 pub(crate) fn normalized(name: &Ident) -> String {
     if name.quote_style.is_some() { name.value.clone() } else { name.value.to_ascii_lowercase() }
 }
 
-/// Makes an expression the left operand of an operator that one of our planners knows.
+/// Marks an expression by making it the left operand of a custom `operator`, which one of metlog's expression planners
+/// later handles.
 pub(crate) fn attach(expr: &mut Expr, operator: &str, right: Value) {
     let left = Box::new(std::mem::replace(expr, Expr::value(Value::Null)));
     let op = BinaryOperator::Custom(operator.to_owned());
@@ -104,7 +105,8 @@ impl VisitorMut for Idioms {
     }
 }
 
-/// DataFusion would let a second sort choose the rows of such a query.
+/// True for `SELECT DISTINCT ON … ORDER BY`. DataFusion would let a second, outer sort decide which rows such a query
+/// keeps.
 fn has_sorted_distinct_on(query: &Query) -> bool {
     match query.body.as_ref() {
         SetExpr::Query(inner) => has_sorted_distinct_on(inner),
@@ -113,7 +115,7 @@ fn has_sorted_distinct_on(query: &Query) -> bool {
     }
 }
 
-/// `FETCH FIRST 3 ROWS ONLY` is the standard's `LIMIT 3`.
+/// Rewrites the standard's `FETCH FIRST 3 ROWS ONLY` to `LIMIT 3`.
 fn translate_fetch(query: &mut Query) {
     let offset = match &query.limit_clause {
         None => None,
@@ -126,7 +128,8 @@ fn translate_fetch(query: &mut Query) {
     }
 }
 
-/// `GROUP BY a, b WITH ROLLUP`, `WITH CUBE`, and `GROUP BY a, b GROUPING SETS (…)`.
+/// Rewrites Hive's `GROUP BY a, b WITH ROLLUP`, `WITH CUBE` and `GROUP BY a, b GROUPING SETS (…)` to the standard
+/// forms.
 fn translate_totals(group_by: &mut GroupByExpr) {
     let GroupByExpr::Expressions(keys, modifiers) = group_by else { return };
     let mut each_key = || take(keys).into_iter().map(|key| vec![key]).collect();
@@ -139,7 +142,8 @@ fn translate_totals(group_by: &mut GroupByExpr) {
     *group_by = GroupByExpr::Expressions(vec![sets], Vec::new());
 }
 
-/// DataFusion takes the numbers in `ROLLUP (1, 2)` and `DISTINCT ON (1)` for constants.
+/// Replaces the positions in `ROLLUP (1, 2)` and `DISTINCT ON (1)` with the selected expressions. DataFusion would take
+/// the numbers for constants.
 fn resolve_positions(select: &mut Select) -> Result<(), Error> {
     let mut keys: Vec<&mut Expr> = Vec::new();
     if let Some(Distinct::On(on)) = &mut select.distinct {
@@ -162,7 +166,8 @@ fn resolve_positions(select: &mut Select) -> Result<(), Error> {
     Ok(())
 }
 
-/// In `SELECT 2 AS step … GROUP BY step`, DataFusion would group by the second column. `2 + 0` is no position.
+/// Rewrites `SELECT 2 AS step … GROUP BY step` to select `2 + 0`. DataFusion would otherwise take the substituted `2`
+/// for a position, and group by the second column.
 fn keep_constant_keys(select: &mut Select) {
     let GroupByExpr::Expressions(keys, _) = &select.group_by else { return };
     for item in &mut select.projection {
@@ -176,7 +181,7 @@ fn keep_constant_keys(select: &mut Select) {
     }
 }
 
-/// Copies the keys of `w` into each `OVER w` and `(w ORDER BY …)`.
+/// Copies the definition of each named window `w` into every `OVER w` and `(w ORDER BY …)`.
 fn extend_windows(select: &mut Select) {
     if select.named_window.is_empty() {
         return;
@@ -191,7 +196,8 @@ fn extend_windows(select: &mut Select) {
     resolve_windows(&mut select.qualify, &select.named_window);
 }
 
-/// DataFusion ignores `OVER w` in `QUALIFY` and `ORDER BY`, and gives a subquery the `w` of the outer query.
+/// Inlines the named windows in `clause`. DataFusion ignores `OVER w` in `QUALIFY` and `ORDER BY`, and gives a subquery
+/// the `w` of the outer query.
 fn resolve_windows(clause: &mut impl VisitMut, named: &[NamedWindowDefinition]) {
     walk::sql::rewrite_expressions(clause, |expr| {
         let Expr::Function(call) = expr else { return };

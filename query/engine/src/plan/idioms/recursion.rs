@@ -1,4 +1,12 @@
-//! The clauses around a `UNION` in `WITH RECURSIVE`, such as `LIMIT`. DataFusion plans the union without them.
+//! Preserves the clauses around the `UNION` of a `WITH RECURSIVE` step, such as `ORDER BY` and `LIMIT`.
+//!
+//! DataFusion plans such a union without its clauses. So the union moves into an inner step, and the clauses then
+//! belong to a plain query:
+//!
+//! ```text
+//! r AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM r LIMIT 3)
+//! r AS ((WITH RECURSIVE r AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM r) SELECT * FROM r) LIMIT 3)
+//! ```
 use super::calls::invalid;
 use super::{leading_columns, normalized, position};
 use crate::error::Error;
@@ -10,7 +18,7 @@ use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use std::ops::ControlFlow;
 
-/// The alias of an endless step whose `ORDER BY` is ignored. The result then gets a note.
+/// The alias that marks an endless step whose `ORDER BY` is ignored, so that the result gets a note about it.
 pub(crate) const UNSORTED: &str = "unsorted recursion";
 
 /// Moves the union of a step into an inner step of the same name, so that the clauses belong to a plain query.
@@ -18,7 +26,7 @@ pub(super) fn keep_clauses(step: &mut Cte) -> Result<(), Error> {
     let mut sql = format!("WITH RECURSIVE step AS (SELECT 1) SELECT * FROM {}", step.alias.name);
     let has_limit = step.query.limit_clause.is_some() || step.query.fetch.is_some();
     let has_order = step.query.order_by.is_some();
-    // A sort would wait forever for an endless recursion, whose readers can end it with their own limit.
+    // Drop the sort where possible: it would wait forever for an endless recursion that a reader's LIMIT could end.
     if has_order && counts_in_order(step).is_some() {
         step.query.order_by = None;
     } else if has_order && !has_limit && is_endless(step) {
@@ -48,8 +56,9 @@ fn is_endless(step: &Cte) -> bool {
         && next_round(step).is_some_and(has_no_condition)
 }
 
-/// `Some` for `SELECT 1 UNION SELECT n + 1 FROM step … ORDER BY n` and its like. The rounds already have that order,
-/// whether or not they end.
+/// Returns `Some` if the step is a counter that is sorted in the order of counting, as in
+/// `SELECT 1 UNION SELECT n + 1 FROM step … ORDER BY n`. The rounds already produce that order, whether or not the
+/// recursion ends.
 fn counts_in_order(step: &Cte) -> Option<()> {
     let SetExpr::SetOperation { left, .. } = &*step.query.body else { return None };
     let first = plain_select(left).filter(|first| first.from.is_empty())?;
@@ -63,7 +72,7 @@ fn counts_in_order(step: &Cte) -> Option<()> {
     };
     let direction = if key.options.asc == Some(false) { BinaryOperator::Minus } else { BinaryOperator::Plus };
     let is_positive = matches!(**stride, Expr::Value(_) | Expr::Interval(_)) && !stride.to_string().contains('-');
-    // A call such as `unnest` could begin several counts at once.
+    // A call such as `unnest` could start several counters at once, whose rows would interleave.
     let stop_at_call = |part: &Expr| match part {
         Expr::Function(_) => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
@@ -72,7 +81,7 @@ fn counts_in_order(step: &Cte) -> Option<()> {
     (place(counter) == Some(at) && *op == direction && is_positive && has_one_start).then_some(())
 }
 
-/// The index of the step's column that a name stands for. `first` gives the step its first rows.
+/// Returns the index of the step's column that `column` names. `first` is the non-recursive side of the union.
 fn place_of(column: &Expr, step: &Cte, first: &Select) -> Option<usize> {
     let name = match column {
         Expr::Identifier(name) => name,
@@ -87,7 +96,7 @@ fn place_of(column: &Expr, step: &Cte, first: &Select) -> Option<usize> {
     }
 }
 
-/// The right side of the step's union, if that side reads nothing but the step.
+/// Returns the recursive side of the step's union, if that side reads nothing but the step.
 fn next_round(step: &Cte) -> Option<&Select> {
     let SetExpr::SetOperation { op: SetOperator::Union, right, .. } = &*step.query.body else { return None };
     let next = plain_select(right)?;
@@ -97,7 +106,7 @@ fn next_round(step: &Cte) -> Option<&Select> {
     (normalized(table.as_ident()?) == normalized(&step.alias.name) && rows.joins.is_empty()).then_some(next)
 }
 
-/// A `SELECT`, which may stand in parentheses.
+/// Returns the `SELECT` in `rows`, looking through parentheses that have no limit or pipe operator.
 fn plain_select(rows: &SetExpr) -> Option<&Select> {
     match rows {
         SetExpr::Query(inner) if inner.limit_clause.is_none() && inner.pipe_operators.is_empty() => {

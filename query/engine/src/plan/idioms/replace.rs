@@ -1,4 +1,5 @@
-//! Checks the names in `* REPLACE (value AS name)`. DataFusion ignores those that match no column letter for letter.
+//! Checks the column names in `* REPLACE (value AS name)`. DataFusion silently ignores a name that does not match a
+//! column exactly, so names are normalised here, and an unknown one is an error.
 use super::calls::invalid;
 use super::normalized;
 use crate::error::Error;
@@ -11,10 +12,10 @@ use datafusion::sql::sqlparser::ast::{
 };
 use std::collections::HashSet;
 
-/// Stands between a value and the column that it replaces. No SQL text can contain this operator.
+/// The marker operator between a value and the column that the value replaces. No SQL text can contain this operator.
 const OPERATOR: &str = "in place of";
 
-/// Attaches each replaced column to its value, so that [`ReplacedColumns`] can look it up.
+/// Attaches each replaced column to its new value, so that [`ReplacedColumns`] can check that the column exists.
 pub(super) fn translate(item: &mut SelectItem) -> Result<(), Error> {
     let (table, options) = match item {
         SelectItem::Wildcard(options) => (Vec::new(), options),

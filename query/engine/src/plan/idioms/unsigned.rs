@@ -1,7 +1,8 @@
-//! Lets the unsigned results of `row_number()`, `array_length` and the like be negated, and serve as positions in lists
-//! and texts. DataFusion wants a signed integer there, and makes a decimal of `array_length(tokens) - 1`.
+//! Lets the unsigned results of functions such as `row_number()` and `array_length` be negated, and serve as positions
+//! in lists and text. DataFusion wants a signed integer there, and turns `array_length(tokens) - 1` into a decimal.
 //!
-//! Types are known only while SQL is planned. So [`mark`] marks those places, and [`SignedOperands`] adds the casts.
+//! Types are not known until the SQL is planned. So [`mark`] marks these operands in the syntax tree, and
+//! [`SignedOperands`] adds the casts during planning.
 use super::{attach, calls};
 use crate::walk;
 use arrow::datatypes::DataType;
@@ -11,7 +12,7 @@ use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExp
 use datafusion::logical_expr::{Expr as Planned, ExprSchemable, cast};
 use datafusion::sql::sqlparser::ast::{AccessExpr, BinaryOperator, Expr, Subscript, UnaryOperator, Value, VisitMut};
 
-/// Each marks its left operand. No SQL text can contain these operators.
+/// Marker operators, which each mark their left operand. No SQL text can contain these operators.
 const POSITION: &str = "as position";
 const NEGATED: &str = "as negated";
 
@@ -43,7 +44,7 @@ pub(crate) fn mark(sql: &mut impl VisitMut) {
             }
             _ => return,
         };
-        // DataFusion reads literals, as in `-1` and `fields['key']`, from the syntax tree.
+        // Literals stay unmarked, because DataFusion looks for them in the syntax tree, as in `-1` and `fields['key']`.
         for operand in operands.into_iter().filter(|it| !matches!(it, Expr::Value(_) | Expr::Interval(_))) {
             attach(operand, operator, Value::Null);
         }

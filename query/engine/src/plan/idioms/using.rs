@@ -1,8 +1,13 @@
-//! Lets the key of `USING` or `NATURAL` stand without a table in every clause. DataFusion finds it ambiguous in `WHERE`
-//! and `ON`, and everywhere once three tables share it.
+//! Lets the key of a `USING` or `NATURAL` join appear unqualified in every clause.
 //!
-//! Which tables have the key is known only while SQL is planned. So [`mark`] attaches to its name how many may have it,
-//! and [`MergedKeys`] takes the first of those.
+//! ```text
+//! select * from a join b using (id) where id > 5
+//! ```
+//!
+//! DataFusion finds such a key ambiguous in `WHERE` and `ON`, and everywhere once three tables share the key.
+//!
+//! Which tables have the key is not known until the SQL is planned. So [`mark`] tags each mention with the number of
+//! tables that may share the key, and [`MergedKeys`] resolves the mention to the first such table.
 use super::{aliases, attach, normalized};
 use crate::walk;
 use datafusion::common::{DFSchema, ScalarValue};
@@ -15,7 +20,8 @@ use datafusion::sql::sqlparser::ast::{
 };
 use std::ops::ControlFlow;
 
-/// Stands between a name and the number of tables that may share it. No SQL text can contain this operator.
+/// The marker operator between a name and the number of tables that may share the name. No SQL text can contain this
+/// operator.
 const OPERATOR: &str = "shared by";
 
 pub(crate) fn mark(sql: &mut impl VisitMut) {
@@ -54,7 +60,7 @@ impl VisitorMut for Selects {
     }
 }
 
-/// The constraint of a join that returns both sides, and whether the join may pad its left side with nulls.
+/// Returns the constraint of a join that outputs both sides, and whether the join may pad its left side with nulls.
 pub(crate) fn constraint(join: &Join) -> Option<(&JoinConstraint, bool)> {
     use JoinOperator::{FullOuter, Inner, Left, LeftOuter, Right, RightOuter};
     match &join.join_operator {
@@ -64,7 +70,7 @@ pub(crate) fn constraint(join: &Join) -> Option<(&JoinConstraint, bool)> {
     }
 }
 
-/// A table's joins, also those in parentheses. Recursion is bounded by the text depth limit.
+/// Returns a table's joins, including the ones in parentheses. Recursion is bounded by the text depth limit.
 pub(crate) fn joins_in(table: &TableWithJoins) -> Vec<&Join> {
     let mut joins = Vec::new();
     for factor in table.joins.iter().map(|join| &join.relation).chain([&table.relation]) {
@@ -79,18 +85,19 @@ pub(crate) fn joins_in(table: &TableWithJoins) -> Vec<&Join> {
 /// The keys that the joins of one `SELECT` merge.
 #[derive(Default)]
 struct Keys {
-    /// Each key of `USING`, once for each join that names it.
+    /// Each key of `USING`, repeated for every join that names the key.
     named: Vec<String>,
-    /// The number of joins if all are `NATURAL`, and so merge every name. Otherwise 0.
+    /// The number of joins if all of them are `NATURAL`, and so merge every shared name. Otherwise 0.
     natural_joins: usize,
     /// The aliases that hide a key in the clause that is being marked.
     aliases: Vec<String>,
-    /// How many subqueries the visit is within. Their names are their own.
+    /// The number of subqueries around the visited node. Names in a subquery have their own scope, and stay unmarked.
     depth: usize,
 }
 
 impl Keys {
-    /// `None` if there are none, or if the first table's copy of one may be null.
+    /// Collects the keys of a `SELECT`. Returns `None` if there are none, or if an outer join may make the first
+    /// table's copy of a key null.
     fn from_select(select: &Select) -> Option<Keys> {
         let mut keys = Keys::default();
         let mut is_all_natural = select.from.len() == 1;
@@ -151,7 +158,8 @@ impl VisitorMut for Keys {
                     attach(expr, OPERATOR, Value::Number((joins + 1).to_string(), false));
                 }
             }
-            // The parser also makes names of the `m` and the `fields` in `m.fields['key']`.
+            // The parser also represents `m` and `fields` in `m.fields['key']` as identifiers, but neither is an
+            // unqualified key.
             Expr::CompoundFieldAccess { root, access_chain } => {
                 if let Some(AccessExpr::Dot(_)) = access_chain.first() {
                     unmark(root);
@@ -188,7 +196,7 @@ impl ExprPlanner for MergedKeys {
         if !is_mark(&raw.op) {
             return Ok(PlannerResult::Original(raw));
         }
-        // DataFusion looks for an ambiguous name in the outer query.
+        // DataFusion may have resolved the ambiguous name to a column of the outer query, so handle that form too.
         if let Planned::Column(key) | Planned::OuterReferenceColumn(_, key) = &raw.left
             && let Some(ScalarValue::Int64(Some(tables))) = raw.right.as_literal()
             && let [first, others @ ..] = &schema.columns_with_unqualified_name(&key.name)[..]

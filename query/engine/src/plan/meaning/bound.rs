@@ -1,21 +1,24 @@
-//! What a value of a partial result says about the complete one. Alerts fire on partial results only as far as it does.
+//! What a value in a partial result says about the complete result.
+//!
+//! For example, a count over some of the rows is a lower bound of the full count. An alert on `count > 100` may
+//! therefore fire on a partial result, but an alert on `count < 100` may not.
 use arrow::datatypes::Field;
 
-/// The key in a column's metadata. An exact column has none.
+/// The key of the bound in a column's metadata. An exact column has no entry.
 const KEY: &str = "metlog.bound";
 
 /// What becomes of a value when the missing rows arrive. For a condition, true counts as higher than false.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bound {
-    /// It stays the same.
+    /// The value stays the same.
     Exact,
-    /// It can only rise, like a count.
+    /// The value can only rise, like a count.
     Lower,
-    /// It can only fall, like a minimum.
+    /// The value can only fall, like a minimum.
     Upper,
-    /// It can go either way, like an average.
+    /// The value can go either way, like an average.
     Unknown,
-    /// Its row may vanish, like that of a search for what is absent.
+    /// The value's whole row may vanish, as in a search for something that is absent.
     Doubtful,
 }
 
@@ -23,13 +26,13 @@ impl Bound {
     const NAMES: [(Bound, &str); 4] =
         [(Bound::Lower, "lower"), (Bound::Upper, "upper"), (Bound::Unknown, "unknown"), (Bound::Doubtful, "doubtful")];
 
-    /// That of a column of a result.
+    /// Reads the bound from the metadata of a result's column. An unrecognised mark counts as `Doubtful`.
     pub fn from_column(column: &Field) -> Bound {
         let Some(mark) = column.metadata().get(KEY) else { return Bound::Exact };
         Bound::NAMES.iter().find(|(_, name)| name == mark).map_or(Bound::Doubtful, |(bound, _)| *bound)
     }
 
-    /// The column with this bound.
+    /// Records this bound in a column's metadata.
     pub fn mark(self, mut column: Field) -> Field {
         if let Some((_, name)) = Bound::NAMES.iter().find(|(bound, _)| *bound == self) {
             column.metadata_mut().insert(KEY.to_owned(), (*name).to_owned());
@@ -37,7 +40,7 @@ impl Bound {
         column
     }
 
-    /// That of a value which rises with both, such as their sum.
+    /// Returns the bound of a value that rises with both operands, such as their sum.
     pub fn and(self, other: Bound) -> Bound {
         match (self, other) {
             (Bound::Doubtful, _) | (_, Bound::Doubtful) => Bound::Doubtful,
@@ -47,7 +50,7 @@ impl Bound {
         }
     }
 
-    /// That of a value which falls as this one rises.
+    /// Returns the bound of a value that falls as this one rises.
     pub fn reversed(self) -> Bound {
         match self {
             Bound::Lower => Bound::Upper,
@@ -56,12 +59,12 @@ impl Bound {
         }
     }
 
-    /// That of any other function of this value.
+    /// Returns the bound of an arbitrary function of this value.
     pub fn either_way(self) -> Bound {
         self.and(self.reversed())
     }
 
-    /// True if it cannot fall, so that a condition that holds will still hold.
+    /// True if the value cannot fall, so that a condition that holds now will still hold with all rows.
     pub fn cannot_fall(self) -> bool {
         matches!(self, Bound::Exact | Bound::Lower)
     }

@@ -1,4 +1,7 @@
-//! Follows each column of a plan back to the aggregates and fields that it is computed from.
+//! Follows each column of a plan back to the aggregates and stored fields that the column is computed from.
+//!
+//! In `select n * 8 from (select count(*) as n from messages)`, for example, the result is known to add up like a
+//! count. The same walk collects the notes on likely mistakes, such as sorting `fields['bytes']` as text.
 //!
 //! Recursion is bounded by the limits on the depth of plans and expressions.
 use super::measure::Measure;
@@ -22,37 +25,37 @@ use std::collections::BTreeSet;
 
 /// The aggregates that count or sum.
 const ADDING: [&str; 5] = ["count", "sum", "approx_distinct", "hashed_distinct", "regr_count"];
-/// The others whose result gets larger with each row.
+/// The other aggregates whose result grows with each row.
 const COLLECTING: [&str; 2] = ["array_agg", "string_agg"];
-/// The aggregates and windows whose result is one of their values, besides `min` and `max`.
+/// The aggregates and window functions, besides `min` and `max`, that return one of their input values.
 const PICKING: [&str; 8] = ["any_value", "arg_max", "arg_min", "first_value", "lag", "last_value", "lead", "nth_value"];
-/// The functions whose result is still the text of a field.
+/// The functions whose result still counts as the text of a field if an argument is.
 const KEEPING_TEXT: [&str; 6] = ["coalesce", "nvl", "nullif", "btrim", ADD_PREFIX, CHOOSE];
 
 /// What is known of a column or an expression.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Origin {
     pub(super) measure: Measure,
-    /// True if it is computed from no column.
+    /// True if the value depends on no column.
     is_constant: bool,
     /// True for a key of `GROUP BY`.
     is_group_key: bool,
-    /// The SQL of the field or JSON value whose text it is.
+    /// If the value is the text of a map field or JSON value, the SQL that names that field, such as `fields['bytes']`.
     text_of: Option<String>,
     source: Source,
-    /// True for the `min` or `max` of a text whose numbers are ordered as text too.
+    /// True for a `min` or `max` that is computed purely in text order, even if the texts are numbers.
     is_text_extreme: bool,
     /// True for a time that is computed from a result of `from_unixtime`, and that still has no zone.
     is_unix_time: bool,
 }
 
 impl Origin {
-    /// The SQL of the field or JSON value whose `min` or `max` this is.
+    /// If the value is the `min` or `max` of a map field or JSON value, returns the SQL that names that field.
     pub(super) fn extreme_of(&self) -> Option<&String> {
         self.text_of.as_ref().filter(|_| self.source.is_number_extreme)
     }
 
-    /// That of a value which is computed from these, or is any one of them.
+    /// Returns the origin of a value that is computed from `parts`, or is any one of them.
     fn of_all(parts: &[Origin]) -> Origin {
         let is_constant = parts.iter().all(|part| part.is_constant);
         let measure = Measure {
@@ -85,11 +88,11 @@ impl Input<'_> {
     }
 }
 
-/// The plans whose columns the expressions of a node may refer to: its inputs, and those of the queries around it.
+/// The plans whose columns a node's expressions may refer to: the node's inputs, and the inputs of enclosing queries.
 #[derive(Default)]
 pub(crate) struct Scope<'o> {
     outer: Option<&'o Scope<'o>>,
-    /// Few expressions need the origins of their columns, so those are worked out on demand.
+    /// Each input, with the origins of its columns. Few expressions need the origins, so they are computed on demand.
     inputs: Vec<(LogicalPlan, OnceCell<Vec<Origin>>)>,
 }
 
@@ -118,19 +121,19 @@ impl<'o> Scope<'o> {
     }
 }
 
-/// One walk through a plan.
+/// The state of one walk through a plan, which computes origins and collects notes.
 #[derive(Default)]
 pub(super) struct Lineage<'s> {
-    /// Has the columns that come from outside the walked plan.
+    /// Resolves the columns that come from outside the walked plan.
     scope: Option<&'s Scope<'s>>,
-    /// The SQL of the fields and JSON values that it has seen ordered as text.
+    /// The SQL of the map fields and JSON values that the plan orders as text.
     pub(super) in_text_order: BTreeSet<String>,
-    /// The notes on the [`mistakes`] that it has seen.
+    /// The notes on the [`mistakes`] found so far.
     pub(super) mistakes: BTreeSet<&'static str>,
 }
 
 impl Lineage<'_> {
-    /// The origin of each of its columns.
+    /// Returns the origin of each of the plan's columns.
     pub(super) fn of_plan(&mut self, plan: &LogicalPlan) -> Vec<Origin> {
         self.mistakes.extend(mistakes::in_node(plan));
         let inputs = plan.inputs().into_iter().map(|it| Input { schema: it.schema(), columns: self.of_plan(it) });
@@ -167,7 +170,8 @@ impl Lineage<'_> {
             (LogicalPlan::Unnest(unnest), [input]) => {
                 unnest.dependency_indices.iter().map(|at| input.columns.get(*at).cloned().unwrap_or_default()).collect()
             }
-            // The rows of a recursion are a temporary table, whose columns the query has named.
+            // A recursion's working table is temporary. The query chose that table's column names, so they say nothing
+            // about the source.
             (LogicalPlan::TableScan(scan), []) if scan.source.table_type() != TableType::Temporary => {
                 let fields = plan.schema().fields().iter();
                 fields.map(|field| Origin { source: Source::from_column(field), ..Origin::default() }).collect()
@@ -188,7 +192,7 @@ impl Lineage<'_> {
         let keys = grouping_set_to_exprlist(&aggregate.group_expr).unwrap_or_default();
         let keys = keys.into_iter().map(|key| Origin { is_group_key: true, ..self.of_expr(key, input) });
         let mut columns: Vec<Origin> = keys.collect();
-        // Grouping sets have one more column, which tells them apart.
+        // An aggregate with grouping sets has one more column, which identifies the set.
         columns.resize(aggregate.schema.fields().len() - aggregate.aggr_expr.len(), Origin::default());
         for mut column in self.of_each(&aggregate.aggr_expr, input) {
             column.measure.is_total |= aggregate.group_expr.is_empty();
@@ -220,7 +224,7 @@ impl Lineage<'_> {
                 return self.of_aggregate_call(call.func.name(), &call.params.args, input);
             }
             Expr::WindowFunction(call) => return self.of_window_call(call, input),
-            // Its conditions only choose among its results.
+            // The conditions of a CASE only choose among the results, so most of the origin comes from the results.
             Expr::Case(case) => {
                 let results = case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr);
                 let results = Origin::of_all(&Vec::from_iter(results.map(|result| self.of_expr(result, input))));
@@ -283,7 +287,8 @@ impl Lineage<'_> {
         }
     }
 
-    /// Notes what an operation does to times, and turns the origin of its operands into that of its result.
+    /// Records any time zone mistake in `operation`, and updates `origin` from describing the operands to describing
+    /// the result.
     fn follow_times(&mut self, operation: &Expr, origin: &mut Origin, schema: &DFSchema) {
         self.mistakes.extend(mistakes::in_cast(operation, origin.is_unix_time, schema));
         if !is_choice(operation) && !is_cast_to_text(operation) && operation.as_literal().is_none() {
@@ -327,7 +332,8 @@ impl Lineage<'_> {
         origin
     }
 
-    /// A group's label that only breaks ties, as in `order by time, path`, is taken to be meant as text.
+    /// Records the fields that `keys` order as text. A group key that only breaks ties, as in `order by time, path`, is
+    /// assumed to be meant as text.
     fn sorted_by(&mut self, keys: &[SortExpr], input: &Input) {
         for (at, key) in keys.iter().enumerate() {
             let key = self.of_expr(&key.expr, input);
@@ -336,7 +342,8 @@ impl Lineage<'_> {
     }
 }
 
-/// True if an operation asks which of some texts is larger, unless one is a constant such as `'2026-03'`.
+/// True if an operation compares the order of texts that may all be numbers. A constant such as `'2026-03'` shows that
+/// text order is intended.
 fn may_order_numbers_as_text(operation: &Expr, schema: &DFSchema) -> bool {
     let orders = |operator| matches!(operator, Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq);
     let may_be_number = |value: &Expr| match value {
@@ -357,7 +364,8 @@ fn is_choice(expr: &Expr) -> bool {
     matches!(call.name(), "coalesce" | "greatest" | "least" | "nullif" | "nvl" | named_cast::OPERATOR)
 }
 
-/// SQL's types of text are all `Utf8`, so a cast to another is not the user's.
+/// True for a user's cast to text. All SQL text types are `Utf8`, so a cast to another string type came from
+/// DataFusion.
 fn is_cast_to_text(expr: &Expr) -> bool {
     let (Expr::Cast(Cast { field, .. }) | Expr::TryCast(TryCast { field, .. })) = expr else { return false };
     *field.data_type() == DataType::Utf8
@@ -379,7 +387,7 @@ fn keeps_sums(operation: &Expr, operands: &[Origin]) -> bool {
     }
 }
 
-/// The SQL of a call that takes a text out of a map or JSON, whatever that text means.
+/// If `call` takes untyped text out of a map or JSON, returns the call as SQL for use in a note.
 fn taken_text(call: &ScalarFunction, schema: &DFSchema) -> Option<String> {
     let (source, path) = call.args.split_first()?;
     let keys = || {

@@ -1,7 +1,7 @@
-//! How a column of a result is measured, which alerts and charts need to know.
+//! Describes whether a result's column is a count or a sum, which alerts and charts need to know.
 use arrow::datatypes::Field;
 
-/// The keys in a column's metadata. Each is there only if it is true.
+/// The keys in a column's metadata. Each key is present only if its property is true.
 const GROWS: &str = "metlog.grows";
 const ADDS_UP: &str = "metlog.adds_up";
 const IS_TOTAL: &str = "metlog.is_total";
@@ -9,22 +9,23 @@ const IS_TOTAL: &str = "metlog.is_total";
 /// What a query's plan says about one of its columns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Measure {
-    /// True if it is computed from a count or a sum, and so is not final while its bucket of time is open.
+    /// True if the column is computed from a count or a sum, and so is not final while its time bucket is still open.
     pub grows: bool,
-    /// True if it is a count or a sum itself, so that its series add up, and no row means 0.
+    /// True if the column is itself a count or a sum, so that several series can be added and a missing row means 0.
     pub adds_up: bool,
-    /// True if it is of all the time that the query reads and not of one bucket, as `sum(n) over ()` is.
+    /// True if the value covers the query's whole time range rather than one bucket, as `sum(n) over ()` does.
     pub is_total: bool,
 }
 
 impl Measure {
-    /// That of a column of a result. Nothing is true of those of PromQL.
+    /// Reads the measure from the metadata of a result's column. PromQL results have no marks, so every property is
+    /// false.
     pub fn of(column: &Field) -> Measure {
         let has = |key: &str| column.metadata().contains_key(key);
         Measure { grows: has(GROWS), adds_up: has(ADDS_UP), is_total: has(IS_TOTAL) }
     }
 
-    /// The column with this measure.
+    /// Records this measure in a column's metadata.
     pub fn mark(self, mut column: Field) -> Field {
         let keys = [(GROWS, self.grows), (ADDS_UP, self.adds_up), (IS_TOTAL, self.is_total)];
         let entries = keys.into_iter().filter(|(_, is_true)| *is_true).map(|(key, _)| (key.into(), "true".into()));

@@ -1,4 +1,12 @@
-//! Works out each column's [`Bound`] from a plan. Whatever is not known to be safe is taken to be unsafe.
+//! Works out from a plan how each column could change if missing rows arrived: the column's [`Bound`]. Anything that is
+//! not known to be safe is assumed to be unsafe.
+//!
+//! | query | bound |
+//! |---|---|
+//! | `select count(*) …` | `Lower` |
+//! | `select 10 - count(*) …` | `Upper` |
+//! | `select avg(pid) …` | `Unknown` |
+//! | `… having count(*) < 5` | `Doubtful` |
 //!
 //! Stored numbers are assumed not to be negative, so that a sum of durations or sizes can only rise. Recursion is
 //! bounded by the limits on the depth of plans and expressions.
@@ -22,7 +30,7 @@ const RISING: [&str; 10] =
 #[derive(Debug, Clone, Copy)]
 struct Value {
     bound: Bound,
-    /// True if the query itself may have made it negative.
+    /// True if the query itself may have made the value negative.
     is_signed: bool,
 }
 
@@ -35,12 +43,12 @@ impl Value {
     }
 }
 
-/// The bound of each column; `None` if all are [`Bound::Doubtful`].
+/// Returns the bound of each column, or `None` if all columns are [`Bound::Doubtful`].
 pub(super) fn bounds(plan: &LogicalPlan) -> Option<Vec<Bound>> {
     Some(columns(plan)?.iter().map(|column| column.bound).collect())
 }
 
-/// `None` if further input could remove one of its rows.
+/// Returns what is known of each column, or `None` if further input could remove one of the plan's rows.
 fn columns(plan: &LogicalPlan) -> Option<Vec<Value>> {
     let inputs = plan.inputs().into_iter().map(|input| Some((input.schema().as_ref(), columns(input)?)));
     let scope = Scope { inputs: inputs.collect::<Option<_>>()? };
@@ -84,7 +92,7 @@ impl Scope<'_> {
         if columns.iter().any(|key| key.bound != Bound::Exact) {
             return None;
         }
-        // Grouping sets have one more column, which tells them apart.
+        // An aggregate with grouping sets has one more column, which identifies the set.
         columns.resize(aggregate.schema.fields().len() - aggregate.aggr_expr.len(), STORED);
         Some([columns, self.values(&aggregate.aggr_expr)].concat())
     }
@@ -99,14 +107,15 @@ impl Scope<'_> {
         match join.join_type {
             JoinType::Inner => Some(self.all()),
             JoinType::LeftSemi => Some(left.clone()),
-            // A row without a partner may still get one.
+            // A row without a match may still get one, which would change the padded side.
             JoinType::Left => Some([left.clone(), vec![UNKNOWN; right.len()]].concat()),
             JoinType::Right => Some([vec![UNKNOWN; left.len()], right.clone()].concat()),
             _ => None,
         }
     }
 
-    /// Other rows may take the first places. Of those, only the sort key is known: it is at least as extreme.
+    /// After a sort and a limit, missing rows could displace the current ones. Only the first sort key has a bound,
+    /// since a displacing row's key is at least as extreme.
     fn limited(&self, limit: &Limit) -> Vec<Value> {
         let mut columns = vec![UNKNOWN; limit.input.schema().fields().len()];
         match limit.input.as_ref() {
@@ -229,7 +238,7 @@ fn first_column(query: &Subquery) -> Option<Value> {
     columns(&query.subquery)?.first().copied()
 }
 
-/// What is found in a subquery stays found.
+/// Returns the bound of `IN` or `EXISTS`. More rows can turn such a test from false to true, but never back.
 fn membership(is_negated: bool) -> Value {
     Value { bound: if is_negated { Bound::Upper } else { Bound::Lower }, ..STORED }
 }

@@ -1,4 +1,5 @@
-//! Notes on SQL that is valid, but probably does not mean what was intended, such as a call in Hive's sense.
+//! Finds SQL that is valid but probably does not mean what was intended, such as Hive's `list[0]`. Each function here
+//! returns a note for the reader of the result.
 use crate::plan::idioms::recursion::UNSORTED;
 use crate::plan::operands::{compared, is_local, text};
 use crate::walk::any_expression;
@@ -10,10 +11,10 @@ use datafusion::logical_expr::{
 };
 use std::collections::BTreeSet;
 
-/// The aggregates whose result is made of the order of their rows.
+/// The aggregates whose result depends on the order of the input rows.
 const ORDERED: [&str; 5] = ["array_agg", "first_value", "last_value", "nth_value", "string_agg"];
 
-/// The note on a node itself, apart from those on its expressions.
+/// Returns the note on a plan node itself. The node's expressions are checked separately.
 pub(super) fn in_node(node: &LogicalPlan) -> Option<&'static str> {
     match node {
         LogicalPlan::RecursiveQuery(recursion) => in_recursion(recursion),
@@ -34,7 +35,7 @@ fn loses_zone(value: &Expr) -> bool {
         && time.get_type(&DFSchema::empty()).is_ok_and(|kind| is_local(&kind))
 }
 
-/// The note on an aggregate or window that has no order of its own, and so seems to rely on that of a subquery.
+/// Returns a note if an aggregate or window has no order of its own, and so seems to rely on a subquery's `ORDER BY`.
 fn in_order(plan: &LogicalPlan) -> Option<&'static str> {
     let lacks_order = match plan {
         LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) => any_expression(plan, lacks_order),
@@ -68,7 +69,7 @@ fn has_sorted_rows(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// The note on an operation that takes the `min` or `max` of a text in text order for a number.
+/// Returns a note if `operation` uses a `min` or `max` as a number, although the extreme was chosen in text order.
 pub(super) fn on_text_extreme(operation: &Expr, schema: &DFSchema) -> Option<&'static str> {
     let is_number = |value: &Expr| value.get_type(schema).is_ok_and(|kind| kind.is_numeric());
     let needs_number = match operation {
@@ -80,7 +81,7 @@ pub(super) fn on_text_extreme(operation: &Expr, schema: &DFSchema) -> Option<&'s
     needs_number.then_some(note)
 }
 
-/// The note on a recursion whose later rows are cast to the integers of its first.
+/// Returns a note if a recursion's later rows lose fractions, because the first rows made a column an integer.
 fn in_recursion(recursion: &RecursiveQuery) -> Option<&'static str> {
     let LogicalPlan::Projection(step) = recursion.recursive_term.as_ref() else { return None };
     let drops_fraction = |column: &Expr| {
@@ -92,7 +93,8 @@ fn in_recursion(recursion: &RecursiveQuery) -> Option<&'static str> {
     step.expr.iter().any(drops_fraction).then_some(note)
 }
 
-/// The note on a choice among times in different zones, whose result can have only one.
+/// Returns a note if a `CASE`, `coalesce` or the like chooses among times in different zones. The result can have only
+/// one zone.
 pub(super) fn in_choice(expr: &Expr, schema: &DFSchema) -> Option<&'static str> {
     let values: Vec<&Expr> = match expr {
         Expr::Case(case) => {
@@ -112,7 +114,8 @@ pub(super) fn in_choice(expr: &Expr, schema: &DFSchema) -> Option<&'static str> 
     (zones.len() > 1).then_some(note)
 }
 
-/// The note on a cast that mixes up a local time with one in UTC. `is_unix_time` describes its operand.
+/// Returns a note if a cast confuses a local time with a time in UTC. `is_unix_time` says that the operand comes from
+/// `from_unixtime`.
 pub(super) fn in_cast(expr: &Expr, is_unix_time: bool, schema: &DFSchema) -> Option<&'static str> {
     let (Expr::Cast(Cast { expr: value, field }) | Expr::TryCast(TryCast { expr: value, field })) = expr else {
         return None;
@@ -128,8 +131,8 @@ pub(super) fn in_cast(expr: &Expr, is_unix_time: bool, schema: &DFSchema) -> Opt
     })
 }
 
-/// The note on an operation that compares `dt` with a text in another form, such as `'202612'`. The first operand is
-/// compared with each of the others; `is_day_first` tells on which of those two sides `dt` is.
+/// Returns a note if an operation compares `dt` with text in another format, such as `'202612'`. The first operand is
+/// compared with each of the others, and `is_day_first` says whether `dt` is that first operand.
 pub(super) fn beside_partition_day(operation: &Expr, is_day_first: bool) -> Option<&'static str> {
     let mut operation = operation.clone();
     let operands = compared(&mut operation);
@@ -140,7 +143,7 @@ pub(super) fn beside_partition_day(operation: &Expr, is_day_first: bool) -> Opti
     texts.any(|text| !sorts_among_days(text)).then_some(note)
 }
 
-/// True for a year, a month or a day in the form of `dt`.
+/// True for a year, a month or a day in the format of `dt`.
 fn sorts_among_days(text: &str) -> bool {
     let form = text.replace(|letter: char| letter.is_ascii_digit(), "0");
     matches!(form.as_str(), "" | "0000" | "0000-00" | "0000-00-00")

@@ -1,7 +1,7 @@
 //! What a plan says about its result, beyond the types: how each column is measured, and notes for the reader.
 //!
-//! Both travel in the metadata of the result's schema, so they reach everyone who reads Arrow. Neither makes a result
-//! partial.
+//! Both travel in the metadata of the result's schema, so they reach every client that reads Arrow. A note never makes
+//! a result partial.
 mod bound;
 mod lineage;
 mod measure;
@@ -22,19 +22,19 @@ use lineage::{Lineage, Origin};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The key in a schema's metadata for the notes on a result, one on each line. Released clients know it by this name,
-/// so SQL uses it too.
+/// The key in a schema's metadata for a result's notes, one per line. Released clients know the key by this PromQL
+/// name, so SQL results use the same one.
 pub const NOTES: &str = "promql.notes";
 
-/// How many values a result names as being in text order.
+/// The most notes about values in text order that one result gets.
 const TEXT_ORDERS_MAX: usize = 3;
 
-/// The warnings and remarks that came with a result.
+/// Returns the warnings and remarks that came with a result.
 pub fn notes(schema: &Schema) -> impl Iterator<Item = &str> {
     schema.metadata().get(NOTES).into_iter().flat_map(|notes| notes.lines())
 }
 
-/// The schema of a result, with what its plan says. That must not be optimised yet, since the optimiser replaces
+/// Adds measures, bounds and notes to a result's schema. `plan` must not be optimised yet, since the optimiser replaces
 /// aggregates with rollups and statistics.
 pub(crate) fn described(schema: &Schema, plan: &LogicalPlan) -> SchemaRef {
     let mut lineage = Lineage::default();

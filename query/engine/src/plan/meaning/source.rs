@@ -1,30 +1,33 @@
-//! Which stored columns a value comes from, whatever it is called. The rules of the dialect and the notes ask that.
+//! Tracks which stored columns a value comes from, whatever the query has renamed it to.
+//!
+//! The dialect's rules and the notes depend on this. For example, `day` in `select dt as day` is still treated as `dt`.
 use arrow::datatypes::Field;
 
-/// The stored texts of a fixed form. An ID such as `…00e5` would read as a number by chance.
+/// The stored text columns that have a fixed format, and never hold numbers. An ID such as `…00e5` would parse as a
+/// number only by chance.
 const NO_NUMBERS: [&str; 4] = ["dt", "trace_id", "span_id", "parent_span_id"];
 
 /// The stored columns that a value is computed from.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Source {
-    /// True if it is null or a copy of a table's `dt` in every row.
+    /// True if in every row the value is null or a copy of a table's `dt`.
     has_only_days: bool,
-    /// True if it is such a copy in some rows.
+    /// True if the value is a copy of `dt` in at least some rows.
     pub(super) has_day: bool,
     /// True if the value is null or a copy of a result of `from_unixtime` in every row.
     pub(crate) has_only_unix_times: bool,
-    /// True for what senders have written, such as a field or a label, and for a computed value. False for `dt`, the ID
-    /// of a trace or span, a constant, and a cast to text.
+    /// True if the text may be a number: for what senders have written, such as a field or a label, and for a computed
+    /// value. False for `dt`, a trace or span ID, a constant, and a cast to text.
     pub(crate) may_spell_numbers: bool,
     /// True for the `min` or `max` of a text that may spell numbers.
     pub(crate) is_number_extreme: bool,
     has_severity: bool,
-    /// True if it counts or adds up rows, or reads a column that is neither the severity nor a map or list.
+    /// True if the value counts or adds up rows, or reads a column other than the severity, a map or a list.
     has_other: bool,
 }
 
 impl Source {
-    /// That of a column of a stored table.
+    /// Returns the source of a stored table's column.
     pub(super) fn from_column(column: &Field) -> Source {
         let is_nested = column.data_type().is_nested();
         Source {
@@ -42,7 +45,7 @@ impl Source {
         Source { has_only_days: true, has_only_unix_times: true, ..Source::default() }
     }
 
-    /// That of a value which is any one of two.
+    /// Returns the source of a value that may be either of two values.
     pub(super) fn or(self, other: Source) -> Source {
         Source {
             has_only_days: self.has_only_days && other.has_only_days,
@@ -55,7 +58,7 @@ impl Source {
         }
     }
 
-    /// That of a value which is computed from this one, and is no copy of it.
+    /// Returns the source of a value that is computed from this one, rather than copied.
     pub(super) fn computed(self) -> Source {
         Source {
             has_only_days: false,
@@ -67,7 +70,7 @@ impl Source {
         }
     }
 
-    /// That of a count, a sum or the like of this value.
+    /// Returns the source of an aggregate of this value, such as a count or a sum.
     pub(super) fn aggregated(self) -> Source {
         Source { has_other: true, ..self.computed() }
     }
@@ -77,7 +80,8 @@ impl Source {
         self.has_day && self.has_only_days
     }
 
-    /// False for an integer that is known to be something else, such as `pid`. A query's own numbers may be severities.
+    /// False for an integer that is known not to be a severity, such as `pid`. Numbers that the query itself supplies
+    /// may be severities.
     pub(crate) fn may_be_severity(self) -> bool {
         self.has_severity || !self.has_other
     }

@@ -1,4 +1,4 @@
-//! What results say about themselves, however their SQL is spelt.
+//! Tests the measures, bounds and notes in a result's schema, across different ways to write the same SQL.
 use super::{Bound, Measure, notes};
 use crate::{Config, Engine};
 use arrow::datatypes::SchemaRef;

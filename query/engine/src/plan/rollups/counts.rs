@@ -1,8 +1,8 @@
-//! Counts over busy hours add up [what has been counted](crate::scan::counts), instead of opening each object.
+//! Answers counts over busy hours from [stored tallies](crate::scan::counts), instead of opening each object.
 //!
-//! `select severity, count(*) from messages group by 1` becomes the sum of two aggregates: the original one, over the
-//! hours without a tally, and `select severity, sum(rows) … group by 1` over the tallies. A query over no busy hour
-//! is left as it is.
+//! `select severity, count(*) from messages group by 1` becomes the sum of two aggregates: the original one over the
+//! hours without a tally, and `select severity, sum(rows) … group by 1` over the tallies. A query that covers no busy
+//! hour is left unchanged.
 use super::uniform::{depends_only_on, is_bucket_of_time, is_partition};
 use super::{Input, TIME, column_name};
 use crate::scan::counts::{Counted, Wanted};
@@ -63,12 +63,12 @@ struct Count {
     /// All filters but the time range.
     filters: Vec<Expr>,
     groups: Vec<Expr>,
-    /// For each function, the condition on the rows that it counts, if it has one.
+    /// For each `count`, the condition of its `FILTER` clause, if any.
     conditions: Vec<Option<Expr>>,
 }
 
 impl Count {
-    /// `None` if it does more than count, or tells more rows apart than any grouping does.
+    /// Returns `None` if the aggregate does more than count, or distinguishes rows that every tally grouping merges.
     fn from_aggregate(aggregate: &Aggregate, state: &SessionState, is_restricted: bool) -> Option<Count> {
         let input = Input::of(&aggregate.input)?;
         let table = input.table;
@@ -79,7 +79,7 @@ impl Count {
         let is_range = |filter: &Expr| time_range::range(TIME, &Predicate::of(filter)).is_some();
         let (ranges, filters): (Vec<Expr>, Vec<Expr>) = input.filters.iter().cloned().partition(is_range);
         let is_enough = |grouping: &Option<Grouping>| {
-            // The catalog does not know whose rows it has counted.
+            // The catalog's plain row counts are not split by logger, so a restricted reader cannot use them.
             let is_available = if grouping.is_some() { table == Table::Messages } else { !is_restricted };
             let mut expressions = groups.iter().chain(&filters).chain(conditions.iter().flatten());
             is_available
@@ -100,7 +100,7 @@ impl Count {
         let of_counts = state.optimize(&self.over_counts(visible(Arc::new(counted.counts))?).ok()?).ok()?;
         let mut pairs = of_rest.schema().fields().iter().zip(of_counts.schema().fields());
         pairs.all(|(one, other)| one.data_type() == other.data_type()).then_some(())?;
-        // The nodes above keep their schemas.
+        // The replacement must have the original's schema, because the nodes above are not rebuilt.
         self.add_up(of_rest, of_counts).ok().filter(|plan| plan.schema().fields() == self.original.schema.fields())
     }
 
@@ -150,12 +150,12 @@ fn name(place: usize) -> String {
     format!("column{place}")
 }
 
-/// Names expressions after their places, which begin at `first`.
+/// Names each expression after its column index, counting from `first`.
 fn numbered(first: usize, expressions: impl IntoIterator<Item = Expr>) -> Vec<Expr> {
     (first..).zip(expressions).map(|(place, expr)| expr.alias(name(place))).collect()
 }
 
-/// For a call of `count(*)`, its filter if it has one. `None` for any other call.
+/// For a call of `count(*)`, returns `Some` of the call's optional filter. Returns `None` for any other call.
 fn condition_of(function: &Expr) -> Option<Option<Expr>> {
     let Expr::AggregateFunction(call) = function else { return None };
     let [Expr::Literal(constant, _)] = call.params.args.as_slice() else { return None };
@@ -163,7 +163,8 @@ fn condition_of(function: &Expr) -> Option<Option<Expr>> {
     counts_rows.then(|| call.params.filter.as_deref().cloned())
 }
 
-/// True if a row of a grouping, or without one a count in the catalog, has the value that all its rows have.
+/// True if `expr` has one value for all the rows behind a tally row of `grouping`. Without a grouping, the rows are
+/// those behind one of the catalog's row counts.
 fn is_known(expr: &Expr, grouping: Option<Grouping>) -> bool {
     let resolution = if grouping == Some(Grouping::Minutes) { Resolution::Minute } else { Resolution::Hour };
     let is_service =

@@ -1,4 +1,7 @@
-//! Which aggregates of rows follow from a rollup, and how.
+//! Translates an aggregate over the rows of `metrics` into aggregates over a rollup's columns.
+//!
+//! For example, `count(*)` becomes a sum of the rollup's row counts, and `avg(x)` becomes the sum of the stored sums
+//! divided by the sum of the stored counts.
 use super::uniform::is_uniform;
 use super::{TIME, column_name};
 use crate::plan::rules::integers::WIDE;
@@ -20,7 +23,8 @@ impl Outputs {
         Outputs { resolution, aggregates: Vec::new() }
     }
 
-    /// The value of an aggregate of rows, in terms of [`Outputs::aggregates`]; `None` if the rollup cannot give it.
+    /// Returns the value of an aggregate over rows, in terms of [`Outputs::aggregates`]. Returns `None` if the rollup
+    /// cannot give the value.
     pub(super) fn value_of(&mut self, expr: &Expr) -> Option<Expr> {
         let Expr::AggregateFunction(call) = expr else { return None };
         let ([argument], params) = (call.params.args.as_slice(), &call.params) else { return None };
@@ -34,7 +38,7 @@ impl Outputs {
             return Some(self.add(call.clone(), argument.clone()));
         }
         let sum = || AggregateFunction { func: sum_udaf(), params: params.clone() };
-        // A sum of integers is computed in decimals, against overflow.
+        // A sum of integers is computed in decimals to avoid overflow, so look through that cast.
         let column = match argument {
             Expr::Cast(cast) if function == "sum" && *cast.field.data_type() == WIDE => column_name(&cast.expr),
             other => column_name(other),
@@ -64,7 +68,7 @@ impl Outputs {
         Some(self.add(call.clone(), stored(argument, combine)?))
     }
 
-    /// Adds the call with another argument, and returns its column.
+    /// Adds `call` with `argument` in place of the original one, and returns a reference to the result.
     fn add(&mut self, mut call: AggregateFunction, argument: Expr) -> Expr {
         call.params.args = vec![argument];
         let name = format!("aggregate{}", self.aggregates.len());
@@ -73,7 +77,7 @@ impl Outputs {
     }
 }
 
-/// Where a rollup has the values of an expression, combined in this way.
+/// Returns the rollup's column or map entry that holds the values of `argument`, combined by `combine`.
 fn stored(argument: &Expr, combine: Combine) -> Option<Expr> {
     if let Expr::ScalarFunction(call) = argument
         && let ("get_field", [map, key]) = (call.name(), call.args.as_slice())

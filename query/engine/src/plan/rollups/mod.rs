@@ -1,9 +1,11 @@
-//! Aggregates of `metrics` read rollups instead of rows, where that gives the same result.
+//! Makes aggregates over `metrics` read rollups instead of rows, where that gives the same result.
 //!
-//! That takes two things: no filter or group may tell apart the rows that a rollup combines ([`uniform`]), and each
-//! aggregate must follow from what the rollup holds ([`measures`]). Any other query is left as it is.
+//! A rollup combines each series' rows by minute or by hour. So a query that groups by `date_trunc('hour', timestamp)`
+//! can use a rollup, but one that groups by ten seconds cannot. There are two conditions: no filter or group may
+//! distinguish rows that the rollup combines ([`uniform`]), and each aggregate must follow from what the rollup holds
+//! ([`measures`]). Any other query is left unchanged.
 //!
-//! [`counts`] does the like for counts over hours with many objects.
+//! [`counts`] has a similar rewrite for counts over hours with many objects.
 pub(crate) mod counts;
 mod measures;
 mod uniform;
@@ -30,7 +32,8 @@ use std::sync::Arc;
 use uniform::is_uniform;
 
 const TIME: &str = "timestamp";
-/// Nodes that inlining may add to an expression. Nested projections could otherwise multiply them.
+/// The most nodes that inlining may add to an expression. Nested projections could otherwise make it grow
+/// exponentially.
 const INLINED_NODES_MAX: usize = 1_000;
 
 /// Rewrites the aggregates of an optimised plan.
@@ -77,23 +80,24 @@ fn rewrite(
 
     let rollups = Arc::new(Rollups::new(resolution, Arc::clone(sources)));
     let source = provider_as_source(Filtered::of(Table::Metrics, rollups, &Arc::new(permissions.clone()))?);
-    // The scan must have the time range, because it decides which rollups can be used.
+    // The scan must get the time range, which decides which rollups can be used.
     let mut plan = LogicalPlanBuilder::scan_with_filters("metric_rollups", source, None, times).ok()?;
     if let Some(filter) = conjunction(filters) {
         plan = plan.filter(filter).ok()?;
     }
     let plan = plan.aggregate(groups, outputs.aggregates).ok()?.project(columns).ok()?.build().ok()?;
-    // The nodes above keep their schemas.
+    // The replacement must have the original's schema, because the nodes above are not rebuilt.
     state.optimize(&plan).ok().filter(|plan| plan.schema().fields() == aggregate.schema.fields())
 }
 
-/// A plan that filters and projects a table, in terms of the table's own columns.
+/// A plan that only filters and projects one table, with the filters and columns expressed over the table's own
+/// columns.
 struct Input<'p> {
     plan: &'p LogicalPlan,
     columns: Vec<Expr>,
     filters: Vec<Expr>,
     table: Table,
-    /// True if it has a row for each token of a message, in a column [`TOKEN`].
+    /// True if the plan unnests `tokens`, and so has a row for each token of a message, in the column [`TOKEN`].
     is_by_token: bool,
 }
 
@@ -101,7 +105,7 @@ impl<'p> Input<'p> {
     fn of(plan: &'p LogicalPlan) -> Option<Input<'p>> {
         let input = match plan {
             LogicalPlan::TableScan(scan) => {
-                // A recursive query may call its own rows by the name of a table.
+                // A recursive query may give its working table the name of a stored table.
                 let is_table = scan.source.table_type() == TableType::Base;
                 let table = Table::from_name(scan.table_name.table()).filter(|_| is_table && scan.fetch.is_none())?;
                 let columns = scan.projected_schema.fields().iter().map(|field| ident(field.name())).collect();
@@ -141,7 +145,7 @@ impl<'p> Input<'p> {
         exprs.iter().map(|expr| self.inline(expr)).collect()
     }
 
-    /// An expression over the plan's output as one over the table, without aliases.
+    /// Rewrites an expression over the plan's output into one over the table, without aliases.
     fn inline(&self, expr: &Expr) -> Option<Expr> {
         let mut nodes = 0;
         let inlined = expr.clone().rewrite_up(|expr| match expr {
@@ -160,7 +164,7 @@ impl<'p> Input<'p> {
     }
 }
 
-/// The name of the column that an expression is.
+/// Returns the column's name if `expr` is a bare column.
 fn column_name(expr: &Expr) -> Option<&str> {
     Some(&expr.try_as_col()?.name)
 }

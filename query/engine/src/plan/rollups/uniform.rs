@@ -1,4 +1,6 @@
-//! Which expressions have one value for all the rows that a row of a rollup combines.
+//! Decides which expressions are *uniform*: have the same value for all the rows that one rollup row combines.
+//!
+//! A series' name is uniform, and so is `date_trunc('hour', timestamp)`. The bare `timestamp` is not.
 use super::{TIME, column_name};
 use crate::walk::Walk;
 use arrow::datatypes::{DataType, IntervalMonthDayNano, TimeUnit};
@@ -24,7 +26,7 @@ pub(super) fn is_partition(name: &str) -> bool {
     PARTITION_COLUMNS.iter().any(|(column, _)| *column == name)
 }
 
-/// True if an expression's value follows from those of its parts that are known.
+/// True if an expression's value is determined by constants and by subexpressions for which `is_known` holds.
 pub(super) fn depends_only_on(expr: &Expr, is_known: impl Fn(&Expr) -> bool) -> bool {
     let outcome = expr.walk(|expr| {
         Ok(match expr {
@@ -48,7 +50,7 @@ pub(super) fn is_bucket_of_time(expr: &Expr, resolution: Resolution) -> bool {
     rounded(expr, resolution).is_some_and(is_time)
 }
 
-/// The argument of a call that rounds it down to a multiple of the resolution.
+/// If `expr` rounds a time down to a multiple of the resolution, returns the time that is rounded.
 fn rounded(expr: &Expr, resolution: Resolution) -> Option<&Expr> {
     let Expr::ScalarFunction(call) = expr else { return None };
     let [Expr::Literal(length, _), time] = call.args.as_slice() else { return None };
@@ -64,7 +66,8 @@ fn rounded(expr: &Expr, resolution: Resolution) -> Option<&Expr> {
     is_multiple.then_some(time)
 }
 
-/// Sees through the casts that change neither a time nor its zone, whose hours may start at half past.
+/// Strips the casts that change neither a time nor its zone. A cast to another zone must stay, since that zone's hours
+/// may start at half past in UTC.
 fn uncast(expr: &Expr) -> &Expr {
     let Expr::Cast(cast) = expr else { return expr };
     match cast.field.data_type() {

@@ -1,6 +1,9 @@
-//! Comparisons of a text with integers, in which DataFusion would cast the text to an integer and fail.
+//! Rules for comparing text with integers, where DataFusion would cast the text to an integer and fail.
 //!
-//! In `fields['took'] > 1` the text may have a fraction, and in `severity = 'error'` it is a name.
+//! | comparison | meaning |
+//! |---|---|
+//! | `fields['took'] > 1` | the text is read as a number, which may have a fraction |
+//! | `severity = 'error'` | the severity's name stands for its number |
 use super::integers::is_integer;
 use crate::error::{Error, ErrorKind};
 use crate::functions::simple;
@@ -16,14 +19,14 @@ use metlog_model::wire::Severity;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// Holds every 64-bit integer, and a fraction.
+/// A decimal type that holds every 64-bit integer exactly, and also a fraction.
 const EXACT: DataType = DataType::Decimal128(38, 18);
 
-/// The magnitudes other than zero that [`EXACT`] holds. The largest exceeds every 64-bit integer.
+/// The smallest and largest non-zero magnitudes that [`EXACT`] holds. The largest exceeds every 64-bit integer.
 const EXACT_MIN: f64 = 1e-18;
 const EXACT_MAX: f64 = 9e19;
 
-/// Applies to the outermost operation of an expression as it was written, and returns whether that has changed.
+/// Rewrites the outermost operation of an expression before type coercion. Returns true if anything changed.
 pub(super) fn apply(node: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result<bool> {
     let operator = match node {
         Expr::InSubquery(InSubquery { expr: value, subquery, .. })
@@ -43,7 +46,8 @@ pub(super) fn apply(node: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result
         }
         Expr::BinaryExpr(binary) => binary.op,
         Expr::Between(test) => {
-            // The lower bound is the worse severity, and the other way round nothing would be between them.
+            // The lower bound must be the worse severity. Reversed bounds would match nothing, so they get the error of
+            // `>=`.
             let bounds = severity_named(&test.low).zip(severity_named(&test.high));
             let is_reversed = bounds.is_some_and(|(low, high)| low.number() > high.number());
             if is_reversed { Operator::GtEq } else { Operator::LtEq }
@@ -58,7 +62,7 @@ pub(super) fn apply(node: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result
     }
     let has_severity = values.iter().any(|value| severity_named(value).is_some())
         && integers.iter().all(|integer| scope.source_of(integer).may_be_severity());
-    // Doubles are faster, and indexes have them.
+    // Prefer doubles where they are exact, because they are faster and indexes store them.
     let kind = if integers.iter().all(|it| fits_double(it, schema)) { DataType::Float64 } else { EXACT };
     for (at, value) in values.into_iter().enumerate() {
         let operator = operator.swap().filter(|_| at == 0).unwrap_or(operator);
@@ -68,12 +72,13 @@ pub(super) fn apply(node: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result
     Ok(has_changed)
 }
 
-/// True for an integer, and for a short decimal, to whose digits a text would be rounded. `rank() + 1` is one.
+/// True for an integer, or a decimal with few digits, such as `rank() + 1`. DataFusion would round a text to that
+/// type's precision.
 fn is_coarse(expr: &Expr, schema: &DFSchema) -> bool {
     expr.get_type(schema).is_ok_and(|kind| kind.is_integer() || matches!(kind, DataType::Decimal128(..=21, ..=17)))
 }
 
-/// Reads the texts of `coalesce(fields['took'], 0)` and its like as numbers, and returns whether there are any.
+/// Reads the text arguments of a call such as `coalesce(fields['took'], 0)` as numbers. Returns true if there were any.
 fn with_default(value: &mut Expr, schema: &DFSchema) -> bool {
     let Expr::ScalarFunction(call) = value else { return false };
     matches!(call.name(), "coalesce" | "greatest" | "least" | "nvl" | "nullif")
@@ -81,7 +86,8 @@ fn with_default(value: &mut Expr, schema: &DFSchema) -> bool {
         && call.args.iter_mut().map(|argument| usize::from(read_as_number(argument, EXACT, schema))).sum::<usize>() > 0
 }
 
-/// Casts a value if it is a text. A literal is left alone: `pid = '7'` must stay a comparison of integers.
+/// Casts `value` to `kind` if it is text, and returns true if so. A literal is left alone, because `pid = '7'` must
+/// stay a comparison of integers.
 fn read_as_number(value: &mut Expr, kind: DataType, schema: &DFSchema) -> bool {
     let is_text = value.as_literal().is_none() && value.get_type(schema).is_ok_and(|from| from.is_string());
     if is_text {
@@ -91,7 +97,8 @@ fn read_as_number(value: &mut Expr, kind: DataType, schema: &DFSchema) -> bool {
     is_text
 }
 
-/// Rewrites the numbers that Arrow cannot cast to [`EXACT`], such as `5e-05`. They keep their place among the integers.
+/// Builds a call that respells the numbers that Arrow cannot cast to [`EXACT`], such as `5e-05`. Numbers out of range
+/// are clamped, which keeps their order relative to every integer.
 fn in_digits(text: Expr) -> Expr {
     let function = simple::function("in_digits", vec![DataType::Utf8], DataType::Utf8, |arguments| {
         let texts = arguments[0].as_string::<i32>().iter();
@@ -106,7 +113,7 @@ fn digits(text: &str) -> Cow<'_, str> {
     if held != number || text.contains(['e', 'E']) { held.to_string().into() } else { text.into() }
 }
 
-/// True if no other integer has the same double as one of its values.
+/// True if a double represents every value of `integer` exactly, and no other integer rounds to the same double.
 fn fits_double(integer: &Expr, schema: &DFSchema) -> bool {
     match integer {
         Expr::Literal(ScalarValue::Int64(Some(value)), _) => value.unsigned_abs() < 1 << f64::MANTISSA_DIGITS,
@@ -119,7 +126,8 @@ fn severity_named(expr: &Expr) -> Option<Severity> {
     text.starts_with(char::is_alphabetic).then(|| Severity::find(text))?
 }
 
-/// Replaces the name of a severity with its number, and returns whether it was one.
+/// Replaces a severity's name with its number, and returns true if `other` was such a name. `>` and `>=` are errors,
+/// because users expect them to mean "worse", but worse severities have lower numbers.
 fn number_severity(operator: Operator, other: &mut Expr) -> Result<bool> {
     let Some(severity) = severity_named(other) else { return Ok(false) };
     if matches!(operator, Operator::Gt | Operator::GtEq) {

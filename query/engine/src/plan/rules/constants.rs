@@ -1,4 +1,10 @@
-//! Comparisons with a constant that would not be read as it was meant, such as `dt < '2026-3-1'`.
+//! Rules for comparisons with a constant that DataFusion would not read as it was meant.
+//!
+//! | comparison | treatment |
+//! |---|---|
+//! | `dt < '2026-3-1'` | the day is respelled as `'2026-03-01'`, since `dt` is text |
+//! | a date `= 20261228` | an error, since the number would count days since 1970 |
+//! | `payload -> 'a' = 'x'` | an error, since `->` gives JSON, in which a string has quotes |
 use crate::plan::meaning::Scope;
 use crate::plan::operands::{compared, text};
 use crate::plan::refused;
@@ -8,7 +14,7 @@ use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator, lit};
 
-/// Applies to the outermost operation of an expression as it was written, and returns whether that has changed.
+/// Rewrites the outermost operation of an expression before type coercion. Returns true if anything changed.
 pub(super) fn apply(expr: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result<bool> {
     let values = compared(expr);
     let is_date = |value: &Expr| matches!(value.get_type(schema), Ok(DataType::Date32));
@@ -43,7 +49,7 @@ fn constants_meet_only_days(operands: &[&mut Expr], scope: &Scope) -> bool {
     columns.peek().is_some() && columns.all(|column| scope.source_of(column).is_day())
 }
 
-/// True for `20261228` and `2026-12-28`, which would count the days since 1970.
+/// True for an unquoted `20261228` or `2026-12-28`. Either is an integer, which would be read as days since 1970.
 fn is_unquoted_date(value: &Expr) -> bool {
     match value {
         Expr::Literal(ScalarValue::Int64(Some(10_000_000..=99_999_999)), _) => true,
@@ -58,7 +64,8 @@ fn is_json(value: &Expr) -> bool {
     matches!(value, Expr::ScalarFunction(call) if call.name() == "json_get_json")
 }
 
-/// A day or its midnight in the form of `dt`, if it was written in another.
+/// Returns a day, or the day's midnight, in the format of `dt`. Returns `None` if `written` already has that format, or
+/// is not a day.
 fn respelled_day(written: &str) -> Option<String> {
     let (day, time) = written.split_once([' ', 'T']).unwrap_or((written, ""));
     let starts_with_year = day.bytes().take(4).all(|byte| byte.is_ascii_digit());

@@ -1,5 +1,7 @@
-//! `min` and `max` of a stored or computed text. If the extreme in text order is a number, they give the extreme among
-//! the numbers instead. So `'10'` is larger than `'9'`, while names and versions keep their order.
+//! Makes `min` and `max` of a stored or computed text respect numbers.
+//!
+//! If the extreme in text order is a number, the result is the extreme among the numbers instead. So the `max` of `'9'`
+//! and `'10'` is `'10'`, while names and versions keep their text order.
 use super::{argument_of, replace_calls};
 use crate::functions::operators::number_order::{add_prefix, choose, compare};
 use crate::plan::meaning::Scope;
@@ -9,7 +11,8 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, binary_expr, lit};
 
-/// Makes an aggregate or window compute each such extreme in both orders. Its columns stay as they are.
+/// Makes an aggregate or window compute each `min` and `max` of a text in both orders, and choose between the two. The
+/// node's output columns stay the same.
 pub(super) fn order_numbers(node: LogicalPlan, scope: &Scope) -> Result<Transformed<LogicalPlan>> {
     let in_both_orders = |of_texts: Expr, schema: &DFSchema| {
         let mut of_numbers = of_texts.clone();
@@ -23,8 +26,8 @@ pub(super) fn order_numbers(node: LogicalPlan, scope: &Scope) -> Result<Transfor
     replace_calls(node, in_both_orders, choose)
 }
 
-/// Compares such an extreme with other texts in the order that chose it, so that `max(x) >= x`. Returns whether the
-/// outermost operation of the expression is such a comparison.
+/// Rewrites a comparison of such an extreme with other texts to use the same numeric order, so that `max(x) >= x`
+/// holds. Returns true if `test` was rewritten.
 pub(super) fn compare_with_texts(test: &mut Expr, schema: &DFSchema, scope: &Scope) -> bool {
     use Operator::{Gt, GtEq, Lt, LtEq};
     let may_be_number = |value: &Expr| match text(value) {

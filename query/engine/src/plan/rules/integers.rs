@@ -1,4 +1,5 @@
-//! Integer arithmetic and `sum` fail where DataFusion's would wrap around, and a difference may be negative.
+//! Rules for integer arithmetic. Operators and `sum` fail on overflow, where DataFusion's would wrap around. The
+//! difference of two unsigned integers may be negative.
 use super::{argument_of, replace_calls};
 use crate::functions::short_circuit::sealed::Seal;
 use arrow::datatypes::DataType;
@@ -8,22 +9,23 @@ use datafusion::error::Result;
 use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, cast, lit};
 
-/// Holds every 64-bit integer.
+/// A decimal type that holds every 64-bit integer, signed or unsigned.
 pub(crate) const WIDE: DataType = DataType::Decimal128(20, 0);
 
 pub(super) fn is_integer(expr: &Expr, schema: &DFSchema) -> bool {
     expr.get_type(schema).is_ok_and(|kind| kind.is_integer())
 }
 
-/// The difference of two unsigned integers, such as those of `row_number()` and `array_length`. It is a decimal, as
-/// `row_number() - 1` is.
+/// Plans the difference of two unsigned integers, such as results of `row_number()` and `array_length`. The result is a
+/// decimal, as DataFusion's `row_number() - 1` is. Returns `None` for other operands.
 pub(super) fn signed_difference(left: &Expr, right: &Expr, schema: &DFSchema) -> Option<Expr> {
     let is_unsigned = |value: &Expr| value.get_type(schema).is_ok_and(|kind| kind.is_unsigned_integer());
     let wide = |value: &Expr| cast(value.clone(), WIDE);
     (is_unsigned(right) && is_unsigned(left)).then(|| wide(left) - wide(right))
 }
 
-/// Applies to the outermost operation of an expression whose types are coerced.
+/// Makes the outermost operation of an expression fail on overflow, if it is integer arithmetic. Types must already be
+/// coerced.
 pub(super) fn check_overflow(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     let arithmetic = match expr {
         Expr::Negative(it) if is_integer(&it, schema) => lit(ScalarValue::new_zero(&it.get_type(schema)?)?) - *it,
@@ -37,8 +39,8 @@ pub(super) fn check_overflow(expr: Expr, schema: &DFSchema) -> Result<Transforme
     Seal::Checked.apply(arithmetic, schema, &ExecutionProps::new()).map(Transformed::yes)
 }
 
-/// Adds up 64-bit integers as decimals, and casts the sums back. It comes after the workarounds, which would hide that
-/// cast from the optimiser.
+/// Adds up 64-bit integers as decimals, and casts the sums back, which fails on overflow. This pass must run after the
+/// workarounds, which would otherwise hide the added cast from the optimiser.
 pub(crate) fn widen_sums(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     replace_calls(node, widened, |mut sums| sums.remove(0))
 }
@@ -49,7 +51,7 @@ fn widened(mut call: Expr, schema: &DFSchema) -> Option<Vec<Expr>> {
     Some(vec![call])
 }
 
-/// True if its values have at most 32 bits, so that it takes billions of the largest to overflow.
+/// True if the term's values have at most 32 bits, so that an overflow would take billions of the largest values.
 fn is_small(term: &Expr, schema: &DFSchema) -> bool {
     match term {
         Expr::Literal(ScalarValue::Int64(value), _) => value.is_none_or(|value| i32::try_from(value).is_ok()),

@@ -1,5 +1,8 @@
-//! Orders intervals by their length, with a month as 30 days. Arrow compares the months, then the days, then the rest,
-//! and the difference of two times has only the rest: it would always be less than a day. Nor does it multiply them.
+//! Rules for ordering and multiplying intervals.
+//!
+//! Arrow compares intervals by months, then days, then the rest. The difference of two times has only the rest, so even
+//! a week's difference would be less than `interval '1 day'`. Here intervals are ordered by length, with a month
+//! counted as 30 days. Arrow also cannot multiply an interval by a number, so that is added too.
 use crate::functions::simple;
 use crate::plan::operands;
 use crate::plan::refused;
@@ -18,7 +21,7 @@ use std::sync::Arc;
 pub(super) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 const DAY_NANOS: i128 = 86_400_000_000_000;
 
-/// Applies to the outermost operation of an expression whose types are coerced.
+/// Makes the outermost operation of an expression order intervals by length. Types must already be coerced.
 pub(super) fn operation(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     let is_extreme = |name: &str| matches!(name, "min" | "max");
     let compared: Vec<&mut Expr> = match &mut expr {
@@ -32,7 +35,8 @@ pub(super) fn operation(mut expr: Expr, schema: &DFSchema) -> Result<Transformed
             let arguments = call.params.args.iter_mut().filter(|_| has_extreme);
             arguments.chain(call.params.order_by.iter_mut().map(|key| &mut key.expr)).collect()
         }
-        // Their result stays as it was written, since a month is no 30 days to `time_bucket`.
+        // These return an argument unchanged rather than in days, since `time_bucket` treats a month differently from
+        // 30 days.
         Expr::ScalarFunction(call)
             if matches!(call.name(), "greatest" | "least") && call.args.iter().all(|it| is_interval(it, schema)) =>
         {
@@ -58,7 +62,7 @@ pub(super) fn operation(mut expr: Expr, schema: &DFSchema) -> Result<Transformed
     Ok(Transformed::new_transformed(expr, has_changed))
 }
 
-/// Applies to the keys of `ORDER BY`.
+/// Makes `ORDER BY` order intervals by length.
 pub(super) fn sort(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     if !matches!(node, LogicalPlan::Sort(_)) {
         return Ok(Transformed::no(node));
@@ -77,7 +81,8 @@ fn nanos(interval: IntervalMonthDayNano) -> i128 {
     (i128::from(interval.months) * 30 + i128::from(interval.days)) * DAY_NANOS + i128::from(interval.nanoseconds)
 }
 
-/// An interval's length as whole days and a rest, both with its sign. Arrow orders such intervals rightly.
+/// Builds a call that normalises an interval to whole days and a rest, both with the same sign. Arrow orders such
+/// intervals by length.
 pub(super) fn in_days(interval: Expr) -> Expr {
     let function = simple::function("in_days", vec![INTERVAL], INTERVAL, |arguments| {
         let intervals = arguments[0].as_primitive::<IntervalMonthDayNanoType>();
@@ -91,7 +96,7 @@ pub(super) fn in_days(interval: Expr) -> Expr {
     function.call(vec![interval])
 }
 
-/// For each row, the argument whose length times `sign` is largest. Nulls are ignored.
+/// Picks for each row the argument whose length times `sign` is largest. Nulls are ignored.
 fn longest(arguments: &[ArrayRef], sign: i128) -> ArrayRef {
     let mut columns: Vec<_> = arguments.iter().map(|it| it.as_primitive::<IntervalMonthDayNanoType>().iter()).collect();
     let rows = (0..arguments.first().map_or(0, |first| first.len()))
@@ -99,7 +104,7 @@ fn longest(arguments: &[ArrayRef], sign: i128) -> ArrayRef {
     Arc::new(rows.collect::<IntervalMonthDayNanoArray>())
 }
 
-/// `n * interval '5 minutes'`, either way round, which Arrow lacks.
+/// Plans `n * interval '5 minutes'`, with the operands in either order. Returns `None` for any other product.
 pub(super) fn product(left: &Expr, right: &Expr, schema: &DFSchema) -> Option<Expr> {
     let is_length = |expr: &Expr| expr.as_literal().is_some_and(|value| value.data_type() == INTERVAL);
     let (length, factor) = if is_length(left) { (left, right) } else { (right, left) };
@@ -117,11 +122,11 @@ pub(super) fn product(left: &Expr, right: &Expr, schema: &DFSchema) -> Option<Ex
     Some(function.call(vec![length.clone(), cast(factor.clone(), DataType::Float64)]))
 }
 
-/// As in PostgreSQL, the fraction of a month becomes days, and that of a day becomes time.
+/// Multiplies an interval. As in PostgreSQL, a fraction of a month becomes days, and a fraction of a day becomes time.
 fn multiplied(length: IntervalMonthDayNano, factor: f64) -> Option<IntervalMonthDayNano> {
     let months = f64::from(length.months) * factor;
     let days = f64::from(length.days) * factor + months.fract() * 30.0;
-    // A double has too few digits for the nanoseconds of a year.
+    // A double has too few digits for the nanoseconds of a year, so the factor's whole part is applied in integers.
     let whole_nanos = length.nanoseconds.checked_mul(num_cast(factor)?)?;
     let other_nanos = length.nanoseconds as f64 * factor.fract() + days.fract() * DAY_NANOS as f64;
     let nanos = whole_nanos.checked_add(num_cast(other_nanos.round())?)?;

@@ -1,8 +1,8 @@
-//! The rules of our dialect: what an expression means here, whichever version of DataFusion computes it.
+//! The rules of metlog's SQL dialect: what an expression means, whichever version of DataFusion computes it.
 //!
-//! **Invariant.** A rule depends only on the types and the [lineage](Scope) of an operation's operands. So neither a
-//! column's name, nor the columns beside it, nor its later use changes a result. A likely mistake gets a note in
-//! `meaning`, and no rule.
+//! **Invariant.** A rule depends only on the types and the [lineage](Scope) of an operation's operands. So a result
+//! never depends on a column's name, on the columns beside it, or on how the value is used later. A likely mistake gets
+//! a note in `meaning` rather than a rule.
 mod comparisons;
 mod constants;
 mod extremes;
@@ -24,7 +24,7 @@ use datafusion::logical_expr::{
 use datafusion::sql::sqlparser::ast::BinaryOperator::{Minus, Multiply, Plus};
 use std::sync::Arc;
 
-/// The rules that run while SQL is planned, since they change the type of a result.
+/// The rules that must run while SQL is planned, since they change the type of a result.
 #[derive(Debug)]
 pub(crate) struct Arithmetic;
 
@@ -49,10 +49,10 @@ pub(crate) fn as_coerced(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> 
     map_expressions(node, after_coercion)?.transform_data(intervals::sort)
 }
 
-/// Applies the rules to a plan as it was written. Once its types are coerced, DataFusion's casts look like the user's.
+/// Applies the rules that must run before type coercion, after which DataFusion's casts cannot be told from the user's.
 ///
 /// # Errors
-/// If a comparison cannot mean what was intended, as `severity > 'error'` cannot.
+/// If a comparison cannot mean what was intended, such as `severity > 'error'`.
 pub(crate) fn as_written(plan: LogicalPlan, outer: &Scope) -> Result<Transformed<LogicalPlan>> {
     // The right side of a join may be lateral, and then refers to the left.
     let mut scope = Scope::within(outer);
@@ -98,8 +98,8 @@ pub(crate) fn after_coercion(expr: Expr, schema: &DFSchema) -> Result<Transforme
     })
 }
 
-/// Writes the keys of `USING`, `NATURAL`, `INTERSECT` and `EXCEPT` as the comparisons that they stand for, if a rule
-/// may apply to those.
+/// Rewrites the keys of `USING`, `NATURAL`, `INTERSECT` and `EXCEPT` as explicit comparisons, so that the rules see
+/// them. This is needed only if the keys' types differ, or are intervals.
 fn keys_as_condition(mut node: LogicalPlan) -> Transformed<LogicalPlan> {
     let LogicalPlan::Join(Join { left, right, on, filter, join_constraint, null_equality, .. }) = &mut node else {
         return Transformed::no(node);
@@ -119,8 +119,8 @@ fn keys_as_condition(mut node: LogicalPlan) -> Transformed<LogicalPlan> {
     Transformed::yes(node)
 }
 
-/// Replaces each call of an aggregate or window with those that `replace` gives, if any. A projection applies `finish`
-/// to their results, and gives that the old name and type.
+/// Replaces each call in an aggregate or window node with the calls that `replace` returns, if any. A projection above
+/// the node combines the new calls' results with `finish`, and restores the original name and type.
 fn replace_calls(
     node: LogicalPlan,
     replace: impl Fn(Expr, &DFSchema) -> Option<Vec<Expr>>,
@@ -159,7 +159,7 @@ fn replace_calls(
     Ok(Transformed::yes(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(replaced))?)))
 }
 
-/// The first argument of an aggregate or window function that has one of these names.
+/// Returns the first argument of `call`, if it is an aggregate or window function with one of `names`.
 fn argument_of<'e>(call: &'e mut Expr, names: &[&str]) -> Option<&'e mut Expr> {
     match call {
         Expr::AggregateFunction(call) if names.contains(&call.func.name()) => call.params.args.first_mut(),

@@ -1,4 +1,11 @@
-//! Dates and times keep their hours, their zone and the fraction of a second, and may be written without seconds.
+//! Rules that keep dates and times from losing their hours, their zone or the fraction of a second.
+//!
+//! | expression | rule |
+//! |---|---|
+//! | a date `+ interval '1 hour'` | the sum is a timestamp, not a date |
+//! | a local time `>` a date | the date is read in the same zone |
+//! | `timestamp '2019-01-22 00:28'` | the seconds may be left out |
+//! | `extract(epoch from a - b)` | the fraction of a second is kept |
 use super::intervals::{INTERVAL, in_days};
 use crate::functions::simple;
 use crate::plan::meaning::Scope;
@@ -19,13 +26,14 @@ use std::sync::Arc;
 
 const MINUTE_NANOS: i64 = 60_000_000_000;
 
-/// The form of a time up to its minutes, with 0 for any digit.
+/// The format of a time up to its minutes, with 0 for any digit.
 const TO_THE_MINUTE: &str = "0000-00-00 00:00";
 
-/// The functions whose arguments get one type, besides those of lists.
+/// The functions that coerce their arguments to one type, besides the `array_` functions.
 const UNIFYING: [&str; 6] = ["coalesce", "greatest", "least", "make_array", "nullif", "nvl"];
 
-/// Makes a time of a date to which more than whole days may be added. The sum would otherwise be a date again.
+/// Casts `date` to a timestamp if `length` may not be whole days. Otherwise the sum would be a date, and lose the
+/// hours.
 pub(super) fn keep_hours(date: &mut Expr, length: &Expr, schema: &DFSchema) {
     let is_whole =
         matches!(length.as_literal(), Some(ScalarValue::IntervalMonthDayNano(Some(it))) if it.nanoseconds == 0);
@@ -37,7 +45,7 @@ pub(super) fn keep_hours(date: &mut Expr, length: &Expr, schema: &DFSchema) {
     }
 }
 
-/// Applies to the outermost operation of an expression as it was written, and returns whether that has changed.
+/// Rewrites the outermost operation of an expression before type coercion. Returns true if anything changed.
 pub(super) fn apply(expr: &mut Expr, schema: &DFSchema, scope: &Scope) -> bool {
     if let Some(part) = part_of_length(expr, schema) {
         *expr = part;
@@ -73,8 +81,8 @@ pub(super) fn apply(expr: &mut Expr, schema: &DFSchema, scope: &Scope) -> bool {
     }
 }
 
-/// Marks a result of `from_unixtime` as UTC before it is cast to a local time. That result has no zone, so
-/// `AT TIME ZONE` would take it for a local time already.
+/// Marks a result of `from_unixtime` as UTC before it is cast to a local time. The result has no zone, so
+/// `AT TIME ZONE` would otherwise assume that it is already local.
 fn keep_unix_time(conversion: &mut Cast, schema: &DFSchema, scope: &Scope) -> bool {
     let value = &mut *conversion.expr;
     let is_unix_time = is_local(conversion.field.data_type())
@@ -86,8 +94,8 @@ fn keep_unix_time(conversion: &mut Cast, schema: &DFSchema, scope: &Scope) -> bo
     is_unix_time
 }
 
-/// Beside a local time, a date or a time without a zone is local too, also in a list. Rows such as `(a, b)` are
-/// taken by column.
+/// If one of `values` is a local time, reads the dates and zoneless times among the others in the same zone, even
+/// inside lists. Rows such as `(a, b)` are handled column by column. Returns true if anything changed.
 fn share_zone(values: Vec<&mut Expr>, schema: &DFSchema) -> bool {
     let local = values.iter().find_map(|value| local_type(&value.get_type(schema).ok()?));
     let mut has_changed = false;
@@ -110,7 +118,8 @@ fn share_zone(values: Vec<&mut Expr>, schema: &DFSchema) -> bool {
     has_changed
 }
 
-/// Like [`share_zone`], for each column of a union. The union also takes over the types that other rules have changed.
+/// Applies [`share_zone`] to each column of a union. Rebuilding the union also picks up the types that other rules have
+/// changed.
 pub(super) fn share_zone_in_union(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Union(union) = &node else { return Ok(Transformed::no(node)) };
     let zone = |at: usize| union.inputs.iter().find_map(|input| local_type(input.schema().field(at).data_type()));
@@ -132,7 +141,7 @@ pub(super) fn share_zone_in_union(node: LogicalPlan) -> Result<Transformed<Logic
     Ok(Transformed::yes(LogicalPlan::Union(Union::try_new_with_loose_types(inputs)?)))
 }
 
-/// The type of a list's items, or any other type itself.
+/// Returns the item type of a list, or any other type unchanged.
 fn item_type(kind: &DataType) -> &DataType {
     if let DataType::List(item) = kind { item.data_type() } else { kind }
 }
@@ -145,7 +154,8 @@ fn lacks_zone(kind: &DataType) -> bool {
     matches!(item_type(kind), DataType::Date32 | DataType::Timestamp(_, None))
 }
 
-/// Makes a value of the type `kind`, or each of its items, a `local` time.
+/// Casts a value of type `kind` to the `local` timestamp type, keeping the wall-clock time. A list is cast item by
+/// item.
 fn in_zone(value: Expr, kind: &DataType, local: &DataType) -> Expr {
     let like_value = |time: DataType| if kind.is_nested() { DataType::new_list(time, true) } else { time };
     cast(cast(value, like_value(DataType::Timestamp(TimeUnit::Nanosecond, None))), like_value(local.clone()))
@@ -165,8 +175,8 @@ pub(super) fn add_seconds(mut expr: Expr) -> Transformed<Expr> {
     Transformed::no(expr)
 }
 
-/// The replacement for `extract` from a length of time. DataFusion loses the fraction from 2.147 seconds on
-/// (datafusion#26676, datafusion#26686), and counts the days between two times among their hours.
+/// Returns a replacement for `extract` from a duration or an interval. DataFusion loses the fraction from 2.147 seconds
+/// on (datafusion#26676, datafusion#26686), and counts the days between two times among the hours.
 fn part_of_length(expr: &Expr, schema: &DFSchema) -> Option<Expr> {
     let Expr::ScalarFunction(call) = expr else { return None };
     let ("date_part", [part, length]) = (call.name(), &call.args[..]) else { return None };
@@ -192,7 +202,7 @@ fn seconds(duration: Expr, unit: TimeUnit) -> Expr {
         TimeUnit::Microsecond => 1e6,
         TimeUnit::Nanosecond => 1e9,
     };
-    // Coercion may yet change the unit of the duration.
+    // Fix the unit with a cast, because type coercion may still change the duration's type.
     cast(cast(duration, DataType::Duration(unit)), DataType::Float64) / lit(per_second)
 }
 

@@ -1,6 +1,11 @@
-//! Rewrites distinct aggregates, and windows over whole partitions, as joins of plain groups.
+//! Rewrites distinct aggregates, and windows over whole partitions, as joins of plain groups, which can spill.
 //!
-//! Both read their input more than once, so they apply only where it has the same rows each time.
+//! | original | rewritten |
+//! |---|---|
+//! | `count(distinct a), count(distinct b) … group by k` | one aggregate for each count, joined on `k` |
+//! | `sum(x) over (partition by k)` | `sum(x) … group by k`, joined to the rows on `k` |
+//!
+//! Both rewrites read the input more than once, so they apply only if the input has the same rows each time.
 use crate::walk::any_node;
 use crate::walk::{Walk, WalkPlan};
 use datafusion::common::config::ConfigOptions;
@@ -23,7 +28,7 @@ impl AnalyzerRule for JoinGroups {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         let mut names = Names::default();
         let rewritten = plan.rewrite_up_with_subqueries(|node| {
-            // A join below it may have made columns nullable.
+            // Once anything was rewritten, a new join below this node may have made columns nullable.
             let node = if names.0 > 0 { node.recompute_schema()? } else { node };
             let joined = match &node {
                 LogicalPlan::Aggregate(aggregate) if is_repeatable(&node, &aggregate.input) => {
@@ -44,7 +49,7 @@ impl AnalyzerRule for JoinGroups {
     }
 }
 
-/// Names for new columns, which differ throughout a plan.
+/// Generates names for new columns that are unique within a plan.
 #[derive(Default)]
 struct Names(usize);
 
@@ -55,11 +60,11 @@ impl Names {
     }
 }
 
-/// False if chance, or the order in which rows arrive, may decide what a node gets from an `input`, or if it depends on
-/// an outer query.
+/// True if `node` can read `input` several times and get the same rows. False if the rows may depend on chance, on the
+/// order in which rows arrive, or on an outer query.
 fn is_repeatable(node: &LogicalPlan, input: &LogicalPlan) -> bool {
     let varies = |node: &LogicalPlan| node.expressions().iter().any(Expr::is_volatile);
-    // Its own subqueries may refer to its rows, so they are not searched.
+    // The node's own subqueries may harmlessly refer to its rows, so subqueries are not searched.
     let is_correlated = node.has_node(|node| Ok(node.contains_outer_reference())).unwrap_or(true);
     let chooses = |node: &LogicalPlan| match node {
         LogicalPlan::Limit(_) | LogicalPlan::Window(_) | LogicalPlan::RecursiveQuery(_) => true,
@@ -74,7 +79,8 @@ fn is_repeatable(node: &LogicalPlan, input: &LogicalPlan) -> bool {
     !is_correlated && !any_node(node, varies) && input.is_ok_and(|input| !any_node(&input.data, chooses))
 }
 
-/// Hides the limits below `count(*)` and `EXISTS`, which `NOT IN` has. It does not matter which rows they let through.
+/// Removes the limits below `count(*)` and `EXISTS`, such as the ones in the rewrite of `NOT IN`. These limits do not
+/// harm repeatability, since it does not matter which rows they let through.
 fn without_counted_limits(mut node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let skip_limit = |rows: &mut Arc<LogicalPlan>| {
         if let LogicalPlan::Limit(limit) = &**rows {
@@ -107,7 +113,8 @@ fn is_exact(function: &Expr, input: &DFSchema) -> bool {
     }
 }
 
-/// The input of a window, without the windows below it whose columns it does not use. They keep every row.
+/// Returns a window's input, skipping the windows below whose columns this window does not use. A window keeps every
+/// row, so the rows are the same.
 fn rows_of(window: &Window) -> &Arc<LogicalPlan> {
     let mut input = &window.input;
     while let LogicalPlan::Window(below) = &**input
@@ -118,7 +125,7 @@ fn rows_of(window: &Window) -> &Arc<LogicalPlan> {
     input
 }
 
-/// The groups of an input, with the names of their columns.
+/// An aggregate over an input, with references to its renamed key and value columns.
 struct Groups {
     plan: LogicalPlan,
     keys: Vec<Expr>,
@@ -129,7 +136,8 @@ impl Groups {
     fn new(input: &Arc<LogicalPlan>, keys: &[Expr], functions: Vec<Expr>, names: &mut Names) -> Result<Groups> {
         let key_names = names.take(keys.len());
         let value_names = names.take(functions.len());
-        // DataFusion turns a distinct aggregate into groups only if it has no alias, so the names are given above it.
+        // DataFusion turns a distinct aggregate into groups only if the call has no alias, so a projection adds the
+        // names.
         let groups = LogicalPlan::Aggregate(Aggregate::try_new(Arc::clone(input), keys.to_vec(), functions)?);
         let columns = groups.schema().columns().into_iter().zip(key_names.iter().chain(&value_names));
         let named: Vec<Expr> = columns.map(|(column, name)| Expr::Column(column).alias(name)).collect();
@@ -140,18 +148,19 @@ impl Groups {
         })
     }
 
-    /// Adds to each row the group with its keys. Null is a key like any other.
+    /// Joins each of `rows` to the group with the same keys. Null keys match each other.
     fn join_to(&self, rows: LogicalPlan, keys: &[Expr]) -> Result<LogicalPlan> {
         let on = self.keys.iter().cloned().zip(keys.iter().cloned()).collect();
         let groups = Arc::new(self.plan.clone());
         let nulls = NullEquality::NullEqualsNull;
-        // Every row has a group. But the optimiser merges inner joins, and would treat nulls alike in all of them.
+        // Every row has a group, so an inner join would do. But the optimiser merges inner joins, and would then apply
+        // one null rule to all of them.
         Join::try_new(groups, Arc::new(rows), on, None, JoinType::Right, JoinConstraint::On, nulls, false)
             .map(LogicalPlan::Join)
     }
 }
 
-/// These values, under the names of the node that they replace.
+/// Projects `values` under the column names of the node that is being replaced.
 fn named_as(plan: LogicalPlan, values: Vec<Expr>, schema: &DFSchemaRef) -> Result<LogicalPlan> {
     let named = |(value, column): (Expr, Column)| match value.try_as_col() == Some(&column) {
         true => value,
@@ -164,7 +173,7 @@ pub(super) fn is_distinct(function: &Expr) -> bool {
     matches!(function, Expr::AggregateFunction(call) if call.params.distinct || call.func.name() == HASHED_DISTINCT)
 }
 
-/// Writes `hashed_distinct` as the distinct count that it is.
+/// Rewrites `hashed_distinct` as an ordinary `count(DISTINCT …)`.
 fn as_standard(mut function: Expr) -> Expr {
     if let Expr::AggregateFunction(call) = &mut function
         && call.func.name() == HASHED_DISTINCT
@@ -179,7 +188,8 @@ fn has_repeats(expressions: &[Expr]) -> bool {
     expressions.iter().enumerate().any(|(at, expr)| expressions[..at].contains(expr))
 }
 
-/// DataFusion makes no groups for a distinct aggregate with `FILTER`. Those that skip nulls can do without one.
+/// Turns a distinct aggregate's `FILTER` into a `CASE` in the argument, if the function skips nulls. DataFusion does
+/// not turn a distinct aggregate with `FILTER` into groups.
 fn without_filter(function: Expr) -> Result<Expr> {
     let Expr::AggregateFunction(mut call) = function else { return Ok(function) };
     if call.params.distinct
@@ -192,7 +202,8 @@ fn without_filter(function: Expr) -> Result<Expr> {
     Ok(Expr::AggregateFunction(call))
 }
 
-/// Gives each aggregate beside a distinct one a node of its own, where DataFusion can turn that one into groups.
+/// Gives each distinct aggregate a node of its own, and joins the results. DataFusion can turn a distinct aggregate
+/// into groups only if it is alone.
 fn distinct(aggregate: &Aggregate, names: &mut Names) -> Result<Option<LogicalPlan>> {
     let Aggregate { input, group_expr: keys, aggr_expr, schema, .. } = aggregate;
     let written: Vec<Expr> = aggr_expr.iter().cloned().map(Expr::unalias).collect();
@@ -222,7 +233,7 @@ fn distinct(aggregate: &Aggregate, names: &mut Names) -> Result<Option<LogicalPl
     joined.map(|Groups { plan, keys, .. }| named_as(plan, [keys, values].concat(), schema)).transpose()
 }
 
-/// Replaces `function(…) OVER (PARTITION BY …)`, for which DataFusion holds all rows.
+/// Replaces `function(…) OVER (PARTITION BY …)`, for which DataFusion would hold all rows in memory.
 fn whole_partitions(window: &Window, names: &mut Names) -> Result<Option<LogicalPlan>> {
     let mut plan = LogicalPlan::clone(&window.input);
     let mut values: Vec<Expr> = plan.schema().columns().into_iter().map(Expr::Column).collect();

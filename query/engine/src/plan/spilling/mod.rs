@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// Makes a session choose that plan.
+/// Configures a session to choose the plan that spills.
 pub(crate) fn install(mut builder: SessionStateBuilder) -> SessionStateBuilder {
     let optimizer = &mut builder.config().get_or_insert_default().options_mut().optimizer;
     optimizer.prefer_hash_join = false;
@@ -44,13 +44,14 @@ pub(crate) fn has_sets(plan: &LogicalPlan) -> bool {
     any_node(plan, |node| matches!(node, LogicalPlan::Aggregate(aggregate) if has_distinct(&aggregate.aggr_expr)))
 }
 
-/// True if one side of a union may return rows before the other runs out of memory and needs this plan.
+/// True if one side of a union may return rows before the other side runs out of memory. By then, the query could no
+/// longer switch to the plan that spills.
 pub(crate) fn may_fail_late(plan: &LogicalPlan) -> bool {
     let has_window = || any_node(plan, |node| matches!(node, LogicalPlan::Window(_)));
     any_node(plan, |node| matches!(node, LogicalPlan::Union(_))) && (has_join(plan) || has_sets(plan) || has_window())
 }
 
-/// Takes the limits out of sorts.
+/// Replaces each top-k sort, whose heap cannot spill, with a whole sort and a limit.
 #[derive(Debug)]
 struct WholeSorts;
 

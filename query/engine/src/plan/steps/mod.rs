@@ -1,12 +1,16 @@
-//! Gives a `WITH` step the same rows wherever it is used.
+//! Gives a `WITH` step (a common table expression) the same rows wherever the step is used.
 //!
-//! DataFusion copies a step to each use, and the copies may differ: a limit, for example, breaks ties by chance. So
-//! such a step becomes a table. It has a plan of its own, which runs once and computes only what the uses read.
+//! ```text
+//! with sample as (select * from messages limit 10) select * from sample except select * from sample
+//! ```
 //!
-//! 1. [`mark`] finds these steps as soon as SQL is planned, while their copies still share one allocation.
+//! This result must be empty. But DataFusion copies a step to each use, and each copy of the limit may pick other rows.
+//! So such a step becomes a table with a plan of its own, which runs once and computes only what the uses read.
+//!
+//! 1. [`mark`] finds these steps as soon as the SQL is planned, while the copies still share one allocation.
 //! 2. [`extract`] replaces the copies with scans of a [`Step`].
-//! 3. Once its readers are optimised, [`Step::plan_for`] gives the step's own plan.
-//! 4. [`Step::set_rows`] takes the physical form of that plan, before the readers get theirs.
+//! 3. Once the step's readers are optimised, [`Step::plan_for`] gives the step's own plan.
+//! 4. [`Step::set_rows`] takes the physical form of that plan, before the readers' physical plans are made.
 mod rows;
 mod table;
 
@@ -26,14 +30,14 @@ use datafusion::logical_expr::{
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// The schema in the alias that marks a step. No alias in SQL has a schema.
+/// The schema name in the alias that marks a shared step. An alias written in SQL never has a schema.
 const MARK: &str = "with";
 
 /// The aggregates whose result does not depend on the order of rows, besides sums of exact numbers.
 const STEADY: [&str; 10] =
     ["approx_distinct", "bit_and", "bit_or", "bit_xor", "bool_and", "bool_or", "count", "grouping", "max", "min"];
 
-/// Marks the steps that are used more than once, if their copies could differ or they have one of these names.
+/// Marks each step that is used more than once, if its copies could differ or its name is in `materialized`.
 ///
 /// # Errors
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
@@ -56,13 +60,13 @@ pub(crate) fn mark(plan: LogicalPlan, materialized: &[String]) -> Result<Logical
     Ok(marked?.data)
 }
 
-/// Marks the part of a step that is shared. Its last columns stay outside if they can fail, so that each use computes
-/// them only for the rows that it keeps.
+/// Marks the part of a step that is shared. Final projections and filters that can fail stay outside the mark, so that
+/// each use evaluates them only for the rows that the use keeps.
 fn with_mark(step: LogicalPlan, name: &TableReference) -> Result<LogicalPlan> {
     if ends_with_fallible(&step) {
         return Ok(step.rewrite_children(|input| with_mark(input, name).map(Transformed::yes))?.data);
     }
-    // Below the last projection, columns of two tables may have one name.
+    // Number the columns, because below the last projection two tables may have columns of the same name.
     let columns = step.schema().columns();
     let numbered = columns.iter().zip(1..).map(|(it, at)| Expr::Column(it.clone()).alias(format!("{at} {}", it.name)));
     let shared = LogicalPlanBuilder::from(step).project(numbered.collect::<Vec<_>>())?.alias(name.clone())?.build()?;
@@ -71,7 +75,7 @@ fn with_mark(step: LogicalPlan, name: &TableReference) -> Result<LogicalPlan> {
     Ok(LogicalPlan::Projection(Projection::try_new(restored, Arc::new(shared))?))
 }
 
-/// True if one of the last nodes of a step can fail, and each use would get the same rows from those nodes.
+/// True if a step ends with projections or filters of which one can fail, and which give the same rows at each use.
 fn ends_with_fallible(step: &LogicalPlan) -> bool {
     let (LogicalPlan::Projection(Projection { input, .. }) | LogicalPlan::Filter(Filter { input, .. })) = step else {
         return false;
@@ -84,7 +88,8 @@ fn ends_with_fallible(step: &LogicalPlan) -> bool {
         && (any_expression(step, |part| node_can_fail(part, input.schema())) || ends_with_fallible(input))
 }
 
-/// The plan with a scan in place of each marked step, and those steps. A step comes after all that it reads.
+/// Replaces each marked step with a scan, and returns the remaining plan and the steps. Each step is listed after all
+/// the steps that it reads.
 ///
 /// # Errors
 /// If the types of a step cannot be coerced.
@@ -120,17 +125,18 @@ fn is_mark(node: &LogicalPlan) -> bool {
     matches!(node, LogicalPlan::SubqueryAlias(it) if it.alias.schema() == Some(MARK))
 }
 
-/// One walk through a plan, in search of the steps to share.
+/// The state of one walk through a plan, in search of the steps to share.
 struct Uses<'n> {
     materialized: &'n [String],
-    /// The addresses of the plans below the aliases so far; the pointers are never dereferenced.
+    /// The addresses of the aliased plans seen so far. A repeated address is a second use. The pointers are never
+    /// dereferenced.
     seen: HashSet<*const LogicalPlan>,
     shared: Vec<Arc<LogicalPlan>>,
 }
 
 impl Uses<'_> {
-    /// `is_repeated` is true within a recursion, each round of which is a use. The limit on the depth of plans bounds
-    /// the depth of the calls.
+    /// Records the steps in `plan` that need sharing. `is_repeated` is true within a recursion, where each round counts
+    /// as a use. The limit on plan depth bounds this function's recursion.
     fn visit(&mut self, plan: &LogicalPlan, is_repeated: bool) -> Result<TreeNodeRecursion> {
         plan.walk_with_subqueries(|node| {
             match node {
@@ -156,7 +162,8 @@ impl Uses<'_> {
         })
     }
 
-    /// A step that reads an outer query, or the last round of a recursion, has no rows by itself.
+    /// True if a step should and can be computed once. A step that reads an outer query, or a recursion's working
+    /// table, cannot run by itself.
     fn needs_sharing(&self, step: &SubqueryAlias) -> bool {
         let is_wanted = self.materialized.iter().any(|name| name == step.alias.table());
         let is_lateral = matches!(*step.input, LogicalPlan::Subquery(_));
@@ -165,7 +172,7 @@ impl Uses<'_> {
     }
 }
 
-/// True if a node may give other rows for the same input.
+/// True if a node may give different rows for the same input.
 fn may_vary(node: &LogicalPlan) -> bool {
     match node {
         LogicalPlan::Limit(_) | LogicalPlan::Window(_) | LogicalPlan::Distinct(Distinct::On(_)) => true,
@@ -174,7 +181,8 @@ fn may_vary(node: &LogicalPlan) -> bool {
     }
 }
 
-/// True for an aggregate such as `any_value` or `array_agg`, and for one that rounds as it adds.
+/// True for an aggregate such as `any_value` or `array_agg`, and for a floating-point sum, whose rounding depends on
+/// the order.
 fn depends_on_order(expr: &Expr, schema: &DFSchema) -> bool {
     let Expr::AggregateFunction(call) = expr else { return false };
     let is_exact = |term: &Expr| term.get_type(schema).is_ok_and(|kind| kind.is_integer() || kind.is_decimal());

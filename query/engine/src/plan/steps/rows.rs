@@ -1,5 +1,5 @@
-//! Runs the plan of a shared step once, and keeps its rows for all readers: in the query's memory while there is room,
-//! and the rest in a spill file.
+//! Runs the plan of a shared `WITH` step once, and keeps the rows for all readers. Rows stay in the query's memory
+//! while there is room, and the rest go to a spill file.
 //!
 //! The plan runs only as far as the fastest reader has asked, so a limit still ends an endless step.
 use crate::output::batch_bytes;
@@ -34,7 +34,7 @@ type Plan = Arc<dyn ExecutionPlan>;
 /// The name under which a step reserves memory and disk.
 const CONSUMER: &str = "WITH step";
 
-/// What a held batch takes besides its rows, once and again for each column.
+/// The memory overhead of a held batch, counted once for the batch and once for each column.
 const PART_BYTES: usize = 512;
 
 /// Joins are ordered as if a step of unknown size had this many rows.
@@ -47,15 +47,15 @@ enum Part {
     Spilled(SpillManager, Arc<dyn SpillFile>),
 }
 
-/// `None` after the last part. Any reader that waits for a part also drives the plan, so none depends on another
-/// reader being polled.
+/// A future for the next part, which gives `None` after the last. Any reader that waits for a part also drives the
+/// plan, so no reader depends on another being polled.
 type NextPart = Shared<BoxFuture<'static, Result<Option<Part>, Arc<DataFusionError>>>>;
 
 /// The rows of one step.
 pub(super) struct Rows {
     plan: Plan,
     metrics: ExecutionPlanMetricsSet,
-    /// A part is added only once the one before it is complete, so only one at a time uses `producer`.
+    /// A part is added only once the previous one is complete, so only one future at a time uses `producer`.
     parts: Mutex<Vec<NextPart>>,
     producer: Arc<tokio::sync::Mutex<Option<Producer>>>,
     has_reader: AtomicBool,
@@ -106,7 +106,7 @@ impl fmt::Debug for Rows {
 
 /// The running plan.
 struct Producer {
-    /// `None` once the plan has ended or failed, so that its operators give back their memory.
+    /// `None` once the plan has ended or failed, so that the operators release their memory.
     rows: Option<SendableRecordBatchStream>,
     reserved: MemoryReservation,
 }
@@ -145,7 +145,7 @@ async fn produce(
     }
 }
 
-/// One use of a step.
+/// The operator that reads a step's rows at one place of use.
 #[derive(Debug)]
 pub(crate) struct StepExec {
     name: String,
@@ -156,7 +156,8 @@ pub(crate) struct StepExec {
 }
 
 impl StepExec {
-    /// The one column of `schema` that the step's plan may lack is the position of a row.
+    /// Creates a reader with the columns in `schema`. A column that the step's plan lacks is filled with each row's
+    /// position.
     pub(super) fn new(name: &str, rows: Arc<Rows>, schema: SchemaRef) -> StepExec {
         let properties = Arc::new(PlanProperties::new(
             EquivalenceProperties::new(schema),
@@ -168,13 +169,14 @@ impl StepExec {
         StepExec { name: name.to_owned(), rows, is_first, properties }
     }
 
-    /// The step's own plan, for one of its uses only. It is no child, since no optimisation of a reader may reach it.
+    /// Returns the step's own plan, but only for the first use. The plan is not a child of this operator, because no
+    /// optimisation of a reader may change it.
     pub(crate) fn plan(&self) -> Option<&Plan> {
         self.is_first.then_some(&self.rows.plan)
     }
 }
 
-/// The columns of a batch that a use reads. `first` is the position of the batch's first row.
+/// Selects the columns that one use reads from a batch. `first` is the position of the batch's first row.
 fn projected(batch: &RecordBatch, first: i64, schema: &SchemaRef) -> Result<RecordBatch> {
     let column = |field: &FieldRef| match batch.column_by_name(field.name()) {
         // The optimiser may have changed which parts of a nested type can be null.

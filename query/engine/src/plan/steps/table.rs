@@ -1,4 +1,5 @@
-//! A shared step as a table: the columns and conditions that its scans ask for become part of its own plan.
+//! Presents a shared `WITH` step as a table. The columns and conditions that the table's scans ask for are pushed into
+//! the step's own plan.
 use super::rows::{Rows, StepExec};
 use crate::functions::short_circuit::fallible::can_fail;
 use crate::scan::forward::forward_scan;
@@ -22,9 +23,9 @@ use std::sync::{Arc, OnceLock};
 #[derive(Debug)]
 pub(crate) struct Step {
     pub(super) name: TableReference,
-    /// As it was written, with its columns in the table `name`.
+    /// The step's unoptimised plan, whose columns are qualified by `name`.
     plan: LogicalPlan,
-    /// The columns of the plan, and then one with each row's position.
+    /// The plan's columns, followed by one with each row's position.
     schema: SchemaRef,
     rows: OnceLock<Arc<Rows>>,
 }
@@ -38,7 +39,8 @@ impl Step {
         Ok(Step { name, plan, schema, rows: OnceLock::new() })
     }
 
-    /// The plan of one use. A step that sorts its rows passes them on in that order, as a subquery does.
+    /// Returns the plan for one use of the step. If the step sorts its rows, the use keeps that order, as a subquery
+    /// would.
     pub(super) fn reader(self: &Arc<Self>) -> Result<LogicalPlan> {
         let mut rows = LogicalPlanBuilder::scan(self.name.clone(), provider_as_source(Arc::clone(self) as _), None)?;
         let mut columns: Vec<Expr> = rows.schema().iter().map(Expr::from).collect();
@@ -48,7 +50,8 @@ impl Step {
         rows.project(columns)?.build()
     }
 
-    /// The step's plan, with only the columns and rows that these optimised plans read; `None` if none reads the step.
+    /// Returns the step's plan, narrowed to the columns and rows that the optimised `readers` need. Returns `None` if
+    /// no reader uses the step.
     ///
     /// # Errors
     /// Only if DataFusion rejects a new node, which would be a defect.
@@ -82,7 +85,7 @@ impl Step {
         Ok(scans)
     }
 
-    /// Takes the physical form of the result of [`Step::plan_for`].
+    /// Sets the plan that produces the step's rows: the physical form of what [`Step::plan_for`] returned.
     pub(crate) fn set_rows(&self, plan: Arc<dyn ExecutionPlan>) {
         _ = self.rows.set(Arc::new(Rows::new(plan)));
     }
@@ -123,8 +126,8 @@ impl TableProvider for Step {
         TableType::Temporary
     }
 
-    /// The step keeps the rows that any use wants, so each use must filter them again. A condition that can fail stays
-    /// behind its guards.
+    /// Pushdown is inexact: the step keeps the rows that any use wants, so each use must filter again. A condition that
+    /// can fail is not pushed, so that it stays behind its guards.
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
         let schema = DFSchema::try_from_qualified_schema(self.name.clone(), &self.schema)?;
         let support = |filter: &&Expr| match can_fail(filter, &schema) || filter.contains_outer() {

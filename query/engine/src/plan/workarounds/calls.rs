@@ -1,4 +1,4 @@
-//! The calls of single functions that DataFusion computes wrongly.
+//! Corrects or refuses the calls of particular aggregate, window and scalar functions that DataFusion computes wrongly.
 use super::{groups, refused};
 use crate::walk::{Walk, WalkPlan};
 use arrow::datatypes::DataType;
@@ -10,14 +10,14 @@ use datafusion::logical_expr::WindowFrameBound::{CurrentRow, Following, Precedin
 use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment, WindowFunction};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, WindowFrameBound, WindowFrameUnits};
 
-/// How the names of the aggregates begin that count duplicates in spite of `DISTINCT`.
+/// The name prefixes of the aggregates that count duplicates in spite of `DISTINCT`.
 const IGNORING_DISTINCT: [&str; 6] = ["approx_percentile_cont", "corr", "covar", "nth_value", "regr_", "sketch_merge"];
 
 /// The aggregates whose result depends on `ORDER BY`, besides the percentiles.
 const ORDERED: [&str; 5] = ["array_agg", "first_value", "last_value", "nth_value", "string_agg"];
 
 pub(super) fn correct_aggregate(call: &mut AggregateFunction, schema: &DFSchema) {
-    // Other functions would take the keys for further arguments (datafusion#24997, datafusion#25402).
+    // Other functions would mistake the sort keys for further arguments (datafusion#24997, datafusion#25402).
     if !ORDERED.contains(&call.func.name()) && !call.func.supports_within_group_clause() {
         call.params.order_by.clear();
     }
@@ -33,8 +33,8 @@ pub(super) fn correct_aggregate(call: &mut AggregateFunction, schema: &DFSchema)
     groups::correct(&mut call.func, &call.params.args, call.params.distinct, schema);
 }
 
-/// Corrects a `RANGE` as it was written, and returns whether that has changed anything. DataFusion ignores its
-/// offsets for a text such as `dt`, and takes a plain number for months.
+/// Corrects a window's `RANGE` frame before type coercion, and returns true if anything changed. DataFusion ignores the
+/// offsets if the key is text such as `dt`, and reads a plain number as months.
 pub(super) fn correct_range(call: &mut WindowFunction, schema: &DFSchema) -> Result<bool> {
     let frame = &mut call.params.window_frame;
     let key = call.params.order_by.first().and_then(|key| key.expr.get_type(schema).ok());
@@ -66,7 +66,7 @@ pub(super) fn correct_range(call: &mut WindowFunction, schema: &DFSchema) -> Res
     Ok(has_changed)
 }
 
-/// Refuses a `DISTINCT` that the optimiser has not turned into groups, if its function would ignore it.
+/// Refuses a `DISTINCT` that the optimiser has not turned into groups, if the function would ignore the keyword.
 pub(super) fn check_distinct(node: &LogicalPlan) -> Result<TreeNodeRecursion> {
     let check = |expr: &Expr| {
         let name = match expr {
@@ -82,7 +82,7 @@ pub(super) fn check_distinct(node: &LogicalPlan) -> Result<TreeNodeRecursion> {
     node.walk_expressions(|expr| expr.walk(check))
 }
 
-/// Refuses a call that cannot be made right.
+/// Refuses a call that DataFusion computes wrongly and that no rewrite can correct.
 pub(super) fn check(expr: &Expr) -> Result<()> {
     let is_one = |value: &Expr| matches!(value.as_literal(), Some(Int64(Some(1))));
     let is_single_step = |offset: &Expr| matches!(offset.as_literal(), Some(Int64(Some(-1..=1))));
@@ -96,11 +96,11 @@ pub(super) fn check(expr: &Expr) -> Result<()> {
         {
             ("IGNORE NULLS with an offset other than 1", "filter out the nulls in a subquery")
         }
-        // Adding its end to the number of a row would wrap around (datafusion#26662).
+        // Adding the frame's end to a row number would wrap around (datafusion#26662).
         Expr::WindowFunction(call) if is_too_far(&call.params.window_frame.end_bound) => {
             ("so long a frame", "end it with UNBOUNDED FOLLOWING")
         }
-        // It would look in the first match (datafusion#24991).
+        // DataFusion would look for the group in the first match (datafusion#24991).
         Expr::ScalarFunction(call)
             if call.name() == "regexp_instr" && call.args.len() > 5 && !is_one(&call.args[3]) =>
         {
@@ -113,7 +113,7 @@ pub(super) fn check(expr: &Expr) -> Result<()> {
         Expr::AggregateFunction(call) if call.func.name() == "any_value" && !call.params.order_by.is_empty() => {
             ("ORDER BY in any_value", "use first_value")
         }
-        // It would test one random value, and return another (datafusion#25561).
+        // DataFusion would test one random value for null, and return another (datafusion#25561).
         Expr::ScalarFunction(call)
             if matches!(call.name(), "coalesce" | "nvl") && call.args.iter().rev().skip(1).any(is_null_by_chance) =>
         {

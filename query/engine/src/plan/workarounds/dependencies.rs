@@ -1,7 +1,9 @@
-//! Hides DataFusion's functional dependencies: its belief that the keys of a grouped subquery determine other columns.
+//! Hides DataFusion's functional dependencies: the belief that the keys of a grouped subquery determine its other
+//! columns.
 //!
-//! It keeps that belief after a join and another `GROUP BY`, after `unnest` (datafusion#25892), and for a cast of a
-//! key. It then adds keys to `GROUP BY`, and drops keys, joins and `DISTINCT`. No table has keys, so little is lost.
+//! DataFusion wrongly keeps that belief after a join and another `GROUP BY`, after `unnest` (datafusion#25892), and for
+//! a cast of a key. The optimiser then adds keys to `GROUP BY`, and drops keys, joins and `DISTINCT`. No stored table
+//! declares keys, so hiding the dependencies loses little.
 use super::any_node;
 use crate::walk::{Walk, WalkPlan};
 use datafusion::common::tree_node::Transformed;
@@ -12,7 +14,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::sql::sqlparser::ast::{TableFactor, TableSample, TableSampleKind, TableSampleModifier};
 use std::sync::Arc;
 
-/// Hides them while SQL is planned, for each table and subquery after `FROM`.
+/// Hides the dependencies of each table and subquery in `FROM` while SQL is planned.
 #[derive(Debug)]
 pub(crate) struct WithoutKeys;
 
@@ -27,8 +29,8 @@ impl RelationPlanner for WithoutKeys {
         else {
             return Ok(RelationPlanning::Original(Box::new(table)));
         };
-        // Planning the table leads here again, so it needs a mark. DataFusion ignores samples, and no query may have
-        // one.
+        // Planning the table calls this planner again, so mark the table as visited. A sample clause serves as the
+        // mark, because DataFusion ignores samples and no query may have one.
         *mark = Some(TableSampleKind::AfterTableAlias(Box::new(TableSample {
             modifier: TableSampleModifier::Sample,
             name: None,
@@ -42,7 +44,8 @@ impl RelationPlanner for WithoutKeys {
     }
 }
 
-/// Hides them from the chosen nodes of a plan. They return whenever a schema is computed again.
+/// Hides the dependencies of the inputs of each node for which `is_chosen` holds. The dependencies come back whenever a
+/// schema is recomputed.
 pub(super) fn hide_from(plan: LogicalPlan, is_chosen: fn(&LogicalPlan) -> bool) -> Result<LogicalPlan> {
     if !any_node(&plan, |node| is_chosen(node) && sees_any(node)) {
         return Ok(plan);
@@ -52,7 +55,7 @@ pub(super) fn hide_from(plan: LogicalPlan, is_chosen: fn(&LogicalPlan) -> bool) 
     Ok(plan.rewrite_up_with_subqueries(hide_inputs)?.data)
 }
 
-/// True if a plan that was made with them has relied on none that may be false.
+/// True if a plan that was made with dependencies has not relied on any that may be false.
 pub(super) fn are_sound(plan: &LogicalPlan) -> bool {
     let distorts =
         |node: &LogicalPlan| matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Unnest(_)) && sees_any(node);
@@ -69,7 +72,7 @@ fn sees_any(node: &LogicalPlan) -> bool {
     node.inputs().iter().any(|input| !input.schema().functional_dependencies().is_empty())
 }
 
-/// Takes them out of the schema of a plan's result.
+/// Removes the dependencies from the schema of a plan's output.
 fn hide(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     if plan.schema().functional_dependencies().is_empty() {
         return Ok(Transformed::no(plan));
@@ -83,7 +86,7 @@ fn hide(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         LogicalPlan::Union(node) => &mut node.schema,
         LogicalPlan::Unnest(node) => &mut node.schema,
         LogicalPlan::Window(node) => &mut node.schema,
-        // The others have the schema of their input.
+        // The other nodes have the schema of their input.
         _ => return plan.rewrite_children(hide),
     };
     *schema = Arc::new(DFSchema::clone(schema).with_functional_dependencies(FunctionalDependencies::empty())?);

@@ -1,4 +1,6 @@
-//! The operators and functions that DataFusion simplifies or evaluates wrongly.
+//! Corrects the operators and functions that DataFusion simplifies or evaluates wrongly.
+//!
+//! The usual remedy is to *seal* the operation as an opaque function call, which the simplifier leaves alone.
 use super::{calls, groups, similar};
 use crate::functions::short_circuit::fallible::{can_fail, is_regex, is_widening};
 use crate::functions::short_circuit::sealed::{Seal, is_literal};
@@ -16,7 +18,7 @@ use datafusion::logical_expr::{
 /// Corrects an expression whose types are coerced, before it is simplified.
 ///
 /// # Errors
-/// If it has something that cannot be made right.
+/// If the expression has a call that no rewrite can correct.
 pub(crate) fn after_coercion(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     expr.rewrite_up(|node| correct(node, schema))
 }
@@ -26,7 +28,8 @@ fn correct(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     let is_float = |expr: &Expr| expr.get_type(schema).is_ok_and(|kind| kind.is_floating());
     calls::check(&expr)?;
     let corrected = match expr {
-        // Each would become two comparisons, with a random number of its own (datafusion#26995).
+        // `BETWEEN` and a compared `floor` would each become two comparisons, which draw different random numbers
+        // (datafusion#26995).
         Expr::Between(ref test) if test.expr.is_volatile() => seal(Seal::Operation, expr)?,
         Expr::ScalarFunction(ref call) if call.name() == "floor" && expr.is_volatile() => seal(Seal::Hidden, expr)?,
         // `x % 1` would become 0 (datafusion#25961).
@@ -36,11 +39,11 @@ fn correct(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
         Expr::SimilarTo(like) => similar::to_regex_match(like, schema)?,
         // `x ^ x` would become 0, even if `x` is null.
         Expr::BinaryExpr(BinaryExpr { op: Operator::BitwiseXor, .. }) => seal(Seal::Operation, expr)?,
-        // A pattern that becomes a literal later would get past `regex::kept`.
+        // A pattern that is folded into a literal later would bypass `regex::kept`.
         Expr::BinaryExpr(ref binary) if is_regex(binary.op) && is_computed_constant(&binary.right) => {
             seal(Seal::Operation, expr)?
         }
-        // Two lists are combined as sets of literals, and an empty set becomes false even for null.
+        // Two `IN` lists on one value are combined as sets, and an empty set becomes false even for null.
         Expr::BinaryExpr(BinaryExpr { left, op: op @ (Operator::And | Operator::Or), right })
             if listed(&right).is_some_and(|it| listed(&left) == Some(it) && it.nullable(schema).unwrap_or(true)) =>
         {
@@ -49,13 +52,13 @@ fn correct(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
         Expr::InList(ref test) if test.list.iter().any(|item| item.any_column_refs() || has_null(item)) => {
             seal(Seal::Hidden, expr)?
         }
-        // Lists and `DISTINCT` compare bits, while -0 equals 0.
+        // `IN` lists compare bits, but -0 must equal 0, so list both.
         Expr::InList(mut test) if is_float(&test.expr) && test.list.iter().any(is_zero) => {
             let kind = test.expr.get_type(schema)?;
             test.list.extend([lit(0.0_f64).cast_to(&kind, schema)?, lit(-0.0_f64).cast_to(&kind, schema)?]);
             Expr::InList(test)
         }
-        // It would become `IN`, which is null if the list has a null and not the value.
+        // The call would become `IN`, which is null rather than false if the list has a null and not the value.
         Expr::ScalarFunction(ref call) if call.name() == "array_has" && call.args.first().is_some_and(has_null) => {
             seal(Seal::Operation, expr)?
         }
@@ -74,7 +77,7 @@ fn correct(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
             unify_zeros(call.params.partition_by.iter_mut().chain(order), schema)?;
             if let WindowFunctionDefinition::AggregateUDF(function) = &mut call.fun {
                 groups::correct(function, &call.params.args, call.params.distinct, schema);
-                // A frame that only grows may be computed backwards, and then loses rows too.
+                // Even a frame that only grows may be computed backwards, and then has rows removed too.
                 let frame = &call.params.window_frame;
                 let is_whole = frame.start_bound.is_unbounded() && frame.end_bound.is_unbounded();
                 if !call.params.distinct && !is_whole {
@@ -89,7 +92,8 @@ fn correct(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     Ok(Transformed::yes(corrected))
 }
 
-/// Adding 0 keeps -0 from being a distinct value, and from having a partition or a rank of its own.
+/// Adds 0 to floating-point keys, which turns -0 into 0. Otherwise -0 would be a distinct value, with its own partition
+/// or rank.
 fn unify_zeros<'e>(keys: impl Iterator<Item = &'e mut Expr>, schema: &DFSchema) -> Result<()> {
     for key in keys {
         if let Some(kind) = key.get_type(schema).ok().filter(DataType::is_floating) {
@@ -115,7 +119,7 @@ fn has_null(expr: &Expr) -> bool {
     expr.has_node(|part| Ok(part.as_literal().is_some_and(ScalarValue::is_null))).unwrap_or(true)
 }
 
-/// The `x` of a condition that the simplifier may turn into `x IN (…)`.
+/// Returns the `x` of a condition that the simplifier may turn into `x IN (…)`.
 fn listed(condition: &Expr) -> Option<&Expr> {
     match condition {
         Expr::InList(test) => Some(&test.expr),
@@ -131,7 +135,7 @@ fn listed(condition: &Expr) -> Option<&Expr> {
     }
 }
 
-/// The `x` of `x = …`, or of a condition that the simplifier may turn into `x IN (…)`.
+/// Returns the `x` of `x = …`, or of a condition that the simplifier may turn into `x IN (…)`.
 fn compared(condition: &Expr) -> Option<&Expr> {
     match condition {
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) => {
@@ -141,8 +145,8 @@ fn compared(condition: &Expr) -> Option<&Expr> {
     }
 }
 
-/// True for a cast that changes values, but that DataFusion would drop from a comparison with a literal. Also for one
-/// that changes their order, because pruning casts only the smallest and the largest value of an object.
+/// True for a cast that changes values, but that DataFusion would drop from a comparison with a literal. Also true for
+/// a cast that changes the order of values, because pruning casts only an object's smallest and largest value.
 fn is_lossy_cast(expr: &Expr, schema: &DFSchema) -> bool {
     let (operand, to) = match expr {
         Expr::Cast(cast) => (&cast.expr, cast.field.data_type()),
@@ -159,7 +163,8 @@ fn is_lossy_cast(expr: &Expr, schema: &DFSchema) -> bool {
     }
 }
 
-/// Groups and windows compute their arguments also for the rows that `FILTER` leaves out.
+/// Wraps each fallible argument in `CASE WHEN filter`. Aggregates and windows would otherwise compute the argument even
+/// for the rows that `FILTER` excludes.
 fn guard_by_filter<'e>(
     arguments: impl Iterator<Item = &'e mut Expr>,
     filter: &mut Option<Box<Expr>>,
@@ -177,9 +182,9 @@ fn guard_by_filter<'e>(
 /// Corrects a simplified condition of a filter, before it is pushed down.
 ///
 /// # Errors
-/// Only if DataFusion cannot tell a type, which would be a defect.
+/// Only if DataFusion cannot determine a type, which would be a defect.
 pub(crate) fn condition(condition: Expr, schema: &DFSchema) -> Result<Expr> {
-    // Filters on one column are merged as if their literals were always on the right.
+    // DataFusion merges filters on one column as if the literal were always on the right.
     let condition = match condition {
         Expr::BinaryExpr(BinaryExpr { left, op, right }) if is_literal(&left) && right.try_as_col().is_some() => {
             match op.swap() {
@@ -189,15 +194,15 @@ pub(crate) fn condition(condition: Expr, schema: &DFSchema) -> Result<Expr> {
         }
         other => other,
     };
-    // From `cast(timestamp as date) = …` DataFusion concludes that `timestamp` is constant, and needs no sorting. From
-    // `try_cast` it concludes nothing, but still prunes partitions.
+    // From `cast(timestamp as date) = …`, DataFusion concludes that `timestamp` is constant and needs no sorting.
+    // `try_cast` leads to no such conclusion, and still lets partitions be pruned.
     let corrected = condition.rewrite_up(|expr| match expr {
         Expr::Cast(cast)
             if is_rounding(&cast.expr.get_type(schema).unwrap_or(DataType::Null), cast.field.data_type()) =>
         {
             Ok(Transformed::yes(try_cast(*cast.expr, cast.field.data_type().clone())))
         }
-        // It concludes the same from `pid / 3 = 1` (datafusion#25234).
+        // `pid / 3 = 1` would likewise make `pid` seem constant (datafusion#25234).
         Expr::BinaryExpr(BinaryExpr { op: Operator::Divide, .. })
             if expr.get_type(schema).is_ok_and(|it| it.is_integer()) =>
         {

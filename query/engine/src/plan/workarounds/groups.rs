@@ -1,11 +1,11 @@
-//! The aggregates whose fast path for `GROUP BY` differs from what they compute for a single group.
+//! Corrects the aggregates whose fast path for `GROUP BY` gives other results than the code for a single group.
 //!
 //! - `corr` loses all digits of large numbers such as times (datafusion#24953).
 //! - `bit_xor` ignores `DISTINCT`.
-//! - `min` and `max` of floating-point numbers forget all that came before a NaN, and begin with a finite number
-//!   (datafusion#24432).
-//! - `array_agg` and `string_agg` share one sort of their input, forwards or backwards. That fails for two orders, and
-//!   reverses a result with `DISTINCT` (datafusion#26440).
+//! - `min` and `max` of floating-point numbers forget every value before a NaN, and start from a finite number rather
+//!   than infinity (datafusion#24432).
+//! - `array_agg` and `string_agg` share one sort of their input, forwards or backwards. That fails for two different
+//!   orders, and reverses a result with `DISTINCT` (datafusion#26440).
 use super::sliding::Frame;
 use arrow::array::{ArrowNativeTypeOp, ArrowPrimitiveType};
 use arrow::datatypes::{DataType, FieldRef, Float32Type, Float64Type};
@@ -20,7 +20,8 @@ use datafusion_functions_aggregate_common::aggregate::groups_accumulator::prim_o
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// Replaces the function of a call if it is one of these. A window needs that too, since it may spill as groups.
+/// Wraps `function` if its fast path is faulty. A window function needs this too, since the plan that spills may
+/// compute a window as groups.
 pub(super) fn correct(function: &mut Arc<AggregateUDF>, arguments: &[Expr], is_distinct: bool, schema: &DFSchema) {
     let is_faulty = match function.name() {
         "corr" => true,
@@ -33,7 +34,7 @@ pub(super) fn correct(function: &mut Arc<AggregateUDF>, arguments: &[Expr], is_d
     }
 }
 
-/// Replaces the function of a sliding window without `DISTINCT`, if a [`Frame`] can compute it.
+/// Wraps the function of a sliding window without `DISTINCT`, if a [`Frame`] can compute the result.
 pub(super) fn correct_sliding(function: &mut Arc<AggregateUDF>, arguments: &[Expr], schema: &DFSchema) {
     let is_double = |argument: &Expr| matches!(argument.get_type(schema), Ok(DataType::Float64));
     if Frame::from_function(function.name()).is_some() && arguments.iter().all(is_double) {
@@ -41,7 +42,7 @@ pub(super) fn correct_sliding(function: &mut Arc<AggregateUDF>, arguments: &[Exp
     }
 }
 
-/// The function that [`drop_shortcuts`] was given; `None` for any other.
+/// Returns the function that [`drop_shortcuts`] has wrapped, or `None` if `function` is not such a wrapper.
 pub(crate) fn without_workaround(function: &AggregateUDF) -> Option<&Arc<AggregateUDF>> {
     function.inner().downcast_ref::<SoundGroups>().map(|sound| &sound.0)
 }
@@ -50,7 +51,8 @@ pub(crate) fn drop_shortcuts(function: &mut Arc<AggregateUDF>) {
     *function = Arc::new(AggregateUDF::new_from_impl(SoundGroups(Arc::clone(function))));
 }
 
-/// It does not declare itself an extreme either, which turns off a shortcut for `LIMIT` that also mistakes NaN.
+/// An aggregate function without its faulty fast paths. The wrapper also does not declare itself a `min` or `max`,
+/// which turns off a shortcut for `LIMIT` that mishandles NaN too.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct SoundGroups(Arc<AggregateUDF>);
 
@@ -108,7 +110,7 @@ impl AggregateUDFImpl for SoundGroups {
     }
 }
 
-/// Compares numbers as `ORDER BY` does.
+/// Returns a grouped `min` or `max` that compares numbers as `ORDER BY` does, including NaN.
 fn extremes<T: ArrowPrimitiveType + Send>(better: Ordering) -> Box<dyn GroupsAccumulator> {
     let worst = if better == Ordering::Greater { T::Native::MIN_TOTAL_ORDER } else { T::Native::MAX_TOTAL_ORDER };
     let keep_better = move |best: &mut T::Native, value: T::Native| {

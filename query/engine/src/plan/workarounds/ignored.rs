@@ -1,6 +1,7 @@
-//! The parts of a statement that DataFusion's planner never looks at, each with what to write instead.
+//! Lists the clauses that DataFusion parses but never plans, each with what to write instead. A query with such a
+//! clause is refused, since the result would silently differ from what was asked for.
 //!
-//! Those that cannot change a result are allowed: hints in comments, and `GLOBAL` before a join.
+//! Ignored clauses that cannot change a result are allowed: hints in comments, and `GLOBAL` before a join.
 use datafusion::execution::session_state::SessionState;
 use datafusion::sql::sqlparser::ast::{
     DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments,
@@ -136,7 +137,8 @@ fn in_call(call: &Function, state: &SessionState) -> Option<Refusal> {
     })
 }
 
-/// `percentile_cont(x, 0.5 ORDER BY y)` would be a percentile of `y` (datafusion#24411).
+/// True for a call such as `percentile_cont(x, 0.5 ORDER BY y)`, which DataFusion would compute as a percentile of `y`
+/// (datafusion#24411).
 fn drops_first_argument(call: &Function) -> bool {
     let FunctionArguments::List(list) = &call.args else { return false };
     let [FunctionArgumentClause::OrderBy(keys)] = &list.clauses[..] else { return false };

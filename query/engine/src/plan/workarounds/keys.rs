@@ -1,4 +1,4 @@
-//! The keys of joins, sorts and windows for which DataFusion fails to make a physical plan.
+//! Corrects the keys of joins, sorts and windows for which DataFusion would fail to make a physical plan.
 use super::map_expressions;
 use crate::functions::short_circuit::sealed::Seal;
 use crate::walk::{Walk, WalkPlan};
@@ -15,7 +15,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
 pub(crate) fn correct(plan: LogicalPlan, props: &ExecutionProps) -> Result<LogicalPlan> {
     let corrected = plan.rewrite_up_with_subqueries(|node| match node {
-        // A computed key is looked up by its name, which changes when its columns get their tables later.
+        // A computed key is looked up by name, and the name would change when the key's columns are qualified later.
         LogicalPlan::Join(mut join) => {
             for (left, right) in &mut join.on {
                 qualify(left, &join.left);
@@ -49,9 +49,11 @@ fn qualify(key: &mut Expr, input: &LogicalPlan) {
     }
 }
 
-/// DataFusion computes the range of each part of a key. That fails for `length(payload) > 5`, because the range of a
-/// call, a `CASE`, a `TRY_CAST` or most operators has no type, and it then denies that rows which it has just sorted
-/// are in order. Returns whether the key was such a one.
+/// Seals a sort key such as `length(payload) > 5`, and returns true if the key was sealed.
+///
+/// DataFusion computes the value range of each part of a key. The range of a call, a `CASE`, a `TRY_CAST` or most
+/// operators has no type, so comparing such a range fails. DataFusion then denies that the rows it has just sorted are
+/// in order.
 fn seal_sort_key(key: &mut Expr, schema: &DFSchema, props: &ExecutionProps) -> bool {
     use Operator::{And, Gt, GtEq, Lt, LtEq, Minus, Or, Plus};
     let has_range = |part: &Expr| match part {

@@ -1,7 +1,8 @@
 //! Works around the bugs of DataFusion 55: each known case is rewritten, spared the faulty optimisation, or refused.
 //!
-//! `tests/upstream.txt` has cases for each workaround, with DataFusion's reports. They fail once DataFusion alone gets
-//! them right. The workaround can then go, if the cases of `tests/corrections.txt` pass without it.
+//! `tests/upstream.txt` has cases for each workaround, with references to DataFusion's bug reports. A case fails once
+//! DataFusion alone gets it right. The workaround can then be removed, if the cases of `tests/corrections.txt` still
+//! pass.
 mod calls;
 pub(crate) mod dependencies;
 mod expressions;
@@ -30,10 +31,10 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
 
-/// Corrects an expression as it was written. Once its types are coerced, DataFusion's casts look like the user's own.
+/// Corrects an expression before type coercion, after which DataFusion's casts cannot be told from the user's.
 ///
 /// # Errors
-/// If it has something that cannot be made right.
+/// If the expression has a construct that no rewrite can correct.
 pub(crate) fn before_coercion(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     expr.rewrite_up(|mut node| {
         if let Some(replacement) = scalars::replacement(&node, schema)? {
@@ -74,10 +75,10 @@ pub(crate) fn as_coerced(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> 
 
 /// Turns off the logical optimisation that is wrong for this plan.
 pub(crate) fn before_optimizing(plan: &LogicalPlan, options: &mut ConfigOptions) {
-    // Moving `fields['key']` down loses a computed column that is named like one of its input (datafusion#25445).
+    // Pushing `fields['key']` down loses a computed column that has the name of an input column (datafusion#25445).
     options.optimizer.enable_leaf_expression_pushdown = !any_node(plan, |node| {
         let LogicalPlan::Projection(projection) = node else { return false };
-        // It also computes `random()` again for each use of its column (datafusion#24720).
+        // The pushdown also recomputes `random()` for each use of that column (datafusion#24720).
         if projection.expr.iter().any(Expr::is_volatile) {
             return true;
         }
@@ -89,23 +90,24 @@ pub(crate) fn before_optimizing(plan: &LogicalPlan, options: &mut ConfigOptions)
     });
 }
 
-/// Turns off what makes DataFusion reject some valid plans. No pattern tells those plans beforehand.
+/// Turns off the features that make DataFusion reject some valid plans. Such plans cannot be recognised in advance, so
+/// this applies only to a second attempt.
 pub(crate) fn after_failed_planning(options: &mut ConfigOptions) {
-    // Moving `fields['key']` through joins and aliases can lose its column, or give it two names.
+    // Pushing `fields['key']` through joins and aliases can lose the column, or give it two names.
     options.optimizer.enable_leaf_expression_pushdown = false;
     // The physical plan cannot always tell that a value is never null, such as the count of a correlated subquery.
     options.execution.skip_physical_aggregate_schema_check = true;
-    // A union that keeps its inputs' partitions fails if a later step changes those of one input.
+    // A union that keeps its inputs' partitioning fails if a later rule repartitions one input.
     options.optimizer.prefer_existing_union = true;
 }
 
-/// Refuses what the optimiser has left in a form that cannot be executed, or not rightly.
+/// Refuses whatever the optimiser has left in a form that cannot be executed correctly.
 ///
 /// # Errors
 /// [`crate::ErrorKind::Sql`], with what to write instead.
 pub(crate) fn check_optimized(plan: &LogicalPlan, written: &LogicalPlan) -> Result<()> {
     plan.walk_with_subqueries(calls::check_distinct)?;
-    // DataFusion takes a recursive step that reads itself only in a subquery for a plain union.
+    // DataFusion mistakes a recursive step for a plain union if the step reads itself only in a subquery.
     if lacks_its_recursion(plan) {
         return Err(refused("a recursive step that reads itself in a subquery", "join it after FROM").into());
     }
@@ -114,8 +116,8 @@ pub(crate) fn check_optimized(plan: &LogicalPlan, written: &LogicalPlan) -> Resu
 
 /// Turns off the physical optimisations that are wrong for this optimised plan.
 pub(crate) fn after_optimizing(plan: &LogicalPlan, options: &mut ConfigOptions) {
-    // The bounds that `min` and `max` pass to a scan are wrong after a batch of nulls, and ignore computed arguments
-    // (datafusion#24817).
+    // The dynamic filter that `min` and `max` pass to a scan is wrong after a batch of nulls, and ignores computed
+    // arguments (datafusion#24817).
     options.optimizer.enable_aggregate_dynamic_filter_pushdown = !any_node(plan, |node| {
         let LogicalPlan::Aggregate(aggregate) = node else { return false };
         let is_plain =
@@ -126,17 +128,17 @@ pub(crate) fn after_optimizing(plan: &LogicalPlan, options: &mut ConfigOptions) 
         };
         aggregate.group_expr.is_empty() && !aggregate.aggr_expr.iter().all(is_safe)
     });
-    // The bound of a sort orders the nulls within a list in another way than the sort does (datafusion#25999).
+    // A sort's dynamic filter orders the nulls within a list differently from the sort itself (datafusion#25999).
     options.optimizer.enable_topk_dynamic_filter_pushdown &= !any_node(plan, |node| {
         let LogicalPlan::Sort(sort) = node else { return false };
         sort.expr.iter().any(|key| key.expr.get_type(sort.input.schema()).is_ok_and(|kind| kind.is_nested()))
     });
-    // The groups that are kept for a limit lose track of a key that is NaN (datafusion#26445).
+    // Top-k aggregation loses track of a group whose key is NaN (datafusion#26445).
     options.optimizer.enable_topk_aggregation &= !any_node(plan, |node| {
         let LogicalPlan::Aggregate(aggregate) = node else { return false };
         aggregate.group_expr.len() == 1 && aggregate.schema.field(0).data_type().is_floating()
     });
-    // The bounds that one step of a recursion has found would also filter the next (datafusion#26056,
+    // The dynamic filters from one round of a recursion would also filter the next (datafusion#26056,
     // datafusion#26670).
     if any_node(plan, |node| matches!(node, LogicalPlan::RecursiveQuery(_))) {
         options.optimizer.enable_aggregate_dynamic_filter_pushdown = false;
@@ -147,14 +149,14 @@ pub(crate) fn after_optimizing(plan: &LogicalPlan, options: &mut ConfigOptions) 
     options.optimizer.enable_distinct_aggregation_soft_limit =
         !any_node(plan, |it| matches!(it, LogicalPlan::Window(_)));
     // A limit below a window cuts off the rows that a negative `lag` or `IGNORE NULLS` looks ahead to
-    // (datafusion#25472), and those of one frame that looks ahead to the results of another.
+    // (datafusion#25472). The same happens when one frame looks ahead to the results of another window.
     options.optimizer.enable_window_limits = !any_node(plan, |node| {
         let may_look_ahead = |it: &Expr| matches!(it, Expr::WindowFunction(call) if call.fun.name() != "row_number");
         matches!(node, LogicalPlan::Window(_)) && any_expression(node, may_look_ahead)
     });
 }
 
-/// True if DataFusion may move a condition below a node, although it means something else there.
+/// True if DataFusion may push `condition` below `node`, although the condition would mean something else there.
 pub(super) fn must_stay_above(condition: &Expr, node: &LogicalPlan) -> bool {
     match node {
         LogicalPlan::Aggregate(aggregate) => {

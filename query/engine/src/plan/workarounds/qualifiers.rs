@@ -115,7 +115,7 @@ fn mark_unnamed(table: &mut TableWithJoins, names: &[String]) {
     }
 }
 
-/// The first table of a `FROM` item, and each table that is joined to it.
+/// Returns the first table of a `FROM` item, and each table that is joined to it.
 fn factors(table: &mut TableWithJoins) -> impl Iterator<Item = &mut TableFactor> {
     once(&mut table.relation).chain(table.joins.iter_mut().map(|join| &mut join.relation))
 }
@@ -136,7 +136,7 @@ fn is_alphabetical(table: &mut TableWithJoins) -> bool {
     names.collect::<Option<Vec<String>>>().is_some_and(|names| names.is_sorted())
 }
 
-/// The name of a table or column, unless the name has several parts.
+/// Returns the normalised name of a table or column, or `None` if the name has several parts.
 fn plain_name(name: &ObjectName) -> Option<String> {
     let [part] = &name.0[..] else { return None };
     part.as_ident().map(normalized)
@@ -173,7 +173,7 @@ impl RelationPlanner for Requalify {
     }
 }
 
-/// The expression that selects `column`, under its new qualifier if the mark lists the column.
+/// Returns the expression that selects `column`, under the new qualifier if the mark lists the column.
 fn requalified(column: Column, mark: &TableAlias) -> Expr {
     let is_listed = mark.columns.is_empty() || mark.columns.iter().any(|listed| listed.name.value == column.name);
     let table = match (mark.name.value.as_str(), &column.relation) {

@@ -1,6 +1,10 @@
-//! Plans a valid statement again, in another form, if DataFusion has rejected it.
+//! Plans a valid statement again, in an equivalent form, if DataFusion has rejected it or planned it wrongly.
 //!
-//! Those forms give some columns other names. Programs rely on the names, so no other statement is changed.
+//! For example, DataFusion rejects `SELECT count(x), count(x::date)`, because both columns get the same name. The
+//! second attempt puts the cast into the name.
+//!
+//! The other forms change the names of some columns. Programs rely on these names, so a statement that plans correctly
+//! is never rewritten.
 use super::qualifiers::{self, Requalify};
 use super::{any_expression, any_node, dependencies, subqueries};
 use crate::error::Error;
@@ -20,10 +24,10 @@ use datafusion::sql::sqlparser::ast::{
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// Plans the statement that `sql` has been parsed into.
+/// Plans `statement`, which was parsed from `sql`. The text is needed to parse the statement again in another form.
 ///
 /// # Errors
-/// Those of DataFusion's planner, and of [`depth::check_plan`].
+/// If DataFusion's planner rejects every form, or [`depth::check_plan`] rejects the plan.
 pub(crate) async fn plan(state: &SessionState, mut statement: Statement, sql: &str) -> Result<LogicalPlan> {
     let mut form = Form { state, names_casts: false, names_sort_keys: false, separates_aliases: false };
     loop {
@@ -39,7 +43,8 @@ pub(crate) async fn plan(state: &SessionState, mut statement: Statement, sql: &s
             Fault::UngroupedSortKey if !form.names_sort_keys => form.names_sort_keys = true,
             Fault::Collision | Fault::LostSortKey if !form.separates_aliases => form.separates_aliases = true,
             Fault::Ungrouped | Fault::UngroupedSortKey => {
-                // A column need not be in `GROUP BY` if the keys of its subquery are.
+                // A column need not be in `GROUP BY` if the keys of its subquery are. That takes the functional
+                // dependencies, so plan again without hiding them.
                 let with_keys = SessionStateBuilder::new_from_existing(state.clone());
                 let with_keys = with_keys.with_relation_planners(vec![Arc::new(UnnestPerRow), Arc::new(Requalify)]);
                 let with_keys = Box::new(with_keys.build());
@@ -63,7 +68,7 @@ async fn plan_within_depth(state: &SessionState, mut statement: Statement) -> Re
     Ok(plan)
 }
 
-/// True for `GROUP BY x, x::date`, whose names collide only once it is optimised.
+/// True for `GROUP BY x, x::date`, whose two names collide only during optimisation.
 fn groups_by_column_and_cast(node: &LogicalPlan) -> bool {
     let LogicalPlan::Aggregate(aggregate) = node else { return false };
     aggregate.group_expr.iter().any(|key| {
@@ -85,7 +90,8 @@ fn cannot_sort(node: &LogicalPlan) -> bool {
     matches!(node, LogicalPlan::Sort(_)) && any_expression(node, needs_select)
 }
 
-/// True for a sort by a column whose input is named like another column. That other one may have been meant.
+/// True for a sort by an aliased column whose input has the name of another selected column. The user may have meant
+/// that other column.
 fn may_mistake_alias(node: &LogicalPlan) -> bool {
     let LogicalPlan::Sort(sort) = node else { return false };
     let selected = match sort.input.as_ref() {
@@ -96,7 +102,7 @@ fn may_mistake_alias(node: &LogicalPlan) -> bool {
     projection.expr.iter().zip(projection.schema.fields()).any(|(column, field)| {
         let value = if let Planned::Alias(alias) = column { alias.expr.as_ref() } else { column };
         let Some(input) = value.try_as_col().filter(|input| input.relation.is_none()) else { return false };
-        // A cast among the keys of a group is named `table.column`.
+        // A grouping key that is a cast is named `table.column`.
         let name = input.name.rsplit('.').next().unwrap_or_default();
         name != field.name()
             && projection.schema.has_column_with_unqualified_name(name)
@@ -104,7 +110,7 @@ fn may_mistake_alias(node: &LogicalPlan) -> bool {
     })
 }
 
-/// What keeps DataFusion from planning a statement rightly.
+/// The reason why DataFusion cannot plan a statement correctly.
 enum Fault {
     /// Two expressions have one name.
     Collision,
@@ -125,7 +131,8 @@ impl Fault {
                 }
                 FieldNotFound { .. } => Fault::Other,
             },
-            // DataFusion has no types for these. Each has a case in `tests/upstream.txt`, which fails on a new wording.
+            // These errors can be told apart only by their text. Each has a case in `tests/upstream.txt`, which fails
+            // if the wording changes.
             DataFusionError::Plan(text) if text.contains("require unique expression names") => Fault::Collision,
             DataFusionError::Plan(text) if text.starts_with("For SELECT DISTINCT, ORDER BY") => Fault::LostSortKey,
             DataFusionError::Plan(text) if text.starts_with("Column in ORDER BY") => Fault::UngroupedSortKey,
@@ -137,16 +144,18 @@ impl Fault {
 
 struct Form<'s> {
     state: &'s SessionState,
-    /// A cast is named like its value, so `count(x), count(x::date)` would have two columns of one name.
+    /// Put the type into each cast's name. Otherwise `count(x), count(x::date)` would have two columns of one name.
     names_casts: bool,
-    /// `ORDER BY 2` finds an expression over an aggregate only if that has an alias.
+    /// Give an alias to each column that is sorted by position. `ORDER BY 2` finds an expression over an aggregate only
+    /// by its alias.
     names_sort_keys: bool,
-    /// See [`aliases`].
+    /// Keep aliases apart from input columns of the same name: see [`aliases`].
     separates_aliases: bool,
 }
 
 impl Form<'_> {
-    /// Parsing the statement again spares all other queries a copy.
+    /// Parses the statement again in this form. Keeping a copy of the syntax tree instead would slow down all other
+    /// queries.
     fn parse(&mut self, sql: &str) -> Result<Statement, Error> {
         let mut statement = dialect::statement(sql)?;
         if let Some(query) = dialect::query_in(&mut statement) {

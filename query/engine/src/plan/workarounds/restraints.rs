@@ -1,4 +1,4 @@
-//! Keeps DataFusion's logical rules away from the plans that they would get wrong.
+//! Keeps DataFusion's logical optimiser rules away from the plans that they would get wrong.
 use super::{any_node, dependencies};
 use datafusion::common::NullEquality;
 use datafusion::common::tree_node::Transformed;
@@ -12,13 +12,13 @@ type Rule = Arc<dyn OptimizerRule + Send + Sync>;
 
 #[derive(Debug)]
 enum Restraint {
-    /// The rule leaves these plans alone.
+    /// The rule is skipped for the plans that match.
     Skips(fn(&LogicalPlan) -> bool),
-    /// The rule sees no [`dependencies`] in the inputs of these nodes.
+    /// The rule sees no [`dependencies`] in the inputs of the nodes that match.
     SeesNoKeys(fn(&LogicalPlan) -> bool),
 }
 
-/// What takes the place of one of DataFusion's rules.
+/// Returns the rules that replace one of DataFusion's: the rule itself, a restrained version, or the rule and a repair.
 pub(crate) fn restrained(rule: Rule) -> Vec<Rule> {
     use Restraint::{SeesNoKeys, Skips};
     let restraint = match rule.name() {
@@ -26,12 +26,12 @@ pub(crate) fn restrained(rule: Rule) -> Vec<Rule> {
         "optimize_projections" => SeesNoKeys(|node| matches!(node, LogicalPlan::Aggregate(_))),
         "replace_distinct_aggregate" => SeesNoKeys(|node| matches!(node, LogicalPlan::Distinct(_))),
         "eliminate_duplicated_expr" => SeesNoKeys(|node| matches!(node, LogicalPlan::Sort(_))),
-        // A join has one rule for the nulls of all its keys. These two would mix `=` with `IS NOT DISTINCT FROM`.
+        // A join treats nulls the same way in all its keys. These two rules would mix `=` with `IS NOT DISTINCT FROM`.
         "extract_equijoin_predicate" => Skips(|node| null_safe_join(node).is_some()),
         "eliminate_cross_join" => {
             Skips(|plan| any_node(plan, |node| null_safe_join(node).is_some_and(|it| it.join_type == JoinType::Inner)))
         }
-        // It takes `f(DISTINCT x, x)` for a call with one argument, and fails.
+        // This rule mistakes `f(DISTINCT x, x)` for a call with one argument, and fails.
         "single_distinct_aggregation_to_group_by" => Skips(has_distinct_pairs),
         "push_down_leaf_projections" => return vec![rule, Arc::new(RefreshSchemas)],
         _ => return vec![rule],
@@ -68,7 +68,7 @@ impl OptimizerRule for Restrained {
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         match self.restraint {
             Restraint::Skips(is_skipped) if is_skipped(&plan) => Ok(Transformed::no(plan)),
-            // A rule without an order is given the whole plan at once, and any other each node in turn.
+            // A rule without an apply order gets the whole plan at once. Any other rule gets each node in turn.
             Restraint::SeesNoKeys(is_chosen) if self.apply_order().is_none() || is_chosen(&plan) => {
                 self.rule.rewrite(dependencies::hide_from(plan, is_chosen)?, config)
             }
@@ -77,8 +77,8 @@ impl OptimizerRule for Restrained {
     }
 }
 
-/// Moving `fields['key']` down can reorder a node's columns without telling the nodes above it. The next rule finds
-/// columns by their position, and would keep the wrong ones.
+/// Recomputes schemas after `fields['key']` has been pushed down, which can reorder a node's columns without updating
+/// the nodes above. The next rule finds columns by position, and would keep the wrong ones.
 #[derive(Debug)]
 struct RefreshSchemas;
 

@@ -1,4 +1,4 @@
-//! The calls of scalar functions that lose digits, a part of a time, or a group of a match.
+//! Replaces the scalar function calls for which DataFusion would lose digits, a part of a time, or a group of a match.
 use super::refused;
 use crate::functions::{match_all_groups, simple};
 use crate::plan::operands::text;
@@ -14,11 +14,11 @@ use std::sync::Arc;
 /// Below this many seconds, a double is precise to the nanosecond.
 const PRECISE_SECONDS_MAX: f64 = 1e6;
 
-/// The replacement for a call as it was written, if it needs one. It has the same type.
+/// Returns a replacement of the same type for a call before type coercion, or `None` if the call needs none.
 pub(super) fn replacement(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
     let Expr::ScalarFunction(call) = expr else { return Ok(None) };
     let replacement = match (call.name(), &call.args[..]) {
-        // A quotient of natural logarithms makes `floor(log(1000))` 2.
+        // DataFusion divides natural logarithms, so that `floor(log(1000))` would be 2.
         ("log", [value]) => logarithm(&lit(10_i64), value),
         ("log", [base, value]) => logarithm(base, value),
         ("regexp_match", [value, pattern]) => text(pattern).and_then(|pattern| with_optional_groups(value, pattern)),
@@ -45,7 +45,8 @@ pub(super) fn replacement(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>
     Ok(replacement.and_then(|value| Some(cast(value, expr.get_type(schema).ok()?))))
 }
 
-/// DataFusion's `log2` and `log10` are avoided, since they fail when asked for the order of an unbounded input.
+/// Returns an exact logarithm for the constant bases 2 and 10. DataFusion's `log2` and `log10` are avoided, since they
+/// fail when asked for the order of an unbounded input.
 fn logarithm(base: &Expr, value: &Expr) -> Option<Expr> {
     let takes = vec![DataType::Float64];
     let function = match base.as_literal()?.cast_to(&DataType::Float64).ok()? {
@@ -62,14 +63,16 @@ fn logarithm(base: &Expr, value: &Expr) -> Option<Expr> {
     Some(function.call(vec![cast(value.clone(), DataType::Float64)]))
 }
 
-/// Arrow leaves out a group that took no part in the match, which gives each later group the wrong number.
+/// Replaces `regexp_match` if the pattern has optional groups. Arrow leaves out a group that took no part in the match,
+/// which gives each later group the wrong number.
 fn with_optional_groups(value: &Expr, pattern: &str) -> Option<Expr> {
     let regex = Regex::new(pattern).ok()?;
     let has_optional = regex.static_captures_len() != Some(regex.captures_len());
     has_optional.then(|| match_all_groups(regex).call(vec![cast(value.clone(), DataType::Utf8), lit(pattern)]))
 }
 
-/// DataFusion keeps a double's error, so that 1798500001.123 seconds would end in .122999.
+/// Builds a call that rounds seconds to whole nanoseconds. DataFusion keeps a double's representation error, so that
+/// 1798500001.123 seconds would end in .122999.
 fn in_nanos(seconds: Expr) -> Expr {
     let function = simple::function("in_nanos", vec![DataType::Float64], DataType::Int64, |arguments| {
         let nanos: Int64Array = arguments[0].as_primitive::<Float64Type>().unary(rounded_nanos);
@@ -85,10 +88,11 @@ fn rounded_nanos(seconds: f64) -> i64 {
     ((seconds * 1e6).round() as i64).saturating_mul(1_000)
 }
 
-/// The arguments with which a text is parsed without losing a part of its time, if those that were written would.
+/// Returns new arguments for `to_timestamp` and its like, if the given `formats` would lose a part of the time. Returns
+/// `None` if the arguments can stay.
 fn with_whole_time(mut value: Expr, formats: &[Expr]) -> Result<Option<Vec<Expr>>> {
     let Some(written) = formats.iter().map(text).collect::<Option<Vec<&str>>>() else { return Ok(None) };
-    // DataFusion takes a time of day that is incomplete for midnight.
+    // DataFusion reads an incomplete time of day as midnight.
     if written.iter().any(|format| has_specifier(format, &['I', 'l']) && !has_specifier(format, &['p', 'P'])) {
         return Err(refused("a format with a 12-hour clock but no %p", "add %p for AM or PM, or use %H").into());
     }

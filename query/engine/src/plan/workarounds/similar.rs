@@ -1,4 +1,7 @@
-//! `SIMILAR TO` as in PostgreSQL. DataFusion takes its pattern for a regular expression.
+//! Implements `SIMILAR TO` as in PostgreSQL, by translating the pattern into a regular expression. DataFusion would use
+//! the pattern as a regular expression unchanged.
+//!
+//! For example, the pattern `%(b|d)_` becomes `^(?s:.*(?:b|d).)$`.
 use crate::error::{Error, ErrorKind};
 use crate::functions::simple;
 use arrow::array::{ArrayRef, AsArray, StringArray};
@@ -10,7 +13,7 @@ use std::iter::Peekable;
 use std::str::Chars;
 use std::sync::Arc;
 
-/// `text ~ regex`, with the regular expression that the pattern stands for.
+/// Rewrites `text SIMILAR TO pattern` as `text ~ regex`.
 pub(super) fn to_regex_match(like: Like, schema: &DFSchema) -> Result<Expr> {
     let as_text = |expr: Expr| match expr.get_type(schema)? {
         kind if kind.is_string() || kind.is_null() => expr.cast_to(&DataType::Utf8, schema),
@@ -88,7 +91,7 @@ impl Translation<'_> {
         self.regex.push_str(&regex::escape(letter.encode_utf8(&mut [0; 4])));
     }
 
-    /// What follows the escape character.
+    /// Translates the character after the escape character.
     fn escaped(&mut self) -> Result<(), Why> {
         match self.rest.next().ok_or("it ends with the escape character")? {
             'd' => self.regex.push_str("[0-9]"),
@@ -105,7 +108,7 @@ impl Translation<'_> {
         Ok(())
     }
 
-    /// The rest of `{m}`, `{m,}` or `{m,n}`.
+    /// Translates the rest of `{m}`, `{m,}` or `{m,n}`.
     fn bound(&mut self) -> Result<(), Why> {
         self.regex.push('{');
         while let Some(letter) = self.rest.next_if(|letter| letter.is_ascii_digit() || *letter == ',') {
@@ -115,7 +118,7 @@ impl Translation<'_> {
         Ok(())
     }
 
-    /// The rest of `[…]`, in which `%` and `_` stand for themselves.
+    /// Translates the rest of `[…]`, in which `%` and `_` stand for themselves.
     fn class(&mut self) -> Result<(), Why> {
         self.regex.push('[');
         self.regex.extend(self.rest.next_if_eq(&'^'));
@@ -138,7 +141,7 @@ impl Translation<'_> {
         Ok(())
     }
 
-    /// The rest of `[:alpha:]`. Letters are those of Unicode, as in a UTF-8 locale.
+    /// Translates the rest of a class such as `[:alpha:]`. Letters include all of Unicode's, as in a UTF-8 locale.
     fn named_class(&mut self) -> Result<(), Why> {
         let name: String = self.rest.by_ref().take_while(|letter| *letter != ']').collect();
         self.regex.push_str(match name.as_str() {

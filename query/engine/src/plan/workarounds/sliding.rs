@@ -1,24 +1,26 @@
-//! Sums and statistics of floating-point numbers over a frame that slides.
+//! Sums and statistics of floating-point numbers over a sliding window frame.
 //!
-//! DataFusion subtracts each row that leaves the frame. An infinity then spoils all later rows, a large number takes
-//! their digits, and the deviation of equal numbers can be NaN. Here, a result depends only on the rows of its frame.
+//! DataFusion subtracts each row that leaves the frame. An infinity then spoils all later results, a large number wipes
+//! out their low digits, and the deviation of equal numbers can be NaN. For example, with a frame of one row over
+//! `1e20, 1`, the second sum would be `1e20 + 1 - 1e20`, which is 0. Here nothing is subtracted, so a result depends
+//! only on the rows of its frame.
 use arrow::array::ArrayRef;
 use datafusion::common::cast::as_float64_array;
 use datafusion::common::{ScalarValue, internal_err};
 use datafusion::error::Result;
 use datafusion::logical_expr::Accumulator;
 
-/// Computes a function from the moments of at least one row.
+/// Computes a function's result from the moments of at least one row.
 type Formula = fn(Moments) -> Option<f64>;
 
-/// What is known of some rows. `y` is a function's first argument, and `x` its last.
+/// The statistical moments of some rows. `y` is a function's first argument, and `x` is its last.
 #[derive(Clone, Copy, Debug, Default)]
 struct Moments {
     count: f64,
     sum: f64,
     mean_x: f64,
     mean_y: f64,
-    // These are the sums of the products of the distances from the means.
+    // The sums of the products of the deviations from the means.
     xx: f64,
     xy: f64,
     yy: f64,
@@ -57,11 +59,12 @@ fn ratio(dividend: f64, divisor: f64) -> Option<f64> {
     (divisor != 0.0).then_some(dividend / divisor)
 }
 
-/// The rows of a frame, as a queue of two stacks. Each row is merged twice, however long the frame is.
+/// The rows of a frame, in a queue made of two stacks. Each row is merged twice, however long the frame is.
 #[derive(Debug)]
 pub(super) struct Frame {
     formula: Formula,
-    /// For each older row, the moments from it to the newest of them. The oldest comes last.
+    /// For each older row, the moments of the rows from that one to the newest of the older rows. The oldest row's
+    /// entry is last.
     older: Vec<Moments>,
     newer: Vec<(f64, f64)>,
     all_newer: Moments,
@@ -102,7 +105,7 @@ impl Frame {
     }
 }
 
-/// The first and the last argument, of the rows in which neither is null.
+/// Returns the first and the last argument of each row in which neither is null.
 fn rows(arguments: &[ArrayRef]) -> Result<impl Iterator<Item = (f64, f64)>> {
     let first = as_float64_array(&arguments[0])?;
     let last = as_float64_array(&arguments[arguments.len() - 1])?;

@@ -75,7 +75,8 @@ fn stop_at(refusal: Option<Refusal>) -> ControlFlow<Refusal> {
     refusal.map_or(ControlFlow::Continue(()), ControlFlow::Break)
 }
 
-/// The `USING` columns of outer joins whose left side can be null. DataFusion takes such a key from that side alone.
+/// Returns the `USING` columns of the outer joins that may pad their left side with nulls. DataFusion takes such a key
+/// from the left side alone, instead of merging both.
 fn merged_keys(select: &Select) -> ControlFlow<Refusal, Vec<&ObjectName>> {
     let mut keys = Vec::new();
     for (constraint, is_padded) in select.from.iter().flat_map(joins_in).filter_map(constraint) {
@@ -100,7 +101,7 @@ fn is_named(key: &ObjectName, name: &str) -> bool {
     key.to_string().trim_matches(['"', '`']).eq_ignore_ascii_case(name)
 }
 
-/// True if a clause has the key without a table.
+/// True if a clause mentions `key` without a table name.
 fn mentions(clause: &impl Visit, key: &ObjectName) -> bool {
     let find = |expr: &Expr| match expr {
         Expr::Identifier(name) if is_named(key, &name.value) => ControlFlow::Break(()),
@@ -109,7 +110,8 @@ fn mentions(clause: &impl Visit, key: &ObjectName) -> bool {
     walk::sql::walk_expressions(clause, find).is_break()
 }
 
-/// DataFusion keeps all copies of a row or none, instead of counting them. Recursion is bounded by the text depth limit.
+/// Refuses `INTERSECT ALL` and `EXCEPT ALL`, for which DataFusion keeps all copies of a row or none, instead of
+/// counting the copies. Recursion is bounded by the text depth limit.
 fn check_sets(body: &SetExpr) -> ControlFlow<Refusal> {
     let SetExpr::SetOperation { left, op, set_quantifier, right } = body else { return ControlFlow::Continue(()) };
     match (op, set_quantifier) {

@@ -1,4 +1,5 @@
-//! A plan node that passes its rows on unchanged, and through which no optimisation moves anything.
+//! A *fence* is a plan node that passes its rows on unchanged, and that no optimiser rule moves anything through. The
+//! physical workarounds use fences to keep faulty optimisations away from part of a plan.
 use super::Plan;
 use crate::scan::started::Started;
 use crate::walk::Walk;
@@ -13,14 +14,15 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Pla
 use std::fmt;
 use std::sync::Arc;
 
-/// What a fence is for.
+/// The purpose of a fence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fence {
-    /// It hides what DataFusion believes about the rows: their order, their partitions, and which columns are constant.
+    /// Hides what DataFusion believes about the rows: their order, their partitioning, and which columns are constant.
     Opaque,
-    /// It answers a second execution with a lack of memory, which is what makes a join attempt one.
+    /// Fails a second execution with an out-of-memory error, since a join executes its input again only when memory has
+    /// run out.
     Once,
-    /// It only keeps filters from moving down.
+    /// Only keeps filters from being pushed down.
     Filters,
 }
 

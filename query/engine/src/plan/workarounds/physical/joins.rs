@@ -1,8 +1,8 @@
-//! Keeps joins right when memory is short.
+//! Keeps the results of joins correct when memory is short.
 //!
-//! A join without an equality holds its left side in memory. If that does not fit, DataFusion executes it again in
-//! order to spill it, and loses rows (datafusion#24675, datafusion#24677, datafusion#24746). Here the join fails
-//! instead, and the query starts again with the other side in memory.
+//! A join without an equality holds its left side in memory. If that side does not fit, DataFusion executes the side
+//! again in order to spill, and loses rows (datafusion#24675, datafusion#24677, datafusion#24746). Here the join fails
+//! instead, and the query restarts with the other side in memory.
 use super::Plan;
 use super::fence::Fence;
 use crate::walk::Walk;
@@ -31,22 +31,22 @@ pub(crate) fn without_second_execution(plan: Plan) -> Result<Plan> {
     Ok(guarded?.data)
 }
 
-/// The sides that joins without an equality hold, after those that seemed smaller did not fit.
+/// Which sides the joins without an equality hold in memory, after the sides that seemed smaller did not fit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum HeldSides {
-    /// Those that seemed larger, where the size was only estimated.
+    /// The sides that seemed larger, wherever the held side's size was only an estimate.
     Others,
     /// The subquery of each `EXISTS`, `ANY` and `ALL`.
     Subqueries,
-    /// The rows that those test.
+    /// The outer rows that each `EXISTS`, `ANY` and `ALL` tests.
     TestedRows,
 }
 
 impl HeldSides {
-    /// What to try after this plan could not hold its sides.
+    /// Returns the next choice after `plan` could not hold the sides of `tried`, or `None` if every choice has failed.
     ///
-    /// One `ANY` becomes several joins, and the estimate of the tested rows shrinks from each to the next. If only
-    /// some of them have chosen the wrong side, swapping all does not help.
+    /// One `ANY` becomes several joins, and the estimate of the tested rows shrinks from each join to the next. So only
+    /// some of the joins may have chosen the wrong side, in which case swapping all of them does not help.
     pub(crate) fn after(tried: Option<HeldSides>, plan: &Plan) -> Option<HeldSides> {
         let has_test = || plan.has_node(|node| Ok(holds_subquery(node).is_some())).unwrap_or(false);
         match tried {
@@ -71,7 +71,8 @@ fn is_estimated(side: &Plan) -> bool {
     !statistics.is_ok_and(|it| it.num_rows.is_exact() == Some(true))
 }
 
-/// `None` unless the node is a join without an equality that tests rows against a subquery.
+/// For a join without an equality that tests rows against a subquery, returns whether the subquery is the held side.
+/// Returns `None` for any other node.
 fn holds_subquery(node: &Plan) -> Option<bool> {
     match node.downcast_ref::<NestedLoopJoinExec>()?.join_type() {
         JoinType::RightMark | JoinType::RightSemi | JoinType::RightAnti => Some(true),
@@ -103,8 +104,9 @@ impl PhysicalOptimizerRule for HeldSides {
     }
 }
 
-/// A sort-merge join also gives its filter the nulls of rows without a match (datafusion#26027), and ignores a filter
-/// that has no columns (datafusion#26010).
+/// Makes the columns of a sort-merge join's filter nullable, and gives the filter at least one column. The join passes
+/// the nulls of unmatched rows to the filter (datafusion#26027), and ignores a filter without columns
+/// (datafusion#26010).
 pub(super) fn with_sound_filter(join: &SortMergeJoinExec) -> Result<Plan> {
     let Some(filter) = &join.filter else { return Ok(Arc::new(join.clone())) };
     let mut columns = filter.column_indices().to_vec();

@@ -1,5 +1,8 @@
-//! Hides what DataFusion wrongly believes about the order of rows and their constant columns. It would skip sorts, or
-//! move them to where they choose other rows.
+//! Hides what DataFusion wrongly believes about the order of rows and about constant columns. Acting on these beliefs,
+//! the optimiser would skip sorts, or move them to where they choose other rows.
+//!
+//! For example, `flag` in `t LEFT JOIN (SELECT id, 1 AS flag FROM u)` is believed to be constant, although the join
+//! makes it null in some rows. A fence above the join makes a later sort by `flag` really happen.
 mod fence;
 pub(crate) mod joins;
 pub(crate) mod namesakes;
@@ -33,7 +36,7 @@ use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// The first of the physical rules.
+/// Inserts the fences. This rule must run before all other physical rules.
 #[derive(Debug)]
 pub(crate) struct AddFences;
 
@@ -51,8 +54,8 @@ impl PhysicalOptimizerRule for AddFences {
     }
 }
 
-/// Moves an offset below a projection that drops the keys of its sort. That sort would seem idle, and be removed
-/// (datafusion#26763).
+/// Moves an offset below a projection that drops the keys of the sort beneath. Otherwise the sort would seem
+/// unnecessary, and be removed (datafusion#26763).
 fn offset_above_its_sort(plan: Plan) -> Result<Transformed<Plan>> {
     let Some(limit) = plan.downcast_ref::<GlobalLimitExec>() else { return Ok(Transformed::no(plan)) };
     let Some(projection) = limit.input().downcast_ref::<ProjectionExec>().filter(|it| is_above_whole_sort(it)) else {
@@ -75,14 +78,15 @@ enum Consumer {
     Sorting,
 }
 
-/// `consumer` is the nearest one above the plan. Recursion is bounded by the limit on the depth of plans.
+/// Adds fences throughout `plan`. `consumer` is the nearest node above that acts on the order of its input. Recursion
+/// is bounded by the limit on the depth of plans.
 fn add_fences(plan: Plan, consumer: Option<Consumer>) -> Result<Transformed<Plan>> {
     let nearest = if plan.is::<AggregateExec>() {
         Some(Consumer::Grouping)
     } else if plan.is::<SortExec>() || !windows(&plan).is_empty() || plan.is::<SortMergeJoinExec>() {
         Some(Consumer::Sorting)
     } else if plan.is::<GlobalLimitExec>() {
-        // A limit must see the sort below it. Its own fence hides the rest.
+        // A limit must see the sort below it. The fence above the limit hides the order from consumers further up.
         None
     } else {
         consumer
@@ -94,8 +98,8 @@ fn add_fences(plan: Plan, consumer: Option<Consumer>) -> Result<Transformed<Plan
         if hides_input { fenced(input.data) } else { Ok(input) }
     })?;
     match rebuilt.data.downcast_ref::<SortMergeJoinExec>() {
-        // It loses the order that it claims (datafusion#24573). A projection that moves into it also gives its filter
-        // the wrong columns (datafusion#24593).
+        // This join loses the order that it claims (datafusion#24573). A projection that is pushed into the join also
+        // gives the join's filter the wrong columns (datafusion#24593).
         Some(join) => fenced(joins::with_sound_filter(join)?),
         None if consumer.is_some_and(|consumer| misleads(&rebuilt.data, consumer)) => fenced(rebuilt.data),
         None => Ok(rebuilt),
@@ -105,29 +109,32 @@ fn add_fences(plan: Plan, consumer: Option<Consumer>) -> Result<Transformed<Plan
 /// True if a node goes wrong once it knows the order of its input.
 fn misuses_order(plan: &Plan) -> bool {
     if let Some(aggregate) = grouping_sets(plan) {
-        // It would finish groups early (datafusion#24422).
+        // An aggregate with grouping sets would finish groups too early (datafusion#24422).
         return *aggregate.input_order_mode() != InputOrderMode::Linear || may_be_ordered(aggregate.input());
     }
     if plan.is::<SortExec>() && plan.fetch().is_some() {
-        // If one window has sorted the rows already, the limit moves below the next, such as `sum(n) OVER ()`.
+        // If one window has already sorted the rows, the limit would move below the next window, such as
+        // `sum(n) OVER ()`.
         return plan.has_node(|node| Ok(!windows(node).is_empty())).unwrap_or(true);
     }
-    // To save a sort, a window runs backwards. `array_agg` then collects its values backwards too.
+    // To save a sort, DataFusion may run a window backwards. `array_agg` then collects its values backwards too.
     let mut ordered = windows(plan).iter().filter(|window| !window.order_by().is_empty()).filter_map(aggregate_in);
     ordered.any(|function| matches!(function.fun().reverse_udf(), ReversedUDAF::Reversed(_)))
 }
 
-/// A filter, or the bound of a sort, would move below `random() AS r` and draw numbers of its own.
+/// True for a filter or a sort directly above `random() AS r`. The filter, or the sort's dynamic filter, would move
+/// below the projection and draw its own numbers.
 fn tests_random_column(plan: &Plan) -> bool {
     let draws = |projection: &ProjectionExec| projection.expr().iter().any(|column| is_volatile(&column.expr));
     (plan.is::<FilterExec>() || plan.is::<SortExec>())
         && plan.children()[0].downcast_ref::<ProjectionExec>().is_some_and(draws)
 }
 
-/// True if what a node says about its output may be false.
+/// True if what a node claims about its output may be false in a way that affects `consumer`.
 fn misleads(plan: &Plan, consumer: Consumer) -> bool {
     if let Some(kind) = join_type(plan) {
-        // A constant is no longer one after nulls are added. Nor does one side's order break the ties of the other's.
+        // A constant column is no longer constant once nulls are added. Nor does one side's order break the ties of the
+        // other side's.
         let adds_nulls = matches!(kind, JoinType::Left | JoinType::Right | JoinType::Full);
         return adds_nulls || plan.children().into_iter().all(may_be_ordered);
     }
@@ -136,18 +143,20 @@ fn misleads(plan: &Plan, consumer: Consumer) -> bool {
         return true;
     }
     if plan.is::<UnionExec>() {
-        // A key that is constant within each input is left out of the bound that they share (datafusion#26455).
+        // A key that is constant within each input is left out of the dynamic filter that the inputs share
+        // (datafusion#26455).
         let constants = plan.equivalence_properties().constants();
         let varies = constants.iter().any(|it| it.across_partitions == AcrossPartitions::Heterogeneous);
         return varies && consumer == Consumer::Sorting;
     }
     if plan.is::<SortExec>() {
-        // Too many expressions are taken to keep the order of their operands (datafusion#24206, datafusion#25409).
-        // A subquery's sort without a limit is of no use here, and DataFusion removes it from below a fence.
+        // DataFusion assumes that too many expressions keep the order of their operands (datafusion#24206,
+        // datafusion#25409). A subquery's sort without a limit is of no use here, and DataFusion removes such a sort
+        // from below a fence.
         return plan.fetch().is_none() || consumer == Consumer::Sorting;
     }
     if plan.is::<UnnestExec>() {
-        // It confuses the columns of two tables if they have the same name.
+        // An unnest confuses the columns of two tables that have the same name.
         return repeats_a_name(plan);
     }
     // Grouping sets add nulls too.
@@ -160,14 +169,16 @@ fn repeats_a_name(plan: &Plan) -> bool {
     names.len() < schema.fields().len()
 }
 
-/// A running `min`, `max` or `count` is taken to be sorted, even if it begins with nulls or its frame slides.
+/// True for a running `min`, `max` or `count`. DataFusion assumes that the result is sorted, even if it begins with
+/// nulls or the frame slides.
 fn claims_to_rise_or_fall(window: &Arc<dyn WindowExpr>) -> bool {
     let frame = window.get_window_frame();
     let is_whole = frame.start_bound.is_unbounded() && frame.end_bound.is_unbounded();
     !is_whole && aggregate_in(window).is_some_and(|it| it.set_monotonicity() != SetMonotonicity::NotMonotonic)
 }
 
-/// The sorts that windows need are not in the plan yet.
+/// True if a plan has an order or will get one. Windows count, because the sorts that they need are not in the plan
+/// yet.
 fn may_be_ordered(plan: &Plan) -> bool {
     plan.has_node(|node| Ok(node.output_ordering().is_some() || !windows(node).is_empty())).unwrap_or(true)
 }

@@ -1,7 +1,7 @@
-//! Keeps filters from moving to another column of the same name, such as from `a.pid` to `b.pid`.
+//! Keeps filters from moving to a *namesake*: another column of the same name, such as `b.pid` for `a.pid`.
 //!
-//! DataFusion finds a filter's columns in a node's input by their names (datafusion#25259). The bound of a sort, or the
-//! keys of a join, would then drop rows of the wrong table.
+//! When DataFusion pushes a filter down, it finds the filter's columns in a node's input by name (datafusion#25259).
+//! The dynamic filter of a sort or a join would then drop rows of the wrong table.
 use super::fence::Fence;
 use super::{Plan, repeats_a_name};
 use crate::walk::Walk;
@@ -16,7 +16,7 @@ use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::joins::HashJoinExec;
 use std::sync::Arc;
 
-/// Runs a rule that moves filters, with a fence above each node that would mislead it.
+/// Runs a rule that pushes filters down, with a temporary fence above each node that has namesakes.
 #[derive(Debug)]
 pub(crate) struct StopAtNamesakes(pub(crate) Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 
@@ -44,7 +44,7 @@ fn has_namesakes(node: &Plan) -> bool {
         return true;
     }
     if let Some(aggregate) = node.downcast_ref::<AggregateExec>() {
-        // A cast is named like its column.
+        // A grouping key that is a cast has the same name as the column that is cast.
         return aggregate.group_expr().expr().iter().any(|(key, name)| names_another(name, key, aggregate.input()));
     }
     let Some(join) = node.downcast_ref::<HashJoinExec>() else { return false };
@@ -56,7 +56,7 @@ fn has_namesakes(node: &Plan) -> bool {
     })
 }
 
-/// True if the input has a column of this name, and the key is something else.
+/// True if `input` has a column called `name`, but `key` is something other than that column.
 fn names_another(name: &str, key: &Arc<dyn PhysicalExpr>, input: &Plan) -> bool {
     column_name(key) != Some(name) && input.schema().column_with_name(name).is_some()
 }

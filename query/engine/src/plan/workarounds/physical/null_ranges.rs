@@ -1,6 +1,7 @@
-//! Keeps the rows whose key is null in one batch, for a window whose `RANGE` ends before the current row.
+//! Keeps the rows with a null sort key in one batch, for a window whose `RANGE` ends before the current row.
 //!
-//! The frame of a null has all nulls, but would end with its batch (datafusion#25860).
+//! The frame of a row with a null key consists of all such rows. DataFusion would end that frame at the end of the
+//! current batch (datafusion#25860).
 use super::Plan;
 use crate::memory::pool::WINDOW;
 use crate::output::batch_bytes;
@@ -23,7 +24,7 @@ use std::sync::Arc;
 
 type Keys = Vec<Arc<dyn PhysicalExpr>>;
 
-/// Inserts a node below each such window of an optimised plan.
+/// Inserts a node that gathers the nulls below each such window of an optimised plan.
 ///
 /// # Errors
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
@@ -60,7 +61,8 @@ struct Gatherer {
 }
 
 impl Gatherer {
-    /// Joins batches up to the first that does not end with a null. The rows are sorted, so no frame of a null is cut.
+    /// Concatenates batches up to the first whose last key is not null. The rows are sorted, so no run of nulls is
+    /// split.
     async fn advance(mut self) -> Result<Option<(RecordBatch, Gatherer)>> {
         let mut batches = Vec::new();
         while let Some(batch) = self.input.try_next().await? {

@@ -1,7 +1,9 @@
-//! Subqueries that compare a computed value with the outer query, as in `where s.fields['user'] = outer.name`.
+//! Corrects the subqueries that compare a computed value with the outer query, as in
+//! `where s.fields['user'] = outer.name`.
 //!
-//! DataFusion makes a join of an aggregating subquery only if that value is a column. In other subqueries, it loses track
-//! of the join's result when it moves the `fields['user']` down. So the value becomes a column first.
+//! DataFusion turns an aggregating subquery into a join only if the compared value is a column. In other subqueries,
+//! DataFusion loses track of the join's result when it pushes `fields['user']` down. So the value is first computed as
+//! a column.
 use crate::plan::operands::is_comparison;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
@@ -9,7 +11,7 @@ use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{BinaryExpr, Expr, Filter, LogicalPlan, Projection, ident};
 use std::sync::Arc;
 
-/// Rewrites a filter that refers to an outer query. Its columns stay as they are.
+/// Computes the compared values of a correlated filter in a projection below it. The output columns stay the same.
 pub(in crate::plan::workarounds) fn compute_keys(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Filter(filter) = &node else { return Ok(Transformed::no(node)) };
     if !filter.predicate.contains_outer() {
@@ -29,14 +31,15 @@ pub(in crate::plan::workarounds) fn compute_keys(node: LogicalPlan) -> Result<Tr
         return Ok(Transformed::no(node));
     }
     let columns: Vec<Expr> = filter.input.schema().iter().map(Expr::from).collect();
-    // The other conditions come first, since they may guard a cast.
+    // Apply the uncorrelated conditions first, since they may guard a cast in a key.
     let rows = filtered(Arc::clone(&filter.input), local)?;
     let with_keys = Projection::try_new([columns.clone(), keys].concat(), rows)?;
     let matching = filtered(Arc::new(LogicalPlan::Projection(with_keys)), correlated)?;
     Ok(Transformed::yes(LogicalPlan::Projection(Projection::try_new(columns, matching)?)))
 }
 
-/// The side of a comparison that is computed from the subquery's rows, if the other has only the outer query's.
+/// Returns the side of a comparison that is computed from the subquery's rows, if the other side uses only the outer
+/// query's.
 fn computed_side(condition: &mut Expr) -> Option<&mut Expr> {
     let Expr::BinaryExpr(BinaryExpr { left, op, right }) = condition else { return None };
     let (inner, outer) = if left.contains_outer() { (right, left) } else { (left, right) };

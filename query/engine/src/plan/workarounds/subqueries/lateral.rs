@@ -1,4 +1,5 @@
-//! The `LATERAL` subqueries that DataFusion turns into the wrong joins. Unlike in `EXISTS`, each of their rows counts.
+//! Corrects or refuses the `LATERAL` subqueries that DataFusion turns into the wrong joins. More cases go wrong than
+//! with `EXISTS`, because every row of a lateral subquery appears in the result.
 use super::scalar::{always_has_a_row, is_other_correlation};
 use super::{has_total, is_correlated, is_ungrouped, reads_only_keys, refuse_over_correlation};
 use crate::plan::workarounds::{any_node, refused};
@@ -9,7 +10,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{Distinct, Expr, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Subquery};
 use std::sync::Arc;
 
-/// Corrects a join as it was written.
+/// Corrects a join with a lateral subquery, before type coercion.
 pub(in crate::plan::workarounds) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Join(join) = &node else { return Ok(Transformed::no(node)) };
     let (right, table) = match join.right.as_ref() {
@@ -17,7 +18,7 @@ pub(in crate::plan::workarounds) fn correct(node: LogicalPlan) -> Result<Transfo
         other => (other, None),
     };
     let LogicalPlan::Subquery(lateral) = right else { return Ok(Transformed::no(node)) };
-    // These keys would be ignored.
+    // DataFusion would ignore these keys.
     if !join.on.is_empty() {
         return Err(refused("LATERAL with USING or NATURAL", "join with ON").into());
     }
@@ -60,13 +61,13 @@ fn having_as_condition(join: &Join, lateral: &Subquery, table: Option<&TableRefe
         .map(Some)
 }
 
-/// True if DataFusion would treat the outer rows that fail this condition like those that match nothing.
+/// True if DataFusion would treat the outer rows that fail this `HAVING` like the rows that match nothing.
 fn mistakes_having(join: &Join, condition: &Expr) -> bool {
     join.join_type == JoinType::Inner || condition.contains_outer()
 }
 
 fn check(subquery: &LogicalPlan, join: &Join) -> Result<()> {
-    // The columns that are compared with the outer query become further keys.
+    // DataFusion adds the columns that are compared with the outer query to the grouping keys, which can split groups.
     let splits_groups = |rows: &LogicalPlan, keys: &[Expr]| !reads_only_keys(rows, keys, is_other_correlation);
     let columns = |rows: &LogicalPlan| Vec::from_iter(rows.schema().iter().map(Expr::from));
     refuse_over_correlation(subquery, &|node| match node {

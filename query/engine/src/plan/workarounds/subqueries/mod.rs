@@ -1,4 +1,12 @@
-//! The subqueries that DataFusion turns into the wrong joins.
+//! Corrects or refuses the subqueries that DataFusion turns into the wrong joins.
+//!
+//! DataFusion runs a subquery as a join, and applies the conditions that refer to the outer query last. That loses the
+//! difference between null and false, and changes what a limit, a window or an aggregate within the subquery sees. For
+//! example, `x NOT IN (values)` must be null if a value is null, so it is rewritten as:
+//!
+//! ```text
+//! NOT (EXISTS (a value = x) OR ((EXISTS (a value IS NULL) OR (x IS NULL AND EXISTS (any value))) AND NULL))
+//! ```
 pub(super) mod correlation;
 pub(super) mod lateral;
 pub(super) mod scalar;
@@ -21,21 +29,22 @@ use datafusion::logical_expr::{
 use scalar::always_has_a_row;
 use std::sync::Arc;
 
-/// The name that a subquery's only column gets.
+/// The alias for a subquery's only column.
 const VALUE: &str = "value of IN";
 
-/// Where a condition stands.
+/// Where a condition appears, which decides whether null must be told from false.
 #[derive(Clone, Copy, PartialEq)]
 enum Place {
     /// In a filter, under nothing but `AND` and `OR`, so that null is as good as false.
     Positive,
     /// Elsewhere in a filter.
     Other,
-    /// In a column or an aggregate.
+    /// In a selected column or an aggregate.
     Value,
 }
 
-/// DataFusion executes `IN` and `EXISTS` only in a filter. This makes another node count the matching rows instead.
+/// Rewrites `IN` and `EXISTS` in a projection or an aggregate as counts of the matching rows. DataFusion can execute
+/// these tests only in a filter.
 pub(super) fn tests_as_counts(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     if !any_expression(&node, is_test) {
         return Ok(Transformed::no(node));
@@ -83,7 +92,8 @@ pub(super) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     node.rewrite_expressions(|predicate| visit(predicate, Place::Positive, &schema))
 }
 
-/// Corrects the subqueries of `ON` in a filter: after an inner join, or on the side that an outer join pads with nulls.
+/// Moves the subquery tests of `ON` into a filter, and corrects them there. The filter goes above an inner join, or on
+/// the side that an outer join pads with nulls.
 fn correct_join(node: &LogicalPlan) -> Result<Option<LogicalPlan>> {
     let LogicalPlan::Join(join) = node else { return Ok(None) };
     let Some(on) = &join.filter else { return Ok(None) };
@@ -114,7 +124,7 @@ fn may_need_correction(condition: &Expr) -> bool {
     }
 }
 
-/// True if a condition and its subqueries read no other side of a join than this.
+/// True if a condition and its subqueries read only columns of `side`.
 fn reads_only(condition: &Expr, side: &DFSchema) -> bool {
     let reads_others = |part: &Expr| {
         let subquery = match part {
@@ -158,13 +168,14 @@ fn visit(expr: Expr, place: Place, schema: &DFSchema) -> Result<Transformed<Expr
     expr.rewrite_children(|child| visit(child, below, schema))
 }
 
-/// A lateral subquery within the plan refers only to its neighbours, so it is not searched.
+/// True if a plan refers to an outer query. A lateral subquery within the plan refers only to its neighbours, so it is
+/// not searched.
 pub(crate) fn is_correlated(plan: &LogicalPlan) -> bool {
     !matches!(plan, LogicalPlan::Subquery(_))
         && (plan.contains_outer_reference() || plan.inputs().into_iter().any(is_correlated))
 }
 
-/// Removes the sorts that no limit needs, since they keep DataFusion from making a join of a correlated subquery.
+/// Removes the sorts that no limit needs, since a sort keeps DataFusion from turning a correlated subquery into a join.
 fn without_idle_sorts(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     match plan {
         _ if matches!(plan, LogicalPlan::Limit(_)) || !is_correlated(&plan) => Ok(Transformed::no(plan)),
@@ -173,8 +184,9 @@ fn without_idle_sorts(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     }
 }
 
-/// For an outer row that matches nothing, DataFusion works out the result of an aggregate such as `count(*)` by itself.
-/// It does not look through `DISTINCT`, and makes null of any column that, once simplified, reads no aggregate.
+/// Preserves the result of an ungrouped aggregate, such as `count(*)`, for an outer row that matches nothing.
+/// DataFusion works that result out by itself, but does not look through `DISTINCT`, and gives null for any column that
+/// reads no aggregate once simplified.
 fn keep_total(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     match &node {
         LogicalPlan::Distinct(Distinct::All(input)) if always_has_a_row(input) => {
@@ -201,7 +213,7 @@ fn may_become_constant(column: &Expr) -> bool {
     }
 }
 
-/// True if a plan reads the rows of a recursive step whose recursion is not part of the plan.
+/// True if a plan reads the working table of a recursive step that is not itself part of the plan.
 pub(crate) fn lacks_its_recursion(plan: &LogicalPlan) -> bool {
     any_node(plan, |node| {
         let LogicalPlan::TableScan(scan) = node else { return false };
@@ -211,8 +223,8 @@ pub(crate) fn lacks_its_recursion(plan: &LogicalPlan) -> bool {
     })
 }
 
-/// DataFusion applies a condition that refers to the outer query last. This refuses the subqueries in which that
-/// changes the result (datafusion#25764, datafusion#25838, datafusion#26544).
+/// Refuses the subqueries whose result changes when DataFusion applies the correlated conditions last
+/// (datafusion#25764, datafusion#25838, datafusion#26544).
 fn check_above_correlation(subquery: &LogicalPlan) -> Result<()> {
     refuse_over_correlation(subquery, &|node| match node {
         LogicalPlan::Window(it) if !has_whole_partitions(it) => Some("a window"),
@@ -230,7 +242,7 @@ fn check_above_correlation(subquery: &LogicalPlan) -> Result<()> {
     })
 }
 
-/// True if the outer query only chooses among the partitions of a window.
+/// True if the correlated conditions keep or drop only whole partitions of a window.
 fn has_whole_partitions(window: &Window) -> bool {
     window.window_expr.iter().all(|function| {
         matches!(function.clone().unalias_nested().data, Expr::WindowFunction(call)
@@ -238,7 +250,8 @@ fn has_whole_partitions(window: &Window) -> bool {
     })
 }
 
-/// True if the chosen conditions of a correlated plan read no other columns than these of its result.
+/// True if the conditions in a correlated plan for which `is_chosen` holds read only `keys`, which are columns of the
+/// plan's output.
 fn reads_only_keys(plan: &LogicalPlan, keys: &[Expr], is_chosen: fn(&Expr) -> bool) -> bool {
     let among = |sources: Vec<Expr>| -> Vec<Expr> {
         let columns = plan.schema().iter().map(Expr::from).zip(sources);
@@ -262,12 +275,13 @@ fn is_ungrouped(node: &LogicalPlan) -> bool {
     matches!(node, LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty())
 }
 
-/// True if a plan has an aggregate that gives one row for each outer row, even if nothing matches it.
+/// True if a plan has a correlated aggregate without `GROUP BY`, which gives a row even for an outer row that matches
+/// nothing.
 fn has_total(plan: &LogicalPlan) -> bool {
     plan.has_node(|node| Ok(is_ungrouped(node) && is_correlated(node))).unwrap_or(true)
 }
 
-/// Names what DataFusion would get wrong in a node that depends on the outer query.
+/// A test that names the construct that DataFusion would get wrong in a correlated node, if there is one.
 type Obstacle<'f> = &'f dyn Fn(&LogicalPlan) -> Option<&'static str>;
 
 fn first_obstacle(plan: &LogicalPlan, in_node: Obstacle) -> Option<&'static str> {
@@ -281,7 +295,7 @@ fn refuse_over_correlation(subquery: &LogicalPlan, in_node: Obstacle) -> Result<
     Err(refused(&what, "compute it for all keys in a WITH step, and join that").into())
 }
 
-/// Refuses the correlated subqueries of which DataFusion drops a part.
+/// Refuses the correlated `EXISTS` and `IN` subqueries of which DataFusion would drop a part.
 fn check(subquery: &LogicalPlan) -> Result<()> {
     let is_limit = |node: &LogicalPlan| matches!(node, LogicalPlan::Limit(_));
     let has_limit = |plan: &LogicalPlan| plan.has_node(|node| Ok(is_limit(node))).unwrap_or(true);
@@ -299,22 +313,26 @@ fn check(subquery: &LogicalPlan) -> Result<()> {
     Err(refused(&what, "compare a scalar subquery instead, as in (SELECT count(*) …) > 1").into())
 }
 
-/// DataFusion's joins do not tell null from false. Its one exception, for a plain `NOT IN`, overlooks the nulls that an
-/// expression such as `fields['key']` makes of a column without any. It also fails for a correlated subquery, and cannot
-/// spill, so no `NOT IN` is left to it.
+/// True if an `IN` must be rewritten with `EXISTS`, because DataFusion's joins do not tell null from false.
+///
+/// DataFusion has one null-aware join, for a plain `NOT IN`. That join overlooks the nulls that an expression such as
+/// `fields['key']` makes from a column without nulls. It also fails for a correlated subquery and cannot spill, so
+/// every `NOT IN` is rewritten.
 fn needs_exists(test: &InSubquery, place: Place, schema: &DFSchema) -> bool {
     let [field] = &test.subquery.subquery.schema().fields()[..] else { return false };
     let may_be_null = field.is_nullable() || test.expr.nullable(schema).unwrap_or(true);
     test.negated || (place == Place::Other && may_be_null)
 }
 
-/// Under its own name, the column would be confused with the same column of the outer query.
+/// Gives a subquery's column an alias. Under its own name, the column would be confused with the same column of the
+/// outer query.
 fn renamed(subquery: &Subquery) -> Result<LogicalPlanBuilder> {
     let value = subquery.subquery.schema().iter().take(1).map(|column| Expr::from(column).alias(VALUE));
     LogicalPlanBuilder::from(Arc::clone(&subquery.subquery)).project(value)
 }
 
-/// `x IN (values)` is true if one equals `x`, and otherwise null if a comparison is.
+/// Rewrites `x IN (values)` with `EXISTS`. The result is true if a value equals `x`, otherwise null if any comparison
+/// is null, and otherwise false.
 fn by_exists(test: InSubquery, place: Place, schema: &DFSchema) -> Result<Expr> {
     let InSubquery { expr, subquery, negated } = test;
     let values = renamed(&subquery)?;
@@ -340,7 +358,7 @@ fn by_exists(test: InSubquery, place: Place, schema: &DFSchema) -> Result<Expr> 
         other => Ok(Transformed::no(other)),
     })?;
     let mut unknown = Vec::new();
-    // A value is rewritten before the types are coerced, when the schemas do not yet tell all that can be null.
+    // In a value, the rewrite runs before type coercion, when the schemas do not yet show everything that can be null.
     if place == Place::Value || values.schema().field(0).is_nullable() {
         unknown.push(exists(ident(VALUE).is_null())?);
     }

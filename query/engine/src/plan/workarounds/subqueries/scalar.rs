@@ -1,4 +1,4 @@
-//! Subqueries that give one value: the first row for each outer row, and null if there is none.
+//! Corrects scalar subqueries, which give one value for each outer row, or null if the subquery has no row.
 use super::reads_only_keys;
 use crate::plan::workarounds::{any_expression, map_expressions, refused};
 use crate::walk::Walk;
@@ -11,7 +11,7 @@ use datafusion::logical_expr::{
 };
 use std::sync::Arc;
 
-/// Corrects a subquery as it was written, and returns whether that has changed anything.
+/// Corrects a scalar subquery before type coercion, and returns true if anything changed.
 pub(in crate::plan::workarounds) fn correct(subquery: &mut Subquery) -> Result<bool> {
     let plan = &subquery.subquery;
     let [field] = &plan.schema().fields()[..] else { return Ok(false) };
@@ -24,7 +24,7 @@ pub(in crate::plan::workarounds) fn correct(subquery: &mut Subquery) -> Result<b
             let what = "LIMIT in a subquery that refers to the outer query other than with =";
             return Err(refused(what, "use a join or a window such as lag(x)").into());
         }
-        // DataFusion can make a join of an aggregate, but not of a limit.
+        // DataFusion can turn an aggregate into a join, but not a limit, so `LIMIT 1` becomes `first_value`.
         let first =
             LogicalPlanBuilder::from(Arc::clone(rows)).aggregate(Vec::<Expr>::new(), [first_value(value, order)])?;
         let value = Expr::from(first.schema().qualified_field(0));
@@ -32,18 +32,19 @@ pub(in crate::plan::workarounds) fn correct(subquery: &mut Subquery) -> Result<b
     } else if field.is_nullable() || always_has_a_row(plan) {
         return Ok(false);
     } else if is_correlated {
-        // DataFusion forgets that it can be null (datafusion#24516). It knows that of any `try_cast`.
+        // DataFusion forgets that the value can be null (datafusion#24516), but knows that any `try_cast` can be.
         let nullable = try_cast(value, field.data_type().clone()).alias(name);
         LogicalPlanBuilder::from(Arc::clone(plan)).project([nullable])?
     } else {
-        // This one becomes no outer join by itself, and the `try_cast` of a constant would be simplified away.
+        // An uncorrelated subquery needs an explicit outer join to be nullable, because the `try_cast` of a constant
+        // would be simplified away.
         LogicalPlanBuilder::empty(true).join_on(LogicalPlan::clone(plan), JoinType::Left, [lit(true)])?
     };
     subquery.subquery = Arc::new(corrected.build()?);
     Ok(true)
 }
 
-/// Computes the correlated subqueries of an aggregate as columns of its input, where DataFusion can make joins of them.
+/// Computes an aggregate's correlated subqueries as columns of its input, where DataFusion can turn them into joins.
 pub(in crate::plan::workarounds) fn before_aggregate(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     if !matches!(node, LogicalPlan::Aggregate(_)) || !any_expression(&node, is_correlated) {
         return Ok(Transformed::no(node));
@@ -74,8 +75,9 @@ pub(in crate::plan::workarounds) fn is_correlated(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarSubquery(subquery) if !subquery.outer_ref_columns.is_empty())
 }
 
-/// Makes `CASE WHEN (SELECT count(*) …) < 3 THEN (SELECT max(x) …) END` of a correlated subquery with `HAVING` but no
-/// `GROUP BY`. DataFusion confuses the outer rows that fail this condition with those that match nothing.
+/// Rewrites a correlated subquery with `HAVING` but no `GROUP BY` in the form
+/// `CASE WHEN (SELECT count(*) …) < 3 THEN (SELECT max(x) …) END`. DataFusion would confuse the outer rows that fail
+/// the `HAVING` with the rows that match nothing.
 pub(in crate::plan::workarounds) fn without_having(subquery: &Subquery) -> Result<Option<Expr>> {
     let plan = match subquery.subquery.as_ref() {
         LogicalPlan::Distinct(Distinct::All(input)) => input.as_ref(),
@@ -102,14 +104,14 @@ pub(in crate::plan::workarounds) fn without_having(subquery: &Subquery) -> Resul
     when(from_outside(&having.predicate)?.data, from_outside(value)?.data).end().map(Some)
 }
 
-/// The rows and the order of a query that ends with `LIMIT 1`.
+/// Returns the input rows and the sort order of a query that ends with `LIMIT 1`.
 fn first_row(plan: &LogicalPlan) -> Option<(&Arc<LogicalPlan>, Vec<SortExpr>)> {
     let LogicalPlan::Limit(limit) = plan else { return None };
     let (Ok(SkipType::Literal(0)), Ok(FetchType::Literal(Some(1)))) = (limit.get_skip_type(), limit.get_fetch_type())
     else {
         return None;
     };
-    // A projection drops the columns that were needed only for sorting.
+    // Look through the projection that drops the columns that were needed only for sorting.
     let sorted = match limit.input.as_ref() {
         LogicalPlan::Projection(kept) if matches!(kept.expr[..], [Expr::Column(_)]) => kept.input.as_ref(),
         other => other,

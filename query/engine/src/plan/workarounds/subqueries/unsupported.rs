@@ -1,16 +1,18 @@
-//! The errors for subqueries that DataFusion cannot turn into joins.
+//! Explains the subqueries that DataFusion cannot turn into joins. Each error says what to write instead, in place of
+//! DataFusion's internal message.
 use super::is_correlated;
 use crate::error::message::root_of;
 use crate::plan::workarounds::{any_expression, any_node, refused};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
-/// Refuses an optimised plan that still has a correlated subquery. Nothing could execute it.
+/// Refuses an optimised plan that still has a correlated subquery, which no physical operator can execute.
 pub(crate) fn check_optimized(plan: &LogicalPlan, written: &LogicalPlan) -> Result<()> {
     if has_correlation(plan) { Err(refusal(written)) } else { Ok(()) }
 }
 
-/// Replaces an error of planning that a subquery has caused, such as a lost column, which is not the user's mistake.
+/// Replaces a planning error that an unsupported subquery has caused, such as a lost column, since the original message
+/// would blame the user's names.
 pub(crate) fn blame_subquery(error: DataFusionError, written: &LogicalPlan) -> DataFusionError {
     match root_of(&error) {
         DataFusionError::SchemaError(..) if has_correlation(written) => refusal(written),
@@ -30,7 +32,7 @@ fn has_set_comparison_as_value(plan: &LogicalPlan) -> bool {
     })
 }
 
-/// Names the likeliest cause in the plan as it was written.
+/// Returns an error that names the likeliest cause in the unoptimised plan.
 fn refusal(written: &LogicalPlan) -> DataFusionError {
     if has_set_comparison_as_value(written) {
         let instead = "write IN, or compare with the subquery's min or max";
