@@ -1,6 +1,8 @@
-//! `attribute_values(events, 'exception.type')`: the values for a key in a span's events, links or map of attributes,
-//! as a list of strings. Otherwise SQL can reach maps inside lists only by unnesting them, and a repeated key only by
-//! the name that it is stored under (`key#2`). `event_names` and `exception_text` reach into the same columns.
+//! Functions that reach into a span's events, links and attributes: `attribute_values`, `event_names` and
+//! `exception_text`.
+//!
+//! `attribute_values(events, 'exception.type')` returns all values of a key as a list of strings. Plain SQL can reach
+//! maps inside lists only by unnesting, and a repeated key only by its stored name (`key#2`).
 use super::simple;
 use arrow::array::{
     Array, ArrayRef, AsArray, ListArray, ListBuilder, MapArray, StringArray, StringBuilder, new_empty_array,
@@ -34,7 +36,7 @@ fn check_values(call: &ReturnFieldArgs) -> Result<()> {
     }
 }
 
-/// The type of a field of the structs in a list.
+/// Returns the type of the field `name` in a list of structs.
 fn part<'t>(list: &'t DataType, name: &str) -> Option<&'t DataType> {
     let DataType::List(item) = list else { return None };
     let DataType::Struct(parts) = item.data_type() else { return None };
@@ -78,12 +80,12 @@ fn exceptions(arguments: &[ArrayRef]) -> Result<ArrayRef> {
     plan_err!("exception_text(fields) or (events): a map of strings or a list of events is required")
 }
 
-/// Empty arguments, on which a function can try their types.
+/// Returns empty arrays of the arguments' types. Calling a function on these checks the types at planning time.
 fn without_rows(call: &ReturnFieldArgs) -> Vec<ArrayRef> {
     call.arg_fields.iter().map(|field| new_empty_array(field.data_type())).collect()
 }
 
-/// The key's values for each row, in item order.
+/// Collects the values of `key` for each row, in the order of the row's items.
 fn found(rows: &dyn Array, key: &str) -> Result<ListArray> {
     let list = rows.as_list_opt::<i32>();
     let maps = match list {
@@ -117,7 +119,7 @@ fn found(rows: &dyn Array, key: &str) -> Result<ListArray> {
     Ok(builder.finish())
 }
 
-/// True for the key and for its repetitions: `key#2`, `key#3` and so on.
+/// Returns true if `stored` is `key` or a repetition of it: `key#2`, `key#3` and so on.
 fn is_key(stored: &str, key: &str) -> bool {
     let is_repetition = |suffix: &str| suffix.strip_prefix('#').is_some_and(|number| number.parse::<u32>().is_ok());
     stored.strip_prefix(key).is_some_and(|suffix| suffix.is_empty() || is_repetition(suffix))

@@ -1,4 +1,5 @@
-//! The values that follow from a row, and are not stored: patterns, exceptions, services, and how requests ended.
+//! SQL functions for values that are derived from a row rather than stored: patterns, exceptions, services, and whether
+//! a request failed.
 use super::simple;
 use crate::{conventions, exception, service};
 use arrow::datatypes::DataType::{Boolean, Utf8};
@@ -8,7 +9,7 @@ use metlog_catalog::search::pattern::patterns;
 use metlog_model::table::{list_type, map_type};
 use std::sync::Arc;
 
-/// A message with its numbers, IDs and addresses masked, by which similar messages are grouped.
+/// `log_pattern(text)`: masks a message's numbers, IDs and addresses, so that similar messages can be grouped.
 pub(super) fn pattern() -> ScalarUDF {
     simple::function("log_pattern", vec![Utf8], Utf8, |arguments| {
         Ok(Arc::new(patterns(as_string_array(&arguments[0])?)))
@@ -21,7 +22,8 @@ pub(super) fn exception() -> ScalarUDF {
     })
 }
 
-/// Takes the field rather than the map, so that a scan can get it from the search index.
+/// `service_of` takes the value of one field rather than the whole map, so that a scan can get the value from the
+/// search index.
 pub(super) fn service() -> ScalarUDF {
     simple::function("service_of", vec![Utf8, Utf8], Utf8, |arguments| {
         Ok(Arc::new(service::of_messages(as_string_array(&arguments[0])?, as_string_array(&arguments[1])?.iter())))

@@ -3,7 +3,7 @@ use datafusion::logical_expr::{DocSection, Documentation};
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-/// Name, syntax, and what it returns.
+/// Each function's name, syntax, and a description of its result.
 const OWN: [(&str, &str, &str); 64] = [
     ("arg_max", "arg_max(x, y)", "The x of the row with the largest y."),
     ("arg_min", "arg_min(x, y)", "The x of the row with the smallest y."),
@@ -113,7 +113,7 @@ static DOCUMENTS: LazyLock<HashMap<&str, Documentation>> = LazyLock::new(|| {
     documents.into_iter().collect()
 });
 
-/// The documentation for one of our functions.
+/// Returns the documentation of one of metlog's own functions, or `None` for any other name.
 pub(super) fn of(name: &str) -> Option<&'static Documentation> {
     DOCUMENTS.get(name)
 }

@@ -1,5 +1,8 @@
-//! Functions of durations: `duration_bucket(nanos)`, for histograms that stored tallies can answer, and
-//! `unit_ms(unit)`, the length of a unit that a timer's tag can name.
+//! SQL functions for durations.
+//!
+//! - `duration_bucket(nanos)` rounds a duration down to the buckets of the search index's tallies, so that the index
+//!   can answer a latency histogram.
+//! - `unit_ms(unit)` returns the length in milliseconds of the unit that a timer's tag names.
 use super::simple;
 use arrow::array::{Float64Array, Int64Array};
 use arrow::datatypes::DataType;
@@ -24,7 +27,8 @@ pub(super) fn unit() -> ScalarUDF {
     })
 }
 
-/// statsd's timers have no unit, and are in ms. `None` for a unit that measures no time, such as a size.
+/// Returns a unit's length in ms, or `None` if the unit measures no time (bytes, say). A missing unit means ms, as it
+/// does for statsd's timers.
 fn milliseconds(unit: Option<&str>) -> Option<f64> {
     match unit.unwrap_or_default() {
         "s" | "seconds" => Some(1e3),

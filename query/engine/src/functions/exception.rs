@@ -1,4 +1,7 @@
-//! The functions behind the Exceptions page: an exception's group and text, and the same for a span's exception.
+//! The SQL functions behind the Exceptions page.
+//!
+//! `exception_group` and `exception_message` describe the exception in a message. `exception_fields` turns a span's
+//! first exception into a map of fields, so that the other two also work on spans.
 use super::simple;
 use crate::exception;
 use arrow::datatypes::DataType::{self, Utf8};

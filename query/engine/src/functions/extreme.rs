@@ -1,5 +1,7 @@
-//! `arg_max(x, y)` and `arg_min(x, y)`: the `x` of the row with the largest or smallest `y`. Only one row is kept,
-//! however many there are; ties are broken arbitrarily. Rows without a `y` are ignored; null if no row has one.
+//! `arg_max(x, y)` and `arg_min(x, y)`: the `x` of the row with the largest or smallest `y`.
+//!
+//! The state holds only the best row so far, and ties are broken arbitrarily. Rows whose `y` is null are ignored, and
+//! the result is null if no other row exists.
 use super::documents;
 use arrow::array::{Array, ArrayRef};
 use arrow::compute::SortOptions;
@@ -32,7 +34,7 @@ struct Extreme {
 
 impl Extreme {
     fn new(name: &'static str, alias: &str, is_largest: bool) -> Extreme {
-        // Any two arguments; SHOW FUNCTIONS shows the first form.
+        // The function takes any two arguments. The exact form is there because `SHOW FUNCTIONS` needs one to list.
         let time = DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into()));
         let forms = vec![TypeSignature::Exact(vec![DataType::Utf8, time]), TypeSignature::Any(2)];
         Extreme {

@@ -10,7 +10,7 @@ use datafusion::logical_expr::{
 };
 use std::sync::Arc;
 
-/// `to_char` that takes strftime formats and refuses others.
+/// Wraps DataFusion's `to_char` so that it accepts only valid strftime formats.
 pub(super) fn guarded(function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
     Arc::new(ScalarUDF::new_from_impl(ToChar { inner: function }))
 }
@@ -82,7 +82,7 @@ fn check(format: &str) -> Result<()> {
     Ok(())
 }
 
-/// The first specifier that chrono does not know, as written.
+/// Returns the first specifier in `format` that chrono does not know.
 fn wrong_specifier(format: &str) -> Option<&str> {
     let mut rest = format;
     while let Some(at) = rest.find('%') {

@@ -1,5 +1,10 @@
-//! Guards functions that can turn small inputs into large results: a call's output for a batch is estimated from its
-//! arguments, and refused if too large. DataFusion tracks the memory of operators, but not of expressions.
+//! Guards functions that can turn small inputs into large results.
+//!
+//! DataFusion tracks the memory of operators, but not of expressions, so one call could exhaust a worker's memory. A
+//! guard estimates a call's output for a batch from the arguments, and refuses the call if the estimate is too large.
+//! For example, `replace(text, 'a', long)` is assumed to insert `long` at every byte of `text`.
+//!
+//! The same wrapper also corrects a few functions that give wrong results in DataFusion.
 use super::listed::Growth;
 use super::{documents, formats, json, regex, types};
 use crate::error::{Error, ErrorKind};
@@ -23,22 +28,23 @@ use std::sync::Arc;
 /// Maximum bytes that one call may produce per batch.
 const MADE_BYTES_MAX: usize = 256 << 20;
 
-/// A call's maximum output, as a multiple of its total input.
+/// The default estimate of a call's output, as a multiple of the total size of its arguments.
 const FACTOR: usize = 4;
 
-/// The function, wrapped in a guard if it can expand its input.
+/// Wraps a function in the guard that it needs, or returns the function unchanged if it needs none.
 pub(super) fn guarded(function: Arc<ScalarUDF>, growth: Growth) -> Arc<ScalarUDF> {
     match (function.name(), growth) {
         ("arrow_cast" | "arrow_try_cast", _) => types::guarded(function),
         ("to_char", _) => formats::guarded(Arc::new(ScalarUDF::new_from_impl(Guarded::new(function, growth)))),
         ("regexp_like", _) => regex::like(function),
-        // The guard also hides simplifications that hold only for some numbers, such as `log(x, x)` to 1.
+        // `to_timestamp`, `log` and `power` cannot grow, but need the wrapper's corrections. The wrapper hides
+        // simplifications that hold only for some numbers, such as `log(x, x)` to 1.
         (name, Growth::Fixed) if !name.starts_with("to_timestamp") && !matches!(name, "log" | "power") => function,
         _ => Arc::new(ScalarUDF::new_from_impl(Guarded::new(function, growth))),
     }
 }
 
-/// Wraps a function whose output is at most a small multiple of its input, under our own name and signature.
+/// Guards a function whose output is at most a small multiple of its input, and gives it another name and signature.
 pub(super) fn renamed(name: &str, function: Arc<ScalarUDF>, signature: Signature) -> Arc<ScalarUDF> {
     let guarded = Guarded::new(function, Growth::Text);
     Arc::new(ScalarUDF::new_from_impl(Guarded { name: name.to_owned(), signature, ..guarded }))
@@ -97,7 +103,7 @@ impl ScalarUDFImpl for Guarded {
         normalize(self.name(), &mut call.args)?;
         match self.name() {
             "array_has_all" | "array_has_any" => null_for_null_lists(&self.inner, call),
-            // For a column of texts, these promise a time in UTC but return one without a zone.
+            // For a text column, these functions declare a time in UTC, but return a time without a zone.
             name if name.starts_with("to_timestamp") => {
                 let promised = call.return_field.data_type().clone();
                 self.inner.invoke_with_args(call)?.cast_to(&promised, None)
@@ -124,12 +130,13 @@ impl ScalarUDFImpl for Guarded {
     }
 }
 
-/// Gives arguments another layout in memory, if the function would misread theirs.
+/// Rebuilds the arguments whose memory layout `function` would misread. The values stay the same.
 fn normalize(function: &str, arguments: &mut [ColumnarValue]) -> Result<()> {
     match (function, arguments) {
-        // A constant time would get the first row's format in every row (datafusion#25700).
+        // With a constant time, DataFusion would apply the first row's format to every row (datafusion#25700).
         ("to_char", [time, ColumnarValue::Array(formats)]) => *time = time.to_array(formats.len())?.into(),
-        // A list that `CASE` has made null still has its items, and they would reappear (datafusion#25229).
+        // A list that `CASE` has made null still holds its items, which would reappear in the result
+        // (datafusion#25229).
         ("array_append", [ColumnarValue::Array(lists), _]) | ("array_prepend", [_, ColumnarValue::Array(lists)])
             if lists.null_count() > 0 =>
         {
@@ -141,7 +148,8 @@ fn normalize(function: &str, arguments: &mut [ColumnarValue]) -> Result<()> {
     Ok(())
 }
 
-/// Calls a test of two lists. It overlooks the nulls of both if one has no items in the whole batch.
+/// Calls `array_has_all` or `array_has_any`, and makes the result null wherever either list is null. DataFusion
+/// overlooks the nulls of both arguments if one argument has no items in the whole batch.
 fn null_for_null_lists(test: &ScalarUDF, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
     let rows = call.number_rows;
     let mut nulls = None;
@@ -160,7 +168,7 @@ fn null_for_null_lists(test: &ScalarUDF, call: ScalarFunctionArgs) -> Result<Col
     Ok(ColumnarValue::Array(Arc::new(BooleanArray::new(values, nulls))))
 }
 
-/// One argument, across a whole batch.
+/// The size of one argument across a whole batch: the total, and the longest and shortest value, all in bytes.
 struct Given {
     bytes: usize,
     longest: usize,
@@ -200,7 +208,7 @@ impl Given {
     }
 }
 
-/// An upper bound on the bytes that a call produces, or the steps it takes.
+/// Returns an upper bound on the bytes that a call produces, or on the steps that it takes.
 fn made(function: &str, growth: Growth, given: &[Given], rows: usize) -> usize {
     let all = given.iter().fold(0usize, |sum, given| sum.saturating_add(given.bytes)).saturating_mul(FACTOR);
     match (function, given) {
@@ -224,7 +232,7 @@ fn made(function: &str, growth: Growth, given: &[Given], rows: usize) -> usize {
     }
 }
 
-/// Refuses a call that would produce this many bytes, if that is too much.
+/// Fails if a call of `function` that produces `bytes` bytes would exceed the limit for one batch.
 pub(super) fn check(function: &str, bytes: usize) -> Result<()> {
     match bytes <= MADE_BYTES_MAX {
         true => Ok(()),
@@ -237,7 +245,8 @@ pub(super) fn check(function: &str, bytes: usize) -> Result<()> {
     }
 }
 
-/// Operators and literals are planned as functions that bypass the registry, so their inputs are guarded here.
+/// Guards operators and literals such as `a || b` and `[a, b]`. DataFusion plans these as functions without consulting
+/// the registry, so they would bypass the registry's guards.
 #[derive(Debug)]
 pub(super) struct Operators {
     short: Arc<ScalarUDF>,
@@ -268,7 +277,7 @@ impl Operators {
 }
 
 impl ExprPlanner for Operators {
-    /// `a || b`, `a @> b`, and JSON access with `->` and `->>`.
+    /// Plans `a || b`, `a @> b`, the regular expression operators, and JSON access with `->` and `->>`.
     fn plan_binary_op(&self, mut raw: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
         let is_list = |operand: &Expr| operand.get_type(schema).is_ok_and(|kind| list_ndims(&kind) > 0);
         match raw.op {
@@ -309,7 +318,8 @@ impl ExprPlanner for Operators {
     }
 }
 
-/// Returns its argument, provided it is small enough to be concatenated with another of the same size.
+/// The guard around each operand of `||`. Returns the operand unchanged, unless it is too large to be concatenated with
+/// another of the same size.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Short {
     signature: Signature,
@@ -344,7 +354,7 @@ mod tests {
     use super::*;
     use arrow::array::{MapArray, StringArray};
 
-    /// A sort hands on slices of one large batch.
+    /// A sort returns slices of one large batch, so charging a slice for the whole buffer would refuse small calls.
     #[test]
     fn a_slice_of_maps_is_charged_only_for_its_own_rows() {
         let values = StringArray::from(vec!["x".repeat(1_000); 100]);

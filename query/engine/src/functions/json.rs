@@ -1,15 +1,16 @@
-//! JSON in strings: `json_get_str(payload, 'user', 'name')`. A path consists of keys and indices, outermost first. The
-//! result is null if the string is not JSON, or the value is missing or has another type.
+//! Functions that read JSON in strings, such as `json_get_str(payload, 'user', 'name')`. A path consists of keys and
+//! indices, outermost first. The result is null if the string is not JSON, or the value is missing or has another type.
 //!
-//! The functions come from `datafusion-functions-json`, minus its unions, which no result format can write: `json_get`
-//! returns text here.
+//! The functions come from `datafusion-functions-json`. That crate's `json_get` returns a union type, which no result
+//! format can write, so `json_get` returns text here.
 use super::growth;
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::{ScalarUDF, Signature, TypeSignature, Volatility};
 use datafusion_functions_json::udfs;
 use std::sync::Arc;
 
-/// All JSON functions, guarded: a constant string can be combined with many paths.
+/// Returns all JSON functions. Each has a size guard, because one large constant string can be combined with a path in
+/// every row.
 pub(super) fn functions() -> Vec<Arc<ScalarUDF>> {
     let others = [
         udfs::json_get_str_udf(),
@@ -25,12 +26,12 @@ pub(super) fn functions() -> Vec<Arc<ScalarUDF>> {
     others.map(guarded).into_iter().chain([text()]).collect()
 }
 
-/// `json_get` and `->>`: strings as is, everything else as JSON.
+/// The function behind `json_get` and `->>`. A string is returned unquoted, and any other value as JSON.
 pub(super) fn text() -> Arc<ScalarUDF> {
     renamed("json_get", udfs::json_as_text_udf())
 }
 
-/// `->`: returns JSON, so that it can be chained.
+/// The function behind `->`. The result is JSON, so that the operator can be chained.
 pub(super) fn json() -> Arc<ScalarUDF> {
     guarded(udfs::json_get_json_udf())
 }
@@ -40,7 +41,8 @@ fn guarded(function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
     renamed(&name, function)
 }
 
-/// Takes whatever the function takes; the first forms are those that `SHOW FUNCTIONS` shows.
+/// Guards a JSON function under `name`. The signature accepts any arguments, and has the exact forms only for
+/// `SHOW FUNCTIONS` to list.
 fn renamed(name: &str, function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
     let forms = vec![
         TypeSignature::Exact(vec![DataType::Utf8, DataType::Utf8]),

@@ -7,11 +7,11 @@ use Growth::{Fixed, Pairs, Text};
 /// How large a call's output can be relative to its input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Growth {
-    /// Fixed-size values, or an unchanged argument: nothing to guard.
+    /// The function returns fixed-size values or an unchanged argument, so no guard is needed.
     Fixed,
-    /// At most a small multiple of the total input.
+    /// The output is at most a small multiple of the total input.
     Text,
-    /// Up to every pair of items from its arguments.
+    /// The output or the work can grow with every pair of items from the arguments.
     Pairs,
 }
 
@@ -19,11 +19,11 @@ pub(crate) enum Growth {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Allowed(Growth),
-    /// Why, as the end of a sentence: "`repeat` is not available: …".
+    /// The reason, worded to end the sentence "`array_repeat` is not available: …".
     Refused(&'static str),
 }
 
-/// A function by name, including its aliases.
+/// The verdict on one function, which also applies to the function's aliases.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Listed {
     pub(crate) name: &'static str,
@@ -46,7 +46,7 @@ const NO_UNIONS: &str = "no column has a union type";
 const NO_LAMBDAS: &str = "lambda functions are not supported; unnest(list) expands a list into rows";
 const CAST: &str = "use CAST(value AS type) or TRY_CAST(value AS type)";
 
-/// One value for each row.
+/// Scalar functions.
 pub(crate) const SCALAR: &[Listed] = &[
     // core
     no("arrow_field", OF_ARROW),
@@ -231,7 +231,7 @@ pub(crate) const SCALAR: &[Listed] = &[
     yes("string_to_array", Text),
 ];
 
-/// Functions that take a function.
+/// Functions that take a lambda.
 pub(crate) const HIGHER_ORDER: &[Listed] = &[
     no("array_any_match", NO_LAMBDAS),
     no("array_filter", NO_LAMBDAS),
@@ -239,7 +239,7 @@ pub(crate) const HIGHER_ORDER: &[Listed] = &[
     no("array_transform", NO_LAMBDAS),
 ];
 
-/// One value for each group.
+/// Aggregate functions.
 pub(crate) const AGGREGATE: &[Listed] = &[
     yes("any_value", Fixed),
     yes("approx_distinct", Fixed),
@@ -282,7 +282,7 @@ pub(crate) const AGGREGATE: &[Listed] = &[
     yes("var_pop", Fixed),
 ];
 
-/// One value for each row, based on the surrounding rows.
+/// Window functions.
 pub(crate) const WINDOW: &[Listed] = &[
     yes("cume_dist", Fixed),
     yes("dense_rank", Fixed),
@@ -297,10 +297,10 @@ pub(crate) const WINDOW: &[Listed] = &[
     yes("row_number", Fixed),
 ];
 
-/// Rows, generated as they are read.
+/// Table functions. These generate rows only as they are read, so a long series takes no memory.
 pub(crate) const TABLE: &[Listed] = &[yes("generate_series", Fixed), yes("range", Fixed)];
 
-/// Why a DataFusion function is not available.
+/// Returns the reason why a DataFusion function is refused, or `None` if the function is allowed or unknown.
 pub(crate) fn reason(name: &str) -> Option<&'static str> {
     let lists = [SCALAR, HIGHER_ORDER, AGGREGATE, WINDOW, TABLE].into_iter().flatten();
     lists.filter(|listed| listed.name == name).find_map(|listed| match listed.verdict {

@@ -1,5 +1,5 @@
-//! The SQL functions that a query may use: an allow-list of DataFusion's ([`listed`]), each with a bound on one call's
-//! output ([`growth`]), and metlog's own.
+//! The SQL functions that a query may use: metlog's own, and an allow-list of DataFusion's ([`listed`]). A guard bounds
+//! the output of each call that could grow ([`growth`]).
 //!
 //! **Invariant.** Only reviewed functions are available, so a DataFusion upgrade adds nothing unnoticed. A test
 //! compares the list with DataFusion's registry, in both directions.
@@ -34,7 +34,6 @@ use datafusion::logical_expr::{AggregateUDF, ScalarUDF};
 use listed::{AGGREGATE, Growth, HIGHER_ORDER, Listed, SCALAR, TABLE, Verdict, WINDOW};
 use std::sync::Arc;
 
-/// Functions that are not DataFusion's.
 fn own_scalar() -> Vec<Arc<ScalarUDF>> {
     let extract = growth::guarded(Arc::new(regex::extract()), Growth::Text);
     let others = [
@@ -77,7 +76,7 @@ fn own_aggregate() -> Vec<Arc<AggregateUDF>> {
     .to_vec()
 }
 
-/// DataFusion's defaults, with guarded versions of the allowed functions, plus metlog's own.
+/// Replaces the functions in `defaults` with guarded versions of the allowed ones, and adds metlog's own.
 pub(crate) fn allowed(mut defaults: SessionStateBuilder) -> SessionStateBuilder {
     let scalar = defaults.scalar_functions().take().unwrap_or_default().into_iter();
     let scalar = scalar.filter_map(|function| match verdict(SCALAR, function.name())? {
@@ -118,14 +117,14 @@ fn is_allowed(list: &'static [Listed], name: &str) -> bool {
     matches!(verdict(list, name), Some(Verdict::Allowed(_)))
 }
 
-/// The functions that operators and comparisons are planned as. SQL cannot call them by name.
+/// Returns the functions that operators and comparisons are planned as. SQL cannot call these by name.
 pub(crate) fn of_operators() -> Vec<Arc<ScalarUDF>> {
     let mut functions = growth::Operators::new().into_functions();
     functions.extend(operators::number_order::functions());
     functions
 }
 
-/// [`regex::all_groups`], with the same bound on its output as the function that it replaces.
+/// Returns [`regex::all_groups`], with the same size guard as the `regexp_match` that it replaces.
 pub(crate) fn match_all_groups(pattern: ::regex::Regex) -> Arc<ScalarUDF> {
     growth::guarded(Arc::new(regex::all_groups(pattern)), Growth::Text)
 }

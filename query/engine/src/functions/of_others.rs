@@ -1,6 +1,6 @@
 //! Functions from other engines that people type from memory, and their equivalents here.
 
-/// By lower-case name; the second element completes a sentence.
+/// Each foreign function's lower-case name, and the advice that ends the error message about it.
 const OF_OTHERS: &[(&str, &str)] = &[
     ("any", "use any_value(x)"),
     ("approx_count_distinct", "use approx_distinct(x)"),
@@ -80,7 +80,7 @@ const OF_OTHERS: &[(&str, &str)] = &[
     ("week", "use weekofyear(timestamp)"),
 ];
 
-/// What to write instead.
+/// Returns advice on what to write instead of another engine's function. `name` must be in lower case.
 pub(crate) fn instead(name: &str) -> Option<&'static str> {
     OF_OTHERS.iter().find(|(other, _)| *other == name).map(|(_, instead)| *instead)
 }

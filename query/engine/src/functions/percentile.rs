@@ -1,4 +1,5 @@
-//! `percentile_cont`, with an exact interpolation. DataFusion's cuts the weight of the upper value to six digits.
+//! `percentile_cont` with exact interpolation. DataFusion's version truncates the weight of the upper value to six
+//! digits.
 use arrow::array::{ArrayRef, AsArray, BooleanArray, Float64Array, RecordBatch};
 use arrow::datatypes::{DataType, FieldRef, Float64Type, Schema};
 use datafusion::common::types::{NativeType, logical_float64};
@@ -57,7 +58,7 @@ impl AggregateUDFImpl for Percentile {
         Ok(DataType::Float64)
     }
 
-    /// One list of all values.
+    /// The state is DataFusion's: one list of all values.
     fn state_fields(&self, arguments: StateFieldsArgs) -> Result<Vec<FieldRef>> {
         self.inner.state_fields(arguments)
     }
@@ -76,7 +77,7 @@ impl AggregateUDFImpl for Percentile {
     }
 }
 
-/// How far the percentile is from the smallest value to the largest.
+/// Returns the wanted percentile as a fraction of the way from the smallest value to the largest.
 fn fraction(arguments: &AccumulatorArgs) -> Result<f64> {
     let no_columns = RecordBatch::new_empty(Arc::new(Schema::empty()));
     let is_descending = arguments.order_bys.first().is_some_and(|key| key.options.descending);
@@ -88,7 +89,8 @@ fn fraction(arguments: &AccumulatorArgs) -> Result<f64> {
     }
 }
 
-/// Reorders the values.
+/// Interpolates linearly between the two values around `fraction`. Reorders `values`, and returns `None` if there are
+/// none.
 fn interpolate(values: &mut [f64], fraction: f64) -> Option<f64> {
     let position = fraction * values.len().checked_sub(1)? as f64;
     let (_, &mut lower, above) = values.select_nth_unstable_by(position as usize, f64::total_cmp);

@@ -1,5 +1,7 @@
-//! `regexp_extract(text, pattern[, group])`: the text captured by a group, or the whole match if none is given. Null if
-//! there is no match. Also the corrected forms of DataFusion's own functions for regular expressions.
+//! `regexp_extract(text, pattern[, group])`, and corrected forms of DataFusion's functions for regular expressions.
+//!
+//! `regexp_extract` returns the text captured by a group, or the whole match if no group is given. The result is null
+//! if nothing matches.
 use super::{documents, simple};
 use arrow::array::{Array, ArrayRef, AsArray, ListBuilder, StringArray, StringBuilder};
 use arrow::datatypes::{DataType, Int64Type};
@@ -13,8 +15,9 @@ use datafusion::logical_expr::{
 use regex::Regex;
 use std::sync::Arc;
 
-/// Preserves the meaning of a `~` pattern: DataFusion rewrites literal patterns to LIKE, where a backslash escapes the
-/// next character, and `.*` to a test that is false for null. It leaves patterns with groups alone.
+/// Wraps a `~` pattern in a group if DataFusion would otherwise change its meaning. DataFusion rewrites literal
+/// patterns to LIKE, where a backslash escapes the next character, and rewrites `.*` to a test that is false for null.
+/// Patterns with groups are never rewritten.
 pub(super) fn kept(pattern: Expr) -> Expr {
     match pattern {
         Expr::Literal(ScalarValue::Utf8(Some(text)), metadata) if is_rewritten_wrongly(&text) => {
@@ -29,7 +32,8 @@ fn is_rewritten_wrongly(pattern: &str) -> bool {
     pattern == ".*" || [r"\\", r"\x", r"\u", r"\U"].iter().any(|part| pattern.contains(part))
 }
 
-/// `regexp_like`, which DataFusion rewrites to `~`, except when it would go on to rewrite that wrongly.
+/// Wraps `regexp_like`, which DataFusion simplifies to `~`. The wrapper prevents that step if the `~` could then be
+/// rewritten wrongly.
 pub(super) fn like(inner: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
     Arc::new(ScalarUDF::new_from_impl(Like { inner }))
 }
@@ -154,7 +158,7 @@ impl ScalarUDFImpl for Extract {
 pub(super) fn compile(function: &str, pattern: &str) -> Result<Regex> {
     Regex::new(pattern).map_err(|error| {
         let text = error.to_string();
-        // The last line of a syntax error describes it; earlier lines draw an arrow to it.
+        // The last line of a syntax error has the reason. The earlier lines only point at the place in the pattern.
         let reason = text.lines().next_back().unwrap_or_default().trim_start_matches("error: ").to_owned();
         exec_datafusion_err!("{function}: '{pattern}' is not a regular expression: {reason}")
     })

@@ -64,7 +64,7 @@ impl ScalarUDFImpl for Like {
     }
 }
 
-/// Null for a null list.
+/// Tests each list for an item that matches `regex`. A null list gives null.
 fn matches(lists: &ArrayRef, regex: &Regex) -> Result<BooleanArray> {
     let Some(lists) = lists.as_list_opt::<i32>() else { return exec_err!("array_regexp_like: not a list") };
     let Some(items) = lists.values().as_string_opt::<i32>() else {

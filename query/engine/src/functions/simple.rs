@@ -1,5 +1,5 @@
-//! Scalar functions with fixed types and no changing state.
-//! Unlike those of DataFusion's `create_udf`, they have documentation.
+//! Builds stateless scalar functions with a fixed return type from plain Rust functions. Unlike DataFusion's
+//! `create_udf`, these helpers attach the function's documentation.
 use super::documents;
 use arrow::array::ArrayRef;
 use arrow::datatypes::{DataType, Field, FieldRef};
@@ -12,13 +12,13 @@ use std::fmt::{Debug, Formatter};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// Takes one array for each argument, with a value for each row.
+/// A function's implementation. Each argument arrives as an array with a value for each row.
 type Evaluate = fn(&[ArrayRef]) -> Result<ArrayRef>;
 
 /// Like [`Evaluate`], with captured values such as a compiled pattern.
 type EvaluateClosure = dyn Fn(&[ArrayRef]) -> Result<ArrayRef> + Send + Sync;
 
-/// Refuses the wrong arguments while a query is planned.
+/// Rejects unsuitable arguments while a query is planned.
 type Check = fn(&ReturnFieldArgs) -> Result<()>;
 
 pub(crate) fn function(
@@ -31,7 +31,7 @@ pub(crate) fn function(
     ScalarUDF::new_from_impl(Simple { name, signature, returns, check: |_| Ok(()), evaluate: Box::new(evaluate) })
 }
 
-/// A function that can be called in any of these forms.
+/// Builds a function that can be called with any of the signatures in `forms`.
 pub(super) fn with_forms(
     name: &'static str,
     forms: Vec<TypeSignature>,
@@ -42,7 +42,7 @@ pub(super) fn with_forms(
     ScalarUDF::new_from_impl(Simple { name, signature, returns, check: |_| Ok(()), evaluate: Box::new(evaluate) })
 }
 
-/// A function of this many arguments, whose types no signature can describe.
+/// Builds a function of `takes` arguments whose types no signature can describe, so that `check` must validate them.
 pub(super) fn with_check(
     name: &'static str,
     takes: usize,
@@ -68,7 +68,8 @@ impl Debug for Simple {
     }
 }
 
-/// By name, because closures cannot be compared. So a closure may capture only what follows from its arguments.
+/// Compares by name, because closures cannot be compared. A closure may therefore capture only values that the call's
+/// arguments determine.
 impl PartialEq for Simple {
     fn eq(&self, other: &Simple) -> bool {
         self.name == other.name

@@ -1,7 +1,7 @@
 //! `time_bucket(interval, timestamp[, origin])`: the start of the interval that a time is in.
 //!
-//! It is `date_bin` with intervals counted from a Monday, so that weeks start on Mondays; days, hours and shorter
-//! intervals are unaffected. Months and years count from January 1970.
+//! The function is `date_bin` with intervals counted from a Monday, so that weeks start on Mondays. Days, hours and
+//! shorter intervals are unaffected. Months and years count from January 1970.
 pub(crate) mod calendar;
 
 use super::documents;
@@ -68,7 +68,8 @@ impl ScalarUDFImpl for TimeBucket {
     }
 }
 
-/// The bucket of a whole batch, if its first and last moment share one. Rows are stored by time, so they usually do.
+/// A fast path: returns the result for a whole batch if the earliest and the latest time fall into the same bucket.
+/// Rows are stored in time order, so this is the usual case.
 fn shared_bucket(function: &TimeBucket, call: &ScalarFunctionArgs) -> Result<Option<ColumnarValue>> {
     let [ColumnarValue::Scalar(_), ColumnarValue::Array(times)] = call.args.as_slice() else { return Ok(None) };
     // The times of `calendar_bucket` arrive in nanoseconds.
@@ -82,7 +83,8 @@ fn shared_bucket(function: &TimeBucket, call: &ScalarFunctionArgs) -> Result<Opt
     is_shared.then(|| first.to_array_of_size(times.len()).map(ColumnarValue::Array)).transpose()
 }
 
-/// The earliest and the latest of more than two times, if they have this type and none is null.
+/// Returns the earliest and the latest time. Returns `None` unless there are more than two times, all of type `T` and
+/// none null.
 fn ends<T: ArrowTimestampType>(times: &ArrayRef) -> Option<ArrayRef> {
     let times = times.as_primitive_opt::<T>().filter(|times| times.len() > 2 && times.null_count() == 0)?;
     let ends = PrimitiveArray::<T>::from_iter_values([min(times)?, max(times)?]);

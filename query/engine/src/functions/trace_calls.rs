@@ -1,10 +1,11 @@
-//! `trace_calls(trace_id, span_id, parent_span_id, service, kind, status)`: who called whom, in SQL, for any number of traces.
+//! `trace_calls(trace_id, span_id, parent_span_id, service, kind, status)`: an aggregate that counts the calls between
+//! services, over any number of traces.
 //!
-//! Joining spans with their parents needs a row of strings per span in memory. Here a span takes 12 bytes and its
-//! parent reference 12 or 20: the service as a number, and a 64-bit hash of trace and span. With ten million spans, a
-//! hash collision occurs once in about 370,000 queries.
+//! An SQL join of spans with their parents would hold a row of strings for each span. Here a span takes 12 bytes, and
+//! its parent reference 12 or 20: the service as a number, and a 64-bit hash of trace and span. With ten million spans,
+//! a hash collision occurs once in about 370,000 queries.
 //!
-//! `summary_calls(trace_id, shape, span_ids)` gives the same from rows of `trace_summaries`.
+//! `summary_calls(trace_id, shape, span_ids)` gives the same result from rows of `trace_summaries`.
 use arrow::array::{Array, ArrayRef, BinaryArray, Int64Array, ListArray, StringArray, StructArray};
 use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{DataType, Field, Fields};
@@ -21,7 +22,8 @@ use summaries::Summaries;
 mod calls;
 mod summaries;
 
-/// Their names: their state is as large as their input, so they are planned in their own way (`single`).
+/// The names of the two aggregates. Each has a state as large as its input, so `plan::single_stage` runs them without a
+/// partial stage.
 pub(crate) const NAMES: [&str; 2] = ["trace_calls", "summary_calls"];
 
 pub(super) fn function() -> AggregateUDF {
@@ -37,18 +39,19 @@ fn counting<S: State>(name: &str, arguments: Vec<DataType>) -> AggregateUDF {
     create_udaf(name, arguments, Arc::new(list()), Volatility::Immutable, new, Arc::new(vec![DataType::Binary]))
 }
 
-/// What is kept of the rows until all of them have been seen.
+/// What an aggregate keeps of its rows. Calls can be counted only after all rows have been seen.
 trait State: Default + std::fmt::Debug + Send + Sync + 'static {
     /// Adds a batch of the function's arguments.
     fn add(&mut self, arguments: &[ArrayRef]) -> Result<()>;
-    /// The memory that it holds.
+    /// Returns the memory that the state holds.
     fn bytes(&self) -> usize;
-    /// All of it as bytes, for [`State::read`].
+    /// Serialises the state for [`State::read`].
     fn written(self) -> Vec<u8>;
-    /// Adds what another has written; `None` if that is cut off.
+    /// Merges a serialised state into this one. Returns `None` if the bytes are truncated.
     fn read(&mut self, bytes: &[u8]) -> Option<()>;
-    /// Who called whom. A server that shares its span with a client is called by that client, and is the parent of that
-    /// span's children. Spans whose parent is missing, and services without a name, are part of no call.
+    /// Counts the calls between services. If a server and a client share a span ID, the client is the server's caller,
+    /// and the server is the parent of that span's children. Spans whose parent is missing, and services without a
+    /// name, are part of no call.
     fn calls(self) -> Calls;
 }
 

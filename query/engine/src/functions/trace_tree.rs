@@ -1,10 +1,10 @@
-//! `trace_tree(span_id, parent_span_id, start_unix_nanos, duration_nanos)`: the tree of a trace and its critical path, in SQL.
+//! `trace_tree(span_id, parent_span_id, start_unix_nanos, duration_nanos)`: the tree of a trace and its critical path.
 //!
-//! It is an aggregate, so that one query can cover many traces. It returns a list with one entry per span, which
-//! `unnest` turns into rows to join with `spans` on `trace_id` and `span_id`.
+//! The result is a list with one entry per span, which `unnest` turns into rows to join with `spans` on `trace_id` and
+//! `span_id`.
 //!
-//! It is an aggregate rather than a table function, so that it works on any rows and many traces, under the query's
-//! permissions and memory limit.
+//! The function is an aggregate rather than a table function, so that it works on any rows and on many traces at once,
+//! under the query's permissions and memory limit.
 use crate::trace::{Span, SpanId, Trace, critical_path, tree};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, Int64Array, ListArray, StringArray, StructArray};
 use arrow::buffer::OffsetBuffer;

@@ -99,7 +99,8 @@ fn check_name(function: &str, name: &str) -> Result<()> {
     check_parsed(function, &parsed)
 }
 
-/// Recursion is bounded by the type nesting limit.
+/// Rejects types that are not available, at any depth. `check_name` has already bounded the nesting, and so this
+/// recursion.
 fn check_parsed(function: &str, data_type: &DataType) -> Result<()> {
     match data_type {
         DataType::FixedSizeBinary(_) | DataType::FixedSizeList(..) => {
@@ -117,7 +118,8 @@ fn check_parsed(function: &str, data_type: &DataType) -> Result<()> {
     }
 }
 
-/// SQL types: `int[3]` is refused, and `float` is a double, as in PostgreSQL.
+/// Adjusts how SQL type names are planned: `int[3]` and deep nesting are refused, and `float` is a double, as in
+/// PostgreSQL.
 #[derive(Debug)]
 pub(super) struct SqlTypes;
 

@@ -1,6 +1,16 @@
-//! `cohorts(user, period, is_first, is_again)`: of the users who began in each period, how many came back in each later
-//! one. A user is given as a [hash](super::hash). In a cohort's own period, `users` are all of its users, and
-//! `returned` only those with `is_again`.
+//! `cohorts(user, period, is_first, is_again)`: the aggregate behind retention charts.
+//!
+//! A cohort is the set of users whose earliest row with `is_first` lies in the same period. The result counts how many
+//! users of each cohort have a row with `is_again` in each later period. A user is given as a [hash](super::hash).
+//!
+//! If three users begin on Monday, and one of them has a row with `is_again` on Tuesday, the result is:
+//!
+//! | cohort | period | users | returned |
+//! |---|---|---|---|
+//! | Monday | Monday | 3 | 0 |
+//! | Monday | Tuesday | 1 | 1 |
+//!
+//! In a cohort's own period, `users` is the size of the cohort, and `returned` counts only the users with `is_again`.
 use arrow::array::{ArrayRef, Int64Array, StructArray, TimestampNanosecondArray};
 use arrow::datatypes::{DataType, Field, Fields, TimeUnit};
 use datafusion::common::cast::{as_binary_array, as_boolean_array, as_int64_array, as_timestamp_nanosecond_array};
@@ -12,7 +22,7 @@ use datafusion::logical_expr::{Accumulator, AggregateUDF, Volatility, create_uda
 use std::sync::Arc;
 
 const PERIODS_MAX: usize = 128;
-/// A *visit* is a user's hash, whose lowest bits say what they did in a period.
+/// A *visit* packs a user's hash with two flags in the lowest bits, which say what the user did in one period.
 const IS_FIRST: u64 = 1;
 const IS_AGAIN: u64 = 2;
 const USER: u64 = !(IS_FIRST | IS_AGAIN);
@@ -34,11 +44,11 @@ pub(crate) fn function() -> AggregateUDF {
     create_udaf("cohorts", takes, returns, Volatility::Immutable, new, Arc::new(vec![DataType::Binary]))
 }
 
-/// A user's periods, by their places in [`Cohorts::periods`].
+/// The periods in which a user was seen, as indexes into [`Cohorts::periods`].
 #[derive(Debug, Default)]
 struct User {
     first: Option<u8>,
-    /// A bit for each. As a `u128`, its alignment would make a user half as large again.
+    /// One bit for each period in which the user came back. The alignment of a `u128` would make `User` much larger.
     again: [u8; PERIODS_MAX / 8],
 }
 
@@ -54,7 +64,7 @@ impl User {
 
 #[derive(Debug, Default)]
 struct Cohorts {
-    /// Their starts, in the order in which they were met.
+    /// The start of each period, in the order in which the periods were first seen.
     periods: Vec<i64>,
     users: HashMap<u64, User>,
 }
@@ -94,19 +104,20 @@ impl Accumulator for Cohorts {
         let mut visits = Vec::with_capacity(values[0].len());
         for (row, (is_first, is_again)) in rows.zip(matches) {
             if let (Some(user), Some(period)) = row {
-                // The bits that a visit takes are the highest of the hash, so small numbers stay apart too.
+                // Shifting drops the hash's highest bits to make room for the flags, so small numbers stay distinct
+                // too.
                 let user = (user as u64) << USER.trailing_zeros();
                 visits.push((self.place(period)?, visit(user, is_first == Some(true), is_again == Some(true))));
             }
         }
-        // Most lookups miss the processor's cache. In a short loop, it waits for several at once.
+        // Most lookups miss the CPU cache. A separate, short loop lets the CPU wait for several misses at once.
         for (place, visit) in visits {
             self.add(place, visit);
         }
         Ok(())
     }
 
-    /// For each period its start, the number of its visits, and those, in eight bytes each.
+    /// Encodes each period as its start, the number of visits, and the visits. Every value takes eight bytes.
     fn state(&mut self) -> Result<Vec<ScalarValue>> {
         let mut words = Vec::new();
         for (place, period) in self.periods.iter().enumerate() {

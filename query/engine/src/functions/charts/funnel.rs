@@ -1,8 +1,9 @@
-//! `funnel_steps(events, within[, before])`: how many steps one user took in order, within a time of the first. With
-//! `before`, only attempts count that began earlier than that.
+//! `funnel_steps(events, within[, before])`: how many steps of a funnel one user took in order, within the time
+//! `within` of the first step. With `before`, only attempts that began before that time count.
 //!
-//! An event is one number, so that `array_agg` collects it cheaply: its time times 256, plus a bit for each step that
-//! it matches, the lowest for the first step.
+//! An event is one number, so that `array_agg` can collect events cheaply: the time multiplied by 256, plus one bit for
+//! each step that the event matches. The lowest bit is the first step. For example, an event at time 10 that matches
+//! the second step is `10 * 256 + 0b10`.
 use crate::functions::simple;
 use arrow::array::{Array, Int64Array};
 use arrow::datatypes::DataType;

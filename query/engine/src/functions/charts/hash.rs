@@ -1,6 +1,6 @@
-//! `text_hash(text)`: a number that stands for a user, and is cheaper than a text to copy, compare and group by.
+//! `text_hash(text)`: a 64-bit hash that stands for a user, and is cheaper than text to copy, compare and group by.
 //!
-//! Among a million texts, the chance that any two are taken for one is 3 in 100 million.
+//! Among a million texts, the chance of any collision is 3 in 100 million.
 use crate::functions::simple;
 use arrow::array::Int64Array;
 use arrow::datatypes::DataType;

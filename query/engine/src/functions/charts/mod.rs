@@ -1,5 +1,5 @@
-//! The functions behind the web UI's charts. Plain SQL can say the same, but sorts every row for it, or keeps too much
-//! for the cache of partial aggregates.
+//! The functions behind the web UI's charts. Plain SQL can compute the same results, but has to sort every row, or
+//! keeps states that are too large for the cache of partial aggregates.
 pub(super) mod cohorts;
 pub(super) mod distinct;
 pub(super) mod funnel;

@@ -1,7 +1,8 @@
 //! `binned_quantile(x, q, weight)`: a weighted quantile in bounded memory.
 //!
-//! Values are counted in bins that are at most 0.4 % wide, and the result is the least value in the bin of its rank. So
-//! it is one that occurred, and does not depend on the order of the rows, as that of a t-digest does.
+//! Values are counted in bins that are at most 0.4 % wide, and the result is the least value in the bin that holds the
+//! wanted rank. The result is therefore a value that occurred. Unlike a t-digest's result, it does not depend on the
+//! order of the rows.
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 use datafusion::common::cast::{as_binary_array, as_float64_array};
@@ -13,7 +14,7 @@ use std::sync::Arc;
 
 /// A bin's values share their sign, their exponent and the first eight bits of their mantissa.
 const IGNORED_BITS: u32 = 44;
-/// Sums are rounded, and a rank that falls between two bins must not depend on how.
+/// Absorbs rounding errors in the summed weights, which could otherwise push a rank on a bin's edge into the next bin.
 const TOLERANCE: f64 = 1e-10;
 
 pub(crate) fn function() -> AggregateUDF {

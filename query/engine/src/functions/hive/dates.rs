@@ -1,5 +1,5 @@
-//! Hive's `datediff`, `date_add`, `date_sub`, `unix_timestamp`, and `year` and its like. Each takes dates, times and
-//! texts.
+//! Hive's date functions: `datediff`, `date_add`, `date_sub`, `unix_timestamp`, and extractors such as `year`. Each
+//! accepts dates, timestamps and text.
 use arrow::array::{ArrayRef, AsArray, Date32Array, Int32Array, Int64Array, TimestampMicrosecondArray};
 use arrow::compute::kernels::cast_utils::string_to_datetime;
 use arrow::compute::{DatePart, cast, date_part};
@@ -47,7 +47,7 @@ pub(super) fn unix_timestamp(arguments: &[ArrayRef]) -> Result<ArrayRef> {
     Ok(Arc::new(seconds.collect::<Result<Int64Array>>()?))
 }
 
-/// A time's parts are those of its own zone.
+/// Extracts a part such as the year or the hour. A timestamp is read in its own time zone.
 pub(super) fn part(arguments: &[ArrayRef], part: DatePart) -> Result<ArrayRef> {
     let values = &arguments[0];
     let times = match values.data_type() {
@@ -75,7 +75,8 @@ fn days(values: &ArrayRef) -> Result<Date32Array> {
     Ok(convert(values, &DataType::Date32)?.as_primitive::<Date32Type>().clone())
 }
 
-/// Arrow would also take a number, for days or microseconds.
+/// Casts a date, a timestamp or text to `to`. Numbers are rejected, because Arrow would silently read them as days or
+/// microseconds.
 fn convert(values: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
     let from = values.data_type();
     match from.is_string() || matches!(from, DataType::Date32 | DataType::Timestamp(..) | DataType::Null) {
@@ -87,7 +88,7 @@ fn convert(values: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
 fn parse_seconds(text: &str, format: &str) -> Option<i64> {
     let mut parts = Parsed::new();
     parse(&mut parts, text, StrftimeItems::new(format)).ok()?;
-    // These defaults are rejected for the parts that the text has.
+    // Fill in defaults for missing parts. chrono rejects a default if the text has already set that part.
     _ = parts.set_month(1);
     _ = parts.set_day(1);
     _ = parts.set_ampm(false);
@@ -97,7 +98,7 @@ fn parse_seconds(text: &str, format: &str) -> Option<i64> {
     Some(parts.to_datetime().ok()?.timestamp())
 }
 
-/// Translates one of Java's patterns, such as `yyyy-MM-dd'T'HH:mm`.
+/// Translates a Java date pattern, such as `yyyy-MM-dd'T'HH:mm`, into a strftime format.
 fn strftime_format(pattern: &str) -> Result<String> {
     let mut format = String::new();
     let mut is_quoted = false;

@@ -8,7 +8,7 @@ use md5::Md5;
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 use std::sync::Arc;
 
-/// The digits of a number, or those of the bytes of a text.
+/// `hex(x)`: the hexadecimal digits of an integer, or of the bytes of any other value.
 pub(super) fn hex(arguments: &[ArrayRef]) -> Result<ArrayRef> {
     let digits: StringArray = match arguments[0].data_type().is_numeric() {
         true => integers(&arguments[0])?.iter().map(|number| Some(format!("{:X}", number?))).collect(),
@@ -22,7 +22,7 @@ pub(super) fn md5(arguments: &[ArrayRef]) -> Result<ArrayRef> {
     Ok(Arc::new(bytes(&arguments[0])?.iter().map(|value| value.map(digest)).collect::<StringArray>()))
 }
 
-/// The second argument is the number of bits, with 0 for 256. An unknown number gives null.
+/// `sha2(x, bits)`: `bits` is the digest's length, and 0 means 256. Any unsupported length gives null.
 pub(super) fn sha2(arguments: &[ArrayRef]) -> Result<ArrayRef> {
     let digest = |(value, bits): (Option<&[u8]>, Option<i64>)| match bits? {
         224 => Some(hex::encode(Sha224::digest(value?))),

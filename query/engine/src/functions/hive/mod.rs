@@ -1,6 +1,8 @@
-//! Hive's scalar functions whose names have no other meaning here. As in Hive, a text that cannot be read gives null.
+//! Hive's scalar functions, for the names that have no other meaning here. As in Hive, text that cannot be parsed gives
+//! null.
 //!
-//! `datafusion-spark` has only half of the functions that are needed, and would add 28,000 lines to every build.
+//! The crate `datafusion-spark` is not used, because it has only half of the needed functions and would add 28,000
+//! lines to every build.
 mod arguments;
 mod dates;
 mod digests;
@@ -62,16 +64,17 @@ pub(super) fn functions() -> Vec<Arc<ScalarUDF>> {
     fixed.map(Arc::new).into_iter().chain(guarded).collect()
 }
 
-/// The forms of a function that converts its own arguments, of which `required` must be given. `SHOW FUNCTIONS` lists
-/// only functions that also name their usual types.
+/// Returns the signatures of a function that converts its own arguments, of which the first `required` must be given.
+/// The exact signature with the usual `types` is needed only so that `SHOW FUNCTIONS` lists the function.
 fn usually(types: &[DataType], required: usize) -> Vec<TypeSignature> {
     (required..=types.len()).map(Any).chain([Exact(types.to_vec())]).collect()
 }
 
-/// Makes `concat_ws` join the items of the lists among its arguments, and returns whether there are any.
+/// Rewrites the arguments of `concat_ws` so that the items of lists are joined too, as in Hive. Returns true if any
+/// list was rewritten.
 pub(crate) fn join_lists(arguments: &mut [Expr], schema: &DFSchema) -> bool {
     let [separator, values @ ..] = arguments else { return false };
-    // Copies of separators that hold copies themselves would grow exponentially.
+    // Each list gets a copy of the separator, so a `concat_ws` nested in the separator would grow exponentially.
     let is_nested = |part: &Expr| Ok(matches!(part, Expr::ScalarFunction(call) if call.name() == "concat_ws"));
     if separator.has_node(is_nested).unwrap_or(true) {
         return false;

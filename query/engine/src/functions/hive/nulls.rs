@@ -1,7 +1,7 @@
-//! Keeps the types of the values that `nvl` and `nvl2` choose between.
+//! Wraps `nvl` and `nvl2` so that the result keeps the type of the values that they choose between.
 //!
-//! DataFusion's `nvl` makes texts of times and doubles of decimals (datafusion#25964). Its `nvl2` makes texts of
-//! numbers if the value that it tests is a text (datafusion#26498).
+//! DataFusion's `nvl` turns times into text and decimals into doubles (datafusion#25964). DataFusion's `nvl2` turns
+//! numbers into text if the tested value is text (datafusion#26498).
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::utils::take_function_args;
 use datafusion::error::Result;

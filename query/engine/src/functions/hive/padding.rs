@@ -1,4 +1,5 @@
-//! Hive's `lpad`, `rpad` and `repeat`. A number sets the size of their results, so that size is checked first.
+//! Hive's `lpad`, `rpad` and `repeat`. A numeric argument sets the size of the result, so the size is checked before
+//! anything is allocated.
 use super::arguments::{integers, texts};
 use crate::functions::growth;
 use arrow::array::{Array, ArrayRef, StringArray};
@@ -11,7 +12,7 @@ pub(super) enum Side {
     Right,
 }
 
-/// A longer text is cut to the length. Without a third argument, the filling is a space.
+/// `lpad` and `rpad`. Text that is longer than the given length is cut. The default filling is a space.
 pub(super) fn pad(arguments: &[ArrayRef], side: Side) -> Result<ArrayRef> {
     let values = texts(&arguments[0])?;
     let lengths = integers(&arguments[1])?;
@@ -26,7 +27,7 @@ pub(super) fn pad(arguments: &[ArrayRef], side: Side) -> Result<ArrayRef> {
     Ok(Arc::new(rows().map(|row| padded(row?, side)).collect::<StringArray>()))
 }
 
-/// `None` for an empty filling, as in Hive.
+/// Pads or cuts one value. An empty filling gives `None`, as in Hive.
 fn padded((text, length, filling): (&str, usize, &str), side: Side) -> Option<String> {
     if filling.is_empty() {
         return None;

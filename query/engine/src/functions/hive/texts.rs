@@ -20,7 +20,7 @@ pub(super) fn split(arguments: &[ArrayRef]) -> Result<ArrayRef> {
             Some(regex) if regex.as_str() == pattern => regex,
             _ => compile("split", pattern)?,
         };
-        // In Java, an empty match at the very start separates nothing.
+        // Hive uses Java's `split`, in which an empty match at the very start produces no empty first item.
         let skipped = usize::from(regex.find(text).is_some_and(|first| first.end() == 0));
         lists.append_value(regex.split(text).skip(skipped).map(Some));
         compiled = Some(regex);
@@ -63,7 +63,8 @@ fn parameter<'u>(query: &'u str, key: &str) -> Option<&'u str> {
     query.split('&').find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='))
 }
 
-/// A part as it is written. The crate `url` would change its case and its escapes, and drop a default port.
+/// Returns a part of a URL exactly as written. The crate `url` is not used, because it would change case and escapes,
+/// and drop a default port.
 fn url_part<'u>(url: &'u str, part: &str) -> Result<Option<&'u str>> {
     let is_scheme =
         |name: &str| !name.is_empty() && name.chars().all(|it| it.is_ascii_alphanumeric() || "+-.".contains(it));

@@ -1,5 +1,11 @@
-//! Operators whose meaning depends on their operands: `fields ->> 'key'`, `now() - '1 hour'`, and the mark of a
-//! [`named_cast`].
+//! Plans the operators whose meaning depends on the operands' types.
+//!
+//! | expression | meaning |
+//! |---|---|
+//! | `fields ->> 'key'` | a lookup in a map, rather than in JSON text |
+//! | `now() - '1 hour'` | the text is an interval |
+//!
+//! The internal operator that marks a [`named_cast`] is planned here too.
 pub(crate) mod named_cast;
 pub(crate) mod number_order;
 
@@ -37,7 +43,7 @@ impl ExprPlanner for ByOperand {
     }
 }
 
-/// The interval that a literal such as `'1 hour'` stands for. A number without a unit is none.
+/// Parses a literal such as `'1 hour'` as an interval. A number without a unit is not an interval.
 fn interval(literal: &Expr) -> Option<Expr> {
     let text = literal.as_literal()?.try_as_str().flatten().filter(|text| text.contains(char::is_alphabetic))?;
     Some(lit(ScalarValue::IntervalMonthDayNano(Some(parse_interval_month_day_nano(text).ok()?))))

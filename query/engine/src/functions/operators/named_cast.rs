@@ -1,5 +1,7 @@
-//! A cast whose name includes its type: see `plan::workarounds::replanning`. It is a call only until the plan is
-//! simplified.
+//! A wrapper that puts a cast's target type into the column name, as in `CAST(pid AS VARCHAR)`.
+//!
+//! DataFusion names a cast after its operand alone, so two casts of one column would get the same name: see
+//! `plan::workarounds::replanning`. The wrapper is a function call that disappears when the plan is simplified.
 use crate::error::message::sql_type;
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::utils::take_function_args;
@@ -9,7 +11,7 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
-/// Marks its left operand as such a cast. No SQL text can contain this operator.
+/// The operator that marks its left operand as a named cast. No SQL text can contain this operator.
 pub(crate) const OPERATOR: &str = "named cast";
 
 pub(crate) fn from_cast(cast: Expr) -> Expr {

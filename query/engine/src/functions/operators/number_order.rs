@@ -1,4 +1,7 @@
-//! Gives texts the order of the numbers that they spell, by a prefix that is taken off again afterwards.
+//! Functions that order texts by the numbers that they spell, so that `'9'` comes before `'10'`.
+//!
+//! `add_prefix` puts a fixed-width key before each numeric text. The keys sort as the numbers do, so ordinary text
+//! comparisons such as `max` give the numeric order. `choose` takes the prefix off again.
 use crate::functions::simple;
 use arrow::array::{ArrayRef, AsArray, Int8Array, StringArray, StringBuilder};
 use arrow::compute::kernels::cast_utils::Parser;
@@ -12,10 +15,10 @@ use std::sync::Arc;
 pub(crate) const ADD_PREFIX: &str = "in_number_order";
 pub(crate) const CHOOSE: &str = "number_or_text";
 
-/// The hexadecimal digits of a [`rank`].
+/// The length of a prefix, which is a [`rank`] in hexadecimal digits.
 const PREFIX_BYTES: usize = 20;
 
-/// The functions that the calls below use.
+/// Returns the functions that `add_prefix`, `choose` and `compare` build calls of.
 pub(crate) fn functions() -> Vec<Arc<ScalarUDF>> {
     let mut functions = Vec::new();
     for call in [add_prefix(lit("")), choose(Vec::new()), compare(lit(""), lit(""))] {
@@ -26,12 +29,13 @@ pub(crate) fn functions() -> Vec<Arc<ScalarUDF>> {
     functions
 }
 
-/// The result is null for a text that is no number.
+/// Builds a call that puts the sort key before a numeric text. The call gives null for text that is not a number.
 pub(crate) fn add_prefix(text: Expr) -> Expr {
     simple::function(ADD_PREFIX, vec![DataType::Utf8], DataType::Utf8, prefixed).call(vec![text])
 }
 
-/// Takes a text and a prefixed number. The result is the text, unless that is a number too.
+/// Builds a call that picks between two extremes: one in text order, and one in numeric order with its prefix. If the
+/// first is a number, the call gives the second without the prefix. Otherwise the call gives the first.
 pub(crate) fn choose(extremes: Vec<Expr>) -> Expr {
     let function = simple::function(CHOOSE, vec![DataType::Utf8; 2], DataType::Utf8, |arguments| {
         let pairs = arguments[0].as_string::<i32>().iter().zip(arguments[1].as_string::<i32>());
@@ -44,7 +48,8 @@ pub(crate) fn choose(extremes: Vec<Expr>) -> Expr {
     function.call(extremes)
 }
 
-/// -1, 0 or 1: the order of two texts as numbers if both are, and otherwise as texts.
+/// Builds a call that compares two texts and gives -1, 0 or 1. The texts are compared as numbers if both are numbers,
+/// and otherwise as text.
 pub(crate) fn compare(left: Expr, right: Expr) -> Expr {
     let function = simple::function("compare_texts", vec![DataType::Utf8; 2], DataType::Int8, |arguments| {
         let pairs = arguments[0].as_string::<i32>().iter().zip(arguments[1].as_string::<i32>());
@@ -58,7 +63,7 @@ fn order(left: &str, right: &str) -> Ordering {
     by_number.unwrap_or(Ordering::Equal).then(left.cmp(right))
 }
 
-/// Reads a text as a cast does.
+/// Parses text as a cast to a double does, except that NaN is not a number.
 fn number(text: &str) -> Option<f64> {
     Float64Type::parse(text).filter(|number| !number.is_nan())
 }
@@ -77,7 +82,8 @@ fn prefixed(arguments: &[ArrayRef]) -> Result<ArrayRef> {
     Ok(Arc::new(results.finish()))
 }
 
-/// Rises with the number. Its last 16 bits tell apart the long integers that have the same double.
+/// Returns a key that sorts as the number does. The key's last 16 bits distinguish long integers that round to the same
+/// double.
 fn rank(text: &str, number: f64) -> u128 {
     let rounded = if number.is_sign_negative() { !number.to_bits() } else { (-number).to_bits() };
     let remainder = text.parse::<i128>().map_or(0, |exact| exact.saturating_sub(number as i128));

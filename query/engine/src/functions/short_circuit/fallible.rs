@@ -1,4 +1,6 @@
-//! Which expressions can fail because of a row's values. Calling one fallible by mistake only costs time.
+//! Decides which expressions can fail because of a row's values, as a cast from text or a division can.
+//!
+//! The answers err towards "can fail", since treating a safe expression as fallible only costs time.
 use super::Expression;
 use super::sealed::Sealed;
 use crate::walk::Walk;
@@ -8,7 +10,8 @@ use datafusion::logical_expr::{Expr, ExprSchemable, Operator, ScalarUDF};
 use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Literal};
 
-/// The common functions that accept every value, besides those of JSON. The nameless one is an operand of `||`.
+/// Common functions that never fail, in addition to the JSON functions. The empty name is the guard around an operand
+/// of `||`.
 #[rustfmt::skip]
 const TOTAL: &[&str] = &[
     "", "array_element", "array_has", "array_has_all", "array_has_any", "array_length", "array_to_string", "attribute_names",
@@ -25,7 +28,7 @@ pub(crate) fn can_fail(expr: &Expr, schema: &DFSchema) -> bool {
     expr.has_node(|node| Ok(node_can_fail(node, schema))).unwrap_or(true)
 }
 
-/// True if an expression's outermost operation can fail for some rows, whatever its operands do.
+/// True if an expression's outermost operation can fail for some rows. Failures within the operands do not count.
 pub(crate) fn node_can_fail(node: &Expr, schema: &DFSchema) -> bool {
     match node {
         Expr::Cast(cast) if cast.expr.as_literal().is_none() => {
@@ -88,7 +91,7 @@ fn cast_can_fail(from: &DataType, to: &DataType) -> bool {
     match (from, to) {
         _ if from == to || is_widening(from, to) => false,
         (DataType::List(from), DataType::List(to)) => cast_can_fail(from.data_type(), to.data_type()),
-        // Nanoseconds end in 2262.
+        // Timestamps in nanoseconds overflow after the year 2262.
         (DataType::Timestamp(from, _), DataType::Timestamp(to, _)) => *to == TimeUnit::Nanosecond && from != to,
         (DataType::Timestamp(..), DataType::Date32) | (DataType::Null | DataType::Boolean, _) => false,
         _ if from.is_numeric() && to.is_floating() => false,
@@ -96,7 +99,7 @@ fn cast_can_fail(from: &DataType, to: &DataType) -> bool {
     }
 }
 
-/// True if every integer of one type is a value of the other.
+/// True if `from` is an integer type whose every value fits into `to`.
 pub(crate) fn is_widening(from: &DataType, to: &DataType) -> bool {
     let widths = from.primitive_width().cmp(&to.primitive_width());
     match to {

@@ -1,8 +1,12 @@
-//! `AND` and `OR` that fail only if a row's outcome depends on the operand that fails for it.
+//! `AND` and `OR` that fail only if a row's outcome depends on an operand that fails for that row.
 //!
-//! In `logger = 'web' and cast(fields['v'] as int) > 1`, the first operand is the *guard* of the cast. DataFusion skips the
-//! cast only if the guard leaves few rows of a batch, and scans apply conditions in the order of their cost. Here, neither
-//! the order of the operands nor the other rows of a batch matter.
+//! ```text
+//! logger = 'web' and cast(fields['v'] as int) > 1
+//! ```
+//!
+//! Here the first operand is the *guard* of the cast: the query must not fail because another logger's `v` is not a
+//! number. DataFusion skips the cast only if the guard leaves few rows of a batch, and scans apply conditions in the
+//! order of their cost. With this module, neither the order of the operands nor the other rows of a batch matter.
 pub(crate) mod fallible;
 pub(crate) mod sealed;
 
@@ -24,10 +28,11 @@ use std::sync::Arc;
 
 type Expression = Arc<dyn PhysicalExpr>;
 
-/// Copying the undecided rows for an operand pays if they are at most one nth of a batch.
+/// Copying out the undecided rows for an operand pays off if they are at most one row in this many.
 const FEW_ROWS_NTH: usize = 5;
 
-/// Splits the conditions of a filter into those that cannot fail, and one for the rows that those keep.
+/// Splits a filter's conditions into the guards, which cannot fail, and one protected conjunction of the rest. The
+/// conjunction is meant for the rows that pass the guards.
 ///
 /// # Errors
 /// Only if DataFusion rejects a rebuilt expression, which would be a defect.
@@ -40,7 +45,8 @@ pub(crate) fn guards_first<'e>(
     Ok((guards, conjunction_opt(fallible).map(|all| protect(&all, schema, true)).transpose()?))
 }
 
-/// Replaces each `AND` and `OR` that has an operand that can fail. In a filter null is as good as false, so it guards too.
+/// Replaces each `AND` and `OR` that has a fallible operand with the short-circuit version. With `is_filter`, null
+/// rejects a row just as false does, so an operand that is null also guards the others.
 ///
 /// # Errors
 /// Only if DataFusion rejects a rebuilt expression, which would be a defect.
@@ -62,7 +68,8 @@ pub(crate) fn protect(expr: &Expression, schema: &Schema, is_filter: bool) -> Re
     Ok(Arc::new(ShortCircuit { logic, operands }))
 }
 
-/// A condition that keeps at least the rows that this one does, and never fails. It can be applied before its guards.
+/// Returns a condition that never fails, and keeps at least the rows that `condition` keeps. The result is safe to
+/// apply before the guards.
 pub(crate) fn lenient(condition: &Expression) -> Expression {
     Arc::new(ShortCircuit { logic: Logic::Lenient, operands: vec![Arc::clone(condition)] })
 }
@@ -92,7 +99,7 @@ pub(crate) enum Logic {
     /// `AND` that may give null instead of false.
     AllTrue,
     Or,
-    /// [`Logic::AllTrue`] that is true for the whole batch if it fails.
+    /// Like [`Logic::AllTrue`], but a failure makes the result true for the whole batch.
     Lenient,
 }
 
@@ -103,7 +110,7 @@ pub(crate) struct ShortCircuit {
 }
 
 impl ShortCircuit {
-    /// The rows whose outcome further operands can change.
+    /// Returns a mask of the rows whose outcome further operands can still change.
     fn undecided(&self, known: &BooleanArray) -> BooleanArray {
         let rows = match (self.logic, known.nulls()) {
             (Logic::Or, None) => !known.values(),
@@ -115,7 +122,7 @@ impl ShortCircuit {
         BooleanArray::new(rows, None)
     }
 
-    /// Tries each operand, and then those that failed on the rows that the others left undecided.
+    /// Evaluates each operand. Operands that fail are then retried on only the rows that the others left undecided.
     fn decide(&self, rows: &RecordBatch) -> Result<BooleanArray> {
         let count = rows.num_rows();
         let is_or = self.logic == Logic::Or;
@@ -153,7 +160,8 @@ impl ShortCircuit {
         }
     }
 
-    /// For operands that all fail, since each may guard the rows that the others fail for.
+    /// Decides each half of the batch separately. This is needed when all remaining operands fail, since each may guard
+    /// the rows for which another fails.
     fn decide_halves(&self, rows: &RecordBatch) -> Result<BooleanArray> {
         let half = rows.num_rows() / 2;
         let first = self.decide(&rows.slice(0, half))?;

@@ -1,4 +1,8 @@
-//! An expression disguised as a function call, so that DataFusion neither rewrites it nor chooses how to evaluate it.
+//! Disguises an expression as a function call, so that DataFusion neither rewrites the expression nor chooses how to
+//! evaluate it.
+//!
+//! The sealed part becomes the function's body, and the body's inputs become the arguments. For example, sealing the
+//! outermost operation of `a / b` gives a call of a function with the body `$1 / $2` and the arguments `a` and `b`.
 use super::fallible::can_fail_physical;
 use super::{Expression, lenient, protect};
 use crate::walk::Walk;
@@ -19,10 +23,10 @@ use datafusion::physical_expr_common::physical_expr::fmt_sql;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// What is sealed, and how it is evaluated.
+/// Which part of an expression becomes the function's body, and how the body is evaluated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Seal {
-    /// Nothing: the expression is only hidden from those around it.
+    /// No part. The function returns its argument, and only hides the expression from the surrounding ones.
     Hidden,
     /// The outermost operation.
     Operation,
@@ -30,8 +34,8 @@ pub(crate) enum Seal {
     Checked,
     /// The whole expression, with [short circuits](super).
     Value,
-    /// A filter's whole condition, with short circuits. It claims to be volatile, so that physical plans leave it where
-    /// it is.
+    /// A filter's whole condition, with short circuits. The function claims to be volatile, so that the physical
+    /// optimiser does not move the condition.
     Held,
     /// The whole condition, made [`lenient`].
     Lenient,
@@ -42,7 +46,7 @@ pub(crate) struct Sealed {
     pub(super) outline: SealedOutline,
     signature: Signature,
     columns: SchemaRef,
-    /// In an array, since `PartialEq` cannot be derived for a bare `Arc<dyn _>`.
+    /// The body is in an array, since `PartialEq` cannot be derived for a bare `Arc<dyn _>`.
     body: [Expression; 1],
     returns: DataType,
 }
@@ -59,7 +63,7 @@ pub struct SealedOutline {
     pub(super) can_fail: bool,
 }
 
-/// All that describes the function of a sealed expression.
+/// The function of a sealed expression, taken apart so that another server can rebuild it.
 pub struct SealedParts {
     /// The function's name and properties.
     pub outline: SealedOutline,
@@ -72,7 +76,7 @@ pub struct SealedParts {
 }
 
 impl SealedParts {
-    /// `None` for any other function.
+    /// Takes a sealed function apart. Returns `None` for any other function.
     pub fn from_function(function: &ScalarUDF) -> Option<SealedParts> {
         let Sealed { outline, columns, body: [body], returns, .. } = function.inner().downcast_ref()?;
         Some(SealedParts {
@@ -83,7 +87,7 @@ impl SealedParts {
         })
     }
 
-    /// The function that evaluates the body.
+    /// Builds the function that evaluates the body.
     pub fn into_function(self) -> ScalarUDF {
         let SealedParts { outline, columns, body, returns } = self;
         let body: Expression = match (outline.seal, body.downcast_ref::<BinaryExpr>()) {
@@ -100,7 +104,7 @@ impl SealedParts {
 }
 
 impl Seal {
-    /// A call that has the value of an expression whose types are coerced.
+    /// Returns a sealed call with the same value as `expr`, whose types must already be coerced.
     ///
     /// # Errors
     /// If the sealed part has more than scalar operations, such as `EXISTS`.
@@ -131,13 +135,13 @@ impl Seal {
         Ok(parts.into_function().call(arguments))
     }
 
-    /// True for a call that this seal has made.
+    /// True if `expr` is a call that this kind of seal has made.
     pub(crate) fn is_on(self, expr: &Expr) -> bool {
         let Expr::ScalarFunction(call) = expr else { return false };
         call.func.inner().downcast_ref::<Sealed>().is_some_and(|sealed| sealed.outline.seal == self)
     }
 
-    /// The sealed part, and the arguments that its columns stand for.
+    /// Splits `expr` into a body that refers to the columns `$1`, `$2` and so on, and the arguments for these columns.
     fn split(self, expr: Expr) -> Result<(Expr, Vec<Expr>)> {
         let mut arguments: Vec<Expr> = Vec::new();
         let mut take = |argument: Expr| {
@@ -162,7 +166,7 @@ impl Seal {
     }
 }
 
-/// True for a literal, also with the cast that coercion gives it.
+/// True for a literal, even if type coercion has wrapped it in casts.
 pub(crate) fn is_literal(expr: &Expr) -> bool {
     match expr {
         Expr::Cast(cast) => is_literal(&cast.expr),
@@ -170,7 +174,8 @@ pub(crate) fn is_literal(expr: &Expr) -> bool {
     }
 }
 
-/// True for what only the plan can provide, and for what scans can take from an index.
+/// True for an expression that must stay outside the body, as an argument: a value that only the plan can provide, or
+/// one that a scan can take from an index.
 fn is_input(expr: &Expr) -> bool {
     match expr {
         Expr::ScalarFunction(call) if matches!(call.name(), "get_field" | "log_pattern") => {

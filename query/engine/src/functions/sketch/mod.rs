@@ -1,7 +1,8 @@
 //! Percentiles that are correct across hours and hosts: `sketch_quantile(sketch_merge(sketch), 0.99)`.
 //!
-//! A sketch is a DDSketch, encoded as in the `sketch` column of `metrics` (the sketches-java encoding): every quantile
-//! is within 1 % of the true value. Percentiles of percentiles are not; sketches merge without loss.
+//! A sketch is a DDSketch, encoded as in the `sketch` column of `metrics` (the sketches-java encoding). Every quantile
+//! of a sketch is within 1 % of the true value. Sketches merge without loss, whereas a percentile of percentiles has no
+//! bound on its error.
 pub(super) mod scale;
 
 use super::documents;

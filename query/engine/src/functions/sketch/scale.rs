@@ -1,4 +1,5 @@
-//! `sketch_scale(sketch, factor)`: a sketch in another unit, so that it can be merged with those in that unit.
+//! `sketch_scale(sketch, factor)`: multiplies a sketch's samples by a factor, so that sketches in different units can
+//! be merged.
 use super::decode;
 use crate::functions::simple;
 use arrow::array::BinaryArray;
@@ -20,7 +21,8 @@ pub(crate) fn function() -> ScalarUDF {
     })
 }
 
-/// A sketch does not show its bins, so the end of each is found by bisecting the ranks.
+/// Rebuilds a sketch with every value multiplied by `factor`. `DDSketch` does not expose its bins, so the end of each
+/// bin is found by a binary search over the ranks.
 fn scaled(bytes: &[u8], factor: f64) -> Result<Vec<u8>> {
     if factor == 1.0 {
         return Ok(bytes.to_vec());
@@ -28,7 +30,7 @@ fn scaled(bytes: &[u8], factor: f64) -> Result<Vec<u8>> {
     let sketch = decode(bytes)?;
     let count = sketch.count();
     let value_at = |rank: usize| {
-        // The middle of a rank is safe from rounding. The first and the last give the exact extremes.
+        // Aim at the middle of a rank, which is safe from rounding. The first and last ranks give the exact extremes.
         let q = if rank == 0 { 0.0 } else { ((rank as f64 + 0.5) / (count - 1) as f64).min(1.0) };
         sketch.quantile(q).ok().flatten().unwrap_or(f64::NAN)
     };

@@ -1,4 +1,7 @@
-//! `calendar_bucket(interval, timestamp, zone)`: `time_bucket`, but by the clocks and the calendar of a time zone.
+//! `calendar_bucket(interval, timestamp, zone)`: like `time_bucket`, but by the clocks and the calendar of a time zone.
+//!
+//! For example, a bucket of one day in `'Asia/Tokyo'` starts at 15:00 UTC. In a zone with daylight saving time, a day's
+//! bucket can be 23 or 25 hours long.
 use crate::functions::documents;
 use arrow::array::timezone::Tz;
 use arrow::datatypes::{DataType, IntervalUnit, TimeUnit, TimestampNanosecondType};
@@ -18,7 +21,8 @@ use std::sync::Arc;
 const NAME: &str = "calendar_bucket";
 const FIRST_MONDAY: i64 = 4 * DAY;
 
-/// The start of the bucket that a time is in; `None` beyond the years of the calendar. Times and lengths are in µs.
+/// Returns the start of the bucket of `length` that contains `at`, or `None` beyond the years that the calendar
+/// supports. Times and lengths are in µs.
 pub fn calendar_bucket(length: i64, at: i64, zone: Tz) -> Option<i64> {
     let round_down = |at: i64| at.checked_sub(at.checked_sub(FIRST_MONDAY)?.checked_rem_euclid(length)?);
     let ahead = offset(zone, at)?;
@@ -38,7 +42,8 @@ fn month_bucket(months: i32, at: i64, zone: Tz) -> Option<i64> {
     first_instant(zone, first.and_time(NaiveTime::MIN))
 }
 
-/// When a zone's clocks first show a time, or the next time that exists if they skip it.
+/// Returns the instant at which a zone's clocks first show `local`. If the clocks skip that time, the next time that
+/// exists is used.
 fn first_instant(zone: Tz, local: NaiveDateTime) -> Option<i64> {
     let mut later = (0..=96).filter_map(|quarters| local.checked_add_signed(TimeDelta::minutes(15 * quarters)));
     later.find_map(|local| zone.from_local_datetime(&local).earliest()).map(|start| start.timestamp_micros())
@@ -58,7 +63,8 @@ impl Length {
         }
     }
 
-    /// The longest step in UTC that no bucket begins within, given the [`grain`] of the zone.
+    /// Returns the longest step to which UTC times can be rounded down without changing their bucket, given the zone's
+    /// [`grain`].
     fn step(self, grain: i64) -> i64 {
         match self {
             Length::Micros(length) => common_divisor(length, grain),
@@ -71,19 +77,20 @@ fn common_divisor(one: i64, other: i64) -> i64 {
     if other == 0 { one } else { common_divisor(other, one % other) }
 }
 
-/// How far a zone is ahead of UTC at a time, in µs.
+/// Returns how far a zone is ahead of UTC at the time `at`, in µs.
 fn offset(zone: Tz, at: i64) -> Option<i64> {
     let time = DateTime::from_timestamp_micros(at)?.naive_utc();
     Some(i64::from(zone.offset_from_utc_datetime(&time).fix().local_minus_utc()) * SECOND)
 }
 
-/// An hour or a quarter, if all of a zone's midnights from 1970 to 2100 are at multiples of that in UTC.
+/// Returns an hour or a quarter of an hour, whichever is the longest that divides all of the zone's UTC offsets from
+/// 1970 to 2100. Returns `None` if neither does.
 fn grain(zone: Tz) -> Option<i64> {
     let offsets = (0..130 * 12).filter_map(|month| offset(zone, month * 31 * DAY));
     [HOUR, HOUR / 4].into_iter().find(|grain| offsets.clone().all(|offset| offset % grain == 0))
 }
 
-/// What `time_bucket` takes and returns too.
+/// The timestamp type of the argument and the result, which is the same as for `time_bucket`.
 fn time_type() -> DataType {
     DataType::Timestamp(TimeUnit::Nanosecond, Some("UTC".into()))
 }
@@ -138,8 +145,9 @@ impl ScalarUDFImpl for CalendarBucket {
         Ok(time_type())
     }
 
-    /// Rollups and indexes know only `time_bucket`. So that takes its place if the zone does not matter, and otherwise
-    /// rounds a row's time first.
+    /// Brings in `time_bucket`, the only bucket function that rollups and indexes can answer. If the zone makes no
+    /// difference, `time_bucket` replaces the call. Otherwise `time_bucket` first rounds each row's time to a step that
+    /// cannot change the result.
     fn simplify(&self, arguments: Vec<Expr>, _: &SimplifyContext) -> Result<ExprSimplifyResult> {
         let [Expr::Literal(interval, _), time, Expr::Literal(zone, _)] = arguments.as_slice() else {
             return Ok(ExprSimplifyResult::Original(arguments));
@@ -170,7 +178,7 @@ impl ScalarUDFImpl for CalendarBucket {
         let length = read_length(&interval)?;
         let zone = read_zone(&zone)?;
         let times = times.into_array(call.number_rows)?;
-        // Times that were rounded first come in long runs.
+        // Times that `time_bucket` has rounded come in long runs of one value, so remember the previous result.
         let previous: Cell<Option<(i64, Option<i64>)>> = Cell::new(None);
         let starts = as_timestamp_nanosecond_array(&times)?.unary_opt::<_, TimestampNanosecondType>(|at| {
             if previous.get().is_none_or(|(time, _)| time != at) {

@@ -1,4 +1,8 @@
-//! Spans as numbers, and the calls between their services.
+//! The state of `trace_calls`: spans packed into numbers, and the hash join that finds each span's caller.
+//!
+//! A span is stored as a hash of its trace and span ID, and a `u32` of its service number and flags. A child is also
+//! stored under its parent's hash, so that a child and its parent are always in the same part. Each part is then joined
+//! separately.
 use super::State;
 use crate::trace::find::text;
 use arrow::array::{Array, ArrayRef, AsArray, StringArray};
@@ -26,7 +30,7 @@ const EMPTY: u32 = u32::MAX;
 /// Maximum distinct services; any others are merged into an unnamed one, which appears in no call.
 const SERVICES_MAX: u32 = 1 << 24;
 
-/// One per process, since partition states are merged.
+/// One hasher for the whole process, because the states of different partitions are merged by their hashes.
 static HASHER: LazyLock<DefaultHashBuilder> = LazyLock::new(DefaultHashBuilder::default);
 
 /// Statistics for one service calling another.
@@ -39,7 +43,7 @@ pub(super) struct Call {
 /// Keyed by caller and callee.
 pub(super) type Calls = BTreeMap<(String, String), Call>;
 
-/// A row.
+/// The arguments of `trace_calls` for one row.
 pub(super) struct Span<'r> {
     pub(super) trace: &'r str,
     pub(super) id: &'r str,
@@ -49,7 +53,7 @@ pub(super) struct Span<'r> {
     pub(super) is_error: bool,
 }
 
-/// Parallel arrays of hashes and their data: 12 bytes per entry.
+/// Parallel arrays of span hashes and packed services and flags, at 12 bytes per entry.
 #[derive(Debug, Default)]
 struct Pairs {
     keys: Vec<u64>,
@@ -73,7 +77,8 @@ impl Pairs {
     }
 }
 
-/// Grows by an eighth instead of doubling, since most of the memory is here.
+/// Makes room for one more item. The list grows by an eighth instead of doubling, since these lists take most of the
+/// memory.
 fn reserve<T>(list: &mut Vec<T>) {
     if list.len() == list.capacity() {
         list.reserve_exact((list.len() / 8).max(64));
@@ -84,9 +89,10 @@ fn reserve<T>(list: &mut Vec<T>) {
 #[derive(Debug, Default)]
 struct Part {
     spans: Pairs,
-    /// Keyed by the parent's hash.
+    /// The spans that have a parent and are not servers, keyed by the parent's hash.
     children: Pairs,
-    /// Server spans, which may be shared with their client, keyed by the parent's hash; `own` holds each one's hash.
+    /// Server spans, keyed by the parent's hash. A server may share its span ID with a client, so `own` also holds each
+    /// server's own hash.
     servers: Pairs,
     own: Vec<u64>,
 }
@@ -97,7 +103,7 @@ pub(super) struct Spans {
     parts: Vec<Part>,
     names: Vec<String>,
     numbers: HashMap<String, u32>,
-    /// The previous row's service number: rows are sorted by service.
+    /// The previous row's service number. Rows are sorted by service, so this usually saves a lookup.
     last: Option<u32>,
 }
 
@@ -249,7 +255,8 @@ impl State for Spans {
             for (key, what) in part.spans.iter().filter(|(_, what)| what & SERVER != 0) {
                 if let Some(client) = table.client(key) {
                     shared.insert(key);
-                    // Milo names both sides after the called service, so the call is that from the client's parent.
+                    // Milo gives both sides of a shared span the called service's name. That is no call: the real
+                    // caller is the client's parent.
                     if client >> FLAGS_BITS != what >> FLAGS_BITS {
                         count(client, what);
                     }
@@ -260,7 +267,8 @@ impl State for Spans {
                     count(parent, child);
                 }
             }
-            // Replace the hash with the server's parent: whether the server shares its span is known only at the end.
+            // Resolve each server's parent now, and store it in place of the hash. Whether the server shares its span
+            // is known only after all parts have been seen.
             for key in &mut part.servers.keys {
                 *key = u64::from(table.parent(*key).unwrap_or(EMPTY));
             }
@@ -277,7 +285,7 @@ impl State for Spans {
     }
 }
 
-/// Calls by the names of their services, without those of services that have none.
+/// Replaces service numbers with names, and drops the calls that involve an unnamed service.
 pub(super) fn named(counted: impl IntoIterator<Item = ((u32, u32), Call)>, names: &[String]) -> Calls {
     let name = |number: u32| names[number as usize].clone();
     let named = counted.into_iter().map(|((parent, child), call)| ((name(parent), name(child)), call));
@@ -290,11 +298,11 @@ fn number(bytes: &mut &[u8]) -> Option<u64> {
     Some(u64::from_le_bytes(*first))
 }
 
-/// A part's spans by hash: for each hash, the client span and any other span.
+/// An open-addressing hash table of one part's spans. Each hash has room for a client span and one other span.
 #[derive(Debug, Default)]
 struct Table {
     keys: Vec<u64>,
-    /// One for a client span, one for any other.
+    /// The packed service and flags of the client span, and of the other span.
     slots: Vec<[u32; 2]>,
 }
 
@@ -314,7 +322,8 @@ impl Table {
         }
     }
 
-    /// The slot where a hash is or would be; at least half of the slots are free.
+    /// Returns the slot that holds `key`, or the free slot where it belongs. The search ends, because at least half of
+    /// the slots are free.
     fn slot(&self, key: u64) -> usize {
         let mask = self.keys.len() - 1;
         let mut slot = key as usize & mask;
@@ -324,13 +333,14 @@ impl Table {
         slot
     }
 
-    /// The client that shares this span with its server.
+    /// Returns the client span with this hash, if there is one.
     fn client(&self, key: u64) -> Option<u32> {
         let client = self.slots[self.slot(key)][0];
         (client != EMPTY).then_some(client)
     }
 
-    /// The owner of this span: the server, if a client and a server share it.
+    /// Returns the span that is the parent for children of this hash. If a client and a server share the hash, that is
+    /// the server.
     fn parent(&self, key: u64) -> Option<u32> {
         let [client, other] = self.slots[self.slot(key)];
         let parent = if other == EMPTY { client } else { other };

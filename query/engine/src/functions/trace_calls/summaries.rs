@@ -1,7 +1,8 @@
-//! Calls between services from rows of `trace_summaries`.
+//! The state of `summary_calls`, which counts calls between services from rows of `trace_summaries`.
 //!
-//! A trace that has one row is counted by its shape alone, and each distinct shape is resolved once. The rows of any other
-//! trace are joined by their span ids, so a call is counted wherever and whenever its two ends were stored.
+//! A row has a *shape*, which is the structure of its spans without their IDs, and a list of the span IDs. A trace with
+//! a single row is counted by its shape alone, and each distinct shape is resolved only once. The rows of any other
+//! trace are joined by span ID, so a call is counted even if its two ends were stored in different rows.
 use super::State;
 use super::calls::{Call, Calls};
 use arrow::array::ArrayRef;
@@ -10,12 +11,12 @@ use datafusion::common::{Result, exec_datafusion_err};
 use hashbrown::HashMap;
 use metlog_model::trace_summary::outline::{self, CLIENT, ERROR, SERVER};
 
-/// Rows are dealt out by trace, so that each bucket is sorted within the processor's cache.
+/// Rows are partitioned by trace ID into this many buckets, so that each bucket can be sorted within the CPU cache.
 const BUCKETS: usize = 256;
-/// Ids are kept in blocks of this many, so that they are never copied to make room.
+/// Span IDs are kept in blocks of this many, so that growing never copies them.
 const BLOCK_IDS: usize = 32 * 1024;
 
-/// A span. `Id` is its id, or within a shape the position of it.
+/// A span. `Id` is the span ID, or within a shape, an index into a row's list of IDs.
 #[derive(Debug, Clone, Copy)]
 struct Span<Id> {
     id: Id,
@@ -35,7 +36,7 @@ struct Shape {
 struct Row {
     trace: [u64; 2],
     shape: u32,
-    /// Where its ids begin, counted over all blocks.
+    /// The index of the row's first span ID, counted over all blocks.
     ids: u32,
 }
 
@@ -45,7 +46,7 @@ impl Row {
     }
 }
 
-/// Summaries of any traces: 24 bytes a row and 8 bytes a span, besides the distinct shapes.
+/// The summaries of any number of traces. Besides the distinct shapes, they take 24 bytes a row and 8 bytes a span.
 #[derive(Debug, Default)]
 pub(super) struct Summaries {
     buckets: Vec<Vec<Row>>,
@@ -57,7 +58,7 @@ pub(super) struct Summaries {
 }
 
 impl Summaries {
-    /// Adds a row; `None` if it is not one of the table.
+    /// Adds a row. Returns `None` if the row is not a valid row of `trace_summaries`.
     pub(super) fn push(&mut self, trace: u128, shape: &[u8], ids: &[u8]) -> Option<()> {
         let shape = self.shape_numbers.get(shape).copied().or_else(|| self.new_shape(shape))?;
         let ids = ids.as_chunks().0.get(..self.shapes[shape as usize].ids)?;
@@ -168,7 +169,8 @@ impl State for Summaries {
     }
 }
 
-/// Without a branch for each digit, unlike `from_str_radix`: those of random ids cannot be predicted.
+/// Parses a trace ID. Unlike `from_str_radix`, this has no branch for each digit, which the CPU could not predict for
+/// random IDs.
 fn trace_number(hex: &str) -> Option<u128> {
     let (high, low) = hex.split_at_checked(16).filter(|(_, low)| low.len() == 16)?;
     let is_hex = hex.bytes().fold(true, |is_hex, digit| is_hex & digit.is_ascii_hexdigit());
@@ -181,16 +183,17 @@ fn by_number<T>(numbered: HashMap<T, u32>) -> Vec<T> {
     items.into_iter().map(|(item, _)| item).collect()
 }
 
-/// Counts the calls within one trace, `times` over.
+/// Adds the calls within one trace to `counted`, each multiplied by `times`.
 fn count<Id: Ord + Copy>(spans: &mut [Span<Id>], times: u64, counted: &mut HashMap<(u32, u32), Call>) {
-    // Of spans that share an id, the first is the parent of that id's children, and a client is last.
+    // Among spans that share an ID, the client sorts last, and the first span is the parent of that ID's children.
     spans.sort_unstable_by_key(|span| (span.id, span.flags & CLIENT));
     let spans = &*spans;
     let find = |id: Id| spans.get(spans.partition_point(|span| span.id < id)).filter(|span| span.id == id);
     for same in spans.chunk_by(|a, b| a.id == b.id) {
         for span in same {
             let client = same.last().filter(|last| span.flags & SERVER != 0 && last.flags & CLIENT != 0);
-            // Milo names both sides after the called service, so the call is that from the client's parent.
+            // Milo gives both sides of a shared span the called service's name. That is no call: the real caller is the
+            // client's parent.
             if client.is_some_and(|client| client.service == span.service) {
                 continue;
             }
