@@ -4,11 +4,11 @@
 //! its [`peers`], and the warehouse's objects. A [`Pool`] runs engines in separate processes ([`run_worker`]), which
 //! [`api`] exposes over HTTP. [`output`] serialises results.
 //!
-//! Each module imports only those after it: `api`, `worker`, `engine`, `plan`, `scan`, `functions`, `trace`,
-//! `memory`, `output`, `walk`. Permissions, filters and errors are in `metlog-read`.
+//! Each module imports only from modules that come later in this list: `api`, `worker`, `engine`, `plan`, `scan`,
+//! `functions`, `trace`, `memory`, `output`, `walk`. Permissions, filters and errors are in `metlog-read`.
 //!
-//! **Invariants.** Read-only. Only the given object store is ever opened: no file, environment variable or URL named in
-//! a query. Each query is bounded in time, memory and disk.
+//! **Invariants.** Queries are read-only. The engine opens only the given object store, and never a file, environment
+//! variable or URL that a query names. Each query is bounded in time, memory and disk space.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod api;

@@ -1,4 +1,4 @@
-//! SQL over HTTP and Flight, and how any API marks a partial response.
+//! The SQL APIs over HTTP and Flight, and the response handling that all query APIs share.
 pub mod flight;
 pub mod partial;
 pub mod responses;

@@ -1,7 +1,8 @@
 //! Marks a response as partial, over HTTP and gRPC.
 //!
-//! A response is marked where its readers lose nothing by overlooking that (lists of names) or are shown the reason (SQL,
-//! PromQL, Jaeger's envelope). Every other endpoint fails with 503 instead, unless the request allows partial results.
+//! A response is marked if its readers are shown the reason (SQL, PromQL, Jaeger's envelope), or lose nothing by
+//! overlooking the mark (lists of names). Every other endpoint fails with 503 instead, unless the request allows
+//! partial results.
 use crate::output::{MaybePartial, harmless};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
@@ -12,7 +13,7 @@ use tonic::metadata::MetadataMap;
 /// The header with a human-readable reason why a result is partial.
 pub const PARTIAL: HeaderName = HeaderName::from_static("metlog-partial");
 
-/// Adds the reason, and forbids caching.
+/// Adds the header that says why the response is partial, and forbids caching the response.
 pub(super) fn mark(headers: &mut HeaderMap, reason: &str) {
     let reason = HeaderValue::from_str(&harmless(reason).replace(|c: char| !c.is_ascii(), "?"));
     headers.insert(PARTIAL, reason.unwrap_or(HeaderValue::from_static("the store could not be read")));
@@ -27,14 +28,15 @@ impl<T: IntoResponse> IntoResponse for MaybePartial<T> {
     }
 }
 
-/// A gRPC response with the reason in its metadata.
+/// Builds a gRPC response. If the message is partial, the reason goes into the response's metadata.
 pub fn grpc_response<T>(message: MaybePartial<T>) -> tonic::Response<T> {
     let mut headers = HeaderMap::new();
     let message = message.report(|reason| mark(&mut headers, reason));
     tonic::Response::from_parts(MetadataMap::from_headers(headers), message, tonic::Extensions::new())
 }
 
-/// Middleware that allows a partial response if the URL has `partial=true`, or the request `metlog-partial: true`.
+/// Middleware that allows a partial response if the URL has `partial=true`, or the request has the header
+/// `metlog-partial: true`.
 pub async fn allow_on_request(request: Request, next: Next) -> Response {
     let is_in_url = request.uri().query().is_some_and(|query| query.split('&').any(|pair| pair == "partial=true"));
     if is_in_url || request.headers().get(PARTIAL).is_some_and(|value| value == "true") {

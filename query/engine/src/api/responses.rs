@@ -1,5 +1,5 @@
-//! What all APIs do with a response on its way to a client: count a whole one against the memory budget, and end a
-//! streamed one that has failed with the reason.
+//! Response handling that all APIs share. A buffered body counts against the memory budget until it is sent, and a
+//! streamed body that fails ends with the error.
 use crate::error::{Error, ErrorKind};
 use crate::memory::results::ResultBudget;
 use axum::body::{Body, Bytes, HttpBody};
@@ -12,17 +12,17 @@ use std::io;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// A smaller body is covered by the allowance for buffers.
+/// Bodies up to this size are not counted, because the general memory allowance for buffers covers them.
 const COUNTED_BYTES_MIN: u64 = 1 << 20;
 
-/// How much of such a body a connection gets at a time.
+/// A counted body is handed to the connection in pieces of this size.
 const PIECE_BYTES: usize = 128 << 10;
 
-/// How long an abort waits until the connection has taken the reason, and then until it has sent it.
+/// How long an abort waits at most for the connection to take the error line, and how long it then allows for sending.
 const TAKE_WAIT_MAX: Duration = Duration::from_secs(5);
 const SEND_WAIT: Duration = Duration::from_millis(100);
 
-/// Bytes that keep another value alive until the connection is done with them.
+/// Bytes that keep another value alive until the connection drops the bytes.
 struct Keeping<T> {
     bytes: Bytes,
     _kept: T,
@@ -34,8 +34,8 @@ impl<T> AsRef<[u8]> for Keeping<T> {
     }
 }
 
-/// A layer that reserves the memory of each large body that is not streamed, until it is sent. Without it, clients that
-/// do not read could make the server keep any number of them.
+/// Middleware that reserves memory for each large buffered body until the body is sent. Otherwise, clients that do not
+/// read could make the server hold any number of such bodies.
 pub async fn within_budget(State(budget): State<ResultBudget>, request: Request, next: Next) -> Response {
     let response = next.run(request).await;
     let Some(length) = response.body().size_hint().exact().filter(|length| *length > COUNTED_BYTES_MIN) else {
@@ -51,15 +51,15 @@ pub async fn within_budget(State(budget): State<ResultBudget>, request: Request,
         return (StatusCode::INTERNAL_SERVER_ERROR, axum::Json(error.to_json())).into_response();
     };
     head.headers.insert(header::CONTENT_LENGTH, HeaderValue::from(length));
-    // A connection with TLS copies what it is given, so it gets a little at a time.
+    // A TLS connection copies whatever it is given, so small pieces avoid a second copy of the whole body.
     let bytes = Bytes::from_owner(Keeping { bytes, _kept: memory });
     let starts = (0..bytes.len()).step_by(PIECE_BYTES);
     let pieces = starts.map(move |start| io::Result::Ok(bytes.slice(start..bytes.len().min(start + PIECE_BYTES))));
     Response::from_parts(head, Body::from_stream(stream::iter(pieces)))
 }
 
-/// A body of these chunks. After an error, it has that as a last line of JSON, and its transfer is aborted, so that no
-/// client takes it for complete.
+/// Builds a streamed body from `chunks`. If the stream fails, the error is sent as a last line of JSON and the transfer
+/// is aborted, so that no client mistakes the body for complete.
 pub fn explained(chunks: impl Stream<Item = Result<Bytes, Error>> + Send + 'static) -> Body {
     let mut is_in_line = false;
     Body::from_stream(chunks.flat_map(move |chunk| match chunk {
@@ -76,7 +76,7 @@ fn abort(error: &Error, is_in_line: bool) -> impl Stream<Item = io::Result<Bytes
     let (kept, dropped) = oneshot::channel::<()>();
     let line = Bytes::from_owner(Keeping { bytes: line.into(), _kept: kept });
     let failure = async {
-        // An error closes the connection without sending what it has buffered.
+        // A body error closes the connection without flushing its buffer, so wait until the error line has gone out.
         let _ = tokio::time::timeout(TAKE_WAIT_MAX, dropped).await;
         tokio::time::sleep(SEND_WAIT).await;
         Err(io::Error::other("the result is truncated"))

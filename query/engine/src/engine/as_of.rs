@@ -10,20 +10,20 @@ use metlog_model::trace_summary;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// The first of these columns that a table has tells since when a row exists.
+/// The columns that say when a row arrived. The first one that a table has is used.
 const ARRIVAL_COLUMNS: [&str; 2] = ["received_at", "timestamp"];
 
-/// A moment in the past.
+/// The past moment at which a query pretends to run.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct AsOf {
     /// The value of `now()`, in µs.
     pub now: i64,
-    /// True if the rows that have arrived since are left out, which takes a look at each row.
+    /// Whether to leave out the rows that arrived at or after `now`. This costs a filter on every row.
     pub hides_later_rows: bool,
 }
 
 impl AsOf {
-    /// Changes a plan that has yet to be optimised, and its session.
+    /// Sets the session's `now()`, and filters the scans if later rows are hidden. The plan must not be optimised yet.
     pub(super) fn apply(self, plan: LogicalPlan, state: &mut SessionState) -> Result<LogicalPlan> {
         state.execution_props_mut().query_execution_start_time = chrono::DateTime::from_timestamp_micros(self.now);
         if !self.hides_later_rows {

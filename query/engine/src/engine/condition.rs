@@ -16,11 +16,11 @@ use metlog_model::table::{PARTITION_COLUMNS, Table};
 use metlog_model::time::Hour;
 use std::sync::Arc;
 
-/// What follows `where` in a query of one table, without subqueries.
+/// A compiled `where` clause for one table. Subqueries are not allowed.
 #[derive(Debug)]
 pub struct Condition {
     table: Table,
-    /// The table's columns and those of its partitions.
+    /// The table's columns, followed by the partition columns.
     schema: SchemaRef,
     expression: Arc<dyn PhysicalExpr>,
 }
@@ -70,10 +70,11 @@ impl Condition {
         Ok(Condition { table, schema, expression })
     }
 
-    /// True for the rows that match, and false or null for the others. They have the columns of [`Table::schema`].
+    /// Returns true for each row that matches, and false or null for the others. `rows` must have the columns of
+    /// [`Table::schema`].
     ///
     /// # Errors
-    /// If it fails for a row, as a cast can, and its other parts do not decide that row.
+    /// If part of the condition, such as a cast, fails for a row that the other parts do not decide.
     pub fn evaluate(&self, rows: &RecordBatch) -> Result<BooleanArray, Error> {
         let internal = |message| Error::new(ErrorKind::Internal, message);
         let times = rows.column_by_name(self.table.definition().time);

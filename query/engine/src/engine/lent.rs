@@ -1,4 +1,4 @@
-//! Running parts of another server's query.
+//! Runs parts of a distributed query for the server that coordinates the query and has borrowed this engine.
 use super::run::Run;
 use super::{Engine, Statement};
 use crate::error::{Error, ErrorKind};
@@ -15,7 +15,7 @@ impl Engine {
         self
     }
 
-    /// Works for another server until its loan of this engine ends.
+    /// Works on another server's query until that server ends the loan of this engine.
     ///
     /// # Errors
     /// If the engine has no cluster.
@@ -25,7 +25,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Only queries that may read everything are distributed, and the borrower watches their time.
+    /// Prepares to run parts of the borrower's plan. The attempt needs no access check, because only queries that may
+    /// read everything are distributed. It needs no deadline either, because the borrower enforces the time limit.
     fn lent_attempt(&self, terms: Terms) -> Result<Attempt, Error> {
         let engine = Engine { prefers_spilling: terms.prefers_spilling, ..self.clone() };
         let gaps = Gaps::new(terms.is_strict);

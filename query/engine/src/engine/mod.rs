@@ -1,4 +1,4 @@
-//! The engine: what is set up once (functions, limits, the footer cache), and how one query runs.
+//! The query engine: the state that all queries share (functions, limits, caches), and the ways to start a query.
 pub(crate) mod as_of;
 pub(crate) mod condition;
 mod lent;
@@ -57,19 +57,19 @@ use tokio::time::Instant;
 /// Memory for object footers, which are cached across queries.
 const FOOTERS_BYTES_MAX: usize = 32 << 20;
 
-/// Besides the memory for partial aggregates, plans are kept in this fraction of it.
+/// The plan cache gets `cache_bytes` divided by this number, on top of the memory for partial aggregates.
 const PLANS_FRACTION: usize = 4;
 
-/// How often a query starts again because an object that it had listed is gone, or a rollup or summary is unreadable.
+/// How many times a query may restart because a listed object is gone, or a rollup or summary is unreadable.
 const RESTARTS_MAX: usize = 2;
 
-/// A query runs in no more partitions than have this much of its memory each, but in at least two.
+/// A query uses only as many partitions as can each have this much of the query's memory, but at least two.
 const PARTITION_BYTES_MIN: usize = 32 << 20;
 
-/// A sort sets this fraction of a partition's memory aside for merging, up to DataFusion's default.
+/// A sort reserves a partition's memory divided by this number for merging, but no more than DataFusion's default.
 const MERGE_FRACTION: usize = 32;
 
-/// Query limits.
+/// The limits on each query's memory, rows and time, and on the number of concurrent queries.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// Memory per query, in bytes: for grouping, joining and sorting, and for a result that is collected.
@@ -100,7 +100,7 @@ impl Default for Config {
     }
 }
 
-/// Runs SQL over one warehouse and, if there is one, the listener that fills it.
+/// Runs SQL over one warehouse, and over the rows that a listener has not stored there yet.
 #[derive(Clone)]
 pub struct Engine {
     config: Config,
@@ -114,15 +114,16 @@ pub struct Engine {
     external: Option<Arc<External>>,
     spill: Option<Spill>,
     is_for_influxdb: bool,
-    /// True if its queries begin with the plan that spills.
+    /// Whether queries start with the plan that spills to disk, without trying the in-memory plan first.
     prefers_spilling: bool,
     as_of: Option<AsOf>,
-    /// Queries with the same number share their listings: see [`crate::Round`].
+    /// Queries with the same number share their object listings: see [`crate::Round`].
     view_number: Option<u64>,
 }
 
 impl Engine {
-    /// `prefix` is the location of the table folders in `store`. Without `hot`, only stored rows are visible.
+    /// Creates an engine for the tables under `prefix` in `store`. `hot` supplies the rows that are not stored yet;
+    /// without it, only stored rows are visible.
     ///
     /// # Errors
     /// [`crate::ErrorKind::Internal`] if DataFusion refuses its configuration.
@@ -182,19 +183,19 @@ impl Engine {
         self
     }
 
-    /// Includes these rows in the table `messages`.
+    /// Adds the rows of `source` to the table `messages`.
     pub fn with_messages(mut self, source: Arc<dyn MessageSource>) -> Engine {
         self.external = Some(Arc::new(External(source)));
         self
     }
 
-    /// Lets queries write to disk what does not fit into their memory. Without that, they fail.
+    /// Lets queries spill to disk. Without a spill directory, a query that exceeds its memory fails.
     pub fn with_spill(mut self, spill: Option<Spill>) -> Engine {
         self.spill = spill;
         self
     }
 
-    /// Keeps what it fetches in this cache.
+    /// Caches the byte ranges that the engine fetches from the store.
     pub(crate) fn with_cache(mut self, cache: Arc<dyn RangeCache>) -> Engine {
         self.store.ranges = Some(cache);
         self
@@ -206,22 +207,22 @@ impl Engine {
         self
     }
 
-    /// A copy of the engine for a client of InfluxDB: see [`iox`].
+    /// Returns a copy of the engine that plans queries for InfluxDB clients: see [`iox`].
     pub(crate) fn for_influxdb(&self) -> Engine {
         Engine { is_for_influxdb: true, ..self.clone() }
     }
 
-    /// A copy of the engine for a query that is known not to fit into memory.
+    /// Returns a copy of the engine for a query that is known not to fit into memory.
     pub(crate) fn spilling(&self) -> Engine {
         Engine { prefers_spilling: true, ..self.clone() }
     }
 
-    /// A copy of the engine for a query that need not see the present.
+    /// Returns a copy of the engine whose queries run as of a past moment, or share the listings of an earlier query.
     pub(crate) fn at(&self, as_of: Option<AsOf>, view_number: Option<u64>) -> Engine {
         Engine { as_of, view_number, ..self.clone() }
     }
 
-    /// The limits it was created with.
+    /// Returns the limits with which the engine was created.
     pub fn config(&self) -> &Config {
         &self.config
     }
@@ -229,17 +230,17 @@ impl Engine {
     /// Plans a query and starts running it. Rows that arrive after this call are not visible.
     ///
     /// # Errors
-    /// Any [`crate::ErrorKind`] except [`crate::ErrorKind::Request`]. No part of the query keeps running after an error, or after
-    /// the result is dropped.
+    /// Any [`crate::ErrorKind`] except [`crate::ErrorKind::Request`]. No part of the query keeps running after an
+    /// error, or after the result is dropped.
     pub async fn query(&self, sql: &str) -> Result<ResultRows, Error> {
         self.query_within(sql, &Permissions::everything(), self.config.time_max, true).await
     }
 
-    /// Runs a query with these permissions, in its remaining time. Unless `strict`, unreadable parts of the store are
-    /// skipped, and [`ResultRows::partial`] reports that.
+    /// Runs a query with `permissions`, within `time`. Unless `is_strict` is set, unreadable parts of the store are
+    /// skipped, and [`ResultRows::partial`] reports the gap.
     ///
     /// # Errors
-    /// It fails for the reasons that [`Engine::query`] does.
+    /// As for [`Engine::query`].
     pub async fn query_within(
         &self,
         sql: &str,
@@ -250,7 +251,8 @@ impl Engine {
         self.start_boxed(Statement::Sql(sql.to_owned()), permissions, time, is_strict).await
     }
 
-    /// An `async fn` is compiled in each crate that awaits it, and this one contains the SQL planner.
+    /// Boxes the future of `start`, which contains the SQL planner. An unboxed `async fn` would be compiled again in
+    /// each crate that awaits it.
     #[inline(never)]
     pub(crate) fn start_boxed<'a>(
         &'a self,
@@ -277,12 +279,13 @@ impl Engine {
         let rows = self.start_boxed(statement, &permissions, self.config.time_max, false).await?;
         let schema = rows.schema();
         let gaps = rows.gaps().clone();
-        // Unreadable objects show only during the scan.
+        // The scan is what finds unreadable objects, so the gaps are known only after all rows are collected.
         let batches = rows.collect().await?;
         Ok(Batches { schema, batches, partial: gaps.reason() })
     }
 
-    /// Uses up a restart after an object has gone, or a rollup or summary has failed. Returns any other error.
+    /// Uses up one of `restarts` if an object is gone, or a rollup or summary has failed. Returns `error` if it has
+    /// another cause, or if no restart is left.
     fn prepare_restart(
         &self,
         error: DataFusionError,
@@ -303,7 +306,7 @@ impl Engine {
     }
 }
 
-/// What a query asks for.
+/// What a query runs: SQL text, or a scan of spans that bypasses the SQL planner.
 pub(crate) enum Statement {
     Sql(String),
     Spans(SpanScan),
@@ -319,7 +322,8 @@ impl SpanSource for Engine {
     }
 }
 
-/// What all queries share. No file formats and no table factories: there is nothing to create or to copy.
+/// Builds the session state that all queries share. The state has no file formats or table factories, because queries
+/// may not create tables or copy to files.
 fn state(runtime: Arc<RuntimeEnv>, memory_bytes: usize) -> SessionStateBuilder {
     let mut config = SessionConfig::new()
         .with_information_schema(true)
@@ -331,14 +335,14 @@ fn state(runtime: Arc<RuntimeEnv>, memory_bytes: usize) -> SessionStateBuilder {
     options.execution.target_partitions = partitions;
     let merge_bytes = &mut options.execution.sort_spill_reservation_bytes;
     *merge_bytes = (memory_bytes / partitions / MERGE_FRACTION).min(*merge_bytes);
-    // A join then holds its whole small side before it returns a row, so that another plan can still replace it. Nor are
-    // the rows of its large side copied between partitions.
+    // Without repartitioning, a join collects its whole small side before returning a row, so the query can still
+    // switch to another plan. The rows of the large side are not copied between partitions either.
     options.optimizer.repartition_joins = false;
-    // `select … from (… order by n) limit 10` would get any ten rows.
+    // With this optimisation, `select … from (… order by n) limit 10` would get any ten rows.
     options.sql_parser.enable_subquery_sort_elimination = false;
     options.sql_parser.collect_spans = true;
     options.execution.time_zone = Some("UTC".to_owned());
-    // Plans stick to the tables' types, which the result formats and other readers also support.
+    // Avoid view types, so that plans keep the tables' own types, which the result formats and other readers support.
     options.sql_parser.map_string_types_to_utf8view = false;
     options.execution.parquet.schema_force_view_types = false;
     options.execution.parquet.bloom_filter_on_read = true;

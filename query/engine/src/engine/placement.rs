@@ -1,4 +1,5 @@
-//! On a server that distributes queries: spreads a finished plan, or has EXPLAIN say where its query would run.
+//! Decides where a physical plan runs, on a server that distributes queries. An ordinary query is spread over the
+//! cluster, and `EXPLAIN` gains a row that says where the query would run.
 use crate::plan::distribution::{self, Coordinator};
 use crate::plan::{newest_first, single_stage};
 use crate::scan::pass_through::{PassThrough, Through};
@@ -20,7 +21,8 @@ const PLACEMENT: &str = "placement";
 const RESTRICTED: &str = "on this server: the reader is restricted to some loggers";
 const NEWEST_FIRST: &str = "the newest hours are read first, and each run of hours is placed by its own size";
 
-/// `plan` was made from `optimized`, which is the whole statement that was `written`, or one of its shared steps.
+/// Distributes `plan`, or describes its placement if the statement is an `EXPLAIN`. `written` is the statement before
+/// optimisation. `optimized` is the source of `plan`: either the whole statement or one of its shared steps.
 pub(super) async fn place(
     plan: Plan,
     optimized: &LogicalPlan,
@@ -35,7 +37,7 @@ pub(super) async fn place(
         (_, LogicalPlan::Explain(explain), Some(coordinator)) => {
             match describe(&explain.plan, &*coordinator, state, sources).await {
                 Ok(placement) => with_row(plan, placement),
-                // EXPLAIN shows a query's failure to be planned as one of its rows.
+                // EXPLAIN already shows a planning error in one of its rows.
                 Err(_) => Ok(plan),
             }
         }

@@ -18,10 +18,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// An export gets its time anew whenever it has returned this many bytes, or has read and spilled as many in that time.
+/// An export's time limit starts afresh whenever the export has returned this many bytes, or has read and spilled this
+/// many before the limit expires.
 const PROGRESS_BYTES: usize = 1 << 20;
 
-/// The plan that a query runs, which changes when it starts again.
+/// A shared handle to the plan that a query is running. The plan is replaced when the query restarts.
 #[derive(Clone, Default)]
 pub(crate) struct CurrentPlan(Arc<Mutex<Current>>);
 
@@ -49,12 +50,12 @@ impl CurrentPlan {
         self.0.lock().coordinator = Some(coordinator);
     }
 
-    /// Lets go of an attempt, and so of its memory and its borrowed workers.
+    /// Drops the current attempt, which frees its memory and its borrowed workers.
     pub(super) fn clear(&self) {
         *self.0.lock() = Current::default();
     }
 
-    /// What the attempt has read so far, on all servers.
+    /// Returns what the attempt has read so far, summed over all servers.
     pub(crate) fn scanned(&self) -> Scanned {
         let mut sum = self.get().as_ref().map(scanned).unwrap_or_default();
         if let Some(coordinator) = self.coordinator() {
@@ -63,13 +64,14 @@ impl CurrentPlan {
         sum
     }
 
-    /// The bytes that the attempt has read from objects and spilled; `None` if it does more than list rows.
+    /// Returns the bytes that the attempt has read from objects and spilled, or `None` if the plan does more than list
+    /// rows.
     fn export_work(&self) -> Option<u64> {
         Some(spilled_by_export(&self.get()?)? as u64 + self.scanned().bytes)
     }
 }
 
-/// A query's remaining allowance.
+/// The limits that apply while a query's rows are read.
 pub(crate) struct Bounds {
     pub(crate) rows_max: usize,
     pub(crate) until: Instant,
@@ -77,7 +79,7 @@ pub(crate) struct Bounds {
     pub(crate) pool: Arc<dyn MemoryPool>,
 }
 
-/// The result of a query. Dropping it stops the query.
+/// The streamed result of a query. Dropping the result stops the query.
 pub struct ResultRows {
     stream: SendableRecordBatchStream,
     bounds: Bounds,
@@ -87,13 +89,13 @@ pub struct ResultRows {
     export: Option<Export>,
 }
 
-/// The progress of a result that is passed on as it is made.
+/// The progress of an export, which is a result that is passed on while the query still runs.
 struct Export {
-    /// Bytes returned since it last got its time anew.
+    /// The bytes returned since returned rows last renewed the time limit.
     bytes: usize,
-    /// When its reader got the last batch.
+    /// When the reader got the last batch.
     returned_at: Instant,
-    /// Its [`CurrentPlan::export_work`] when its time last ran out.
+    /// The value of [`CurrentPlan::export_work`] when the time limit last expired.
     work: u64,
 }
 
@@ -102,7 +104,7 @@ impl ResultRows {
         ResultRows { stream, bounds, rows: 0, gaps, plan, export: None }
     }
 
-    /// A result that was computed without a plan.
+    /// Wraps a batch that was computed without a plan.
     pub(crate) fn of_batch(batch: RecordBatch, config: &Config, until: Instant) -> ResultRows {
         let gaps = Gaps::new(true);
         let batch = MaybePartial::from_marked(batch).report(|reason| gaps.adopt(reason));
@@ -113,41 +115,41 @@ impl ResultRows {
         ResultRows::new(Box::pin(stream), bounds, gaps, CurrentPlan::default())
     }
 
-    /// The plan, whose metrics show how much has been read.
+    /// Returns a handle to the running plan, whose metrics show how much has been read.
     pub(crate) fn current_plan(&self) -> CurrentPlan {
         self.plan.clone()
     }
 
-    /// The plan that it has now.
+    /// Returns the plan of the current attempt.
     #[cfg(test)]
     pub(crate) fn plan(&self) -> Arc<dyn ExecutionPlan> {
         self.plan.get().unwrap()
     }
 
-    /// Why the result is partial, if part of the store has been unreadable so far.
+    /// Returns the reason why the result is partial, if part of the store has been unreadable so far.
     pub fn partial(&self) -> Option<String> {
         self.gaps.reason()
     }
 
-    /// What has been unreadable so far.
+    /// Returns the record of what has been unreadable so far.
     pub(crate) fn gaps(&self) -> &Gaps {
         &self.gaps
     }
 
-    /// Lets it take any time as long as it makes progress: [`Config::time_max`] then applies to each MiB of rows, and
-    /// the time between calls of [`ResultRows::next`] does not count. Without an aggregate or a limit, a MiB that is
-    /// read or spilled is progress too, since a filter or a sort may return nothing for long.
+    /// Lets the query run for as long as it makes progress. [`Config::time_max`] then applies to each MiB of rows, and
+    /// the time between calls of [`ResultRows::next`] does not count. If the plan has no aggregate or limit, a MiB that
+    /// is read or spilled is progress too, since a filter or a sort may return nothing for a long time.
     #[must_use]
     pub fn into_export(self) -> ResultRows {
         ResultRows { export: Some(Export { bytes: 0, returned_at: Instant::now(), work: 0 }), ..self }
     }
 
-    /// Its columns.
+    /// Returns the result's columns, which are known before the first batch.
     pub fn schema(&self) -> SchemaRef {
         self.stream.schema()
     }
 
-    /// The next batch; `None` at the end and after an error.
+    /// Returns the next batch, or `None` at the end and after an error.
     ///
     /// # Errors
     /// [`ErrorKind::Timeout`] or [`ErrorKind::Limit`] if a limit is reached, and any read error.
@@ -185,15 +187,15 @@ impl ResultRows {
         Some(Ok(batch))
     }
 
-    /// True for an export that has read or spilled enough since this was last called.
+    /// Returns true if the result is an export that has read or spilled `PROGRESS_BYTES` since the last call.
     fn has_worked(&mut self) -> bool {
         let work = self.plan.export_work();
         let Some((export, work)) = self.export.as_mut().zip(work) else { return false };
-        // A query that starts again counts from zero.
+        // The count can go down, because a restarted query counts from zero.
         work.abs_diff(std::mem::replace(&mut export.work, work)) >= PROGRESS_BYTES as u64
     }
 
-    /// Collects all rows. They count towards the query's memory.
+    /// Collects all batches, which count towards the query's memory limit.
     ///
     /// # Errors
     /// As for [`ResultRows::next`].

@@ -1,11 +1,14 @@
-//! Plans and runs one query. Until it has returned a row, it starts again if another attempt can do better:
+//! Plans and runs one query. Until the first row is returned, the query restarts whenever another attempt can do
+//! better:
 //!
-//! - An object is gone, since merging and retention delete some all the time, or a rollup or summary is unreadable.
-//! - DataFusion has failed to optimise it. The second plan is [more cautious](workarounds::after_failed_planning).
-//! - Its rows are too long for the [size of its batches](BatchSize).
-//! - It has run out of memory. The second plan is slower, but [can spill](spilling).
-//! - It has failed on [another server](crate::plan::distribution). The second attempt does without that server, or without any.
-//! - A join without an equality cannot hold the side that seemed smaller.
+//! - An object is gone, since merging and retention delete objects all the time, or a rollup or summary is unreadable.
+//! - DataFusion has failed to optimise the query. The second plan is
+//!   [more cautious](workarounds::after_failed_planning).
+//! - The rows are too long for the [batch size](BatchSize). The next attempt uses smaller batches.
+//! - The query has run out of memory. The second plan is slower, but [can spill](spilling).
+//! - A part has failed on [another server](crate::plan::distribution). The next attempt does without that server, or
+//!   runs locally.
+//! - A join without an equality cannot hold the side that seemed smaller. The next attempt holds the other side.
 use super::result::{Bounds, CurrentPlan, ResultRows};
 use super::{Engine, RESTARTS_MAX, Statement, placement};
 use crate::error::message::root_of;
@@ -39,21 +42,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// The rows of a batch in the last attempt, which is for large states of aggregates and for long rows that a sort has
-/// brought together.
+/// The batch size of the last attempt. Tiny batches help when aggregates have large states, or when a sort has brought
+/// long rows together.
 const LAST_BATCH_ROWS: usize = 16;
 
-/// How often, and how many times, an attempt checks whether the tasks of the one before have released their memory.
+/// How often, and how many times, a query checks whether the previous attempt's tasks have released their memory.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(2);
 const RELEASE_CHECKS_MAX: usize = 1_000;
 
-/// After this many attempts have each lost a server, a query runs only where it arrived.
+/// After this many attempts have each lost a server, a query runs only on the server that received it.
 const LOST_SERVERS_MAX: usize = 2;
 
-/// See [`held_back`].
+/// How many bytes of the first rows [`held_back`] delays.
 const HELD_BYTES: usize = 1 << 20;
 
-/// One query, with all that it takes to start it again.
+/// One query, with everything that is needed to restart it.
 pub(super) struct Run {
     engine: Engine,
     statement: Statement,
@@ -62,22 +65,22 @@ pub(super) struct Run {
     until: Instant,
     memory: Arc<QueryMemory>,
     space: Option<SpillSpace>,
-    /// False without a space, or if it was unusable from the start.
+    /// False if there is no spill space, or the space was unusable from the start.
     can_spill: bool,
     plan: CurrentPlan,
     batch: Arc<BatchSize>,
-    /// True once it uses the plan that spills.
+    /// True once the query uses the plan that spills.
     prefers_spilling: bool,
-    /// `None` while its joins without an equality hold the sides that seemed smaller.
+    /// Which sides the joins without an equality hold in memory. `None` means the sides that seemed smaller.
     held_sides: Option<HeldSides>,
     has_returned_rows: bool,
-    /// How often it may still start again for the store's sake.
+    /// How many more times the query may restart because of a missing object, or an unreadable rollup or summary.
     restarts: usize,
-    /// How many more servers it may lose. At 0, it is no longer distributed.
+    /// How many more servers the query may lose. At 0, the query is no longer distributed.
     servers_to_lose: usize,
 }
 
-/// A query, and its remaining rows.
+/// A query, and the stream of its remaining rows.
 type Running = (Run, SendableRecordBatchStream);
 
 impl Run {
@@ -124,7 +127,7 @@ impl Run {
         self.attempt(&state, self.store())
     }
 
-    /// Makes the first plan.
+    /// Starts the first attempt. Later attempts are made while the returned rows are read.
     pub(super) async fn into_rows(self) -> Result<ResultRows, Error> {
         let config = &self.engine.config;
         let pool = Arc::clone(&self.memory) as _;
@@ -164,7 +167,7 @@ impl Run {
         }
     }
 
-    /// The view of the store for one attempt.
+    /// Returns a fresh view of the store for one attempt.
     fn store(&self) -> Arc<QueryStore> {
         let Engine { store, config, .. } = &self.engine;
         store.for_query(config.store_wait, config.memory_bytes, self.gaps.clone())
@@ -180,12 +183,14 @@ impl Run {
             aggregates: Arc::clone(&self.engine.aggregates),
             gaps: self.gaps.clone(),
             threads: state.config().target_partitions(),
-            // Buckets hold states beside a table, which a query that has already run out of memory has no room for.
+            // Buckets hold aggregate states in addition to the hash table. A query that has already run out of memory
+            // has no room for both.
             uses_buckets: self.can_spill && !self.prefers_spilling,
         }
     }
 
-    /// Gives an attempt's session a coordinator. A restricted reader's barrier exists only in this process.
+    /// Gives an attempt's session a coordinator, so that the plan can be distributed. A restricted reader's query stays
+    /// local, because the barrier that hides other loggers' rows exists only in this process.
     fn allow_distribution(&self, state: &mut SessionState, store: Arc<QueryStore>) -> Result<(), Error> {
         if let Some(cluster) = &self.engine.cluster
             && self.servers_to_lose > 0
@@ -213,7 +218,7 @@ impl Run {
         })
     }
 
-    /// The session of one attempt, and the plan as it was written.
+    /// Plans SQL text. Returns the session of this attempt, and the logical plan before optimisation.
     async fn plan_text(&self, sql: &str, sources: &Arc<Sources>) -> Result<(SessionState, LogicalPlan), Error> {
         let Run { engine, permissions, .. } = self;
         let mut state = match self.prefers_spilling {
@@ -225,11 +230,12 @@ impl Run {
             state.config_mut().set_extension(Arc::clone(external));
         }
         state.register_catalog_list(Snapshot::catalogs(sources)?);
-        // Files and their statistics cover other users' rows too.
+        // A physical plan names files and their statistics, which also cover rows that a restricted reader may not see.
         state.config_mut().options_mut().explain.logical_plan_only = permissions.is_restricted();
         state.mark_start_execution();
-        // Each call of a function keeps these options. Comparing two calls, as the cache of aggregates does, prints and
-        // sorts all of them unless they are the same object. Those that differ by query are only for planning.
+        // Each function call in a plan keeps these options. Comparing two calls, as the aggregate cache does, prints
+        // and sorts all options unless both calls share the same object. Sharing the engine's object is safe, because
+        // the options that differ by query matter only for planning.
         state.execution_props_mut().config_options = Some(Arc::clone(engine.state.config_options()));
         let logical = iox::plan(&mut state, sql, engine.is_for_influxdb).await?;
         let logical = match engine.as_of {
@@ -280,7 +286,8 @@ impl Run {
         if is_cautious {
             workarounds::after_failed_planning(state.config_mut().options_mut());
         }
-        // A restricted reader's tables take other filters, and the later attempts have other rules.
+        // The plan cache serves only ordinary first attempts. A restricted reader's tables accept different filters,
+        // and later attempts use different rules.
         let optimized = match self.permissions.is_restricted() || self.prefers_spilling || is_cautious {
             true => state.optimize(written),
             false => self.engine.plans.optimize(written, state),
@@ -349,7 +356,7 @@ impl Run {
         Ok(Arc::new(TaskContext::from(state).with_runtime(Arc::new(runtime))))
     }
 
-    /// The next batch.
+    /// Returns the next batch, restarting the query as often as necessary and allowed.
     async fn advance(running: Running) -> Result<Option<(RecordBatch, Running)>, DataFusionError> {
         let (mut run, mut rows) = running;
         loop {
@@ -370,7 +377,7 @@ impl Run {
                     return Ok(batch.map(|batch| (batch, (run, rows))));
                 }
                 Ok(Ok(_)) => {
-                    // One partition's rows have overtaken another's failure.
+                    // One partition has produced rows before another's failure to read a rollup or summary has arrived.
                     run.recover(DataFusionError::Execution("a rollup or summary cannot be read".to_owned()))?;
                 }
                 Ok(Err(error)) => run.recover(error)?,
@@ -389,7 +396,7 @@ impl Run {
             Some(RemoteFailure::Server) => self.servers_to_lose -= 1,
             Some(RemoteFailure::Query) => self.servers_to_lose = 0,
             Some(RemoteFailure::Recoverable) => {
-                // Another server may have less memory or another view of the store, so this one has the last word.
+                // Another server may have less memory or another view of the store, so try locally before failing.
                 if self.apply_remedy(error).is_err() {
                     self.servers_to_lose = 0;
                 }
@@ -398,7 +405,7 @@ impl Run {
         Ok(())
     }
 
-    /// Changes what the next attempt does about an error, or returns the error for the user.
+    /// Changes the next attempt so that it may avoid `error`. If nothing can help, returns the error for the user.
     fn apply_remedy(&mut self, error: DataFusionError) -> Result<(), DataFusionError> {
         let is_exhausted = matches!(root_of(&error), DataFusionError::ResourcesExhausted(_));
         let obstacle = self.space.as_ref().and_then(SpillSpace::obstacle);
@@ -428,14 +435,14 @@ impl Run {
         Ok(())
     }
 
-    /// Unlike some of DataFusion's own errors, this one has the limit.
+    /// Returns an out-of-memory error that names the limit, which some of DataFusion's own errors do not.
     fn out_of_memory(&self) -> DataFusionError {
         DataFusionError::ResourcesExhausted(self.memory.to_string())
     }
 
-    /// Waits until the last attempt has given back its memory. Its tasks are cancelled, but end only when they yield.
+    /// Waits until the previous attempt has released its memory. Cancelled tasks end only when they next yield.
     async fn release(&self) {
-        // A hash join keeps its table in the plan.
+        // A hash join keeps its hash table in the plan, so the plan must be dropped too.
         self.plan.clear();
         for _ in (0..RELEASE_CHECKS_MAX).take_while(|_| self.memory.reserved() > 0) {
             tokio::time::sleep(RELEASE_INTERVAL).await;
@@ -443,7 +450,7 @@ impl Run {
     }
 }
 
-/// Delays the first rows until there are [`HELD_BYTES`] of them, so that the query can still start again until then.
+/// Delays the first rows until they amount to [`HELD_BYTES`], so that the query can still restart until then.
 fn held_back(mut rows: SendableRecordBatchStream) -> SendableRecordBatchStream {
     let schema = rows.schema();
     let all = async move {

@@ -21,11 +21,11 @@ use std::time::Instant;
 type ScannedRows = BoxStream<'static, Result<(Table, RecordBatch), DataFusionError>>;
 
 impl Engine {
-    /// Runs scans side by side on one snapshot, and adds their rows to what `new` returns. If an object is replaced in
-    /// the meantime, it starts again with a new one.
+    /// Runs `scans` concurrently on one snapshot, and passes each batch to `add`, along with an accumulator made by
+    /// `new`. If an object is replaced in the meantime, the scans restart with a fresh accumulator.
     ///
     /// # Errors
-    /// Those of `add`, and of a strict query: partial data is an error.
+    /// If `add` or a scan fails, or if part of the data cannot be read.
     pub async fn gather_series<G>(
         &self,
         scans: &[SeriesScan],
@@ -40,7 +40,7 @@ impl Engine {
     /// Like [`Engine::gather_series`], but goes on without the rows that cannot be read.
     ///
     /// # Errors
-    /// Those of `add`, and of a query.
+    /// If `add` or a scan fails.
     pub async fn gather_series_at_hand<G>(
         &self,
         scans: &[SeriesScan],
@@ -89,7 +89,7 @@ impl Engine {
         sources.end_at(scans.iter().map(|scan| scan.times.1).max().unwrap_or(i64::MIN));
         let memory_pool = Arc::new(GreedyMemoryPool::new(self.config.memory_bytes));
         let runtime = Arc::new(RuntimeEnv { memory_pool, ..self.state.runtime_env().as_ref().clone() });
-        // These plans call no function, so the session's lists of them are not copied.
+        // These plans call no functions, so the session's function registries need not be copied.
         let scalar = HashMap::new();
         let higher = HashMap::new();
         let aggregate = HashMap::new();

@@ -1,8 +1,9 @@
-//! Bounds a query's batches in bytes.
+//! Bounds the size of a query's batches in bytes.
 //!
-//! DataFusion's operators gather a fixed number of rows into a batch, however long they are, and not every footer tells
-//! how long they are once their dictionaries are unpacked. So scans measure their rows, and a query that has not
-//! returned any starts again with fewer in a batch.
+//! DataFusion's operators gather a fixed number of rows into a batch, however long the rows are: 8,192 rows of 100 KiB
+//! make a batch of 800 MiB. Row lengths cannot always be known in advance, because not every Parquet footer gives the
+//! size of dictionary-encoded data once it is decoded. So scans measure the rows that they return. If the rows are too
+//! long, a query that has not returned a row yet restarts with smaller batches.
 use crate::output::batch_bytes;
 use crate::walk::Walk;
 use arrow::array::RecordBatch;
@@ -22,44 +23,45 @@ use tokio::sync::Notify;
 
 const ROWS_MAX: usize = 8 * 1024;
 
-/// A batch should take this fraction of the memory of a partition, so that a sort can merge many runs at a time.
+/// The target size of a batch is a partition's memory divided by this number, so that a sort can merge many runs at a
+/// time.
 const MEMORY_FRACTION: usize = 64;
 const BYTES_MIN: usize = 128 << 10;
 const BYTES_MAX: usize = 16 << 20;
 
-/// What a row is assumed to take until it is measured.
+/// The size that is assumed for a row until rows have been measured.
 const USUAL_ROW_BYTES: usize = 128;
 
-/// Starting again is worth it only for batches that are this many times too large.
+/// A restart is worthwhile only if batches are at least this many times too large.
 const TOLERANCE: usize = 2;
 
-/// A few long rows must not slow down a query over millions of short ones. So batches shrink only by the mean of this
-/// many rows, and only to a size that is still fast, unless they would be many times too large.
+/// A few long rows must not slow down a query over millions of short ones. So batches shrink only by the mean length of
+/// `SAMPLE_ROWS` rows, and not below `FAST_ROWS_MIN` rows, unless a batch is `BURST_TOLERANCE` times too large.
 const SAMPLE_ROWS: usize = 1_024;
 const FAST_ROWS_MIN: usize = 128;
 const BURST_TOLERANCE: usize = 32;
 
-/// A scan decodes at most this many times a batch's bytes at once.
+/// A scan decodes at most this multiple of a batch's target size at once.
 const DECODING_TOLERANCE: usize = 8;
 
-/// The size of the batches in one attempt at a query. Scans find it among the extensions of their configuration.
+/// The batch size of one attempt at a query. Scans find this value among the extensions of the session's configuration.
 #[derive(Debug)]
 pub(crate) struct BatchSize {
     pub(crate) rows: usize,
     bytes: usize,
-    /// The rows that would suit the longest rows so far.
+    /// The number of rows per batch that would suit the longest rows measured so far.
     fitting_rows: AtomicUsize,
     exceeded: Notify,
 }
 
 impl BatchSize {
-    /// For a query with this much memory in each partition.
+    /// Returns the size for the first attempt of a query that has `memory_bytes` in each partition.
     pub(crate) fn first(memory_bytes: usize) -> Arc<BatchSize> {
         let bytes = (memory_bytes / MEMORY_FRACTION).clamp(BYTES_MIN, BYTES_MAX);
         BatchSize::new(ROWS_MAX.min(bytes / USUAL_ROW_BYTES), bytes)
     }
 
-    /// For the next attempt.
+    /// Returns the size for another attempt, with `rows` rows per batch and the same target in bytes.
     pub(crate) fn with_rows(&self, rows: usize) -> Arc<BatchSize> {
         BatchSize::new(rows.max(1), self.bytes)
     }
@@ -68,8 +70,8 @@ impl BatchSize {
         Arc::new(BatchSize { rows, bytes, fitting_rows: rows.into(), exceeded: Notify::new() })
     }
 
-    /// Gives this size to all filters of a plan. Those that DataFusion moves into a union, as that of hot and stored
-    /// rows is, gather 8,192 rows whatever its configuration says.
+    /// Applies this batch size to all filters of a plan. A filter that DataFusion pushes into a union, such as the
+    /// union of hot and stored rows, gathers 8,192 rows whatever the configuration says.
     pub(crate) fn limit_filters(&self, plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
         let limited = plan.rewrite_up(|plan| match plan.downcast_ref::<FilterExec>() {
             Some(filter) if filter.batch_size() > self.rows => {
@@ -80,8 +82,9 @@ impl BatchSize {
         Ok(limited?.data)
     }
 
-    /// How many rows of these columns of an object to decode at a time. Rows are measured only once they are decoded,
-    /// and a whole row group in each of a plan's scans may already be more than a worker can hold.
+    /// Returns how many rows of an object to decode at a time, judging by the columns for which `is_read` holds.
+    /// Measuring decoded rows would come too late here: one row group in each of a plan's scans may already be more
+    /// than a worker can hold.
     pub(crate) fn rows_to_decode(&self, footer: &ParquetMetaData, is_read: impl Fn(&str) -> bool) -> usize {
         let bytes_max = self.bytes * DECODING_TOLERANCE;
         let decoded_bytes = |chunk: &ColumnChunkMetaData| {
@@ -96,14 +99,14 @@ impl BatchSize {
         footer.row_groups().iter().filter_map(fitting_rows).fold(self.rows, usize::min).max(1)
     }
 
-    /// Waits until a scan finds its rows too long, and returns how many a batch should have.
+    /// Waits until a scan finds its rows too long, and returns how many rows a batch should have instead.
     pub(crate) async fn exceeded(&self) -> usize {
         self.exceeded.notified().await;
         self.fitting_rows.load(Ordering::Relaxed)
     }
 }
 
-/// The rows that a scan has returned since it last completed a batch's worth.
+/// Measures a scan's rows. The counts are reset after each batch's worth of rows.
 struct Meter {
     size: Arc<BatchSize>,
     rows: usize,
@@ -111,7 +114,7 @@ struct Meter {
 }
 
 impl Meter {
-    /// True if a batch has become too large.
+    /// Counts a batch. If the rows are too long for the batch size, notifies the query and returns true.
     fn add(&mut self, batch: &RecordBatch) -> bool {
         self.rows += batch.num_rows();
         self.bytes += batch_bytes(batch);
@@ -135,7 +138,7 @@ impl Meter {
     }
 }
 
-/// A scan's rows, which are measured on their way.
+/// Wraps a scan's stream so that the rows are measured against the query's [`BatchSize`].
 pub(crate) fn measured(
     schema: SchemaRef,
     rows: impl Stream<Item = Result<RecordBatch>> + Send + 'static,
@@ -147,7 +150,7 @@ pub(crate) fn measured(
         let is_exceeded = meter.as_mut().zip(batch.as_ref().ok()).is_some_and(|(meter, batch)| meter.add(batch));
         async move {
             if is_exceeded {
-                // The query may be about to start again, and should do so before more of such rows pile up.
+                // Give the query a chance to restart before more long rows pile up.
                 tokio::task::yield_now().await;
             }
             batch

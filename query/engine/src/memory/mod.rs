@@ -1,11 +1,15 @@
-//! How a query stays within its memory: who may hold how much ([`pool`]), where the rest goes ([`spill`]), and how
-//! many rows a batch has ([`batches`]). And how responses stay within the server's ([`results`]).
+//! Keeps queries and responses within their memory limits.
+//!
+//! - [`pool`] divides a query's memory among its operators.
+//! - [`spill`] provides the disk space for what does not fit.
+//! - [`batches`] chooses how many rows a batch has.
+//! - [`results`] counts responses against the server's memory budget.
 pub(crate) mod batches;
 pub(crate) mod pool;
 pub(crate) mod results;
 pub(crate) mod spill;
 
-/// A size as the configuration file has it, rounded down.
+/// Formats a size as the configuration file writes sizes, such as `256MiB`, rounded down.
 pub(crate) fn size_text(bytes: u64) -> String {
     match bytes {
         ..0x400 => format!("{bytes}B"),

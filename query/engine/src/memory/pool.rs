@@ -1,8 +1,9 @@
 //! Divides a query's memory among its operators.
 //!
-//! An operator spills when it is refused memory, but fails if that happens while it holds nothing, or while it merges
-//! what it has spilled. DataFusion's own pools let one operator take what another needs for these steps. So here each
-//! one is sure of a small part, even if the total then exceeds the limit for a while: a worker may use twice as much.
+//! A sort or an aggregate spills when it is refused memory. But such an operator fails if the refusal comes while it
+//! holds nothing, or while it merges spilled data. DataFusion's own pools let one operator take the memory that another
+//! needs for these steps. This pool guarantees each operator a small share, even if the total then exceeds the limit
+//! for a while. The total never exceeds twice the limit, which a worker is allowed to use.
 use super::size_text;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool, MemoryReservation};
@@ -13,16 +14,17 @@ use tokio::sync::Notify;
 /// The name under which window functions reserve their input.
 pub(crate) const WINDOW: &str = "window function";
 
-/// What a refusal means to an operator.
+/// The kinds of operator, by how each reacts when it is refused memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Consumer {
-    /// It writes what it holds to disk.
+    /// The operator writes what it holds to disk.
     Spilling,
-    /// A sort that merges its runs. It reads fewer of them at a time, if they are on disk.
+    /// A sort that is merging its runs. If the runs are on disk, the sort reads fewer of them at a time.
     Merging,
-    /// It fails. It also copies all that it holds into one batch, without reserving that.
+    /// The operator fails. Such an operator also copies all its data into one batch, without reserving memory for the
+    /// copy.
     Copying,
-    /// It fails.
+    /// The operator fails.
     Holding,
 }
 
@@ -44,11 +46,11 @@ impl Consumer {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Bytes of all operators.
+    /// The bytes that all operators have reserved.
     total: usize,
-    /// Of those, the bytes of operators that cannot give them up.
+    /// The part of `total` that belongs to operators that cannot spill.
     held: usize,
-    /// True once a refusal can no longer be answered with another plan.
+    /// True once the query can no longer switch to another plan after a refusal.
     is_last_plan: bool,
     /// True once an operator that can spill has been refused.
     has_spilled: bool,
@@ -69,16 +71,17 @@ pub(crate) struct QueryMemory {
 }
 
 impl QueryMemory {
-    /// For a plan in which each operator runs in about this many partitions.
+    /// Creates a pool for a plan in which each operator runs in about `partitions` partitions.
     pub(crate) fn new(bytes_max: usize, partitions: usize, can_spill: bool) -> QueryMemory {
         QueryMemory { bytes_max, partitions, can_spill, state: Mutex::default(), sets_refused: Notify::new() }
     }
 
-    /// Lets hash joins and windows have all of the memory, since no plan that spills will replace them.
+    /// Declares the current plan final. Hash joins and windows may then use all of the memory, since no plan that
+    /// spills will replace them.
     pub(crate) fn settle_on_plan(&self) {
         let mut state = self.state.lock();
         state.is_last_plan = true;
-        // The refusal was of an earlier plan, in which a hash join may have taken the memory.
+        // Any refusal so far concerned an earlier plan, in which a hash join may have taken the memory.
         state.has_refused_loop = false;
     }
 
@@ -87,8 +90,8 @@ impl QueryMemory {
         self.state.lock().has_sets = true;
     }
 
-    /// Waits until an aggregate of such a plan is told to spill. It should not: each set becomes one row, and a batch
-    /// of such rows can be as large as all of the input.
+    /// Waits until an aggregate is refused memory in a plan with sets (see `expect_sets`). Such an aggregate should not
+    /// spill: each set becomes one row, and a batch of such rows can be as large as the whole input.
     pub(crate) async fn sets_refused(&self) {
         self.sets_refused.notified().await;
     }
@@ -98,7 +101,7 @@ impl QueryMemory {
         self.state.lock().has_spilled
     }
 
-    /// True if a join without an equality could not hold its side.
+    /// True if a join without an equality was refused the memory for the side that it collects.
     pub(crate) fn has_refused_loop(&self) -> bool {
         self.state.lock().has_refused_loop
     }
@@ -117,7 +120,7 @@ impl QueryMemory {
             Consumer::Spilling => of_partition / 4,
             Consumer::Merging => of_partition / 2,
         };
-        // A hash table doubles before it asks, so a third is left for that.
+        // A hash table doubles in size before asking for the memory, so a third is left free for that.
         let has_room = own <= of_partition / 3 * 2 && total <= self.bytes_max / 3 * 2;
         let is_needed = own <= assured || (has == 0 && more <= self.bytes_max);
         has_room || (is_needed && total <= self.bytes_max.saturating_mul(2))
@@ -133,7 +136,7 @@ impl State {
 
 impl fmt::Display for QueryMemory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The message for the user takes the limit from this, as it does for DataFusion's pools.
+        // The user's error message parses the limit from this text, which has the same form as in DataFusion's pools.
         write!(f, "(pool_size: {})", size_text(self.bytes_max as u64))
     }
 }

@@ -1,4 +1,4 @@
-//! The memory in which the server builds responses, and keeps them until their clients have read them.
+//! Accounts for the memory in which the server builds responses and keeps them until clients have read them.
 use super::size_text;
 use crate::error::{Error, ErrorKind};
 use metlog_runtime::budget::{Budget, Reservation, Use};
@@ -7,20 +7,20 @@ use std::time::Duration;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, sleep, timeout};
 
-/// Results may take this fraction of the budget together, which leaves room for intake.
+/// All results together may take the budget divided by this number, which leaves room for intake.
 const BUDGET_FRACTION: u64 = 2;
 
-/// A result up to this size is covered by the allowance for buffers, and never waits.
+/// A result up to this size is covered by the general allowance for buffers, and never waits for memory.
 const SMALL_BYTES: u64 = 1 << 20;
 
-/// How long a result waits for others to release memory, and how often it looks.
+/// How long a result waits for others to release memory, and how often it retries.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How long a result waits for its turn, while those ahead of it are read.
+/// How long a result waits for its turn to grow, while earlier results are being read.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// The part of a budget that results may take. Clones share it, and the default has no limit.
+/// The share of the server's memory budget that results may take. Clones use the same share. The default has no limit.
 #[derive(Debug, Clone, Default)]
 pub struct ResultBudget {
     whole: Budget,
@@ -37,14 +37,14 @@ impl ResultBudget {
         self.part.used()
     }
 
-    /// Memory for one result, of no bytes yet.
+    /// Returns an empty reservation for one result.
     pub fn result(&self) -> ResultMemory {
         let [whole, part] = [&self.whole, &self.part].map(|budget| budget.charge(Use::Queries, 0));
         ResultMemory { budget: self.clone(), needed: 0, whole, part, turn: None }
     }
 
-    /// Counts a response that exists already. Only other results can keep it out: it is no use to wait for a worker's
-    /// reservation while the response takes the memory anyway.
+    /// Counts a response that already exists. Only the memory of other results can cause a refusal. Waiting for a
+    /// worker's reservation would be useless, since the response takes its memory in the meantime anyway.
     pub(crate) fn admit(&self, bytes: u64) -> Result<ResultMemory, Error> {
         let part = self.part.reserve(Use::Queries, bytes).ok_or_else(|| self.refusal(bytes))?;
         let whole = self.whole.charge(Use::Queries, bytes);
@@ -82,10 +82,11 @@ impl Default for ResultMemory {
 }
 
 impl ResultMemory {
-    /// Reserves more, before it is allocated.
+    /// Reserves `bytes` more, waiting for other results if necessary. Call this before allocating.
     ///
     /// # Errors
-    /// [`ErrorKind::Limit`] if the result can never fit, and [`ErrorKind::Timeout`] if others keep the memory.
+    /// [`ErrorKind::Limit`] if the result can never fit, and [`ErrorKind::Timeout`] if other requests keep the memory
+    /// for too long.
     pub async fn grow(&mut self, bytes: u64) -> Result<(), Error> {
         let until = Instant::now() + WAIT_MAX;
         loop {
@@ -96,8 +97,8 @@ impl ResultMemory {
         }
     }
 
-    /// Waits until no other result is growing in several steps; call it before the first of them. Two such results
-    /// could each take half of the memory, and then wait for the other's half.
+    /// Waits until no other result is growing in several steps. Call this before the first step. Otherwise two such
+    /// results could each take half of the memory, and then wait for the other's half.
     pub(crate) async fn take_turn(&mut self) -> Result<(), Error> {
         if self.turn.is_none() {
             let turn = timeout(TURN_WAIT_MAX, Arc::clone(&self.budget.turn).lock_owned()).await;
@@ -106,7 +107,7 @@ impl ResultMemory {
         Ok(())
     }
 
-    /// Lets the next result grow. This one keeps its memory, but asks for no more.
+    /// Lets the next result grow. This result keeps its memory, but must ask for no more.
     pub(crate) fn end_turn(&mut self) {
         self.turn = None;
     }
@@ -123,7 +124,8 @@ impl ResultMemory {
     fn try_reserve(&mut self, needed: u64) -> bool {
         let had = self.part.bytes();
         let whole = &self.budget.whole;
-        // A refusal would be reported as a problem of the server, so waiting must not cause any.
+        // Check first, because the budget reports every refusal as a problem of the server, and a result that merely
+        // waits is none.
         let has_room = whole.committed().saturating_add(needed - had) <= whole.bytes_max();
         let is_reserved = has_room && self.part.grow(needed) && self.whole.grow(needed);
         if !is_reserved {

@@ -1,7 +1,7 @@
-//! The disk space in which a query keeps what does not fit into its memory.
+//! The disk space to which a query spills the data that does not fit into its memory.
 //!
-//! All of a query's spill files are blocks of one nameless file. So they take one descriptor however many there are,
-//! and the kernel frees them even if the worker is killed.
+//! All of a query's spill files consist of blocks in one unnamed file. Any number of spill files therefore take one
+//! descriptor, and the kernel frees the space even if the worker is killed.
 use super::size_text;
 use crate::error::{Error, ErrorKind};
 use bytes::Bytes;
@@ -24,17 +24,17 @@ const BLOCK_BYTES: u64 = 128 << 10;
 /// The free space is checked each time the file has grown by this much.
 const CHECK_BYTES: u64 = 4 << 20;
 
-/// Where queries may write what does not fit into their memory, and how much.
+/// The directory to which queries may spill, and the limits on the disk space that they use.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Spill {
-    /// Unlike a path, this can be serialised even if it is not UTF-8.
+    /// An `OsString` can be serialised even if it is not UTF-8, unlike a `PathBuf`.
     directory: OsString,
     bytes_max: u64,
     journal_bytes: u64,
 }
 
 impl Spill {
-    /// Each query may write up to `bytes_max` in `directory`, as long as `journal_bytes` stay free on its disk.
+    /// Lets each query write up to `bytes_max` in `directory`, as long as `journal_bytes` stay free on that disk.
     pub fn new(directory: PathBuf, bytes_max: u64, journal_bytes: u64) -> Spill {
         Spill { directory: directory.into(), bytes_max, journal_bytes }
     }
@@ -43,7 +43,7 @@ impl Spill {
         Path::new(&self.directory)
     }
 
-    /// Checks that a file of this size may grow.
+    /// Checks that a file of `file_bytes` may grow by another block.
     pub(crate) fn check_room(&self, file_bytes: u64) -> Result<(), Obstacle> {
         if file_bytes + BLOCK_BYTES > self.bytes_max {
             return Err(Obstacle::Limit(self.bytes_max));
@@ -67,15 +67,15 @@ impl Spill {
 /// Why a query cannot spill.
 #[derive(Debug)]
 pub(crate) enum Obstacle {
-    /// It may write only this many bytes.
+    /// The query has reached its limit of this many bytes.
     Limit(u64),
-    /// The disk of this directory has no more than the bytes that the journal may need.
+    /// The free space on this directory's disk is down to this many bytes, which are kept for the journal.
     Full(PathBuf, u64),
     Unwritable(PathBuf, io::Error),
 }
 
 impl Obstacle {
-    /// The error of a query that needs more than `memory_bytes`.
+    /// Returns the user's error for a query that needs more than `memory_bytes`, and meets this obstacle.
     pub(crate) fn error(&self, memory_bytes: usize) -> Error {
         let why = match self {
             Obstacle::Limit(bytes) => format!("more disk than `query.spill_max` ({}): raise either", size_text(*bytes)),
@@ -99,13 +99,13 @@ impl Obstacle {
     }
 }
 
-/// The spill files of one query. Clones share them.
+/// The spill files of one query. Clones refer to the same files.
 #[derive(Clone)]
 pub(crate) struct SpillSpace(Arc<Space>);
 
 struct Space {
     spill: Spill,
-    /// Created when it is first needed.
+    /// The unnamed file, which is created on first use.
     file: OnceLock<io::Result<File>>,
     blocks: Mutex<Blocks>,
     obstacle: OnceLock<Obstacle>,
@@ -115,7 +115,7 @@ struct Space {
 struct Blocks {
     /// Where the next new block starts.
     end: u64,
-    /// The starts of those that have been given back.
+    /// The offsets of the blocks that dropped spill files have released.
     free: Vec<u64>,
 }
 
@@ -129,7 +129,8 @@ impl SpillSpace {
         SpillSpace(Arc::new(space))
     }
 
-    /// Why nothing more can be written, if so. DataFusion keeps only the text of a writer's error.
+    /// Returns the reason why nothing more can be written, if there is one. The reason is recorded here because
+    /// DataFusion keeps only the text of a writer's error.
     pub(crate) fn obstacle(&self) -> Option<&Obstacle> {
         self.0.obstacle.get()
     }
@@ -146,7 +147,7 @@ impl Space {
         file.as_ref().map_err(|error| self.fail(self.spill.unwritable(error.kind().into())))
     }
 
-    /// The start of a block that no file has.
+    /// Allocates a block, preferably a released one, and returns its offset.
     fn take_block(&self) -> io::Result<u64> {
         let mut blocks = self.blocks.lock();
         if let Some(start) = blocks.free.pop() {
@@ -173,20 +174,20 @@ struct Part {
 
 #[derive(Default)]
 struct Extent {
-    /// The starts of its blocks, in order.
+    /// The offsets of the spill file's blocks in the unnamed file, in order.
     blocks: Vec<u64>,
     bytes: u64,
 }
 
 impl Extent {
-    /// Where one of its bytes is in the nameless file.
+    /// Translates an offset in the spill file into an offset in the unnamed file.
     fn place(&self, offset: u64) -> u64 {
         self.blocks[(offset / BLOCK_BYTES) as usize] + offset % BLOCK_BYTES
     }
 }
 
 impl Part {
-    /// The bytes from an offset to the end of its block; `None` at the end of the file.
+    /// Reads from `offset` to the end of that block. Returns `None` at the end of the spill file.
     fn read(&self, offset: u64) -> io::Result<Option<Bytes>> {
         let extent = self.extent.lock();
         let length = (extent.bytes - offset).min(BLOCK_BYTES - offset % BLOCK_BYTES);

@@ -1,5 +1,7 @@
-//! JSON lines for a framed result: columns, and rows as arrays. 64-bit numbers and decimals are strings, since JSON
-//! readers keep only 53 bits; so are floats that JSON cannot represent.
+//! Encodes the schema and the rows of a framed result as JSON lines, with each row as an array.
+//!
+//! 64-bit integers and decimals are written as strings, since JSON readers keep only 53 bits. Floats that JSON cannot
+//! represent, such as infinity, are strings too.
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::{DataType, FieldRef, Float32Type, Float64Type, Int64Type, Schema, UInt64Type};
 use arrow::error::ArrowError;
@@ -9,13 +11,13 @@ use serde_json::{Value, json};
 use std::io::Write;
 use std::sync::Arc;
 
-/// `{"schema": [{"name", "type", "nullable"}, …]}`; types as Arrow writes them.
+/// Returns `{"schema": [{"name", "type", "nullable"}, …]}`, with Arrow's names for the types.
 pub(crate) fn schema_line(schema: &Schema) -> Value {
     let column = |field: &FieldRef| json!({"name": field.name(), "type": field.data_type().to_string(), "nullable": field.is_nullable()});
     json!({"schema": schema.fields().iter().map(column).collect::<Vec<_>>()})
 }
 
-/// `{"rows": [[…], …]}` and a newline.
+/// Encodes a batch as `{"rows": [[…], …]}` and a newline.
 ///
 /// # Errors
 /// If a column has a type that JSON cannot represent.

@@ -33,16 +33,16 @@ use std::sync::Arc;
 /// How a result is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Format {
-    /// Human-readable; see [`Options`].
+    /// A human-readable table, laid out by [`Options`].
     Table,
-    /// One array of objects.
+    /// One JSON array, with an object for each row.
     Json,
-    /// With a header; nested values are JSON within their cell.
+    /// CSV with a header line. A nested value is written as JSON within its cell.
     Csv,
     /// CSV for spreadsheets, which evaluate cells that start with `=`, `+`, `-` or `@`: such text is prefixed with an
     /// apostrophe.
     Spreadsheet,
-    /// One object per line.
+    /// One JSON object per line.
     Ndjson,
     /// The Arrow IPC streaming format.
     Arrow,
@@ -51,11 +51,11 @@ pub enum Format {
 }
 
 impl Format {
-    /// All formats.
+    /// Every format, in the order in which error messages list the names.
     pub const ALL: [Format; 7] =
         [Format::Table, Format::Json, Format::Csv, Format::Spreadsheet, Format::Ndjson, Format::Arrow, Format::Parquet];
 
-    /// Its name on the command line.
+    /// Returns the name that selects the format on the command line and in a URL.
     pub const fn name(self) -> &'static str {
         match self {
             Format::Table => "table",
@@ -68,7 +68,7 @@ impl Format {
         }
     }
 
-    /// Its HTTP media type.
+    /// Returns the `Content-Type` of a response in this format.
     pub const fn media_type(self) -> &'static str {
         match self {
             Format::Table => "text/plain; charset=utf-8",
@@ -155,7 +155,7 @@ impl<W: Write> Writer<W> {
         }))
     }
 
-    /// Writes rows.
+    /// Writes a batch of rows, which must have the columns that the writer was created with.
     ///
     /// # Errors
     /// If `out` cannot be written to, or a column has a type that the format cannot show.

@@ -6,7 +6,8 @@ use arrow::json::writer::{EncoderOptions, make_encoder};
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// Results can have duplicate column names but objects cannot, so they become `n`, `n_2`.
+/// Makes duplicate column names unique, so that two columns `n` become `n` and `n_2`. A result may repeat a name, but a
+/// JSON object or a Parquet file may not.
 pub(super) fn with_names_of_their_own(schema: &SchemaRef) -> SchemaRef {
     let mut seen: HashSet<String> = schema.fields().iter().map(|field| field.name().clone()).collect();
     if seen.len() == schema.fields().len() {
@@ -46,7 +47,7 @@ pub(super) fn flat(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
     RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options)
 }
 
-/// The cells of a nested column as JSON.
+/// Encodes each cell of a nested column as JSON text.
 pub(crate) fn json_text(field: &Arc<Field>, column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
     let options = EncoderOptions::default().with_explicit_nulls(true);
     let mut encoder = make_encoder(field, column.as_ref(), &options)?;

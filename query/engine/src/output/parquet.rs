@@ -15,11 +15,12 @@ const GROUP_ROWS_MAX: usize = 131_072;
 /// A row group is flushed at this in-memory size.
 const GROUP_BYTES_MAX: usize = 32 << 20;
 
-/// Buffers at most one row group.
+/// A streaming Parquet writer, which buffers at most one row group.
 pub(super) struct Parquet<W: Write> {
     out: W,
     schema: SchemaRef,
-    /// Writes to a buffer that is moved to `out` after each batch, since `out` may be tied to a thread.
+    /// Writes to a buffer that is moved to `out` after each batch. `ArrowWriter` needs an output that is `Send`, and
+    /// `out` may not be.
     writer: ArrowWriter<Vec<u8>>,
 }
 

@@ -1,22 +1,23 @@
-//! A result that may lack stored rows, in a form that cannot be used without deciding what that means.
+//! Wraps a result that may lack rows because part of the store was unreadable. A caller cannot get the value without
+//! deciding how to treat the gap.
 use crate::error::{Error, ErrorKind};
 use arrow::array::RecordBatch;
 use std::cell::OnceCell;
 
-/// The key in a schema's metadata for the reason.
+/// The key under which a schema's metadata holds the reason why a result is partial.
 const REASON: &str = "metlog.partial";
 
 tokio::task_local! {
-    /// Set within [`MaybePartial::allowing`], and then holds the first reason.
+    /// Exists only within [`MaybePartial::allowing`], where it records the first reason why a result was partial.
     static ALLOWED: OnceCell<String>;
 }
 
-/// True within [`MaybePartial::allowing`].
+/// Returns true if the current task runs within [`MaybePartial::allowing`].
 pub fn is_partial_allowed() -> bool {
     ALLOWED.try_with(|_| ()).is_ok()
 }
 
-/// A result, and why part of the store is missing from it, if any is.
+/// A result, with the reason why part of the store is missing from it, if any part is.
 ///
 /// To get the value, either reject a partial result ([`MaybePartial::complete`]) or pass the reason on to the reader
 /// ([`MaybePartial::report`]). Only complete results may be cached.
@@ -28,21 +29,21 @@ pub struct MaybePartial<T> {
 }
 
 impl<T> MaybePartial<T> {
-    /// A value, and why it is partial.
+    /// Wraps a value. `reason` says why the value is partial, and is `None` if it is complete.
     pub fn new(value: T, reason: Option<String>) -> MaybePartial<T> {
         MaybePartial { value, reason }
     }
 
-    /// The value, if nothing is missing from it.
+    /// Returns the value if it is complete.
     ///
     /// # Errors
-    /// [`ErrorKind::Storage`], with the reason.
+    /// [`ErrorKind::Storage`] with the reason, if the value is partial.
     pub fn complete(self) -> Result<T, Error> {
         self.reason.map_or(Ok(self.value), |reason| Err(Error::new(ErrorKind::Storage, reason)))
     }
 
-    /// Runs work for a reader who has asked for partial results. Its outcome is partial if any result was that it took
-    /// with [`MaybePartial::complete_unless_allowed`]. Tasks that it spawns stay strict.
+    /// Runs `work` for a reader who has asked for partial results. The outcome is partial if `work` took any partial
+    /// result with [`MaybePartial::complete_unless_allowed`]. Tasks that `work` spawns stay strict.
     pub async fn allowing(work: impl Future<Output = T>) -> MaybePartial<T> {
         let noted = async {
             let value = work.await;
@@ -51,10 +52,11 @@ impl<T> MaybePartial<T> {
         ALLOWED.scope(OnceCell::new(), noted).await
     }
 
-    /// Like [`MaybePartial::complete`], except within [`MaybePartial::allowing`].
+    /// Like [`MaybePartial::complete`], but within [`MaybePartial::allowing`], records the reason and returns the
+    /// value.
     ///
     /// # Errors
-    /// [`ErrorKind::Storage`], with the reason.
+    /// [`ErrorKind::Storage`] with the reason, if the value is partial and that is not allowed.
     pub fn complete_unless_allowed(self) -> Result<T, Error> {
         if !is_partial_allowed() {
             return self.complete();
@@ -62,12 +64,12 @@ impl<T> MaybePartial<T> {
         Ok(self.report(|reason| ALLOWED.with(|first| _ = first.set(reason.to_owned()))))
     }
 
-    /// Why it is partial.
+    /// Returns the reason why the value is partial, or `None` if it is complete.
     pub fn reason(&self) -> Option<&str> {
         self.reason.as_deref()
     }
 
-    /// The value. If it is partial, `tell_reader` first gets the reason.
+    /// Returns the value. If the value is partial, `tell_reader` is first called with the reason.
     pub fn report(self, tell_reader: impl FnOnce(&str)) -> T {
         if let Some(reason) = &self.reason {
             tell_reader(reason);
@@ -75,14 +77,15 @@ impl<T> MaybePartial<T> {
         self.value
     }
 
-    /// Converts the value, which stays as partial as it was. `convert` also gets the reason.
+    /// Converts the value and keeps the reason. `convert` also gets the reason.
     pub fn map<U>(self, convert: impl FnOnce(T, Option<&str>) -> U) -> MaybePartial<U> {
         MaybePartial { value: convert(self.value, self.reason.as_deref()), reason: self.reason }
     }
 }
 
 impl MaybePartial<RecordBatch> {
-    /// The rows with the reason in their schema. That is how an [`crate::Evaluator`] returns a partial result.
+    /// Returns the rows with the reason in their schema's metadata, which is how an [`crate::Evaluator`] returns a
+    /// partial result.
     pub fn into_marked(mut self) -> RecordBatch {
         if let Some(reason) = self.reason {
             self.value.schema_metadata_mut().insert(REASON.to_owned(), reason);

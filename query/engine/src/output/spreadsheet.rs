@@ -1,5 +1,7 @@
-//! CSV that a spreadsheet displays rather than evaluates. A formula starts with `=`, `+`, `-` or `@`, possibly after a
-//! tab or carriage return; a leading apostrophe turns it into text. Numbers and times are unchanged.
+//! Escapes CSV so that a spreadsheet displays each cell rather than evaluating it as a formula.
+//!
+//! A formula starts with `=`, `+`, `-` or `@`, possibly after a tab or carriage return. A leading apostrophe turns such
+//! a cell into text: `=1+1` becomes `'=1+1`. Numbers and times are unchanged.
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringArray};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, Schema};
@@ -48,7 +50,7 @@ fn text(value: &str) -> Cow<'_, str> {
 }
 
 fn is_formula(cell: &str) -> bool {
-    // Fields are text, even those that hold numbers.
+    // A message's fields are text even if they hold numbers, and a negative number must stay a number.
     let is_negative_number = cell.starts_with('-') && cell.parse().is_ok_and(f64::is_finite);
     cell.starts_with(['=', '+', '-', '@', '\t', '\r', '\n', '＝', '＋', '－', '＠']) && !is_negative_number
 }

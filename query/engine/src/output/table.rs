@@ -38,7 +38,7 @@ struct Column {
     name: String,
     /// Numbers are right-aligned.
     is_number: bool,
-    /// Truncated numbers and times would be wrong.
+    /// True for numbers and times, which are never truncated because they would then be wrong.
     is_whole: bool,
 }
 
@@ -51,9 +51,9 @@ impl Column {
 }
 
 enum Layout {
-    /// The width of each column.
+    /// A table, with the width of each column.
     Columns(Vec<usize>),
-    /// The width of the names.
+    /// One block for each row, with the width of the column names.
     Blocks(usize),
 }
 
@@ -163,7 +163,8 @@ fn pad(text: &str, columns: usize, is_right: bool) -> String {
     if is_right { blanks + text } else { text.to_owned() + &blanks }
 }
 
-/// Columns at their natural width, or truncated to fit the terminal; blocks if they still do not fit.
+/// Chooses the layout for a terminal of `total` columns. Columns get their natural width, or are truncated to fit. If
+/// they still do not fit, rows are written as blocks.
 fn layout(columns: &[Column], sample: &[Vec<String>], total: Option<usize>) -> Layout {
     let widest = |at: usize| sample.iter().filter_map(|cells| cells.get(at)).map(|cell| width(cell)).max();
     // Each column's natural and minimum width.
@@ -177,7 +178,7 @@ fn layout(columns: &[Column], sample: &[Vec<String>], total: Option<usize>) -> L
     let cut = |cap: usize| bounds.iter().map(|(natural, least)| (*natural).min(cap).max(*least)).collect::<Vec<_>>();
     let Some(total) = total else { return Layout::Columns(cut(usize::MAX)) };
     let fits = |widths: &[usize]| frame + widths.iter().sum::<usize>() <= total;
-    // The highest cap that fits; the sum grows with the cap.
+    // Binary search for the highest cap on widths at which the table fits. The total width grows with the cap.
     let natural = bounds.iter().map(|(natural, _)| *natural).max().unwrap_or(0);
     let mut low = 0;
     let mut high = natural;

@@ -185,7 +185,7 @@ fn long_results_are_written_as_they_come() {
     for format in Format::ALL {
         let counted = Counted::default();
         let mut writer = Writer::new(format, &batch.schema(), counted.clone()).unwrap();
-        // Parquet writes whole row groups, so it needs several of those.
+        // Parquet writes whole row groups, so it needs enough rows for several.
         let batches = if format == Format::Parquet { 100 } else { 8 };
         (0..batches).for_each(|_| writer.write(&batch).unwrap());
         let before = counted.bytes.get();

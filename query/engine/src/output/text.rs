@@ -36,7 +36,7 @@ pub(super) fn truncate(text: &str, columns_max: usize) -> String {
     cut
 }
 
-/// The cells of a column. Null is empty.
+/// Formats the cells of one column. A null becomes an empty string.
 pub(super) struct Cells<'a> {
     column: &'a ArrayRef,
     formatter: ArrayFormatter<'a>,
@@ -66,7 +66,7 @@ impl<'a> Cells<'a> {
     }
 }
 
-/// `<1234 bytes: 0a1b…>`
+/// Abbreviates a binary value as, for example, `<1234 bytes: 0a1b…>`.
 fn binary(bytes: &[u8]) -> String {
     let unit = if bytes.len() == 1 { "byte" } else { "bytes" };
     let shown = hex::encode(&bytes[..bytes.len().min(BINARY_BYTES_SHOWN)]);

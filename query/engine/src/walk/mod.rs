@@ -1,7 +1,8 @@
-//! The walks over plans, expressions and syntax trees. The rest of the engine calls no other; `clippy.toml` checks that.
+//! The walks over plans, expressions and syntax trees. The rest of the engine must use these, which `clippy.toml`
+//! enforces.
 //!
 //! DataFusion's and sqlparser's walkers are generic over their callback, so each closure would compile the whole walker
-//! again, with an arm for every kind of node. The functions here pass the callback on as a trait object, and each
+//! again, with an arm for every kind of node. The functions here pass the callback on as a trait object, so that each
 //! walker is compiled once.
 #![allow(clippy::disallowed_methods)]
 

@@ -15,7 +15,7 @@ type LookBriefly<'f, T> = &'f mut dyn FnMut(&T) -> Result<TreeNodeRecursion>;
 /// A callback that may replace a node.
 type Rewrite<'f, T> = &'f mut dyn FnMut(T) -> Result<Transformed<T>>;
 
-/// The walks of any tree. Each method behaves like the one of [`TreeNode`] that it calls.
+/// The walks over any tree. Each method behaves like the [`TreeNode`] method that it calls.
 pub(crate) trait Walk: TreeNode {
     /// Looks at this node, and then at its descendants.
     fn walk<'n>(&'n self, mut look: impl FnMut(&'n Self) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
@@ -160,7 +160,7 @@ pub(crate) fn any_expression(node: &LogicalPlan, mut is_wanted: impl FnMut(&Expr
     !matches!(node.walk_expressions(search), Ok(TreeNodeRecursion::Continue))
 }
 
-/// Rewrites the expressions that a node computes from its inputs. Its columns keep their names.
+/// Rewrites the expressions that a node computes from its inputs. The node's columns keep their names.
 pub(crate) fn map_expressions(
     node: LogicalPlan,
     mut rewrite: impl FnMut(Expr, &DFSchema) -> Result<Transformed<Expr>>,
@@ -173,7 +173,7 @@ pub(crate) fn map_expressions(
     let mut named = |expr: Expr| {
         let name = names.save(&expr);
         let rewritten = rewrite(expr, &schema)?;
-        // A name is the whole expression in print, which is slow to make.
+        // Restore only changed expressions, since building a name prints the whole expression, which is slow.
         Ok(if rewritten.transformed { rewritten.update_data(|expr| name.restore(expr)) } else { rewritten })
     };
     node.rewrite_expressions(|expr| {

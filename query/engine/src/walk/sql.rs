@@ -1,7 +1,8 @@
 //! Walks over sqlparser's syntax trees.
 //!
 //! A visitor passes through two adapters. [`Recording`] keeps the value with which the visitor stops, so that all
-//! visitors stop with `()`. [`Dynamic`] then hides the visitor's type, so that sqlparser only ever sees one.
+//! visitors stop with `()`. [`Dynamic`] then hides the visitor's type, so that sqlparser's walker is compiled for only
+//! one type.
 use datafusion::sql::sqlparser::ast::{
     Expr, ObjectName, Query, Select, Statement, TableFactor, ValueWithSpan, Visit, VisitMut, Visitor, VisitorMut,
 };

@@ -1,8 +1,8 @@
-//! Results for clients of InfluxDB, above all Grafana's data source, which are known by their header `database`.
+//! Adapts results for InfluxDB clients, above all Grafana's data source. Such a client sends the header `database`.
 //!
-//! Grafana takes every timestamp for nanoseconds, makes a row of each element of a list, and leaves columns of most other
-//! types empty. It also overlooks an error after the last batch, and never shows that a result is partial. So it gets only
-//! types that it reads right, and only results that are complete.
+//! Grafana reads every timestamp as nanoseconds, makes a row of each element of a list, and leaves columns of most
+//! other types empty. Grafana also overlooks an error after the last batch, and never shows that a result is partial.
+//! These clients therefore get only types that Grafana reads correctly, and only complete results.
 use super::{Flight, status};
 use crate::output::{Batches, MaybePartial, json_text};
 use crate::worker::Query;
@@ -14,18 +14,18 @@ use arrow::util::display::{ArrayFormatter, FormatOptions};
 use std::sync::Arc;
 use tonic::{Request, Status};
 
-/// True if the request comes from such a client.
+/// Returns true if the request comes from an InfluxDB client.
 pub(super) fn is_client<T>(request: &Request<T>) -> bool {
     request.metadata().contains_key("database")
 }
 
 impl Flight {
-    /// A query's columns and rows.
+    /// Runs a query to the end, and converts the result to types that Grafana can read.
     pub(super) async fn for_influxdb(&self, mut query: Query) -> Result<(SchemaRef, Vec<RecordBatch>), Status> {
         let is_only_planned = query.is_only_planned;
         query.is_for_influxdb = true;
         let found = self.pool.query(query).await;
-        // The columns do not depend on the store.
+        // A query that is only planned returns just a schema, which is complete even if the store is unreadable.
         let found = found.and_then(|it| {
             if is_only_planned { Ok(it.report(|_| ())) } else { MaybePartial::complete_unless_allowed(it) }
         });
@@ -37,7 +37,7 @@ impl Flight {
     }
 }
 
-/// The type in which Grafana gets a column.
+/// Returns the type in which Grafana gets a column of type `kind`.
 fn readable(kind: &DataType) -> DataType {
     match kind {
         DataType::Timestamp(_, zone) => DataType::Timestamp(TimeUnit::Nanosecond, zone.clone()),

@@ -1,5 +1,7 @@
-//! This server's capabilities, by code. Drivers read codes without checking that they exist, so all are provided: flags
-//! as booleans, sets as 32-bit masks, and lengths as 64-bit numbers, with 0 meaning no limit.
+//! Answers Flight SQL's `GetSqlInfo`, which lists the server's capabilities by numeric code.
+//!
+//! Drivers read codes without checking that they exist, so every code has a value. Flags are booleans, sets are 32-bit
+//! masks, and lengths are 64-bit numbers in which 0 means no limit.
 use super::broken;
 use crate::worker::Pool;
 use arrow_flight::sql::SqlInfo;
@@ -51,7 +53,7 @@ const FALSE: [SqlInfo; 17] = [
     SqlInfo::SqlStoredFunctionsUsingCallSyntaxSupported,
 ];
 
-/// These have no limit of their own.
+/// Limits that the server does not impose. Each is reported as 0.
 const UNLIMITED: [SqlInfo; 18] = [
     SqlInfo::SqlMaxBinaryLiteralLength,
     SqlInfo::SqlMaxCharLiteralLength,
@@ -86,30 +88,30 @@ const TEXTS: [(SqlInfo, &str); 8] = [
 
 /// Enums and masks, using the protocol's numbers.
 const NUMBERS: [(SqlInfo, i32); 18] = [
-    // None.
+    // Transactions are not supported.
     (SqlInfo::FlightSqlServerTransaction, 0),
     (SqlInfo::FlightSqlServerTransactionTimeout, 0),
-    // Lower case; as written.
+    // Unquoted identifiers are folded to lower case, and quoted ones are kept as written.
     (SqlInfo::SqlIdentifierCase, 3),
     (SqlInfo::SqlQuotedIdentifierCase, 0),
     // Nulls sort high.
     (SqlInfo::SqlNullOrdering, 0),
-    // By both selected and unselected columns.
+    // `GROUP BY` accepts both selected and unselected columns.
     (SqlInfo::SqlSupportedGroupBy, 0b11),
-    // Minimum, core.
+    // ODBC's minimum and core grammars.
     (SqlInfo::SqlSupportedGrammar, 0b11),
-    // Entry.
+    // The entry level of SQL-92.
     (SqlInfo::SqlAnsi92SupportedLevel, 0b1),
     (SqlInfo::SqlOuterJoinsSupportLevel, 0b110),
     (SqlInfo::SqlSchemasSupportedActions, 0),
     (SqlInfo::SqlCatalogsSupportedActions, 0),
     (SqlInfo::SqlSupportedPositionedCommands, 0),
-    // In comparisons, EXISTS, IN, and quantified.
+    // Subqueries are allowed in comparisons, `EXISTS`, `IN` and quantified expressions.
     (SqlInfo::SqlSupportedSubqueries, 0b1111),
     // UNION, UNION ALL.
     (SqlInfo::SqlSupportedUnions, 0b11),
     (SqlInfo::SqlSupportedTransactionsIsolationLevels, 0b1),
-    // Forward only.
+    // Result sets are forward-only.
     (SqlInfo::SqlSupportedResultSetTypes, 0b10),
     (SqlInfo::SqlSupportedConcurrenciesForResultSetScrollSensitive, 0),
     (SqlInfo::SqlSupportedConcurrenciesForResultSetScrollInsensitive, 0),
@@ -123,7 +125,7 @@ const STRINGS: [&str; 10] =
 const SYSTEM: [&str; 2] = ["coalesce", "nullif"];
 const TIMES: [&str; 5] = ["date_bin", "date_part", "date_trunc", "now", "to_timestamp"];
 
-/// All codes.
+/// Returns the values of all codes, which are built on the first call.
 pub(super) fn data(pool: &Pool) -> Result<&'static SqlInfoData, Status> {
     static DATA: OnceLock<SqlInfoData> = OnceLock::new();
     if let Some(data) = DATA.get() {
@@ -147,7 +149,7 @@ fn build(timeout_milliseconds: i32) -> arrow_flight::error::Result<SqlInfoData> 
     builder.append(SqlInfo::SqlExtraNameCharacters, "");
     builder.append(SqlInfo::SqlMaxStatementLength, crate::plan::prepare::SQL_BYTES_MAX as i64);
     builder.append(SqlInfo::SqlMaxUsernameLength, 0_i64);
-    // None. This is the only enum that the JDBC driver reads as 64 bits.
+    // 0 means no transactions. This is the only enum that the JDBC driver reads as 64 bits.
     builder.append(SqlInfo::SqlDefaultTransactionIsolation, 0_i64);
     builder.append(SqlInfo::SqlSupportsConvert, BTreeMap::<i32, Vec<i32>>::new());
     builder.append(SqlInfo::SqlKeywords, &KEYWORDS[..]);

@@ -1,4 +1,4 @@
-//! Catalogue listings: schemas, tables with their columns, and keys (there are none).
+//! Answers Flight SQL's catalogue listings: schemas, tables with columns, and keys (of which there are none).
 use super::{Flight, status};
 use crate::output::MaybePartial;
 use crate::permissions::Permissions;
@@ -10,14 +10,14 @@ use arrow_flight::sql::{CommandGetDbSchemas, CommandGetTables};
 use std::sync::Arc;
 use tonic::Status;
 
-/// Table types, as clients know them.
+/// The table types, under the names that JDBC and ODBC clients expect.
 pub(super) const TABLE_TYPES: [&str; 2] = ["TABLE", "VIEW"];
 
 const INFORMATION_SCHEMA: &str = "information_schema";
 
 const TABLES: &str = "select table_schema, table_name, table_type from information_schema.tables order by 1, 2";
 
-/// The schemas that a client asks for.
+/// Lists the schemas that match the client's filter.
 pub(super) fn schemas(query: CommandGetDbSchemas) -> Result<RecordBatch, Status> {
     let mut builder = query.into_builder();
     for schema in [INFORMATION_SCHEMA, SCHEMA] {
@@ -27,7 +27,8 @@ pub(super) fn schemas(query: CommandGetDbSchemas) -> Result<RecordBatch, Status>
 }
 
 impl Flight {
-    /// The requested tables that these permissions allow: those in a query's catalogue.
+    /// Lists the tables that match the client's filter. The list comes from a query of `information_schema`, so it has
+    /// only the tables that `permissions` allow.
     pub(super) async fn tables(
         &self,
         query: CommandGetTables,

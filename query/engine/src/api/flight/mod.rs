@@ -1,8 +1,11 @@
 //! Flight SQL: queries over gRPC, for ADBC, JDBC and other Arrow tools.
 //!
-//! No state is kept between calls: the handle of a query or prepared statement is the SQL itself. It grants no permissions:
-//! each method takes the caller's [`Permissions`] from the request, where authentication put them. Queries run in the same
-//! place and with the same limits as all others; dropping a result stream cancels its query.
+//! No state is kept between calls: the handle of a query or prepared statement is the SQL text itself. A handle grants
+//! no permissions. Each method takes the caller's [`Permissions`] from the request, where the authentication layer has
+//! put them.
+//!
+//! Flight queries run in the same worker pool and with the same limits as all other queries. Dropping a result stream
+//! cancels the query.
 // Methods of the trait return `Status`, which is large.
 #![allow(clippy::result_large_err)]
 mod influxdb;
@@ -44,7 +47,8 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Maximum client message size: a query in a command in a descriptor.
+/// The largest message that a client may send. The limit leaves room for the longest query, wrapped in a command and a
+/// descriptor.
 const MESSAGE_BYTES_MAX: usize = 4 * crate::plan::prepare::SQL_BYTES_MAX;
 
 /// Starts a session with these permissions and returns the bearer token for later calls.
@@ -65,13 +69,12 @@ struct Flight {
     running: Arc<Running>,
 }
 
-/// The caller's permissions.
+/// Returns the permissions that the authentication layer attached to the request.
 fn permissions<T>(request: &Request<T>) -> Result<Permissions, Status> {
     let permissions = request.extensions().get::<Permissions>().cloned();
     permissions.ok_or_else(|| Status::unauthenticated("authentication is required"))
 }
 
-/// Converts an error to a gRPC status.
 fn status(error: &Error) -> Status {
     let message = error.to_string();
     match error.kind {
@@ -88,20 +91,20 @@ fn broken(error: impl std::fmt::Display) -> Status {
     Status::internal(error.to_string())
 }
 
-/// The SQL of a handle.
+/// Decodes a statement handle, which is the statement's SQL text.
 fn sql_of(handle: &[u8]) -> Result<&str, Status> {
     std::str::from_utf8(handle).map_err(|_| Status::invalid_argument("the handle was not issued by this server"))
 }
 
-/// The flight info for a result: its columns, and the ticket that runs it.
+/// Builds the `FlightInfo` that gives a client a result's schema and the ticket for fetching the rows.
 fn leads(schema: &Schema, ticket: Ticket, descriptor: FlightDescriptor) -> Result<Response<FlightInfo>, Status> {
-    // No location: it is this server, however the client reached it.
+    // An endpoint without a location means this server, at whatever address the client already uses.
     let endpoint = FlightEndpoint::new().with_ticket(ticket);
     let info = FlightInfo::new().try_with_schema(schema).map_err(broken)?;
     Ok(Response::new(info.with_endpoint(endpoint).with_descriptor(descriptor)))
 }
 
-/// The flight info for a command whose ticket is the command itself.
+/// Builds the `FlightInfo` for a metadata command. The ticket is the command itself.
 fn repeats(
     command: impl ProstMessageExt,
     schema: &Schema,
@@ -111,32 +114,32 @@ fn repeats(
     leads(schema, Ticket::new(command.as_any().encode_to_vec()), request.into_inner())
 }
 
-/// A result in a single batch.
+/// Responds with a single batch.
 fn whole(batch: RecordBatch) -> DoGet<Flight> {
     all(batch.schema(), vec![batch])
 }
 
-/// A result that is complete.
+/// Responds with batches that are already in memory.
 fn all(schema: SchemaRef, batches: Vec<RecordBatch>) -> DoGet<Flight> {
     let batches = stream::iter(batches).map(Ok);
     let data = FlightDataEncoderBuilder::new().with_schema(schema).build(batches).map_err(Status::from);
     Ok(Response::new(Box::pin(data)))
 }
 
-/// A result without rows.
+/// Responds with a schema and no rows.
 fn none(schema: SchemaRef) -> DoGet<Flight> {
     whole(RecordBatch::new_empty(schema))
 }
 
 impl Flight {
-    /// A query's columns, found by planning it without running it.
+    /// Returns a query's schema. The query is planned, but not run.
     async fn schema(&self, sql: &str, permissions: &Permissions) -> Result<SchemaRef, Status> {
         let planned = self.pool.query(Query::schema_of(sql, permissions)).await;
-        // The columns do not depend on the store.
+        // The schema is complete even if the store is unreadable, so a partial result is no concern here.
         planned.map(|planned| planned.report(|_| ()).schema).map_err(|error| status(&error))
     }
 
-    /// The columns that the caller will get.
+    /// Returns a query's schema as this caller will get it. InfluxDB clients get converted types.
     async fn schema_for<T: Sync>(&self, sql: &str, request: &Request<T>) -> Result<SchemaRef, Status> {
         let permissions = permissions(request)?;
         match influxdb::is_client(request) {
@@ -193,7 +196,8 @@ fn reads_only<T>() -> Result<T, Status> {
 impl FlightSqlService for Flight {
     type FlightService = Flight;
 
-    /// The caller is already authenticated, by name and password or by token; from here on a session identifies it.
+    /// Issues a session token for the caller's later calls. The caller has already been authenticated, by name and
+    /// password or by token.
     async fn do_handshake(
         &self,
         request: Request<Streaming<HandshakeRequest>>,

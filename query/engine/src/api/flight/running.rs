@@ -13,7 +13,7 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 use tonic::{Response, Status};
 
-/// Running queries, each under its own id.
+/// The running queries, each under a unique number, since the same SQL may run several times at once.
 #[derive(Default)]
 pub(super) struct Running {
     queries: Mutex<HashMap<u64, One>>,
@@ -39,7 +39,7 @@ impl Drop for Guard {
 }
 
 impl Running {
-    /// Registers a query, which is notified if it is cancelled.
+    /// Registers a query until the guard is dropped. The returned `Notify` fires if the query is cancelled.
     pub(super) fn begin(self: &Arc<Running>, handle: &[u8], permissions: &Permissions) -> (Guard, Arc<Notify>) {
         let number = self.next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         let cancelled = Arc::<Notify>::default();
@@ -52,7 +52,7 @@ impl Running {
         (Guard { running: Arc::clone(self), number }, cancelled)
     }
 
-    /// Cancels this user's runs of this query; returns how many there were.
+    /// Cancels the runs of the query in `info` that were started with the same permissions, and returns their number.
     fn cancel_all(&self, info: &FlightInfo, permissions: &Permissions) -> usize {
         let tickets = info.endpoint.iter().filter_map(|endpoint| endpoint.ticket.as_ref());
         let handles: Vec<Bytes> = tickets.filter_map(|ticket| handle_of(&ticket.ticket)).collect();
@@ -67,7 +67,7 @@ impl Running {
         if self.cancel_all(info, permissions) > 0 { 1 } else { 3 }
     }
 
-    /// Handles core Flight actions.
+    /// Handles the actions of the core Flight protocol, of which only `CancelFlightInfo` is supported.
     ///
     /// # Errors
     /// If the action is unknown.
@@ -88,7 +88,7 @@ impl Running {
     }
 }
 
-/// The handle in a ticket.
+/// Extracts the statement handle from a ticket. Returns `None` unless the ticket is for a query.
 fn handle_of(ticket: &[u8]) -> Option<Bytes> {
     match Command::try_from(Any::decode(ticket).ok()?).ok()? {
         Command::TicketStatementQuery(query) => Some(query.statement_handle),

@@ -1,4 +1,4 @@
-//! Column types, as JDBC and ODBC know them.
+//! Answers Flight SQL's `GetXdbcTypeInfo`, which describes the column types in the terms of JDBC and ODBC.
 use super::broken;
 use arrow_flight::sql::metadata::{XdbcTypeInfo, XdbcTypeInfoData, XdbcTypeInfoDataBuilder};
 use arrow_flight::sql::{Nullable, Searchable, XdbcDataType};
@@ -18,7 +18,7 @@ const TYPES: [Described; 7] = [
     ("TIMESTAMP", XdbcDataType::XdbcTimestamp, Some(27), Some("'"), None),
 ];
 
-/// All types.
+/// Returns the descriptions of all types, which are built on the first call.
 pub(super) fn data() -> Result<&'static XdbcTypeInfoData, Status> {
     static DATA: OnceLock<XdbcTypeInfoData> = OnceLock::new();
     if let Some(data) = DATA.get() {

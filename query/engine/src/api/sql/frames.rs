@@ -2,10 +2,10 @@
 //!
 //! - `{"schema": [{"name", "type", "nullable"}, …]}`, first;
 //! - `{"rows": [[…], …]}`, as soon as there are rows;
-//! - `{"progress": {…}}`, while the query runs: `seconds`, `rows`, and what was read and pruned. The latter is null for
-//!   a user restricted to some loggers;
-//! - `{"done": {…, "partial"}}` with the same counts, or `{"error": {"kind", "message", "line", "column"}}`, last. Without
-//!   either the result was cut off.
+//! - `{"progress": {…}}`, while the query runs: `seconds`, `rows`, and `read`, which says what was read and pruned.
+//!   `read` is null for a user who is restricted to some loggers;
+//! - `{"done": {…, "partial"}}` with the same counts, or `{"error": {"kind", "message", "line", "column"}}`, last. A
+//!   result that ends with neither was cut off.
 use super::negotiate::FRAMES_TYPE;
 use crate::error::{Error, ErrorKind};
 use crate::output::frames::{rows_line, schema_line};
@@ -34,7 +34,7 @@ const ROWS_AT_ONCE: usize = 1_024;
 /// Starts a query and streams its lines. Dropping the response cancels the query.
 ///
 /// # Errors
-/// Errors that occur before the first rows.
+/// If the query fails before its first rows. A later failure becomes an `error` line.
 pub(super) async fn respond(pool: &Arc<Pool>, query: Query) -> Result<Response, Error> {
     let began = Instant::now();
     let permissions = query.permissions.clone();
@@ -65,7 +65,8 @@ struct Frames {
 }
 
 impl Frames {
-    /// The next lines, and the remaining state unless they are the last.
+    /// Waits for rows or the next progress tick, and returns the lines to send. The state is `None` after the last
+    /// line.
     async fn next(mut self) -> (Vec<u8>, Option<Frames>) {
         let next = tokio::select! {
             next = self.streamed.next() => next,
@@ -99,7 +100,7 @@ impl Frames {
 
     fn counts(&self) -> Value {
         let seconds = (self.began.elapsed().as_secs_f64() * 1e3).round() / 1e3;
-        // Scan statistics would leak information about others' rows.
+        // Scan statistics would leak information about rows that a restricted user may not see.
         let read = (!self.permissions.is_restricted()).then(|| *self.progress.borrow());
         json!({"seconds": seconds, "rows": self.rows, "read": read})
     }

@@ -1,9 +1,9 @@
-//! `POST /api/sql`: a query in JSON, its result in the form that `Accept` or `?format=` asks for, errors always in JSON.
-//! `GET /api/sql?query=…` is the same for links.
+//! The HTTP API for SQL. `POST /api/sql` takes a query in JSON, and `GET /api/sql?query=…` does the same for links. The
+//! result has the format that `Accept` or `?format=` asks for. Errors are always JSON.
 //!
-//! A short result is complete before its first byte is sent, so that errors get a status code. A longer one is
-//! streamed; if it fails, its last line is the error, and the transfer is aborted so that the client can tell it is
-//! incomplete. Status 200 with a complete body means the whole result.
+//! A short result is complete before the first byte is sent, so that an error gets a status code. A longer result is
+//! streamed. If the query then fails, the error is the last line, and the transfer is aborted so that the client can
+//! tell that rows are missing. Status 200 with a complete body therefore means the whole result.
 mod frames;
 mod negotiate;
 
@@ -42,7 +42,7 @@ pub fn router(pool: Arc<Pool>) -> Router {
     router.layer(DefaultBodyLimit::max(BODY_BYTES_MAX)).with_state(pool)
 }
 
-/// The description of the routes.
+/// The OpenAPI description of `/api/sql`.
 pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 
 #[derive(Deserialize)]
@@ -64,7 +64,8 @@ struct Parameters {
     format: Option<String>,
 }
 
-/// Handles a link, with the query in the URL; nothing may be cached along the way.
+/// Handles a GET, which has the query in the URL. The response forbids caching, since the same link can give other rows
+/// later.
 async fn link(
     State(pool): State<Arc<Pool>>,
     permissions: Permissions,

@@ -20,7 +20,7 @@ pub(super) enum Form {
 }
 
 impl Form {
-    /// Looks it up by its name in a URL.
+    /// Parses the value of the `format` URL parameter.
     pub(super) fn of_name(name: &str) -> Result<Form, Error> {
         if name == FRAMES {
             return Ok(Form::Frames);
@@ -33,7 +33,7 @@ impl Form {
     }
 }
 
-/// The supported media types and their forms; ties go to the first.
+/// The supported media types. If a wildcard matches several of them, the first wins.
 const ACCEPTED: [(&str, Form); 7] = [
     ("application/json", Form::Plain(Format::Json)),
     ("text/csv", Form::Plain(Format::Csv)),
@@ -44,8 +44,8 @@ const ACCEPTED: [(&str, Form); 7] = [
     (FRAMES_TYPE, Form::Frames),
 ];
 
-/// The format with the highest weight, or the first on a tie; JSON by default. Each format uses its most specific range
-/// (RFC 9110, 12.5.1).
+/// Picks the format to which `Accept` gives the highest weight, or the one that it lists first on a tie. The default is
+/// JSON. A format takes its weight from the most specific media range that matches (RFC 9110, 12.5.1).
 pub(super) fn negotiate(headers: &HeaderMap) -> Result<Form, ApiError> {
     let values = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
     let ranges: Vec<(String, f32)> = values.flat_map(|value| value.split(',')).filter_map(range).collect();
@@ -69,7 +69,7 @@ pub(super) fn negotiate(headers: &HeaderMap) -> Result<Form, ApiError> {
     best.map(|(.., form)| form).ok_or_else(|| ApiError(StatusCode::NOT_ACCEPTABLE, refusal()))
 }
 
-/// A media range and its weight.
+/// Parses one entry of `Accept`, such as `text/csv;q=0.5`, into a media range and a weight.
 fn range(text: &str) -> Option<(String, f32)> {
     let mut parts = text.split(';').map(str::trim);
     let name = parts.next().filter(|name| !name.is_empty())?.to_ascii_lowercase();
