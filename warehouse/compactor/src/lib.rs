@@ -1,33 +1,50 @@
-//! What changes the warehouse: merging, replacing, expiring and erasing, and the Iceberg export.
+//! Everything that changes the warehouse: merging, replacing, expiring and erasing, and the Iceberg export.
 //!
-//! Listeners store many small objects, the *originals*, and queries are faster on few large ones. An object store
+//! Listeners store many small objects, the *originals*, but queries are faster on a few large ones. An object store
 //! cannot swap many objects for one in a single step. So each table has a *manifest* for each day, which tells readers
-//! which objects hold each hour's rows, and the compactor changes that in one step instead: it creates the manifest's
-//! next version, which only one of several competing processes can do.
+//! which objects hold each hour's rows. The compactor changes the manifest in one step instead: a *commit* creates the
+//! manifest's next version, which only one of several competing processes can do.
 //!
 //! `compact` plans and commits changes, `codec` reads and writes the rows, and `iceberg` describes the result to other
-//! engines. `simulation` tests the protocol on a store that fails. No query crate depends on this one.
+//! engines. `simulation` tests the protocol on a store that fails. No query crate depends on this crate.
 //!
 //! # Invariants
 //!
-//! - A reader sees each row exactly once, or is told that it cannot. That holds after every single write, so a
-//!   compactor may be killed or stalled anywhere, and several may run at once. Leases only save work.
-//! - A change to a table is committed before it is made, and can be repeated. So a pass keeps no journal: it compares
-//!   the manifest with a listing, and finds there whatever an earlier one has left undone.
+//! - A reader either sees each row exactly once, or is told that the result is incomplete. That holds after every
+//!   single write, so a compactor may be killed or stalled anywhere, and several may run at once. Leases only save
+//!   work.
+//! - A change to a table is committed before it is made, and can be repeated. So a pass keeps no journal: comparing the
+//!   manifest with a listing shows whatever an earlier pass has left undone.
 //! - An original is deleted only after the object that replaces it has been read back whole.
 //!
 //! # Example
 //!
 //! An hour has the originals `web-7` and `web-8`.
 //!
-//! 1. A pass merges them into a *copy* in `merged/`, and commits a manifest that names it together with its *cover*,
-//!    the set of originals whose rows it has. metlog now reads the copy, and other engines still read the originals.
-//! 2. Half an hour after the hour has ended, a pass reads the copy back, and commits that it is *replacing* them.
-//! 3. It puts two *guards* into the hour's directory. Those are not Parquet, so other engines fail rather than count
-//!    rows twice. It copies the merged object there, deletes `web-7` and `web-8`, and deletes the guards.
+//! 1. A pass merges both into a *copy* in `merged/`. The pass commits a manifest that names the copy and its *cover*,
+//!    the set of originals whose rows the copy has. metlog now reads the copy, and other engines still read the
+//!    originals.
+//! 2. Half an hour after the hour has ended, a pass reads the copy back, and commits that the copy is *replacing* the
+//!    originals.
+//! 3. The pass puts two *guards* into the hour's directory. Guards are not Parquet, so other engines fail rather than
+//!    count rows twice. Then the pass copies the merged object there, deletes `web-7` and `web-8`, and deletes the
+//!    guards.
 //! 4. The next commit records the object as *replaced*. If `web-8` is ever stored again, the cover hides it.
 //!
 //! After a kill in step 3, readers go on using the copy, and the next pass repeats that step.
+//!
+//! # Further terms
+//!
+//! | term | meaning |
+//! |---|---|
+//! | pass | one run of the compactor over the warehouse |
+//! | round | the work on a day that leads to one commit |
+//! | sealed hour | an hour whose manifest names all objects, so that readers need not list the hour |
+//! | marker | an empty object that announces a late object, so that a sealed hour is listed again |
+//! | settled original | an original that its listener will not store again, and that may therefore be replaced |
+//! | side object | a summary or rollup that is stored beside a merged object |
+//! | unknown partition | a table's directory for the rows that have no hour's directory yet |
+//! | other engines | programs that read the warehouse without metlog, such as Hive |
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 mod codec;
 mod compact;

@@ -1,4 +1,5 @@
-//! Combines the summaries or rollups of several merged objects into one object with the same rows.
+//! Builds the daily side objects: combines the summaries or rollups of several merged objects into one object with the
+//! same rows.
 use super::decode::decode_as;
 use super::encode::{config, merged_properties};
 use crate::error::Result;
@@ -12,7 +13,7 @@ use metlog_store::checksum::finish_parquet;
 use metlog_store::parquet::summary_properties;
 use parquet::arrow::ArrowWriter;
 
-/// Rows that are sorted by this column stay so, because queries read few series over long ranges.
+/// If the parts are sorted by this column, the result is sorted too, because queries read few series over long ranges.
 const KEY: &str = "name";
 
 pub(crate) fn combine_sides(table: Table, side: Side, parts: Vec<Bytes>, compression_level: i32) -> Result<Bytes> {
@@ -53,8 +54,10 @@ pub(crate) fn combine_sides(table: Table, side: Side, parts: Vec<Bytes>, compres
     }
 }
 
-/// How many rows of each batch can be written before a further batch must be read, and their places in order. These
-/// include all of one batch, sorted or not.
+/// Chooses the rows that can be written before a further batch must be read.
+///
+/// Returns the number of rows taken from each batch, and the rows as (batch, row) pairs in sorted order. One batch is
+/// always taken completely, so the merge makes progress even if a part is not sorted.
 fn first_rows(batches: &[&RecordBatch]) -> (Vec<usize>, Vec<(usize, usize)>) {
     let keys: Option<Vec<&StringArray>> = batches.iter().map(|it| it.column_by_name(KEY)?.as_string_opt()).collect();
     let Some(keys) = keys else {

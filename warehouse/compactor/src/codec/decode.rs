@@ -1,4 +1,7 @@
-//! Decodes an object of any release into rows with today's columns.
+//! Decodes a Parquet object from any release into rows with this release's columns.
+//!
+//! Columns that an older object lacks are filled with null. An object with an unknown column is rejected, because
+//! rewriting the object would lose what a newer release has stored.
 use super::size;
 use crate::error::Result;
 use arrow::array::{RecordBatch, new_null_array};
@@ -18,25 +21,24 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-/// The number of rows according to the footer, and the rows.
-///
-/// An object with an unknown column is rejected: rewriting it would lose what a newer release stored.
+/// Returns an object's row count according to its footer, and an iterator over the rows. Fails if the object does not
+/// match its checksums, or has an unknown column.
 pub(super) fn decode(table: Table, object: Bytes) -> Result<(u64, impl Iterator<Item = Result<RecordBatch>>)> {
     decode_as(table.schema(), object)
 }
 
-/// The number of an object's rows, and the rows with the columns of `schema`, which need not be a table's.
+/// Like [`decode`], but with the columns of `schema`, which need not be the schema of a table.
 pub(super) fn decode_as(schema: SchemaRef, object: Bytes) -> Result<(u64, impl Iterator<Item = Result<RecordBatch>>)> {
     let decoder = Decoder::open(schema, object)?;
     Ok((decoder.rows(), decoder.read(decoder.groups())))
 }
 
-/// An object that matches its checksums, and has no unknown column.
+/// Reads the rows of one object, which has been checked for damage and for unknown columns.
 #[derive(Clone)]
 pub(super) struct Decoder {
     object: Bytes,
     metadata: ArrowReaderMetadata,
-    /// The columns that it gives.
+    /// The columns of the decoded batches.
     schema: SchemaRef,
     pub(super) integrity: Integrity,
 }
@@ -47,7 +49,8 @@ impl Decoder {
         Decoder::load(schema, object, integrity, PageIndexPolicy::Optional)
     }
 
-    /// Reads nothing but the footer and the row groups that it is asked for. The caller has checked those.
+    /// Opens a damaged object without verifying its checksums. The decoder reads only the footer and the requested row
+    /// groups, which the caller must have checked.
     pub(super) fn open_damaged(schema: SchemaRef, object: Bytes) -> Result<Decoder> {
         Decoder::load(schema, object, Integrity::NoChecksum, PageIndexPolicy::Skip)
     }
@@ -73,13 +76,14 @@ impl Decoder {
         0..self.footer().num_row_groups()
     }
 
-    /// A decoder of this object that unpacks only the columns that are wanted.
+    /// Returns a decoder of the same object that unpacks only the wanted columns.
     pub(super) fn only(&self, is_wanted: impl Fn(&str) -> bool) -> Decoder {
         let fields: Fields = self.schema.fields().iter().filter(|field| is_wanted(field.name())).cloned().collect();
         Decoder { schema: Arc::new(Schema::new(fields)), ..self.clone() }
     }
 
-    /// A decoder of this object whose rows share their texts, as the object's dictionaries do.
+    /// Returns a decoder of the same object that yields text columns as dictionary arrays, so that a repeated text is
+    /// not copied for each row.
     pub(super) fn sharing_texts(&self) -> Result<Decoder> {
         let options = ArrowReaderOptions::new().with_schema(with_shared_texts(self.metadata.schema()));
         let metadata = ArrowReaderMetadata::try_new(self.metadata.metadata().clone(), options)?;
@@ -109,7 +113,7 @@ impl Decoder {
     }
 }
 
-/// An object's footer, with the sizes of its pages; `None` if it cannot be decoded.
+/// Decodes an object's footer, including the sizes of its pages. Returns `None` if the footer cannot be decoded.
 pub(super) fn footer(object: &Bytes) -> Option<ParquetMetaData> {
     let reader = ParquetMetaDataReader::new().with_offset_index_policy(PageIndexPolicy::Optional);
     without_panic(|| reader.parse_and_finish(object)).ok()?.ok()
@@ -124,12 +128,13 @@ pub(super) fn claims_order(footer: &ParquetMetaData, order: &[&str]) -> bool {
     })
 }
 
-/// The decoder panics on some corrupt objects, and one such object must not stop all merging.
+/// Turns a panic of the Parquet decoder into an error. The decoder panics on some corrupt objects, and one such object
+/// must not stop all merging.
 pub(super) fn without_panic<T>(decode: impl FnOnce() -> T) -> Result<T> {
     catch_unwind(AssertUnwindSafe(decode)).map_err(|_| ParquetError::General("it is corrupt".to_owned()).into())
 }
 
-/// Fills the columns that older releases lack with null.
+/// Converts a batch to `schema`. Columns that older releases did not write are filled with null.
 fn conform(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
     let exact = CastOptions { safe: false, ..CastOptions::default() };
     let column = |field: &FieldRef| match batch.column_by_name(field.name()) {

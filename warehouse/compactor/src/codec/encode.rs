@@ -1,5 +1,7 @@
-//! The layout of merged and rewritten objects: the sink's encodings, with an order and row groups that need few requests.
-//! Messages and spans are laid out just as the sink does it, so that their row groups can be copied.
+//! Writes merged and rewritten objects as Parquet.
+//!
+//! The objects use the sink's encodings, but have a row order and row groups that let queries make few requests.
+//! Messages and spans are laid out exactly as the sink does it, so that a merge can copy their row groups unchanged.
 use super::Output;
 use super::decode::Decoder;
 use super::join::is_joined;
@@ -21,9 +23,10 @@ use parquet::errors::ParquetError;
 use parquet::file::metadata::ParquetMetaData;
 use parquet::file::properties::WriterPropertiesBuilder;
 
-/// A row group ends at this many encoded bytes; one that is written as a whole, at this many decoded bytes.
+/// A row group ends at this many encoded bytes. If the rows are collected in memory first, the limit applies to the
+/// decoded bytes.
 pub(super) const GROUP_BYTES_MAX: usize = 32 << 20;
-/// The memory of a batch besides its values, which counts if inputs are tiny.
+/// The memory that a batch takes besides its values. This overhead matters when the inputs are tiny.
 const BATCH_BYTES: usize = 4 << 10;
 const GROUP_ROWS_MAX: usize = 512 * 1024;
 /// Objects that are sorted by a key have about this many row groups, so that a query for one key reads a fixed share of
@@ -31,16 +34,18 @@ const GROUP_ROWS_MAX: usize = 512 * 1024;
 const KEYED_GROUPS: usize = 16;
 const KEYED_GROUP_ROWS_MIN: usize = 8 * 1024;
 const KEYED_GROUP_PAGES: usize = 4;
-/// A query for one host's series reads about a page, however many hosts the object has.
+/// The rows in a page of samples. A query for one host's series then reads about one page, however many hosts the
+/// object has.
 const SERIES_PAGE_ROWS: usize = 8 * 1024;
-/// Room for the labels of all series in a row group.
+/// The size limit of a dictionary, which leaves room for the labels of all series in a row group.
 const SERIES_DICTIONARY_BYTES: usize = 2 << 20;
 
-/// The order in which [`Encoder::merged`] takes rows, unless the table [is joined](is_joined).
+/// Returns the columns by which the rows for [`Encoder::merged`] must be sorted, unless the table
+/// [is joined](is_joined).
 pub(super) fn merged_order(table: Table) -> &'static [&'static str] {
     let definition = table.definition();
     if definition.owner == Some(Owner::Series) {
-        // Queries read few series over long ranges.
+        // Queries read few series over long ranges, so each name's rows are kept together.
         &["name", "timestamp"]
     } else {
         definition.order
@@ -51,7 +56,7 @@ pub(super) fn config(compression_level: i32) -> Config {
     Config { compression_level, ..Config::default() }
 }
 
-/// The properties of a merged object with about this many rows.
+/// Returns the Parquet properties of a merged object with about this many rows.
 pub(super) fn merged_properties(table: Table, rows: u64, compression_level: i32) -> Result<WriterPropertiesBuilder> {
     let properties = object_properties(table.definition(), Hour(0).into(), &config(compression_level))?.into_builder();
     let order = merged_order(table);
@@ -60,11 +65,13 @@ pub(super) fn merged_properties(table: Table, rows: u64, compression_level: i32)
         .set_max_row_group_row_count(Some(group_rows))
         .set_data_page_row_count_limit(group_rows / KEYED_GROUP_PAGES);
     if table.definition().series().is_some() {
-        // The sort columns' bounds rule out as much as their Bloom filters, which would each cost a request.
+        // The sort columns get no Bloom filters. Their minimum and maximum rule out as many row groups, and each filter
+        // would cost a request.
         let without_filter =
             |it: WriterPropertiesBuilder, name: &&str| it.set_column_bloom_filter_enabled((*name).into(), false);
         let mut properties = order.iter().fold(properties, without_filter);
-        // In pages of this size, level 2 also takes matches of five bytes, which is what many values share.
+        // In pages of this size, zstd's level 2 also finds matches of five bytes, which is how much many values have in
+        // common.
         if compression_level == 1 {
             properties = properties.set_column_compression("value".into(), config(2).compression()?);
         }
@@ -85,11 +92,11 @@ enum File {
     Grouped(Box<Groups>),
 }
 
-/// Collects rows into row groups, since the writer takes each as a whole.
+/// Collects rows into row groups, since the `Writer` takes a whole row group at a time.
 struct Groups {
     writer: Writer,
-    /// The order in which each row group is sorted. Only spans need one: the writer sorts messages itself, and metrics
-    /// and samples come in order.
+    /// The order in which each row group is sorted. Only spans need sorting here: the writer sorts messages itself, and
+    /// metrics and samples arrive in order.
     order: Option<Order>,
     rows_max: usize,
     batches: Vec<RecordBatch>,
@@ -111,13 +118,14 @@ impl File {
 }
 
 impl Encoder {
-    /// Writes like the sink, but without an index.
+    /// Creates an encoder that writes like the sink, but without a search index.
     pub(super) fn original(table: Table, partition: Partition, compression_level: i32) -> Result<Encoder> {
         let properties = object_properties(table.definition(), partition, &config(compression_level))?;
         Ok(Encoder { file: File::plain(table, properties.into_builder())?, sides: Sides::default() })
     }
 
-    /// Writes about this many rows besides those that it copies, and these side objects.
+    /// Creates the encoder of a merged object and its `sides`. `rows` estimates the rows to be encoded, without the row
+    /// groups that are copied unchanged.
     pub(super) fn merged(table: Table, rows: u64, sides: &[Side], compression_level: i32) -> Result<Encoder> {
         let builder = merged_properties(table, rows, compression_level)?;
         let properties = builder.clone().build();
@@ -137,7 +145,7 @@ impl Encoder {
         Ok(Encoder { file, sides })
     }
 
-    /// Like [`Encoder::merged`], for a table with series whose rows come in compact batches.
+    /// Like [`Encoder::merged`], for a table with series whose batches have dictionary arrays for their texts.
     pub(super) fn merged_series(table: Table, rows: u64, sides: &[Side], compression_level: i32) -> Result<Encoder> {
         let properties = merged_properties(table, rows, compression_level)?.build();
         let sides = Sides::new(table, sides, &properties, compression_level)?;
@@ -146,12 +154,14 @@ impl Encoder {
         Ok(Encoder { file: File::grouped(table, writer, rows_max)?, sides })
     }
 
-    /// Writes some of the rows of an existing object, which come in their order there.
+    /// Creates an encoder for some of the rows of the existing object at `path`. The rows must arrive in their stored
+    /// order.
     pub(super) fn rewriting(path: &ObjectPath, rows: u64, compression_level: i32) -> Result<Encoder> {
         let is_indexed = is_joined(path.table) && path.partition != Partition::Unknown;
         match Kind::from(path) {
             Kind::Original if !is_indexed => Encoder::original(path.table, path.partition, compression_level),
-            // The row groups of the existing object decide where the new ones end.
+            // The caller ends a row group wherever the existing object does, so the row count is capped at one full
+            // group.
             _ if is_indexed => {
                 let rows_max = Config::default().row_group_rows as u64;
                 Encoder::merged(path.table, rows.min(rows_max), &[], compression_level)
@@ -165,7 +175,8 @@ impl Encoder {
             File::Plain(writer) => {
                 self.sides.add(&batch)?;
                 writer.write(&batch)?;
-                // Repeated values take no room in a page, but do until it ends.
+                // Repeated values take almost no room in a finished page, but do take memory until the page ends. So
+                // the limit on encoded bytes does not bound the memory.
                 if writer.memory_size() > 2 * GROUP_BYTES_MAX {
                     writer.flush()?;
                 }
@@ -186,7 +197,8 @@ impl Encoder {
         Ok(())
     }
 
-    /// Ends the row group if the object has an index, so that each row group spans little time.
+    /// Ends the current row group, so that each row group spans little time. This does nothing unless the encoder
+    /// collects whole row groups, as it does for a search index.
     pub(super) fn end_group(&mut self) -> Result<()> {
         match &mut self.file {
             File::Plain(_) => Ok(()),
@@ -194,7 +206,8 @@ impl Encoder {
         }
     }
 
-    /// Copies a row group with its index. `decoder` reads what the side objects need of it.
+    /// Copies a row group unchanged, together with its search index. `decoder` decodes only the columns that the side
+    /// objects need.
     pub(super) fn copy(
         &mut self,
         object: &Bytes,
@@ -209,7 +222,8 @@ impl Encoder {
         self.sides.add_from(decoder, group..group + 1)
     }
 
-    /// Makes room for an object of this size. A buffer that doubles instead takes up to three times the size.
+    /// Reserves the output buffer for an object of this size. A buffer that grows by doubling would take up to three
+    /// times the size.
     pub(super) fn reserve(&mut self, bytes: usize) {
         match &mut self.file {
             File::Plain(writer) => writer.inner_mut().reserve_exact(bytes),
@@ -217,7 +231,8 @@ impl Encoder {
         }
     }
 
-    /// The size that an object of this many rows would get, once it exceeds `bytes_max`.
+    /// Returns `None` while the output is within `bytes_max`. Beyond that, returns a forecast of the size that the
+    /// object would have with all of its `rows`.
     pub(super) fn excess(&self, rows: u64, bytes_max: u64) -> Option<u64> {
         let (written, bytes) = match &self.file {
             File::Plain(writer) => {
@@ -229,7 +244,7 @@ impl Encoder {
         (bytes as u64 > bytes_max).then(|| (bytes as f64 * rows as f64 / written.max(1) as f64) as u64)
     }
 
-    /// Finishes the object, and checks that it has this many rows.
+    /// Finishes the object, and fails unless exactly `rows` rows were written.
     pub(super) fn finish(mut self, rows: u64) -> Result<Output> {
         self.end_group()?;
         let (written, object) = match self.file {

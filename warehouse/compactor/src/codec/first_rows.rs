@@ -1,4 +1,7 @@
-//! The summary of merged samples: the first row of each series. Real rows keep the table's columns and permissions.
+//! Writes the summary of merged samples: a side object with the first row of each series.
+//!
+//! A query can list series from the summary without reading all samples. The summary consists of real rows, so the
+//! table's columns and permissions apply to it unchanged.
 use super::series_runs::first_of_runs;
 use super::side::SideWriter;
 use crate::error::Result;
@@ -12,7 +15,7 @@ use parquet::file::properties::WriterProperties;
 
 pub(super) struct FirstRows {
     writer: ArrowWriter<Vec<u8>>,
-    /// The columns that identify a series. Its rows are adjacent.
+    /// The indexes of the columns that identify a series. The rows of one series must be adjacent.
     series: Vec<usize>,
     last: Option<RecordBatch>,
 }
@@ -23,7 +26,7 @@ impl FirstRows {
         Ok(FirstRows { writer: ArrowWriter::try_new(Vec::new(), schema, Some(properties))?, series, last: None })
     }
 
-    /// For each row of `rows`, true if its series is not that of the same row of `others`.
+    /// Compares two batches row by row, and gives true where the rows belong to different series.
     fn differ(&self, rows: &RecordBatch, others: &RecordBatch) -> Result<BooleanArray> {
         let none = BooleanArray::from(vec![false; rows.num_rows()]);
         self.series.iter().try_fold(none, |any, at| Ok(or(&any, &distinct(rows.column(*at), others.column(*at))?)?))

@@ -1,4 +1,7 @@
-//! Reads, builds and prunes objects of the trace index.
+//! Reads, builds and prunes the objects of the trace index.
+//!
+//! An object of the index is Parquet, sorted by trace ID. Each entry says in which segment and hour a trace has spans.
+//! A listener's object has the listener in its name, whereas a shard mixes listeners and so has a `listener` column.
 use super::decode::decode_as;
 use crate::catalog::Shard;
 use crate::error::Result;
@@ -16,13 +19,14 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// A lookup finds its page by the page's bounds, and reads no other.
+/// The rows in a page. Pages are small, because a lookup finds its page by the pages' bounds and reads only that page.
 const PAGE_ROWS: usize = 2 * 1024;
-/// At this size, a group's columns after the first lie close enough to be read with one request.
+/// The rows in a row group. At this size, the columns after the trace ID lie close enough together to be read with one
+/// request.
 const GROUP_ROWS: usize = 32 * 1024;
 const TRACE_DIGITS: usize = 32;
 
-/// Says that an original has spans of a trace.
+/// One entry of the index: the original of this listener, segment and hour has spans of the trace.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct IndexEntry<'a> {
     pub(crate) trace: &'a str,
@@ -53,7 +57,7 @@ fn writer(schema: SchemaRef) -> Result<ArrowWriter<Vec<u8>>> {
     Ok(ArrowWriter::try_new(Vec::new(), schema, Some(properties.build()))?)
 }
 
-/// An object with these sorted traces and hours, all of segment 0.
+/// Encodes an object of the index from sorted pairs of a trace ID and an hour. Every entry gets the segment 0.
 pub(crate) fn build_index(entries: &[(String, i64)]) -> Result<Bytes> {
     let mut writer = writer(schema().clone())?;
     for page in entries.chunks(PAGE_ROWS) {
@@ -67,12 +71,12 @@ pub(crate) fn build_index(entries: &[(String, i64)]) -> Result<Bytes> {
     Ok(finish_parquet(writer)?)
 }
 
-/// The rows of the object at `path`, some at a time.
+/// Decodes the index object at `path` in batches.
 pub(crate) fn index_batches(path: &IndexPath, object: Bytes) -> Result<impl Iterator<Item = Result<RecordBatch>>> {
     Ok(decode_as(schema_of(path), object)?.1)
 }
 
-/// The entries in one of the [`index_batches`].
+/// Returns the entries in one of the [`index_batches`].
 pub(crate) fn index_entries<'a>(path: &'a IndexPath, batch: &'a RecordBatch) -> impl Iterator<Item = IndexEntry<'a>> {
     let traces = batch.column(0).as_string::<i32>();
     let segments = batch.column(1).as_primitive::<Int64Type>();
@@ -86,7 +90,7 @@ pub(crate) fn index_entries<'a>(path: &'a IndexPath, batch: &'a RecordBatch) -> 
     })
 }
 
-/// Shows each entry to `on_entry`.
+/// Calls `on_entry` for each entry of an object.
 pub(crate) fn read_index(path: &IndexPath, object: Bytes, mut on_entry: impl FnMut(IndexEntry<'_>)) -> Result<()> {
     for batch in index_batches(path, object)? {
         index_entries(path, &batch?).for_each(&mut on_entry);
@@ -94,13 +98,14 @@ pub(crate) fn read_index(path: &IndexPath, object: Bytes, mut on_entry: impl FnM
     Ok(())
 }
 
-/// The object with only the entries that `keep` accepts, and the number left; `None` if it accepts all.
+/// Rewrites an object with only the entries that `keep` accepts, and returns the new object and its number of entries.
+/// Returns `None` if `keep` accepts all entries.
 pub(crate) fn prune_index(
     path: &IndexPath,
     object: Bytes,
     keep: impl Fn(IndexEntry<'_>) -> bool,
 ) -> Result<Option<(Bytes, usize)>> {
-    // Most objects lose nothing, and reading costs much less than writing.
+    // Check first whether anything is dropped. Most objects lose nothing, and reading costs much less than writing.
     let mut keeps_all = true;
     read_index(path, object.clone(), |entry| keeps_all = keeps_all && keep(entry))?;
     if keeps_all {
@@ -117,10 +122,10 @@ pub(crate) fn prune_index(
     Ok(Some((finish_parquet(writer)?, left)))
 }
 
-/// An entry without pointers. Objects are sorted by these fields, in this order.
+/// An entry in a fixed-size form that needs no allocation. Objects are sorted by these fields, in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct PackedEntry {
-    /// The halves of the ID's text as big-endian numbers, which sort like the text.
+    /// The two halves of the ID's hexadecimal text as big-endian numbers, which sort like the text.
     trace: (u128, u128),
     listener: u32,
     segment: u64,
@@ -133,7 +138,7 @@ impl PackedEntry {
     }
 }
 
-/// Collects the entries of any listeners, and encodes them as objects of shards.
+/// Collects index entries from any number of listeners, and encodes the entries as objects of shards.
 #[derive(Default)]
 pub(crate) struct ShardBuilder {
     entries: Vec<PackedEntry>,
@@ -169,7 +174,7 @@ impl ShardBuilder {
         position
     }
 
-    /// Empties itself into one object for each of these shards that gets an entry.
+    /// Encodes one object for each of the `shards` that has entries, and empties the builder.
     pub(crate) fn drain(&mut self, shards: &[Shard]) -> Result<Vec<(Shard, Bytes)>> {
         self.entries.sort_unstable();
         self.entries.dedup();

@@ -1,5 +1,13 @@
-//! Merges messages and spans, whose row groups are sorted and indexed each on its own: large ones are copied as they are.
-//! The others are decoded and written again, input by input from the oldest on, so that each row group spans little time.
+//! Merges objects of messages or spans.
+//!
+//! In these tables each row group is sorted and indexed on its own, so a merge needs no overall sort. A large row group
+//! is copied unchanged, together with its search index. Smaller row groups are decoded and encoded again together. The
+//! inputs are taken from the oldest on, so that each new row group spans little time.
+//!
+//! ```text
+//! input row groups:   80,000 rows   2,000 rows   3,000 rows
+//! output row groups:  80,000 rows (copied)   5,000 rows (encoded again)
+//! ```
 use super::decode::Decoder;
 use super::encode::Encoder;
 use super::{Fit, Merger, Parquet, Reading};
@@ -15,24 +23,26 @@ use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use parquet::file::statistics::Statistics;
 use parquet::schema::types::SchemaDescriptor;
 
-/// A row group is copied unchanged if it has this many rows. Fewer take more room alone than they would among others.
+/// A row group is copied unchanged if it has this many rows. A smaller row group compresses better together with
+/// others.
 pub(super) const COPIED_ROWS_MIN: u64 = 50_000;
 /// A row group is also copied if it has this many bytes, since long rows end a row group early.
 const COPIED_BYTES_MIN: u64 = 2 << 20;
 
-/// True for the tables whose originals have the layout of merged objects, and an index.
+/// True for the tables that this module merges: messages and spans. Their originals already have the layout of merged
+/// objects, and a search index.
 pub(crate) fn is_joined(table: Table) -> bool {
     table == Table::Messages || layout::has_traces(table)
 }
 
-/// True if a row group that is worth an index has none, as in the objects of earlier releases.
+/// True if a row group is large enough for a search index but has none, as in the objects of earlier releases.
 pub(crate) fn lacks_index(footer: &ParquetMetaData) -> bool {
     let mut groups = footer.row_groups().iter().zip(embedded::places(footer));
     groups.any(|(group, section)| section.is_none() && group.num_rows() >= ROWS_MIN as i64)
 }
 
-/// An object to be joined. Its footer is read again when it is written, because the footers of thousands of tiny inputs
-/// would not fit in memory.
+/// An object to be joined. The footer is decoded again when the object is written, because the decoded footers of
+/// thousands of tiny inputs would not fit in memory.
 struct Input {
     object: Bytes,
     first_time: Option<i64>,
@@ -65,7 +75,8 @@ impl Joiner {
 
     fn copied_groups(&self, decoder: &Decoder) -> Vec<bool> {
         let footer = decoder.footer();
-        // Copying would not notice damage, and would give it valid checksums.
+        // Only an object with verified checksums may be copied. Copying would not notice damage, and would give the
+        // damaged bytes valid checksums.
         let may_copy = decoder.integrity == Integrity::Verified
             && footer.file_metadata().schema_descr().columns() == self.leaves.columns();
         let is_large = |group: &RowGroupMetaData| {

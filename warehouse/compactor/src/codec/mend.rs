@@ -1,8 +1,13 @@
-//! Gets the rows out of a damaged object, as far as its checksums prove them whole.
+//! Recovers the rows of a damaged object, as far as the checksums prove them intact.
 //!
-//! Only the column chunks hold rows. The search index, the Bloom filters and the page index are derived from them, so
-//! damage there costs nothing. A checksum covers 8 KiB, which may hold parts of both kinds; such a block still proves
-//! its rows whole if one flipped bit outside them explains the mismatch.
+//! Only the column chunks hold rows. The search index, the Bloom filters and the page index are derived from the rows,
+//! so damage there loses nothing. Each checksum covers a block of 8 KiB, which may hold both kinds of data:
+//!
+//! | a block that fails its checksum | result |
+//! |---|---|
+//! | overlaps no column chunk | no row is lost |
+//! | is explained by one flipped bit outside the column chunks | the bit is corrected, and no row is lost |
+//! | overlaps a column chunk otherwise | that chunk's row group is lost |
 use super::Parquet;
 use super::decode::{Decoder, without_panic};
 use crate::error::Result;
@@ -14,9 +19,9 @@ use std::ops::Range;
 
 /// What is left of a damaged object.
 pub(crate) struct Remains {
-    /// The object, with the flipped bits outside its rows set right.
+    /// The object, with the flipped bits outside its rows corrected.
     object: Bytes,
-    /// True if setting those bits right has made it the object that was written.
+    /// True if correcting the flipped bits has restored the object exactly as it was written.
     is_restored: bool,
     whole_groups: Vec<usize>,
     pub(crate) whole_rows: u64,
@@ -29,7 +34,8 @@ fn has_rows_in(group: &RowGroupMetaData, bytes: &Range<u64>) -> bool {
 }
 
 impl Remains {
-    /// `None` unless the object has a whole footer, and blocks that do not match their checksums.
+    /// Finds the intact row groups of a damaged object. Returns `None` if the footer is damaged, or if no block fails
+    /// its checksum.
     pub(crate) fn of(object: &Bytes) -> Option<Remains> {
         let blocks = damaged_blocks(object).ok().filter(|blocks| !blocks.is_empty())?;
         let footer = without_panic(|| ParquetMetaDataReader::new().parse_and_finish(object)).ok()?.ok()?;
@@ -55,7 +61,8 @@ impl Remains {
         })
     }
 
-    /// A sound object with the rows that are whole, and new indexes.
+    /// Returns an undamaged object with the intact rows. The indexes are built again, unless correcting bits was
+    /// enough.
     pub(crate) fn rebuild(self, path: &ObjectPath, compression_level: i32) -> Result<Bytes> {
         if self.is_restored {
             return Ok(self.object);

@@ -1,4 +1,13 @@
-//! Everything that looks inside objects. The protocol sees only [`Codec`], so its simulation can use a cheaper one.
+//! Everything that reads or writes the rows inside objects.
+//!
+//! The rest of the compactor works on rows through the trait [`Codec`]. [`Parquet`] is the real implementation, and the
+//! simulation substitutes a much cheaper one. How objects are merged depends on the table:
+//!
+//! | table | module | method |
+//! |---|---|---|
+//! | messages, spans | `join` | copies large row groups unchanged, and combines small ones |
+//! | samples | `series_runs` | sorts runs of samples by series |
+//! | others | `sort` | sorts all rows in bounded memory |
 mod daily;
 mod decode;
 mod encode;
@@ -42,14 +51,16 @@ use series_runs::Packing;
 use side::Sides;
 use sort::Sorter;
 
-/// Each input that is read lazily holds a page of every column, a few MiB in all.
+/// The most inputs of one merge that are read lazily. Each such input holds a page of every column, a few MiB in all.
 const LAZY_INPUTS_MAX: usize = 12;
-/// An input whose rows are so long that a batch has fewer than this many would hold too much to be read lazily.
+/// An input is read lazily only if its batches have at least this many rows. Longer rows would make the open pages take
+/// too much memory.
 const LAZY_BATCH_ROWS_MIN: usize = 16;
 
 /// Selects rows to erase.
 pub trait RowFilter {
-    /// For each row, true if it is to be erased; null counts as false. The rows have the columns of [`Table::schema`].
+    /// Returns true for each row that is to be erased; null counts as false. The rows have the columns of
+    /// [`Table::schema`].
     ///
     /// # Errors
     /// If the condition cannot be evaluated, which stops the erasure.
@@ -59,25 +70,26 @@ pub trait RowFilter {
 /// Reads and writes a table's objects. An object that cannot be decoded gives [`Error::Parquet`].
 pub(crate) trait Codec: Send + Sync {
     fn merger(&self, table: Table, reading: Reading) -> Result<Box<dyn Merger>>;
-    /// The number of matching rows.
+    /// Counts the rows of an object that match `filter`.
     fn count(&self, table: Table, object: Bytes, filter: &dyn RowFilter) -> Result<u64>;
-    /// An object without its matching rows.
+    /// Rewrites an object without the rows that match `filter`.
     fn erase(&self, path: &ObjectPath, object: Bytes, filter: &dyn RowFilter) -> Result<Rewritten>;
-    /// The rows of some objects as one piece for each hour of the sorted `days`, and one for all other rows.
+    /// Splits the rows of `objects` into one piece for each hour of the sorted `days`, and one piece for all other
+    /// rows.
     fn split(&self, table: Table, objects: Vec<Bytes>, days: Vec<i64>) -> Result<Pieces>;
-    /// These side objects of a merged object.
+    /// Builds the given side objects from a merged object.
     fn sides(&self, table: Table, object: Bytes, sides: &[Side]) -> Result<Vec<(Side, Bytes)>>;
     /// Begins the tally of an hour.
     fn counter(&self) -> Box<dyn Counter>;
-    /// One tally for the hours of several.
+    /// Combines the tallies of several hours into one.
     fn combine_tallies(&self, parts: &[EncodedTally]) -> Result<EncodedTally>;
-    /// An object without rows.
+    /// Encodes an object that has the table's columns, but no rows.
     fn empty(&self, table: Table) -> Result<Bytes>;
-    /// Compares an object with its checksums. A damaged one gives [`Error::Parquet`].
+    /// Compares an object with its checksums. A damaged object gives [`Error::Parquet`].
     fn check(&self, object: &[u8]) -> Result<Integrity>;
-    /// A merged object that says which objects it replaces.
+    /// Adds `cover` to a merged object's footer, so that the object itself says which objects it replaces.
     fn with_cover(&self, object: Bytes, cover: &Cover) -> Result<Bytes>;
-    /// The memory that all rows of an object would take; 0 if it cannot be decoded.
+    /// Returns the memory that all rows of an object would take when decoded, or 0 if the object cannot be decoded.
     fn unpacked_bytes(&self, object: &Bytes) -> u64;
 }
 
@@ -93,8 +105,8 @@ pub(crate) struct Rewritten {
 pub(crate) enum Reading {
     /// Each input is decoded as it is added.
     Eager,
-    /// Inputs are decoded only as the copy is written, unless they must be sorted. If one cannot be decoded or is out
-    /// of order, [`Merger::finish`] fails.
+    /// Inputs are decoded only as the copy is written, unless they need sorting. If an input cannot be decoded or is
+    /// out of order, [`Merger::finish`] fails.
     Lazy,
 }
 
@@ -105,10 +117,12 @@ pub(crate) trait Merger {
     fn is_spoiled(&self) -> bool;
     /// True if no more objects should be added.
     fn is_full(&self) -> bool;
-    /// The memory that the rows take until they are written.
+    /// Returns the memory that the added rows take until they are written.
     fn held_bytes(&self) -> u64;
-    /// Gives up once the object exceeds `bytes_max`, with a forecast of its size. That can be many times the size of
-    /// its inputs: rows of different hosts share fewer labels than those of one.
+    /// Writes the merged object, but gives up with a forecast of the size once the object exceeds `bytes_max`.
+    ///
+    /// A merged object can be many times the size of its inputs, because the interleaved rows of different hosts share
+    /// fewer labels than the rows of one host.
     fn finish_within(self: Box<Self>, bytes_max: u64) -> Result<Fit>;
 
     fn finish(self: Box<Self>) -> Result<Output> {
@@ -135,11 +149,12 @@ pub(crate) struct Output {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Parquet {
     pub(crate) compression_level: i32,
-    /// Decoded bytes that are sorted at a time.
+    /// The decoded bytes that are sorted in memory at a time.
     pub(crate) chunk_bytes: usize,
-    /// Smaller objects take less memory decoded than their readers would.
+    /// Only inputs of at least this size are read lazily. A smaller input takes less memory decoded than its open
+    /// reader would.
     pub(crate) lazy_bytes_min: usize,
-    /// A row group with this many rows and an index is copied.
+    /// A row group with this many rows and a search index is copied unchanged.
     pub(crate) copied_rows_min: u64,
 }
 
@@ -248,7 +263,7 @@ impl Codec for Parquet {
     }
 }
 
-/// Sorts the rows of all inputs.
+/// The merger for the tables that are not joined, which sorts the rows of all inputs together.
 struct ParquetMerger {
     codec: Parquet,
     table: Table,

@@ -1,8 +1,12 @@
-//! The summary of merged metrics: a few of the object's own rows, among which every one of its series occurs.
+//! Writes the summary of merged metrics: a side object with a few of the merged object's own rows, among which every
+//! series occurs.
 //!
-//! A row is kept if its series has not occurred with these percentiles, or only with shorter windows. Graphite's names
-//! need nothing else, and real rows keep the table's columns and permissions. Of what a row keeps of an OTLP point, only its
-//! description counts, which gives PromQL's names.
+//! A row is kept if its series has not occurred with the same percentiles before, or only with shorter windows. These
+//! rows are all that listing Graphite's names needs. They are real rows, so the table's columns and permissions apply
+//! to the summary unchanged.
+//!
+//! A row that comes from an OTLP point keeps further data in its `percentiles`. Of that data, only the point's
+//! description tells series apart, because PromQL's names are derived from the description.
 use super::side::SideWriter;
 use crate::error::Result;
 use arrow::array::{AsArray, BooleanArray, MapArray, RecordBatch, StringArray};
@@ -15,11 +19,11 @@ use parquet::arrow::ArrowWriter;
 use parquet::file::properties::WriterProperties;
 use std::collections::HashMap;
 
-/// Beyond this, series are forgotten, which only makes the summary repeat some.
+/// When the remembered series take more memory than this, all are forgotten. The summary then only repeats some series.
 const REMEMBERED_BYTES_MAX: usize = 16 << 20;
 /// The memory of a remembered series besides its key.
 const ENTRY_BYTES: usize = 64;
-/// Ends a text in a key; UTF-8 never has this byte.
+/// Terminates each text in a key. UTF-8 never contains this byte.
 const END: u8 = 0xff;
 
 pub(super) struct SeriesSummary {
@@ -29,7 +33,7 @@ pub(super) struct SeriesSummary {
     remembered_bytes: usize,
 }
 
-/// Adds a row's texts, up to the first that starts with `last`.
+/// Appends one row's map keys or values to `key`, up to and including the first text that starts with `last`.
 fn push_texts(key: &mut Vec<u8>, map: &MapArray, texts: &StringArray, last: Option<&str>, row: usize) {
     let offsets = map.value_offsets();
     for at in offsets[row] as usize..offsets[row + 1] as usize {
@@ -72,7 +76,7 @@ impl SeriesSummary {
         Some((0..rows.num_rows()).map(is_new).collect())
     }
 
-    /// True if the series is new, or its window the longest so far.
+    /// Remembers a series, and returns true if the series is new or this window is its longest so far.
     fn remember(&mut self, key: &[u8], seconds: f64) -> bool {
         if let Some(longest) = self.longest.get_mut(key) {
             let is_longer = seconds > *longest;

@@ -1,6 +1,7 @@
 //! Sorts samples by runs, so that a series' texts are copied and compared once for each run, not once for each sample.
 //!
-//! A *run* is adjacent rows with the same texts. It is packed into one row, whose other columns are lists:
+//! A *run* is a sequence of adjacent rows with the same texts. Each run is packed into one row, whose other columns are
+//! lists:
 //!
 //! ```text
 //! timestamp  name  value        timestamp  name  value
@@ -10,7 +11,7 @@
 //! ```
 //!
 //! A [`Sorter`] sorts the packed rows by series. Unpacking then sorts each series' samples by time. Both sorts are
-//! stable, so the result is that of a stable sort of the rows.
+//! stable, so the result equals a stable sort of the rows.
 use super::sort::{Run, Sorter};
 use crate::error::Result;
 use arrow::array::{Array, ArrayRef, AsArray, DictionaryArray, ListArray, RecordBatch, UInt32Array};
@@ -24,24 +25,25 @@ use metlog_store::size::batch_bytes;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A series whose runs take more than this fraction of a chunk is sorted row by row, in bounded memory.
+/// A series whose runs take more than `chunk_bytes` divided by this number is sorted row by row, in bounded memory.
 const LONG_SERIES_FRACTION: usize = 8;
 
-/// Packs and unpacks the rows of a table with series. The table's order is some text columns, and then its time.
+/// Packs and unpacks the rows of a table with series. Such a table is sorted by some text columns, and then by time.
 #[derive(Clone)]
 pub(super) struct Packing {
     table: Table,
     chunk_bytes: usize,
     packed: SchemaRef,
-    /// The table's columns, with shared texts.
+    /// The table's columns, with dictionary arrays for the texts.
     compact: SchemaRef,
-    /// The indexes of the text columns, and of those among them that the table is sorted by.
+    /// The indexes of all text columns. `series` has the indexes of the text columns that the table is sorted by.
     texts: Vec<usize>,
     series: Vec<usize>,
     time: usize,
 }
 
-/// The rows at which a run begins. Only shared texts are recognised as equal: without any, each row begins a run.
+/// Returns the rows at which a run begins. Texts are compared only by their dictionary indexes, so in a batch without
+/// dictionary arrays each row begins a run.
 fn run_starts(rows: &RecordBatch) -> Vec<u32> {
     let shared = rows.columns().iter().filter_map(|column| column.as_dictionary_opt::<UInt32Type>());
     let columns = Vec::from_iter(shared.map(|column| column.keys().values()));
@@ -58,7 +60,7 @@ fn item(field: &Field) -> FieldRef {
     Arc::new(Field::new_list_field(field.data_type().clone(), field.is_nullable()))
 }
 
-/// The columns that a table's series are sorted by: its order without the time.
+/// Returns the columns that a table's series are sorted by: the table's order without the time.
 fn series_order(table: Table) -> &'static [&'static str] {
     table.definition().order.split_last().map_or(&[], |(_, series)| series)
 }
@@ -83,12 +85,12 @@ impl Packing {
         })
     }
 
-    /// A sorter for packed rows.
+    /// Creates a sorter for packed rows.
     pub(super) fn sorter(&self) -> Result<Sorter> {
         Sorter::new(&self.packed, series_order(self.table), self.chunk_bytes)
     }
 
-    /// Packs rows that were decoded with shared texts.
+    /// Packs each run into one row. The texts of `rows` must be dictionary arrays.
     pub(super) fn pack(&self, rows: &RecordBatch) -> Result<RecordBatch> {
         let starts = UInt32Array::from(run_starts(rows));
         let offsets = starts.values().iter().map(|start| *start as i32).chain([rows.num_rows() as i32]);
@@ -96,7 +98,8 @@ impl Packing {
         let mut columns: Vec<ArrayRef> = Vec::new();
         for (field, column) in self.compact.fields().iter().zip(rows.columns()) {
             columns.push(match column.as_dictionary_opt::<UInt32Type>() {
-                // The decoder does not check the indexes into an empty dictionary, which a damaged object may have.
+                // Check the bounds here. The Parquet decoder does not check the indexes into an empty dictionary, which
+                // a damaged object may have.
                 Some(shared) => {
                     let indexes = take(shared.keys(), &starts, None)?;
                     take(shared.values(), &indexes, Some(TakeOptions { check_bounds: true }))?
@@ -107,14 +110,15 @@ impl Packing {
         Ok(RecordBatch::try_new(self.packed.clone(), columns)?)
     }
 
-    /// Turns the output of [`Packing::sorter`] into rows in the table's order, in batches that may be compact.
+    /// Turns the output of [`Packing::sorter`] into rows in the table's order. The texts in the resulting batches may
+    /// be dictionary arrays.
     pub(super) fn unpack(self, sorted: Run) -> Run {
         let mut unpacker = Unpacker { packing: self, sorted, open: None, long: None };
         let parts = std::iter::from_fn(move || unpacker.next_part().transpose());
         Box::new(parts.flat_map(|part| part.unwrap_or_else(|error| Box::new(std::iter::once(Err(error))))))
     }
 
-    /// The rows of some sorted runs, with each series' samples in the order of their times.
+    /// Unpacks sorted runs into rows, and sorts each series' samples by time.
     fn flatten(&self, runs: &RecordBatch) -> Result<RecordBatch> {
         let offsets = runs.column(self.time).as_list::<i32>().value_offsets();
         let rows = |runs: &Range<usize>| {
@@ -146,19 +150,19 @@ impl Packing {
     }
 }
 
-/// The items of all rows of a column of lists.
+/// Returns the items of all lists in a column as one array.
 fn items(column: &dyn Array) -> ArrayRef {
     let lists = column.as_list::<i32>();
     let start = lists.value_offsets()[0] as usize;
     lists.values().slice(start, lists.value_offsets()[lists.len()] as usize - start)
 }
 
-/// The ranges of adjacent rows that are equal in these columns.
+/// Returns the ranges of adjacent rows that are equal in `columns`.
 fn equal_ranges(rows: &RecordBatch, columns: &[usize]) -> std::result::Result<Vec<Range<usize>>, ArrowError> {
     Ok(partition(rows.project(columns)?.columns())?.ranges())
 }
 
-/// The first row of each run, with the table's types.
+/// Returns the first row of each run, with plain text columns instead of dictionary arrays.
 pub(super) fn first_of_runs(rows: &RecordBatch) -> Result<RecordBatch> {
     let starts = run_starts(rows);
     if starts.len() == rows.num_rows() {
@@ -170,14 +174,14 @@ pub(super) fn first_of_runs(rows: &RecordBatch) -> Result<RecordBatch> {
 struct Unpacker {
     packing: Packing,
     sorted: Run,
-    /// Runs of the last series so far, which the next block may continue.
+    /// The runs of the last series so far, which the next block may continue.
     open: Option<RecordBatch>,
-    /// The rows of that series' earlier runs, if the series is too long to hold.
+    /// The rows of that series' earlier runs, if the series is too long to hold in `open`.
     long: Option<Sorter>,
 }
 
 impl Unpacker {
-    /// The rows of the series that end in the next block.
+    /// Reads the next block of runs, and returns the rows of the series that end in the block.
     fn next_part(&mut self) -> Result<Option<Run>> {
         let Some(block) = self.sorted.next().transpose()? else {
             return self.open.take().map(|runs| self.close(&runs)).transpose();
@@ -187,7 +191,7 @@ impl Unpacker {
         let part = if last.start > 0 { self.close(&runs.slice(0, last.start))? } else { Box::new(std::iter::empty()) };
         let mut open = runs.slice(last.start, last.len());
         if last.len() > 1 && batch_bytes(&open) > self.packing.chunk_bytes / LONG_SERIES_FRACTION {
-            // One run stays, to tell where the series ends.
+            // Keep one run in `open`, so that the next block shows where the series ends.
             self.add_to_long(&open.slice(0, last.len() - 1))?;
             open = open.slice(last.len() - 1, 1);
         }
@@ -195,7 +199,7 @@ impl Unpacker {
         Ok(Some(part))
     }
 
-    /// The rows of these runs, whose series have no later runs.
+    /// Returns the sorted rows of `runs`, whose series must have no later runs.
     fn close(&mut self, runs: &RecordBatch) -> Result<Run> {
         if self.long.is_some() {
             self.add_to_long(runs)?;
@@ -212,7 +216,8 @@ impl Unpacker {
             Some(sorter) => sorter,
             None => Sorter::new(&table.schema(), table.definition().order, chunk_bytes)?,
         };
-        // Only a single run is known to be small once each of its rows has a copy of the texts.
+        // Expand one run at a time. Expanding copies the texts into every row, and only a single run is known to stay
+        // small then.
         for run in 0..runs.num_rows() {
             sorter.push(expand(&self.packing.flatten(&runs.slice(run, 1))?)?)?;
         }

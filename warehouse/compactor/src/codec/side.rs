@@ -1,4 +1,13 @@
 //! Builds side objects from the rows of a merged object.
+//!
+//! A *side object* is stored beside a merged object, and lets some queries avoid reading all rows:
+//!
+//! | table | side object | writer |
+//! |---|---|---|
+//! | spans | a summary of each trace | `TraceSummaries` |
+//! | samples | the first row of each series | `FirstRows` |
+//! | metrics | a few rows for each series | `SeriesSummary` |
+//! | metrics | rollups by minute and by hour | `RollupWriter` |
 use super::decode::Decoder;
 use super::encode::{GROUP_BYTES_MAX, config};
 use super::first_rows::FirstRows;
@@ -19,29 +28,29 @@ use std::ops::Range;
 
 /// Builds one side object.
 pub(crate) trait SideWriter {
-    /// False for a column that [`SideWriter::add`] can do without.
+    /// False for a column that [`SideWriter::add`] does not read, and that therefore need not be decoded.
     fn needs(&self, _column: &str) -> bool {
         true
     }
 
-    /// Takes the next rows: in their order in the merged object, except for spans.
+    /// Takes the next rows. Rows arrive in the order of the merged object, except for spans.
     fn add(&mut self, rows: &RecordBatch) -> Result<()>;
 
-    /// Called where rows that belong together end, if that is known.
+    /// Called at the end of a row group, if the caller knows where row groups end.
     fn end_group(&mut self) -> Result<()> {
         Ok(())
     }
 
-    /// No bytes if there is nothing worth storing.
+    /// Returns the encoded side object, or no bytes if nothing is worth storing.
     fn finish(self: Box<Self>) -> Result<Bytes>;
 }
 
-/// The writers of some of an object's side objects.
+/// The writers of the side objects that are being built for one merged object.
 #[derive(Default)]
 pub(super) struct Sides(Vec<(Side, Box<dyn SideWriter>)>);
 
 impl Sides {
-    /// `properties` are those of the merged object.
+    /// Creates a writer for each of `sides`. `properties` are the Parquet properties of the merged object.
     pub(super) fn new(
         table: Table,
         sides: &[Side],
@@ -66,7 +75,7 @@ impl Sides {
         self.0.iter_mut().try_for_each(|(_, writer)| writer.add(rows))
     }
 
-    /// Takes the rows of some row groups, and unpacks only the columns that are needed.
+    /// Decodes some row groups and passes their rows to the writers. Only the columns that a writer needs are unpacked.
     pub(super) fn add_from(&mut self, decoder: &Decoder, groups: Range<usize>) -> Result<()> {
         if self.0.iter().all(|(side, _)| *side == Side::Search) {
             return Ok(());
@@ -92,7 +101,8 @@ impl Sides {
     }
 }
 
-/// The search index is inside the merged object. An empty entry in the manifest says that none is missing.
+/// A placeholder for the search index, which is embedded in the merged object. The empty result gives the manifest an
+/// entry of size 0, which records that the index is not missing.
 struct NoIndex;
 
 impl SideWriter for NoIndex {

@@ -1,5 +1,10 @@
-//! A stable sort in bounded memory: chunks of rows are sorted and kept compressed, then merged a block at a time
-//! with the inputs that are sorted already.
+//! A stable merge sort in bounded memory.
+//!
+//! 1. Incoming rows are collected into a *chunk*, which is sorted when it is full.
+//! 2. The sorted chunk becomes a *run*: a sequence of small *blocks*, each kept compressed in memory.
+//! 3. At the end, all runs are merged, with only one block of each run decompressed at a time.
+//!
+//! An input that is sorted already skips the first two steps, and is read as a run of its own.
 use crate::error::Result;
 use arrow::array::{ArrayRef, RecordBatch, UInt32Array};
 use arrow::compute::{SortOptions, concat_batches, interleave_record_batch, take_record_batch};
@@ -14,15 +19,16 @@ use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 use std::rc::Rc;
 
-/// The decoded size of a block. Merging holds one block of each run, and gives out blocks of up to twice that size.
+/// The decoded size of a block. Merging holds one block of each run, and yields blocks of up to twice this size.
 const BLOCK_BYTES: usize = 512 << 10;
-/// Runs are merged into one when their largest blocks have this many bytes together.
+/// Runs are merged into one early when their largest blocks add up to this many bytes, which bounds the memory of the
+/// final merge.
 const OPEN_BYTES_MAX: usize = 48 << 20;
-/// A sorter is full at this many chunks, or this many compressed bytes.
+/// A sorter counts as full at `CHUNKS_MAX` chunks, or at `RUN_BYTES_MAX` compressed bytes.
 const CHUNKS_MAX: usize = 96;
 const RUN_BYTES_MAX: usize = 64 << 20;
 
-/// Sorted rows.
+/// A sequence of blocks whose rows are sorted.
 pub(super) type Run = Box<dyn Iterator<Item = Result<RecordBatch>>>;
 
 /// An order of rows: ascending, nulls last.
@@ -45,7 +51,8 @@ impl Order {
         Ok(self.converter.convert_columns(&columns)?)
     }
 
-    /// The next block of a run with its keys, which must continue from the key `last`.
+    /// Returns the next non-empty block of a run with its sort keys. Fails unless the keys are in order, starting from
+    /// `last`.
     fn next_block(&self, run: &mut Run, last: Option<Row<'_>>) -> Result<Option<(RecordBatch, Rows)>> {
         let block = run.find(|block| !block.as_ref().is_ok_and(|block| block.num_rows() == 0));
         let Some(block) = block.transpose()? else { return Ok(None) };
@@ -71,7 +78,7 @@ impl Order {
             let mut length = average_rows.min(indices.len() - start);
             while length > 0 {
                 match take_record_batch(&rows, &indices.slice(start, length)) {
-                    // These rows are longer than most.
+                    // These rows are longer than average, so try a shorter block.
                     Ok(block) if length > 1 && batch_bytes(&block) > 2 * BLOCK_BYTES => length /= 2,
                     block => {
                         start += length;
@@ -87,11 +94,11 @@ impl Order {
 /// A run that waits to be merged.
 struct Waiting {
     rows: Run,
-    /// How often it has been merged already; `None` if it is an input.
+    /// How many merges the run's rows have been through. `None` for an input that was sorted already.
     level: Option<usize>,
     /// The compressed size of the run.
     bytes: usize,
-    /// The decoded size of its largest block.
+    /// The decoded size of the run's largest block.
     block_bytes: usize,
 }
 
@@ -139,7 +146,8 @@ impl Sorter {
         if self.chunk_bytes >= self.chunk_bytes_max { self.end_chunk() } else { Ok(()) }
     }
 
-    /// Takes rows that are in order already, to read them in [`Sorter::finish`]. That fails if they are not.
+    /// Adds rows that are in order already. The rows are read only in [`Sorter::finish`], whose result gives an error
+    /// if they are out of order.
     pub(super) fn push_sorted(&mut self, rows: Run) -> Result<()> {
         self.end_chunk()?;
         self.runs.push(Waiting { rows, level: None, bytes: 0, block_bytes: 0 });
@@ -153,7 +161,7 @@ impl Sorter {
         self.runs.push(Waiting::compressed(self.order.sort(std::mem::take(&mut self.chunk))?, 0)?);
         self.chunk_bytes = 0;
         self.chunks += 1;
-        // Only neighbours are merged, which keeps the sort stable.
+        // Only neighbouring runs are merged, which keeps the sort stable.
         for level in 0.. {
             let first = self.runs.iter().rposition(|run| run.level != Some(level)).map_or(0, |other| other + 1);
             let last = &self.runs[first..];
@@ -166,12 +174,12 @@ impl Sorter {
         Ok(())
     }
 
-    /// The memory of the compressed rows.
+    /// Returns the memory that the compressed runs take.
     pub(super) fn run_bytes(&self) -> usize {
         self.runs.iter().map(|run| run.bytes).sum()
     }
 
-    /// The memory that merging the runs takes, in addition to the compressed rows.
+    /// Returns the memory that merging the runs will take, in addition to the compressed runs.
     pub(super) fn open_bytes(&self) -> usize {
         self.runs.iter().map(|run| run.block_bytes).sum()
     }
@@ -180,7 +188,7 @@ impl Sorter {
         self.chunks >= CHUNKS_MAX || self.run_bytes() >= RUN_BYTES_MAX || self.open_bytes() >= 2 * self.open_bytes_max
     }
 
-    /// All rows, in order.
+    /// Returns all rows, in order.
     pub(super) fn finish(self) -> Result<Run> {
         let last = self.order.sort(self.chunk)?;
         if self.runs.is_empty() {
@@ -190,10 +198,10 @@ impl Sorter {
     }
 }
 
-/// Several runs as one.
+/// Merges several runs into one, with a heap of cursors.
 struct Merge {
     order: Rc<Order>,
-    /// The current block of each run, and its other rows.
+    /// The current block of each run. `runs` has the remaining blocks.
     blocks: Vec<RecordBatch>,
     runs: Vec<Run>,
     cursors: BinaryHeap<Cursor>,
@@ -246,7 +254,7 @@ impl Merge {
 
 struct CompressedBlock {
     content: Vec<u8>,
-    /// The size that it has once it is decompressed.
+    /// The size of the block after decompression.
     decompressed_bytes: usize,
 }
 
@@ -264,12 +272,13 @@ fn decompress(block: &[u8]) -> std::result::Result<RecordBatch, ArrowError> {
     reader.next().unwrap_or_else(|| Err(ArrowError::IpcError("a block has no rows".to_owned())))
 }
 
-/// The next row of a run. The greatest cursor has the least row; of equal rows, that of the earliest run.
+/// Points to the next row of a run. Cursors compare in reverse, so that the max-heap yields the least row first. Among
+/// equal rows, the earliest run wins, which keeps the sort stable.
 struct Cursor {
     keys: Rows,
     row: usize,
     run: usize,
-    /// The average size of a row in its block.
+    /// The average size of a row in the current block.
     row_bytes: usize,
 }
 

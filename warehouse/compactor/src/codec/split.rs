@@ -1,4 +1,5 @@
-//! Sorts the rows of the unknown partition's objects into objects for their hours, laid out as a listener would.
+//! Splits objects of the unknown partition into *pieces*: one object for each hour, laid out as a listener would write
+//! it. The rows of days that are not moved go into one last piece, which stays in the unknown partition.
 use super::Parquet;
 use super::decode::decode;
 use super::encode::Encoder;
@@ -14,16 +15,16 @@ use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use metlog_writer::INDEXED_ROWS_MIN;
 
-/// The rows of one partition.
+/// The encoded rows of one partition.
 pub(crate) struct Piece {
     pub(crate) partition: Partition,
     pub(crate) object: Bytes,
 }
 
-/// The pieces of a split. Each is encoded only when it is taken, since there may be thousands.
+/// The pieces of a split. Each piece is encoded only when it is taken, since there may be thousands.
 pub(crate) type Pieces = Box<dyn Iterator<Item = Result<Piece>>>;
 
-/// The times of a table's rows, in µs.
+/// Returns the time column of a table's rows, in µs.
 pub(crate) fn times(table: Table, rows: &RecordBatch) -> std::result::Result<&[i64], ArrowError> {
     let name = table.definition().time;
     let column = rows.column_by_name(name).and_then(|it| it.as_primitive_opt::<TimestampMicrosecondType>());
@@ -48,13 +49,13 @@ struct Splitter {
     rows: Run,
     /// The part of the last batch from `rows` that has not been used yet.
     rest: Option<RecordBatch>,
-    /// Collects the rows of other days, until they are given out as the last piece.
+    /// Collects the rows that belong to none of the `days`. These rows become the last piece.
     staying: Option<Encoder>,
     staying_rows: u64,
 }
 
 impl Splitter {
-    /// The hour of the next row.
+    /// Returns the hour of the next row, without consuming the row.
     fn next_hour(&mut self) -> Result<Option<Hour>> {
         loop {
             let Some(rows) = self.rest.take().map(Ok).or_else(|| self.rows.next()).transpose()? else {
@@ -67,7 +68,7 @@ impl Splitter {
         }
     }
 
-    /// Some more rows of this hour, unless it has none left.
+    /// Takes the next batch of rows of `hour`, or returns `None` if the hour has no rows left.
     fn take(&mut self, hour: Hour) -> Result<Option<RecordBatch>> {
         let has_more = self.next_hour()? == Some(hour);
         let Some(rows) = self.rest.take_if(|_| has_more) else { return Ok(None) };

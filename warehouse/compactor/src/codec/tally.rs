@@ -1,4 +1,14 @@
-//! Counts messages for a [tally](metlog_catalog::tally), from their rows or from the tallies of their row groups.
+//! Counts messages for a [tally](metlog_catalog::tally), either from their rows or from the tallies of their row
+//! groups.
+//!
+//! Messages are counted by type, logger, severity and service, in four *groupings*:
+//!
+//! | grouping | time unit | also by |
+//! |---|---|---|
+//! | `Hours` | hour | |
+//! | `Minutes` | minute | |
+//! | `Hosts` | hour | hostname |
+//! | `Tokens` | hour | token |
 use super::decode::Decoder;
 use super::encode::config;
 use crate::error::Result;
@@ -20,13 +30,13 @@ use parquet::file::properties::WriterProperties;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// A grouping is given up once its groups take this much memory, which is at about 100,000 of them.
+/// A grouping is left out of the tally once its groups take this much memory, which happens at about 100,000 groups.
 const GROUPING_BYTES_MAX: usize = 16 << 20;
 
-/// What the messages of a group have in common. `T` is a text.
+/// The values that the messages of one group have in common. `T` is a borrowed or owned string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Group<T> {
-    /// The start of their minute or hour.
+    /// The start of the group's minute or hour, in µs.
     start: i64,
     kind: T,
     logger: T,
@@ -55,7 +65,8 @@ impl Group<&str> {
     }
 }
 
-/// The groups of a row group's tally with their counts; `None` unless it tells apart all that a [`Counter`] does.
+/// Returns the groups of a row group's tally with their counts. Returns `None` if that tally lacks a column that a
+/// [`Counter`] groups by, or has only part of the column's values.
 fn groups_in(tally: &Tally) -> Option<Vec<(Group<&str>, u64)>> {
     fn text(column: &TallyColumn, group: usize) -> Option<&str> {
         if let Value::Text(text) = &column.values[column.code(group) as usize] { Some(text) } else { None }
@@ -88,7 +99,7 @@ fn start_of_minute(time: i64) -> i64 {
     time - time.rem_euclid(MINUTE)
 }
 
-/// The groups of one grouping.
+/// The message counts of one grouping.
 #[derive(Default)]
 struct Counts {
     groups: BTreeMap<Group<Box<str>>, u64>,
@@ -147,8 +158,8 @@ pub(crate) struct EncodedTally {
 pub(crate) trait Counter {
     /// Adds all messages of an object.
     fn add_object(&mut self, object: Bytes) -> Result<()>;
-    /// Adds an object without tokens by the tallies of its row groups. If one tells too little, it adds nothing, and
-    /// returns false.
+    /// Adds an object without tokens from the tallies of its row groups. If any of these tallies has too little detail,
+    /// nothing is added and the result is false.
     fn add_row_groups(&mut self, tallies: &[Tally]) -> bool;
     fn finish(&self) -> Result<EncodedTally>;
 }
@@ -164,7 +175,7 @@ impl GroupCounter {
         GroupCounter { by_grouping: Default::default(), compression_level }
     }
 
-    /// Adds messages of one minute, without their tokens.
+    /// Adds `rows` messages of one minute to all groupings except `Tokens`.
     fn add(&mut self, group: Group<&str>, rows: u64) {
         let start = Hour::of(group.start).start();
         self.by_grouping[Grouping::Hours as usize].add(Group { start, hostname: "", ..group }, rows);
@@ -183,7 +194,8 @@ impl GroupCounter {
         let values = fields.values().as_string::<i32>();
         let lists = rows["tokens"].as_list::<i32>();
         let tokens = lists.values().as_string::<i32>();
-        // A batch has few groups, so their texts are copied only once it is counted.
+        // Count the batch with borrowed texts first. A batch has few groups, so texts are then copied once for each
+        // group instead of once for each row.
         let mut of_messages: HashMap<Group<&str>, u64> = HashMap::new();
         let mut of_tokens: HashMap<Group<&str>, u64> = HashMap::new();
         for row in 0..rows.num_rows() {
@@ -232,7 +244,7 @@ impl Counter for GroupCounter {
         true
     }
 
-    /// No row group has two groupings, so a query skips those that it does not want.
+    /// Encodes the tally. Each grouping gets its own row groups, so that a query can skip the other groupings.
     fn finish(&self) -> Result<EncodedTally> {
         let mut writer = writer(self.compression_level)?;
         let mut groupings = Vec::new();
@@ -247,7 +259,7 @@ impl Counter for GroupCounter {
     }
 }
 
-/// One tally for the hours of several, with the groupings that they all have.
+/// Combines the tallies of several hours into one. Only the groupings that all parts have are kept.
 pub(super) fn combine_tallies(parts: &[EncodedTally], compression_level: i32) -> Result<EncodedTally> {
     let mut groupings = Grouping::ALL.map(|grouping| grouping as i32).to_vec();
     groupings.retain(|grouping| parts.iter().all(|part| part.groupings.contains(grouping)));
@@ -265,7 +277,7 @@ pub(super) fn combine_tallies(parts: &[EncodedTally], compression_level: i32) ->
     Ok(EncodedTally { content: finish_parquet(writer)?, groupings })
 }
 
-/// The sums of a stored tally, by the number of the grouping and by the hour.
+/// Returns the total counts of a stored tally, by the number of the grouping and by the hour.
 pub(crate) fn tallied_rows(tally: Bytes) -> Result<BTreeMap<i32, BTreeMap<Hour, u64>>> {
     let decoder = Decoder::open(schema(), tally)?.only(|column| ["timestamp", GROUPING, ROWS].contains(&column));
     let mut sums: BTreeMap<i32, BTreeMap<Hour, u64>> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! Merged objects hold exactly their inputs' rows, in the promised order and layout.
+//! Tests that merged objects hold exactly the rows of their inputs, in the promised order and layout.
 use super::*;
 use crate::tests::{Logger, messages, read, spans, strings};
 use arrow::array::{ArrayRef, AsArray, Float64Array, Int64Array, StringArray, TimestampMicrosecondArray};
@@ -38,7 +38,7 @@ fn merging_keeps_every_column_of_every_table() {
     }
 }
 
-/// Samples of one series with long labels, given their times and values.
+/// Builds samples of one series with long labels, from pairs of a time and a value.
 fn samples(rows: &[(i64, usize)]) -> RecordBatch {
     let sample = sample_rows(Table::Samples).unwrap();
     let (schema, mut columns, _) =
@@ -54,7 +54,7 @@ fn samples(rows: &[(i64, usize)]) -> RecordBatch {
 #[test]
 fn merging_is_a_stable_sort_for_any_chunk_size() {
     let mut random = SmallRng::seed_from_u64(1);
-    // Long enough for runs of several blocks.
+    // There are enough rows for the sorter's runs to have several blocks.
     let row = |nth| (random.random_range(0..50), nth);
     let mut rows: Vec<(i64, usize)> = (0..10_000).map(row).collect();
     let inputs: Vec<_> = rows.chunks(850).map(samples).collect();
@@ -65,7 +65,7 @@ fn merging_is_a_stable_sort_for_any_chunk_size() {
     }
 }
 
-/// Short rows, with a burst of long ones that a dictionary or zstd stores in next to nothing.
+/// Builds short rows, with a burst of long rows that a dictionary or zstd compresses to almost nothing.
 fn with_burst(first_time: i64) -> RecordBatch {
     let row =
         |nth: i64| (first_time + nth, "app", "x".repeat(if (9_000..9_200).contains(&nth) { 64 << 10 } else { 9 }));
@@ -107,7 +107,7 @@ fn sorter_holds_and_gives_few_unpacked_rows_however_many_it_takes() {
     assert!(concat_batches(&schema, &blocks).unwrap().columns() == expected.columns());
 }
 
-/// An object that declares the order of originals, whatever that of its rows.
+/// Encodes an object whose footer declares the sort order of originals, whether or not the rows are sorted.
 fn original_of(rows: RecordBatch) -> Bytes {
     let count = rows.num_rows() as u64;
     let mut encoder = Encoder::original(Table::Samples, Hour(0).into(), 1).unwrap();
@@ -130,7 +130,7 @@ fn sorted_and_unsorted_inputs_merge_into_one_stable_order() {
     let mut random = SmallRng::seed_from_u64(1);
     let mut rows = Vec::new();
     let mut inputs = Vec::new();
-    // More than are read lazily; some overlap, and some follow each other.
+    // There are more inputs than can be read lazily. Some inputs overlap in time, and some follow each other.
     for input in 0..20 {
         let times = if input < 6 { input * 50..input * 50 + 50 } else { 150..400 };
         let row = |nth| (random.random_range(times.clone()), rows.len() + nth);
@@ -149,7 +149,7 @@ fn sorted_and_unsorted_inputs_merge_into_one_stable_order() {
 
 #[test]
 fn input_that_only_claims_to_be_sorted_fails_a_lazy_merge() {
-    // Within a block, and from one to the next.
+    // The order is broken first within a block, and then between two blocks.
     for fall in [1, 2_048] {
         let (schema, mut columns, _) = samples(&[(0, 0); 3_000]).into_parts();
         columns[1] = Arc::new(StringArray::from_iter_values((0..3_000).map(|nth| if nth < fall { "b" } else { "a" })));
@@ -166,7 +166,8 @@ fn lazy_merge_sorts_the_times_of_a_series_whatever_its_input_claims() {
     assert!(read(merged.object).columns() == samples(&rows).columns());
 }
 
-/// Samples of series whose lengths differ widely, with repeated times. A few rows differ from their series in `job`.
+/// Builds samples with repeated times, in series of widely different lengths. A few rows differ from the rest of their
+/// series in `job`.
 fn random_samples(random: &mut SmallRng, rows: usize, name_bytes: usize) -> RecordBatch {
     let mut builder = metlog_model::table::samples::Rows::default();
     for _ in 0..rows {
@@ -187,7 +188,7 @@ fn sorted_samples(rows: &RecordBatch) -> RecordBatch {
     take_record_batch(rows, &Int64Array::from_iter_values(order.into_iter().map(|row| row as i64))).unwrap()
 }
 
-/// What readers prune by, and size their batches by, for each column chunk.
+/// Returns, for each column chunk, the statistics by which readers prune and choose their batch sizes.
 fn statistics(object: &Bytes) -> Vec<impl PartialEq + std::fmt::Debug + use<>> {
     let footer = metlog_writer::footer(object).unwrap();
     let mut chunks = Vec::new();
@@ -204,7 +205,8 @@ fn statistics(object: &Bytes) -> Vec<impl PartialEq + std::fmt::Debug + use<>> {
 
 #[test]
 fn merging_by_runs_equals_a_plain_sort() {
-    // With the small chunks, some series are too long to be held. The bounds of the longer names are truncated.
+    // With the small chunks, some series are too long to hold in memory. With the long names, the bounds in the
+    // statistics are truncated.
     for (seed, chunk_bytes, name_bytes) in [(1, 16 << 20, 4), (2, 64 << 10, 4), (3, 16 << 20, 70), (4, 64 << 10, 70)] {
         let mut random = SmallRng::seed_from_u64(seed);
         let codec = Parquet { chunk_bytes, lazy_bytes_min: 0, ..Parquet::new(1) };
@@ -252,7 +254,8 @@ fn merged_samples_have_small_pages_and_a_summary_with_each_series_once() {
     columns[1] = Arc::new(StringArray::from_iter_values((0..40_000).map(|nth| format!("m{}", nth % 2))));
     columns[4] = Arc::new(StringArray::from_iter_values((0..40_000).map(|nth| format!("l{}", nth % 3))));
     let output = merge(Table::Samples, 1 << 20, &[RecordBatch::try_new(sample.schema(), columns).unwrap()]);
-    // A query finds the series from their runs. With a bit for each row, a chunk of two series would take 1 KiB.
+    // The labels must be run-length encoded, because a query finds the series from the runs. With one bit for each row,
+    // a chunk of two series would take 1 KiB.
     for group in metlog_writer::footer(&output.object).unwrap().row_groups() {
         assert!(group.column(4).uncompressed_size() < 200, "{}", group.column(4).uncompressed_size());
     }
@@ -293,14 +296,14 @@ fn requests(times: std::ops::Range<i64>) -> RecordBatch {
     messages(&times.map(row).collect::<Vec<_>>())
 }
 
-/// At another level than the inputs', so that only copying gives the same bytes.
+/// Joins `inputs` at another compression level than theirs, so that a row group keeps its bytes only if it was copied.
 fn join(table: Table, inputs: &[Bytes]) -> Result<Output> {
     let mut merger = Parquet { copied_rows_min: 3_000, ..Parquet::new(9) }.merger(table, Reading::Lazy)?;
     inputs.iter().try_for_each(|input| merger.add(input.clone()))?;
     merger.finish()
 }
 
-/// The bytes of each row group's columns, and of its section.
+/// Returns, for each row group, the bytes of its column chunks and of its section of the search index.
 fn groups(object: &Bytes) -> Vec<Vec<Bytes>> {
     let footer = footer(object).unwrap();
     let of_group = |(group, place): (&parquet::file::metadata::RowGroupMetaData, Option<embedded::Place>)| {
@@ -355,7 +358,8 @@ fn copied_spans_are_summarised() {
 
 #[test]
 fn side_objects_unpack_only_the_columns_that_they_need() {
-    // An object without checksums shows damage only in what is decoded.
+    // An object without checksums shows damage only in the columns that are decoded. So damaging the unneeded columns
+    // reveals whether they are read.
     let intact = object(&spans(0, &[(1, "a"), (2, "b")]));
     let footer = footer(&intact).unwrap();
     let unneeded = |column: &&parquet::file::metadata::ColumnChunkMetaData| {

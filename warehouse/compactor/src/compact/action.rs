@@ -1,18 +1,20 @@
-//! What planning an hour leads to. An action changes the table, so it follows a commit that allows it and
-//! an export that releases the hour, and can be repeated.
+//! The results of planning one hour: merges to run before the commit, or an action to carry out after the commit.
+//!
+//! An action changes the table's directory. So an action runs only after a commit has allowed the change and the
+//! Iceberg export has stopped naming the affected objects. Every action is safe to repeat after a crash.
 use super::merge::Merges;
 use crate::layout::MergedId;
 use crate::storage::Listed;
 use object_store::path::Path;
 
-/// A change to an hour's objects, with the listing that it was decided on.
+/// A change to an hour's objects, together with the listing on which the decision was based.
 #[derive(Debug)]
 pub(super) enum Action {
-    /// Swaps the inputs of these merged objects, which are `Replacing`.
+    /// Puts these merged objects, which are in the state `Replacing`, into the table and deletes their inputs.
     Replace(Vec<Listed>, Vec<MergedId>),
     /// Deletes objects that no reader uses.
     Delete(Vec<Path>),
-    /// Deletes all objects.
+    /// Deletes all objects of an hour that has expired.
     Expire(Vec<Listed>),
 }
 
@@ -25,14 +27,14 @@ impl Action {
     }
 }
 
-/// What came of planning one hour.
+/// The result of planning one hour.
 pub(super) enum HourOutcome {
     /// The hour needs no more work in this pass.
     Finished,
-    /// These merges, of objects in this listing, are carried out before the commit.
+    /// These merges must run before the commit. The listing contains their inputs.
     Merge(Merges, Vec<Listed>),
-    /// Inputs are left, or merged objects may lack side objects.
+    /// Another round is needed, because inputs are still unmerged or merged objects may lack side objects.
     MoreToMerge,
-    /// This is done after the commit.
+    /// This action must run after the commit.
     Act(Action),
 }

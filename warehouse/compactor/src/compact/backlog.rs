@@ -1,4 +1,6 @@
-//! Measures whether merging keeps up, and publishes that after each round: a pass that falls behind may not end for hours.
+//! Measures whether merging keeps up with the listeners, and publishes the result in `catalog/merging.json`.
+//!
+//! The backlog is published after each round, because a pass that falls behind may not end for hours.
 use super::context::Context;
 use super::outlines::Outlines;
 use super::report::Report;
@@ -16,31 +18,31 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 const KEY: &str = "catalog/merging.json";
-/// The rate at which originals arrive is their average over this many µs.
+/// The arrival rate of originals is averaged over this many µs.
 const WINDOW_MICROS: i64 = 10 * 60 * SECOND;
 
 /// The status names at most this many lost objects.
 const LOSSES_MAX: usize = 10;
 
-/// A pass puts off the renewal of seals once it has listed this many objects in sealed hours.
+/// A pass postpones renewing seals once it has listed this many objects in sealed hours.
 const RELISTED_MAX: u64 = 400_000;
 
-/// What is stored under [`KEY`].
+/// The content of the object at [`KEY`].
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Published {
     #[serde(flatten)]
     status: MergeStatus,
-    /// By table, the warnings of what the store refuses. Any server may work on a table, but only one writes the
-    /// warehouse's status.
+    /// For each table, the warnings about requests that the store refuses. Any server may work on a table, but only one
+    /// server writes the warehouse's status, so the others pass on their warnings here.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     refusals: BTreeMap<String, Vec<String>>,
 }
 
-/// The work on the current table.
+/// Counts the work that a pass has done on the current table, to measure the merge rate and to limit optional work.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     started_at: i64,
-    /// The size of the originals that have been merged.
+    /// The total size of the originals that have been merged.
     pub(super) merged_bytes: u64,
     /// The number of footers that were read to describe busy hours.
     pub(super) described: usize,
@@ -54,8 +56,8 @@ impl Pace {
         Pace { started_at, ..Pace::default() }
     }
 
-    /// The age, in µs, at which an hour's listing is repeated. The seals of a large history may all fall due at once,
-    /// and renewing them in one pass would hold up merging.
+    /// Returns the age, in µs, at which an hour is listed again to renew its seal. The seals of a large history may all
+    /// fall due at once, and renewing all of them in one pass would hold up merging.
     pub(super) fn listing_age_max(&self) -> i64 {
         if self.relisted < RELISTED_MAX { TRUST_MICROS / 2 } else { TRUST_MICROS * 3 / 4 }
     }
@@ -73,7 +75,7 @@ impl BacklogPublisher<'_> {
     pub(super) async fn publish_backlog(&mut self, table: Table, is_waiting: impl Fn(Hour) -> bool) -> Result<()> {
         let now = self.context.now();
         let mut arrived = 0;
-        // The pass has left the newest hours behind, so their listings are out of date.
+        // The pass has moved on to older hours, so its listings of the newest hours are out of date.
         for hour in (Hour::of(now - WINDOW_MICROS).0..=Hour::of(now).0).map(Hour) {
             let listing = self.context.storage.list_objects(&layout::directory(table.name(), hour)).await?;
             let originals = listing.iter().filter(|it| Kind::from(&it.path) == Kind::Original).map(|it| &it.meta);
@@ -94,15 +96,17 @@ impl BacklogPublisher<'_> {
         Ok(())
     }
 
-    /// Takes back the backlog of a table that has nothing left to merge.
+    /// Removes the published backlog of a table that has nothing left to merge.
     pub(super) async fn withdraw_backlog(&mut self, table: Table) {
         if std::mem::take(&mut self.pace.is_published) {
             self.publish(|it| _ = it.status.backlogs.remove(table.name())).await;
         }
     }
 
-    /// Publishes the status at the end of a pass that has `visited` some of its tables, and `finished` some of those.
-    /// That also clears what a killed compactor had published. Returns the warnings of refusals in the other tables.
+    /// Publishes the status at the end of a pass, which has worked on the `visited` tables and completed the `finished`
+    /// ones. This also clears any backlog that a killed compactor had published for a finished table.
+    ///
+    /// Returns the refusal warnings that other servers have published for the tables that this pass has not visited.
     pub(super) async fn publish_pass(
         &self,
         tables: &[Table],
@@ -140,7 +144,8 @@ impl BacklogPublisher<'_> {
         status.losses = self.outlines.losses().take(LOSSES_MAX).map(|loss| loss.to_string()).collect();
     }
 
-    /// Changes the stored status. Two servers can undo each other's change, until their next rounds.
+    /// Reads, changes and rewrites the stored status. The write is unconditional, so one server can overwrite another's
+    /// change. The other server corrects the status after its next round.
     async fn publish(&self, change: impl FnOnce(&mut Published)) {
         let update = async {
             let before = read(&self.context.storage).await?;
@@ -153,14 +158,14 @@ impl BacklogPublisher<'_> {
         }
     }
 
-    /// A table's hours, each with the outline of its day.
+    /// Returns a table's hours, each with the outline of its day.
     fn hours(&self, table: Table) -> impl Iterator<Item = (Hour, &Outline)> {
         let days = self.outlines.days.iter().filter(move |((of, _), _)| *of == table);
         days.flat_map(|((_, day), outline)| day.hours().map(move |hour| (hour, outline)))
     }
 }
 
-/// How merging is doing, as the compactors last said.
+/// Returns the backlog and the lost objects, as the compactors last published them.
 ///
 /// # Errors
 /// If the store fails.

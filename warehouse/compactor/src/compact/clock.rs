@@ -1,7 +1,12 @@
-//! Checks a compactor's clock. One that is ahead would expire rows early, seal open hours and replace segments that may be
-//! stored again. One that is behind only delays all that.
+//! Checks the compactor's clock against a second source of time.
 //!
-//! A store has a clock of its own. A directory has not, so there retention goes by `metlog_store::clock`.
+//! A clock that is ahead is dangerous: the compactor would expire rows early, seal hours that still get rows, and
+//! replace segments that a listener may store again. A clock that is behind only delays this work.
+//!
+//! | warehouse | second source | if the clock is ahead |
+//! |---|---|---|
+//! | remote store | the modification time of an object | merging and retention go by the store's time |
+//! | directory | the machine's uptime (see `metlog_store::clock`) | retention ignores the leap for a week |
 use super::report::{STATUS_KEY, read_status};
 use super::settings::{Mode, Settings};
 use crate::error::Result;
@@ -12,41 +17,43 @@ use metlog_store::checksum::{decode_json, encode_json};
 use metlog_store::clock::{self, Record, SLACK_MICROS, Uptime};
 use metlog_store::late::COMPACTOR_KEY;
 
-/// A forward leap of the clock is logged from this many µs on. Each restart makes a smaller one.
+/// A forward leap of the clock is logged if it is at least this many µs. Every restart causes a smaller leap.
 const LOGGED_MICROS: i64 = HOUR;
-/// A leap shows in the status from this many µs on.
+/// A leap appears in the warehouse's status if it is at least this many µs.
 const REPORTED_MICROS: i64 = 24 * HOUR;
-/// The record is stored this often, in µs.
+/// The interval between writes of the clock's [`Record`], in µs.
 const RECORD_MICROS: i64 = 60 * SECOND;
-/// Begins the name of an empty object in `catalog`, which fits where the record does not. The name goes on with the
-/// checksum of the stored record, the machine's start, and its uptime and time at the first write that failed.
+/// The name prefix of an empty object in `catalog`, which is written when the volume has no room for the record.
+///
+/// The rest of the name carries the data: the checksum of the stored record, the ID of the machine's start, and the
+/// machine's uptime and time when writing the record first failed.
 const UNRECORDED: &str = "clock_";
 
 /// A source of time, with what is known about its errors. Times are in µs.
 pub(crate) struct Clock {
-    /// Gives the time before any correction.
+    /// Returns the time before any correction.
     pub(super) read: Box<dyn Fn() -> i64>,
-    /// True if the caller chose the clock, which is then not checked.
+    /// True if the caller supplied the clock, in which case all checks are skipped.
     pub(crate) is_skipped: bool,
     /// True if the operator vouches for the machine's clock.
     pub(super) is_trusted: bool,
     /// How far this clock is ahead of the store's.
     lead: i64,
-    /// True while merging goes by this clock even if it is ahead of the store's.
+    /// True while merging uses the uncorrected time, even if that is ahead of the store's.
     merges_ahead: bool,
-    /// A time that the store's clock has reached.
+    /// A time that the store's clock is known to have reached.
     pub(super) reached: i64,
-    /// In a directory: how far the clock has leapt, and the time that is proven.
+    /// For a directory only: how far the clock has leapt. `proven` is the time without that leap.
     leap: i64,
     proven: Option<i64>,
     recorded_at: i64,
-    /// The name that it has given an [`UNRECORDED`] object. The volume may have been too full even for that object, so
-    /// this process remembers the name too.
+    /// The name that this process has given to an [`UNRECORDED`] object. The name is also kept in memory, because the
+    /// volume may have been too full even for an empty object.
     unrecorded: Option<String>,
 }
 
 impl Clock {
-    /// The machine's clock, of which nothing is known yet.
+    /// Returns the machine's clock, which has not been checked yet.
     pub(super) fn system() -> Clock {
         Clock {
             read: Box::new(|| chrono::Utc::now().timestamp_micros()),
@@ -62,27 +69,27 @@ impl Clock {
         }
     }
 
-    /// The time as the source gives it, even if that is ahead of the store's.
+    /// Returns the uncorrected time, which may be ahead of the store's.
     pub(super) fn unchecked(&self) -> i64 {
         (self.read)()
     }
 
-    /// The time that merging goes by.
+    /// Returns the time on which merging decisions are based.
     pub(super) fn now(&self) -> i64 {
         if self.merges_ahead { self.unchecked() } else { self.store_time() }
     }
 
-    /// The time, less the clock's lead over the store's.
+    /// Estimates the store's time, by subtracting this clock's lead.
     pub(super) fn store_time(&self) -> i64 {
         self.unchecked() - self.lead
     }
 
-    /// The time that retention counts back from.
+    /// Returns the time from which retention counts back. A leap that is not proven yet is excluded.
     pub(super) fn retention_time(&self) -> i64 {
         self.store_time().min(self.proven.unwrap_or(i64::MAX))
     }
 
-    /// A warning for the status, if retention is far behind the clock.
+    /// Returns a warning for the status if retention lags far behind the clock because of a leap.
     pub(super) fn leap_warning(&self, settings: &Settings) -> Option<String> {
         self.describe_leap(settings, REPORTED_MICROS)
     }
@@ -97,11 +104,13 @@ impl Clock {
         })
     }
 
-    /// Measures the errors of the clock. Costs no request to a remote store if it did so in the last minutes.
+    /// Measures the clock's errors. With a remote store, this makes no request if the store's time was read in the last
+    /// few minutes.
     pub(super) async fn check(&mut self, storage: &Storage, settings: &Settings, mode: Mode) -> Result<()> {
         self.compare_with_store(storage, mode).await?;
         if storage.directory.is_some() && !self.is_skipped {
-            // Readers of a directory notice changes to a sealed hour, so a command may merge as of a later time.
+            // Readers of a directory notice changes to a sealed hour, so sealing early is harmless there. A command may
+            // therefore merge by a clock that is ahead.
             self.merges_ahead = mode != Mode::Background;
             self.advance_record(storage, settings, mode).await?;
         }
@@ -124,7 +133,8 @@ impl Clock {
         Ok(())
     }
 
-    /// How far the clock may be ahead of the store's; 0 if that is little. A stall overstates it, which is safe.
+    /// Returns how far the clock may be ahead of the store's, or 0 if the difference is within the slack. A stall of
+    /// this process overstates the lead, which only delays work.
     fn possible_lead(&self) -> i64 {
         let lead = self.unchecked() - self.reached;
         if self.is_skipped || lead <= SLACK_MICROS { 0 } else { lead }
@@ -139,10 +149,11 @@ impl Clock {
         let mut record = match stored {
             _ if self.is_trusted => Record::trusting(now, &uptime),
             Some(record) => record,
-            // Earlier releases leave only the time of their last pass.
+            // Earlier releases write no record, so start from the time of their last pass.
             None => Record::since(read_status(storage).await?.map_or(now, |status| status.updated_at.min(now))),
         };
-        // Uptime counts only from when the record first saw this start, so that must be known on a full volume too.
+        // Uptime counts only from the moment when the record first saw this start of the machine. On a full volume the
+        // record cannot be written, so that moment is kept in the name of an empty object.
         let mut notes = storage.store.list_with_delimiter(Some(&storage.path("catalog"))).await?.objects;
         notes.retain(|meta| meta.location.filename().is_some_and(|name| name.starts_with(UNRECORDED)));
         let prefix = format!("{UNRECORDED}{checksum:08x}_{}_", uptime.start);
@@ -163,7 +174,7 @@ impl Clock {
         if mode == Mode::DryRun || (now - self.recorded_at).abs() < RECORD_MICROS {
             return Ok(());
         }
-        // No failure here may keep retention from making room.
+        // Failures are ignored here, because retention must still be able to make room on a full volume.
         if storage.put(clock::KEY, encode_json(&record)).await.is_ok() {
             self.recorded_at = now;
             let _ = storage.delete(notes.into_iter().map(|meta| meta.location).collect()).await;
@@ -176,15 +187,15 @@ impl Clock {
     }
 }
 
-/// The store's time, unless nothing can be written.
+/// Reads the store's time by writing an object. Returns `None` in a dry run, or if a directory takes no writes.
 async fn probe_clock(storage: &Storage, mode: Mode) -> Result<Option<i64>> {
     if mode == Mode::DryRun {
         return Ok(None);
     }
-    // Only its existence has a meaning, and an empty file fits on a full disk.
+    // Overwriting this object is harmless, since only its existence matters. An empty file also fits on a full disk.
     match storage.put(COMPACTOR_KEY, Bytes::new()).await {
         Ok(()) => stored_at(storage, COMPACTOR_KEY).await,
-        // Retention must still be able to make room.
+        // The disk may be full, and retention must still be able to make room.
         Err(_) if storage.directory.is_some() => Ok(None),
         Err(error) => Err(error),
     }
@@ -205,7 +216,7 @@ mod tests {
     async fn retention_advances_after_a_restart_although_the_record_cannot_be_written() {
         let directory = tempfile::TempDir::new().unwrap();
         let store = metlog_store::open_store(&format!("file://{}", directory.path().display()), &[], []).unwrap();
-        // No file can take the place of this directory.
+        // A non-empty directory at the record's path makes every write of the record fail.
         std::fs::create_dir_all(directory.path().join(clock::KEY).join("obstacle")).unwrap();
         let last_pass = chrono::Utc::now().timestamp_micros() - 40 * 24 * HOUR;
         let status = WarehouseStatus { updated_at: last_pass, ..WarehouseStatus::default() };
@@ -221,7 +232,7 @@ mod tests {
         for mut compactor in [Compactor::new(store, Settings::default()), first] {
             compactor.context.check_clock(Mode::Background).await.unwrap();
             assert!((last_pass + 1..last_pass + HOUR).contains(&compactor.context.clock.retention_time()));
-            // The first does without that object.
+            // Delete the empty object, so that the compactor `first` has to rely on the name that it keeps in memory.
             for file in std::fs::read_dir(directory.path().join("catalog")).unwrap().flatten() {
                 if file.file_name().to_string_lossy().starts_with(UNRECORDED) {
                     std::fs::remove_file(file.path()).unwrap();

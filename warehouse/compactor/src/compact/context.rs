@@ -1,7 +1,7 @@
-//! What all parts of a compactor share: the store, the codec, the clock, the settings and the limits.
+//! The [`Context`] that all parts of a compactor share: the store, the codec, the clock, the settings and the limits.
 //!
-//! A context remembers nothing about the warehouse's contents, except which objects the store refuses.
-//! Its methods are the reads and checks that several parts need.
+//! A context remembers nothing about the warehouse's contents, except which objects the store refuses to deliver. This
+//! module also has the reads and checks that several parts need.
 use super::clock::Clock;
 use super::policy;
 use super::refusals::Refusals;
@@ -31,22 +31,23 @@ use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
-/// Bytes of objects that are downloaded ahead.
+/// The limit on the bytes that are downloaded ahead of their use.
 const PREFETCH_BYTES: u64 = 32 << 20;
-/// Copies must not take the last of a disk, which the journal probably shares.
+/// Merging stops below this much free space, because the listener's journal probably shares the disk.
 const FREE_BYTES_MIN: u64 = 512 << 20;
-/// With less than this free, a disk has no room for objects that only wait for running queries.
+/// Below this much free space, superseded objects are deleted at once instead of being kept for running queries.
 const FULL_BYTES: u64 = 64 << 20;
-/// A smaller manifest is read whole sooner than a second request is answered.
+/// Manifests are split from this size on, so that readers can fetch single hours. Reading a smaller manifest whole is
+/// faster than making a second request.
 const SPLIT_BYTES_MIN: u64 = 256 << 10;
-/// The key of an object that never exists. Deleting it shows whether originals could be deleted.
+/// The key of an object that never exists. Deleting this key tests the permission to delete originals.
 const PROBE_KEY: &str = "messages/delete-check";
 
-/// The keys and sizes of objects that could not be decoded, or are too large to copy. Once an object has another size,
-/// it is tried again.
+/// The keys and sizes of objects that could not be decoded, or are too large to copy. An object whose size changes is
+/// tried again.
 pub(super) type SkippedObjects = BTreeSet<(String, u64)>;
 
-/// One warehouse, and the means to work on it.
+/// The handle to one warehouse, with the configuration and tools for working on it.
 pub(crate) struct Context {
     pub(super) storage: Storage,
     pub(super) settings: Settings,
@@ -60,37 +61,38 @@ pub(crate) struct Context {
     pub(crate) reads_footers: bool,
     pub(crate) clock: Clock,
     pub(crate) limits: Limits,
-    /// Names new objects. The simulation seeds it, so that a run can be repeated.
+    /// The random generator for the names of new objects. The simulation seeds it, so that a run can be repeated.
     pub(crate) generator: RefCell<StdRng>,
 }
 
-/// The sizes that decide what is merged. Tests lower them.
+/// The thresholds that decide what is merged. Tests use lower values.
 pub(crate) struct Limits {
     /// In a directory, nothing is merged while fewer bytes are free.
     pub(crate) free_bytes_min: u64,
     /// An original of this size or more is not merged with others.
     pub(crate) original_bytes_max: u64,
-    /// An original of this size or more is not even copied, if it has a search index.
+    /// An original of this size or more is not even copied, provided that it has a search index.
     pub(crate) staying_bytes_min: u64,
-    /// A manifest of this size or more gets a split.
+    /// A manifest of this size or more also gets a *split*, from which readers can fetch single hours.
     pub(crate) split_bytes_min: u64,
-    /// An hour with this many objects to read is *busy*: its manifest records the rows and times of each.
+    /// An hour in which a query reads this many objects is *busy*. The manifest then records each object's row count
+    /// and time range.
     pub(crate) busy_objects_min: u64,
-    /// An hour of messages with this many objects to read gets a tally.
+    /// An hour of messages gets a tally if a query would read this many objects.
     pub(crate) tallied_objects_min: u64,
     /// A job merges about this many bytes at most.
     pub(crate) job_bytes: u64,
-    /// A copy that outgrows its inputs is given up at this size, and made from fewer of them.
+    /// A copy that grows much larger than its inputs is abandoned at this size, and is merged again from fewer inputs.
     pub(crate) copy_bytes_max: u64,
     /// The compactor's memory, which decides which originals are too large to copy.
     pub(super) memory_bytes: u64,
-    /// An hour's only original is copied if it has this many rows.
+    /// An hour's only original is copied if it has this many rows, because the copy then gets a search index.
     pub(crate) indexed_rows_min: i64,
-    /// This many entries of the trace index are sorted at a time.
+    /// The most entries of the trace index that are sorted in memory at a time.
     pub(crate) shard_entries_max: u64,
 }
 
-/// An input of a merged object that cannot be decoded, or that the store refuses.
+/// An input of a merged object that cannot be decoded, or that the store refuses to deliver.
 pub(super) struct UnreadableInput {
     pub(super) key: String,
     pub(super) reason: Error,
@@ -131,12 +133,12 @@ impl Context {
         self.generator.borrow_mut().random()
     }
 
-    /// The time that merging goes by, in µs.
+    /// Returns the time on which merging decisions are based, in µs.
     pub(super) fn now(&self) -> i64 {
         self.clock.now()
     }
 
-    /// The time on the store's clock, in µs.
+    /// Returns the estimated time on the store's clock, in µs.
     pub(super) fn store_time(&self) -> i64 {
         self.clock.store_time()
     }
@@ -145,7 +147,7 @@ impl Context {
         self.clock.check(&self.storage, &self.settings, mode).await
     }
 
-    /// What a table's retention expires by now, together with all rows before `floor`.
+    /// Returns the current cutoffs of a table's retention. All rows before `floor`, in µs, expire as well.
     pub(super) fn cutoffs(&self, table: Table, floor: i64) -> Cutoffs {
         Cutoffs::new(table, self.settings.retention.get(table.name()), self.clock.retention_time(), floor)
     }
@@ -159,17 +161,18 @@ impl Context {
         self.storage.free_bytes().is_some_and(|free| free < self.limits.free_bytes_min)
     }
 
-    /// True if deleting cannot wait for running queries, because nothing could be stored meanwhile.
+    /// True if the disk is so full that deleting cannot wait for running queries: nothing could be stored meanwhile.
     pub(super) fn is_disk_full(&self) -> bool {
         self.has_run_full || self.storage.free_bytes().is_some_and(|free| free < FULL_BYTES)
     }
 
-    /// True for an hour that stays out of the export until the size cap has deleted it, or no longer needs to.
+    /// True for an hour that was taken out of the export while a size cap is set. The hour stays out until the cap has
+    /// either deleted the hour or no longer needs the space.
     pub(super) fn is_withheld(&self, state: &HourState) -> bool {
         self.settings.max_bytes.is_some() && state.released_at.is_some()
     }
 
-    /// True for an original that needs no copy if it has a search index.
+    /// True for an original of messages or spans that is large enough to stay unmerged, if it has a search index.
     pub(super) fn may_stay(&self, object: &Listed) -> bool {
         is_joined(object.path.table)
             && Kind::from(&object.path) == Kind::Original
@@ -183,7 +186,7 @@ impl Context {
             && !covered.contains(&object.path)
     }
 
-    /// Commits a day's manifest as [`catalog::commit`] does, and splits it if it is large.
+    /// Commits a day's manifest as [`catalog::commit`] does, and also stores a split if the manifest is large.
     pub(super) async fn commit(&self, table: Table, day: Day, manifest: &mut Manifest) -> Result<Versions> {
         let versions = catalog::commit(&self.storage, table, day, manifest).await?;
         if self.lacks_split(&versions, day) {
@@ -198,30 +201,34 @@ impl Context {
         meta.size >= self.limits.split_bytes_min && versions.split(day, version).is_none()
     }
 
-    /// Stores the split of a manifest. A failure only costs speed, so it must not keep retention from making room.
+    /// Stores the split of a manifest. A failure is only logged: a missing split just slows readers down, and an error
+    /// would keep retention from making room.
     pub(super) async fn split(&self, table: Table, day: Day, manifest: &Manifest) {
         if let Err(error) = Box::pin(catalog::write_split(&self.storage, table, day, manifest)).await {
             tracing::warn!("warehouse: cannot split the manifest of {}: {error}", day.directory(table.name()));
         }
     }
 
-    /// A reader's catalog with empty caches.
+    /// Returns a reader's catalog with empty caches.
     pub(super) fn new_catalog(&self) -> Arc<Catalog> {
         Arc::new(Catalog::new(self.storage.prefix.clone(), self.storage.directory.clone()))
     }
 
-    /// The table as a query would see it if no seal were trusted.
+    /// Returns the table as a query would see it if no seal were trusted, so that every hour is listed.
     pub(super) async fn verified_view(&self, table: Table) -> Result<TableView> {
         let catalog = self.new_catalog();
         catalog.invalidate();
         catalog.table(Arc::clone(&self.storage.store), table, None, i64::MAX).await
     }
 
-    /// Fails unless the store refuses to create an object twice, which every commit relies on. The object that it
-    /// creates also tells listeners, before anything is listed, that late objects need markers.
+    /// Fails unless the store refuses to create an object twice, which every commit relies on.
+    ///
+    /// The test object has a second purpose. It exists before any hour is listed, and tells listeners that from now on
+    /// they must announce late objects with markers.
     pub(super) async fn check_conditional_writes(&self) -> Result<()> {
         for _ in 0..2 {
-            // With the same content, a retry of the second create could take the first one's object for its own.
+            // Each attempt has its own content. Otherwise a retry of the second create could find the first object, and
+            // conclude that its own write had succeeded.
             let content =
                 format!("metlog checks here that the store rejects a second create: {:x}\n", rand::random::<u64>());
             if !self.storage.create(COMPACTOR_KEY, content.into()).await? {
@@ -231,19 +238,20 @@ impl Context {
         Err(Error::NoConditionalWrites)
     }
 
-    /// Fails if this compactor may not delete objects of the tables.
+    /// Fails if the store does not let this compactor delete objects in the tables.
     pub(super) async fn try_deleting(&self) -> Result<()> {
         self.storage.delete(vec![self.storage.path(PROBE_KEY)]).await
     }
 
-    /// The objects with rows in the unknown partition, whether or not those count.
+    /// Lists the unknown partition without its guards. The result includes objects that readers ignore because of a
+    /// move.
     pub(super) async fn list_unpartitioned(&self, table: Table) -> Result<Vec<Listed>> {
         let mut objects = self.storage.list_objects(&layout::directory(table.name(), Partition::Unknown)).await?;
         objects.retain(|object| !is_guard(object));
         Ok(objects)
     }
 
-    /// The objects of the trace index; none for a table without traces.
+    /// Lists the objects of the trace index. The result is empty for a table without traces.
     pub(super) async fn index_objects(&self, table: Table) -> Result<Vec<ObjectMeta>> {
         let mut objects =
             if layout::has_traces(table) { self.storage.list(trace_index::FOLDER).await? } else { Vec::new() };
@@ -251,7 +259,8 @@ impl Context {
         Ok(objects)
     }
 
-    /// Makes sure that the current hour has an object: other engines take a table's columns from its files.
+    /// Makes sure that the current hour has an object, if need be an empty one, because other engines take a table's
+    /// columns from its files. Returns the current day.
     pub(super) async fn keep_columns(&self, table: Table) -> Result<Day> {
         let hour = Hour::of(self.store_time());
         if self.storage.list_objects(&layout::directory(table.name(), hour)).await?.is_empty() {
@@ -261,7 +270,7 @@ impl Context {
         Ok(hour.into())
     }
 
-    /// Counts the matching rows of these objects. Those that cannot be read are reported, and left out.
+    /// Counts the rows of `objects` that match `filter`. Unreadable objects are reported and skipped.
     pub(super) async fn count_rows(
         &self,
         table: Table,
@@ -272,7 +281,7 @@ impl Context {
         Ok(self.find_matching(table, objects, filter, report).await?.iter().map(|(_, rows)| rows).sum())
     }
 
-    /// Those of these objects that have matching rows, each with their number.
+    /// Returns the objects that have matching rows, each with the number of matches.
     pub(super) async fn find_matching(
         &self,
         table: Table,
@@ -291,7 +300,7 @@ impl Context {
         Ok(matching)
     }
 
-    /// Turns the failure to get or decode one object into `None`, and reports it.
+    /// Turns a failure to download or decode one object into `None`, and reports the object.
     pub(super) fn skip_unreadable<T>(
         &self,
         meta: &ObjectMeta,
@@ -303,21 +312,21 @@ impl Context {
         Ok(None)
     }
 
-    /// Turns the store's refusal of one object into `None`, and remembers it.
+    /// Turns the store's refusal to deliver one object into `None`, and remembers the refusal.
     pub(super) fn skip_refused<T>(&self, result: Result<T>) -> Result<Option<T>> {
         let Err(Error::Refused { key, cause }) = result else { return result.map(Some) };
         self.refusals.note(&key, &cause);
         Ok(None)
     }
 
-    /// Remembers the object of an error that ends the work on a day or a table, if the store refuses it.
+    /// Remembers the refused object, if a refusal is the error that ended the work on a day or a table.
     pub(super) fn note_if_refused(&self, error: &Error) {
         if let Error::Refused { key, cause } = error {
             self.refusals.note(key, cause);
         }
     }
 
-    /// The content of an object; `None` if it is gone, or refused.
+    /// Downloads an object. Returns `None` if the object is gone, or the store refuses to deliver it.
     pub(super) async fn get_unless_refused(&self, path: &Path) -> Result<Option<Bytes>> {
         Ok(self.skip_refused(self.storage.get(path).await)?.flatten())
     }
@@ -327,8 +336,10 @@ impl Context {
         report.unreadable.extend(self.refusals.all().into_keys());
     }
 
-    /// The first of these inputs that cannot be read. Their sizes do not show all damage, so a
-    /// good copy is given up only after this.
+    /// Decodes the inputs of a copy, and returns the first that cannot be read.
+    ///
+    /// An input can be damaged without a change in size, and the copy is then the only source of its rows. So callers
+    /// make this check before they discard a good copy.
     pub(super) async fn unreadable_input<'l>(
         &self,
         table: Table,
@@ -349,7 +360,8 @@ impl Context {
     }
 }
 
-/// Downloads objects in order, several at a time. One that has gone or changed since it was listed is a conflict.
+/// Downloads objects in order, several at a time. An object that has vanished or changed its size since the listing
+/// gives [`Error::Conflict`].
 pub(super) fn download(storage: &Storage, objects: Vec<ObjectMeta>) -> impl Stream<Item = Result<(ObjectMeta, Bytes)>> {
     download_each(storage, objects).map(|(meta, bytes)| Ok((meta, bytes?)))
 }

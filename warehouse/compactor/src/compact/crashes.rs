@@ -1,8 +1,14 @@
-//! Keeps an hour that crashes the compactor, usually for lack of memory, from stopping it for good.
+//! Keeps an hour that crashes the compactor, usually for lack of memory, from stopping all compaction.
 //!
-//! The compactor reports each step to its supervisor, which hands the last one to its successor. That one uses one
-//! worker, leaves the hour until the end of each pass, merges it in smaller pieces, and skips an object that has
-//! crashed it twice.
+//! The compactor reports each step to a supervisor. When the process dies, the supervisor hands the last step to the
+//! next process, which then takes these precautions:
+//!
+//! | earlier crashes | precaution |
+//! |---|---|
+//! | any | use only one worker |
+//! | in an hour | in the background, leave that hour until the end of each pass |
+//! | in a merge of 20 MiB | merge that hour in pieces of 10 MiB |
+//! | twice on the same object | skip that object |
 use super::context::SkippedObjects;
 use super::settings::Mode;
 use metlog_model::object_path::Partition;
@@ -13,20 +19,22 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// After crashes, merges are cut into pieces of at least this size. Smaller ones would be no better than the originals.
+/// After crashes, merges are cut into pieces of at least this size. Smaller copies would be no better than the
+/// originals.
 const PIECE_BYTES_MIN: u64 = 1 << 20;
 
-/// A complete pass leaves out an hour that has crashed it this often.
+/// A pass in `Mode::Complete` skips an hour that has caused this many crashes.
 const CRASHES_MAX: usize = 8;
 
-/// What a compactor is working on.
+/// The work that a compactor is about to do. A supervisor keeps the last step, to tell the next process where a crash
+/// happened.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
     table: String,
     hour: i64,
-    /// The key and size of the input that it is decoding, or of the only input of its merge.
+    /// The key and size of the input that is being decoded, or of the merge's only input.
     input: Option<(String, u64)>,
-    /// The size of the inputs of its merge so far.
+    /// The total size of the inputs that the current merge has taken so far.
     input_bytes: u64,
 }
 
@@ -51,10 +59,10 @@ impl fmt::Display for Step {
 
 pub(super) type OnStep = Box<dyn FnMut(Option<Step>)>;
 
-/// What earlier processes died of.
+/// The hours in which earlier processes crashed, and the callback that reports this process's steps.
 pub(super) struct Crashes {
     hours: BTreeMap<(Table, Hour), CrashedHour>,
-    /// The hour that is being worked on at the end of a pass.
+    /// The crashed hour that is being retried at the end of a pass.
     pub(super) retried: Option<Hour>,
     has_skipped: bool,
     on_step: RefCell<OnStep>,
@@ -71,7 +79,7 @@ impl Crashes {
         Crashes { hours: BTreeMap::new(), retried: None, has_skipped: false, on_step: RefCell::new(Box::new(drop)) }
     }
 
-    /// Takes the steps at which earlier processes died. An object that two of them died of goes into `skipped`.
+    /// Records the steps at which earlier processes died. An object that caused two crashes is added to `skipped`.
     pub(super) fn learn(&mut self, crashes: &[Step], on_step: OnStep, skipped: &mut SkippedObjects) {
         self.on_step = RefCell::new(on_step);
         for step in crashes {
@@ -95,14 +103,15 @@ impl Crashes {
         }
     }
 
-    /// The hours that have crashed a process. The one that has done so most often comes last.
+    /// Returns the hours that have crashed a process. The hour with the most crashes comes last, so that it cannot
+    /// block the others.
     pub(super) fn hours_to_retry(&self) -> Vec<(Table, Hour)> {
         let mut hours: Vec<_> = self.hours.iter().map(|(key, hour)| (hour.crashes, *key)).collect();
         hours.sort_unstable();
         hours.into_iter().map(|(_, key)| key).collect()
     }
 
-    /// Tells the supervisor what the compactor is about to do; `None` after the last step of a round.
+    /// Tells the supervisor what the compactor is about to do. `None` means that the last step of a round has ended.
     pub(super) fn step(&self, step: Option<Step>) {
         (self.on_step.borrow_mut())(step);
     }
@@ -115,22 +124,23 @@ impl Crashes {
         self.retried.is_some()
     }
 
-    /// True if an hour belongs to the current part of the pass. Deleting a whole hour needs little memory.
+    /// True if the pass may work on an hour now. During a retry, only the retried hour is allowed. Otherwise an expired
+    /// hour is always allowed, because deleting a whole hour needs little memory.
     pub(super) fn allows(&self, table: Table, hour: Hour, mode: Mode, has_expired: bool) -> bool {
         let crashes = self.hours.get(&(table, hour)).map_or(0, |hour| hour.crashes);
         match self.retried {
             Some(retried) => retried == hour,
-            // No later pass would make up for what a complete one puts off.
+            // A complete pass has no retry at its end and no later pass, so it tolerates more crashes.
             None => has_expired || crashes < if mode == Mode::Background { 1 } else { CRASHES_MAX },
         }
     }
 
-    /// True if a complete pass leaves something out.
+    /// True if even a complete pass skips an object or an hour because of crashes.
     pub(super) fn has_given_up(&self) -> bool {
         self.has_skipped || self.hours.values().any(|hour| hour.crashes >= CRASHES_MAX)
     }
 
-    /// The size of the inputs at which a merge must stop, if larger ones have crashed.
+    /// Returns the limit on the input bytes of one merge, if larger merges of this hour have crashed.
     pub(super) fn piece_bytes(&self, table: Table, hour: Hour) -> Option<u64> {
         self.hours.get(&(table, hour))?.piece_bytes
     }

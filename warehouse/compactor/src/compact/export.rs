@@ -1,10 +1,17 @@
-//! Keeps each table's Iceberg export equal to what a query would read, and skips the days that have not changed.
+//! Keeps each table's Iceberg export equal to what a query would read. Days that have not changed are skipped.
 //!
-//! **Invariant.** The newest snapshot names only objects that exist. Whoever deletes an object that queries may have
-//! read first commits the change that hides it, and then [releases](Exporter::release) its partition.
+//! # Invariant
 //!
-//! The exception is an hour that one compactor is still deleting when another, with a longer retention, spares it and
-//! exports it again. Nothing tells a stalled compactor from a dead one, and keeping the rows matters more.
+//! The newest snapshot names only objects that exist. So an object that queries may have read is deleted in three
+//! steps:
+//!
+//! 1. Commit the manifest that hides the object from metlog's readers.
+//! 2. [Release](Exporter::release) the object's partition: export a snapshot without the object.
+//! 3. Delete the object.
+//!
+//! There is one exception. While one compactor is deleting an hour, another with a longer retention may decide to keep
+//! the hour and export it again. A stalled compactor cannot be told from a dead one, and keeping the rows matters more
+//! than the invariant.
 use super::context::Context;
 use super::garbage::GRACE_MICROS;
 use super::lease::Lease;
@@ -30,10 +37,11 @@ const ATTEMPTS_MAX: usize = 4;
 #[derive(Debug, Default)]
 pub(super) struct Release {
     pub(super) partitions: BTreeSet<Partition>,
-    /// The objects of the unknown partition whose rows have just moved, all of them to those partitions.
+    /// The objects of the unknown partition whose rows have all just been moved to `partitions`.
     pub(super) moved: Cover,
-    /// True if objects go without a successor. The newest snapshot then cannot show whether another compactor is about
-    /// to export them, so a version is committed in any case, which makes that compactor look again.
+    /// True if objects are deleted without a replacement, as when an hour expires. The newest snapshot then cannot show
+    /// whether another compactor is about to export these objects. So a version is committed even if nothing has
+    /// changed, which makes the other compactor's commit fail and start again.
     pub(super) is_final: bool,
 }
 
@@ -44,7 +52,7 @@ pub(super) struct Exporter<'a> {
     pub(super) lease: &'a mut Lease,
 }
 
-/// One attempt at the next version of a table.
+/// One attempt to commit the next version of a table's export.
 struct Attempt<'a> {
     context: &'a Context,
     catalog: &'a Arc<Catalog>,
@@ -52,7 +60,7 @@ struct Attempt<'a> {
     /// True for the hours that are about to be deleted.
     is_leaving: &'a dyn Fn(Hour) -> bool,
     transaction: Transaction,
-    /// Made when it is first needed, which is after the transaction has begun.
+    /// The table as a query sees it. The view is created on first use, so that it is newer than the transaction.
     view: Option<TableView>,
 }
 
@@ -64,7 +72,8 @@ impl Exporter<'_> {
         }
     }
 
-    /// Brings some partitions of the newest snapshot up to date, so that what the catalog hides there may be deleted.
+    /// Brings some partitions of the newest snapshot up to date. Afterwards, the objects that the catalog hides in
+    /// these partitions may be deleted.
     pub(super) async fn release(&mut self, table: Table, release: &Release) -> Result<()> {
         if release.partitions.is_empty() {
             return Ok(());
@@ -75,7 +84,8 @@ impl Exporter<'_> {
         }
     }
 
-    /// Deletes at once the links to objects that have left the unknown partition. Without an export, that is all links.
+    /// Deletes the links to objects that have left the unknown partition, without waiting for running queries. If the
+    /// export is turned off, all links are deleted.
     pub(super) async fn delete_unused_links(&self, table: Table) -> Result<()> {
         let storage = &self.context.storage;
         let links = storage.list(&link_directory(table)).await?;
@@ -98,7 +108,8 @@ impl Exporter<'_> {
                 return Ok(());
             }
             transaction.announce_if_first().await?;
-            // Engines may still read a version that this compactor cannot build on, such as one with other paths.
+            // If the newest version cannot be built on, for example because it has other paths, export the whole table.
+            // Other engines may still be reading that version.
             let release = release.filter(|_| transaction.has_snapshot());
             let attempt = Attempt { context, catalog: &catalog, table, is_leaving, transaction, view: None };
             match self.try_export(attempt, release).await {
@@ -114,7 +125,8 @@ impl Exporter<'_> {
         let is_released = release.is_none_or(|release| release.partitions.contains(&Partition::Unknown));
         let is_needed = is_released || old.as_ref().is_none_or(|old| !old.is_empty());
         let unpartitioned = if is_needed { attempt.find_unpartitioned().await? } else { FoundObjects::default() };
-        // If rows have left the unknown partition since the last version, any hour may have them now.
+        // If rows have left the unknown partition since the last version, they may be in any hour now, so all days must
+        // be looked up again.
         let kept: Cover = unpartitioned.objects.iter().map(|object| &object.path).collect();
         let is_explained =
             |path: ObjectPath| kept.contains(&path) || release.is_some_and(|it| it.moved.contains(&path));
@@ -136,7 +148,8 @@ impl Exporter<'_> {
         attempt.transaction.commit(&manifests, release.is_some_and(|it| it.is_final), now, now - GRACE_MICROS).await
     }
 
-    /// The manifests of all days. Unless it `doubts_all`, it looks up only the days that the pass has found changed.
+    /// Returns the Iceberg manifests of all days. Only the days that the pass has found changed are looked up again,
+    /// unless `doubts_all` is set.
     async fn export_days(&mut self, attempt: &mut Attempt<'_>, doubts_all: bool) -> Result<Vec<ManifestFile>> {
         let mut manifests = Vec::new();
         // The days are listed again, because another compactor may have exported one that this pass has not seen.
@@ -153,7 +166,7 @@ impl Exporter<'_> {
         Ok(manifests)
     }
 
-    /// The manifests of all days, of which only the released hours are looked up again.
+    /// Returns the Iceberg manifests of all days. Only the released hours are looked up again.
     async fn export_hours(&mut self, attempt: &mut Attempt<'_>, release: &Release) -> Result<Vec<ManifestFile>> {
         let days: BTreeSet<Day> = release.partitions.iter().filter_map(|it| it.hour()).map(Day::from).collect();
         let mut manifests = attempt.transaction.manifests().to_vec();
@@ -167,11 +180,13 @@ impl Exporter<'_> {
         Ok(manifests)
     }
 
-    /// Identifies the objects of a day that are to stay, as last listed. `None` while work on them is unfinished.
+    /// Returns a checksum of a day's objects as last listed, without the hours that are about to be deleted. An equal
+    /// digest means that the day needs no new export. Returns `None` while the day has unfinished work.
     fn digest(&self, table: Table, day: Day, is_leaving: &dyn Fn(Hour) -> bool) -> Option<u32> {
         let outline = self.outlines.days.get(&(table, day))?;
         let mut text = String::new();
-        // A manifest without this column's bounds has another digest, and so is written again.
+        // Including the column's name makes sure that a manifest written without this column's bounds has another
+        // digest, and so is written again.
         if table.schema().index_of(RECEIVED_AT).is_ok() {
             text.push_str(RECEIVED_AT);
         }
@@ -202,7 +217,8 @@ impl Attempt<'_> {
         self.view().await?.find(&[Partition::Unknown]).await
     }
 
-    /// A day's manifest, in which the hours that are not `wanted` stay as they were, if that can still be read.
+    /// Builds a day's Iceberg manifest. Hours that are not `wanted` keep their old entries, unless the old manifest
+    /// cannot be read.
     async fn export_day(
         &mut self,
         day: Day,

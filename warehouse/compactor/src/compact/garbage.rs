@@ -1,4 +1,14 @@
-//! Deletes the copies and side objects that no manifest needs, and old manifests with their splits.
+//! Finds and deletes garbage: old manifests with their splits, and the copies and side objects that no remaining
+//! manifest names.
+//!
+//! A running query may still use a manifest that has been superseded, so garbage has a grace period of one hour. For
+//! example, at 12:00:
+//!
+//! | version | stored at | outcome |
+//! |---|---|---|
+//! | 1 | 09:00 | deleted, together with the copies that only version 1 names |
+//! | 2 | 10:30 | kept, because version 2 was still the newest at 11:00 |
+//! | 3 | 11:45 | kept |
 use super::context::Context;
 use super::report::Report;
 use crate::catalog::{Detail, Manifest, ManifestCache, Merged, State, Versions};
@@ -12,23 +22,24 @@ use object_store::ObjectMeta;
 use object_store::path::Path;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long a superseded manifest and its copies stay, in µs, for queries that are still running.
+/// How long a superseded manifest and its copies are kept for queries that are still running, in µs.
 pub(super) const GRACE_MICROS: i64 = HOUR;
 
 /// Which of the unused copies are deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Collect<'h> {
-    /// Those whose grace period is over, provided that a manifest's is over too.
+    /// Copies whose grace period is over. To save requests, the copies are listed only if an old manifest is due for
+    /// deletion too.
     IfDue,
-    /// Those whose grace period is over, and those that were never committed.
+    /// Copies whose grace period is over, and copies that were never committed.
     Now,
-    /// Also all those with rows of these hours, which have expired.
+    /// Like `Now`, and also all unused copies with rows of these expired hours, whatever their grace period.
     Expired(&'h [Hour]),
-    /// All of them: their rows must not outlive the originals.
+    /// Every copy that the newest manifest does not name, because removed rows must not survive in a copy.
     WithoutGrace,
 }
 
-/// The objects of a day that only take up space.
+/// The objects of a day that no reader needs any more.
 #[derive(Debug, Default)]
 pub(super) struct Garbage {
     /// Copies, side objects and daily objects.
@@ -38,13 +49,14 @@ pub(super) struct Garbage {
 }
 
 impl Garbage {
-    /// The hours whose copies it has, which an export may still name.
+    /// Returns the hours of the copies in this garbage. The export may still name these copies.
     pub(super) fn hours(&self, storage: &Storage) -> Vec<Hour> {
         let in_table = |path| ObjectPath::parse(storage.key(path).strip_prefix(COPIES)?.trim_start_matches('/'));
         self.copies.iter().filter_map(|path| in_table(path)?.partition.hour()).collect()
     }
 
-    /// The manifests go last, so that the next pass tries again after a failure.
+    /// Deletes the garbage. The manifests go last, because an old manifest is what makes the next pass try again after
+    /// a failure.
     pub(super) async fn delete(self, storage: &Storage) -> Result<()> {
         storage.delete(self.copies).await?;
         storage.delete(self.manifests).await
@@ -71,8 +83,9 @@ impl GarbageCollector<'_> {
             return Ok(Garbage::default());
         }
         let mut garbage = storage.list_copies(self.table, self.day).await?;
-        // A later version may yet introduce the others. But one that is older than the newest version and names a later
-        // one is from a catalog that was deleted, after which versions start again.
+        // A copy that is named for a future version may still be committed, so it is not garbage. The exception is such
+        // a copy that existed before this round: it is left from a deleted catalog, after which version numbers start
+        // again.
         let is_decided = |path: &Path, id: MergedId| id.version() <= *newest || self.copies.contains_key(path);
         garbage.retain(|path, _| path.filename().and_then(MergedId::parse).is_some_and(|id| is_decided(path, id)));
         let first_used = if collect == Collect::WithoutGrace { all.len() - 1 } else { first_kept };
@@ -96,8 +109,8 @@ impl GarbageCollector<'_> {
         })
     }
 
-    /// Takes what a version of the manifest uses out of `garbage`, unless that may have rows of `expired` hours. It
-    /// looks only into the hours that have garbage.
+    /// Removes from `garbage` the objects that one version of the manifest uses, except objects that may have rows of
+    /// the `expired` hours. Only the hours that have garbage are read from the manifest.
     async fn spare_used(
         &self,
         versions: &Versions,
@@ -115,7 +128,7 @@ impl GarbageCollector<'_> {
         let daily = open.outline.head.daily_files(self.table, self.day).filter(|_| expired.is_empty());
         let mut used: Vec<String> = daily.map(|(key, _)| key).collect();
         for (hour, state) in hours.into_iter().zip(states) {
-            // The copy of a lost object may be the last that has its rows.
+            // The copy of a lost object is kept, because it may be the last source of that object's rows.
             let copies = state.merged.iter().filter(|it| it.state != State::Replaced).chain(&state.losses.merged);
             used.extend(copies.map(|merged| merged.id.copy_key(self.table, hour)));
             let sides = state.merged.iter().flat_map(|merged| merged.stored_sides(self.table));
@@ -127,8 +140,9 @@ impl GarbageCollector<'_> {
         Ok(())
     }
 
-    /// The copies that were written since `started_at`, and are in the table now. They get no grace, as
-    /// their originals got none: only a query that began in those seconds can be reading them.
+    /// Returns the copies that were written since `started_at` and are already in the table as replacements. These
+    /// copies need no grace period, just as their originals got none: only a query that began in those few seconds can
+    /// be reading them.
     pub(super) fn replaced_copies(&self, manifest: &Manifest, started_at: i64) -> Vec<Path> {
         let is_new = |merged: &Merged| merged.state == State::Replaced && merged.created_at >= started_at;
         let new = manifest.merged_by_hour(self.day).filter(|(_, merged)| is_new(merged));
@@ -137,20 +151,21 @@ impl GarbageCollector<'_> {
     }
 }
 
-/// The hour in the name of a file's directory.
+/// Parses the hour of the day from the name of a file's directory, such as `hour=03`.
 fn hour_of_day(path: &Path) -> Option<i64> {
     path.as_ref().rsplit('/').nth(1)?.strip_prefix("hour=")?.parse().ok()
 }
 
-/// The position of the oldest manifest that a running query can have read, given when each version was stored. That is
-/// the newest one that is past the grace: it was still current when the grace began.
+/// Returns the position of the oldest manifest that a running query can have read, given when each version was stored.
+/// This is the newest version that is older than the grace period, since that version was current when the period
+/// began.
 fn first_kept_version(stored_at: impl Iterator<Item = i64>, now: i64) -> usize {
     let old = stored_at.enumerate().filter(|(_, stored_at)| stored_at + GRACE_MICROS <= now);
     old.last().map_or(0, |(at, _)| at)
 }
 
-/// Deletes objects that only take up space, and returns true if it could. A failure is reported once for the day,
-/// and does not stop the merging.
+/// Deletes objects that only take up space, and returns true on success. A failure is reported once for the day, and
+/// does not stop merging.
 pub(super) async fn tidy(storage: &Storage, table: Table, day: Day, paths: Vec<Path>, report: &mut Report) -> bool {
     let Err(error) = storage.delete(paths).await else { return true };
     report.note_once(table, day, error);

@@ -1,8 +1,15 @@
-//! Decides which compactor works in each interval. This only saves work: overlapping passes are safe.
+//! Decides which compactor works in each interval. Leases only save work: overlapping passes are safe.
 //!
-//! One lease is for the pass, whose holder also applies the size cap and writes the status. Servers take another for each
-//! table, so one that is held up by a busy table leaves the rest to others. Hosts take no lease while a server is
-//! alive that deletes what they would.
+//! A lease is an object that is named after the end of its interval. Whoever creates the object holds the lease.
+//!
+//! | lease | taken by | its holder |
+//! |---|---|---|
+//! | `catalog/leases/<end>` | servers and hosts | runs the pass, applies the size cap and writes the status |
+//! | `catalog/leases/<table>/<end>` | servers | works on that table |
+//!
+//! With a lease for each table, a server that is held up by a busy table leaves the remaining tables to other servers.
+//! A host takes no lease while a server is alive, unless the host is set to delete data and the server's settings for
+//! that differ.
 use super::settings::micros;
 use crate::error::Result;
 use crate::storage::Storage;
@@ -14,45 +21,48 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const DIRECTORY: &str = "catalog/leases";
-/// A pass that is still running this many µs before the end of an interval claims the next one.
+/// A pass that is still running this many µs before the end of an interval claims the next interval.
 const RENEW_AHEAD_MICROS: i64 = 60 * SECOND;
-/// In a remote store, where a listing is paid for, the leases that are over are deleted in one of this many passes.
+/// In a remote store, where each listing costs money, expired leases are deleted only once in this many passes.
 const PASSES_A_CLEANUP: u64 = 12;
-/// The object that says until when a server counts as alive: for three of its intervals, within the bounds in µs that
-/// follow.
+/// The object that says until when a server counts as alive. A server announces itself for three of its intervals, but
+/// for no less than `ALIVE_MICROS_MIN` and no more than `ALIVE_MICROS_MAX`.
 const SERVER_KEY: &str = "catalog/server.json";
 const ALIVE_MICROS_MIN: i64 = 5 * SECOND;
 const ALIVE_MICROS_MAX: i64 = 3 * HOUR;
 
-/// Where a compactor that takes turns runs.
+/// Where a compactor runs, which decides how it shares the work with other compactors.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Role {
-    /// Beside an application. It merges only while no server does.
+    /// On an application's host. Such a compactor merges only while no server does.
     #[default]
     Host,
-    /// On a machine of metlog's own. Servers share the tables, and the merging of a busy one.
+    /// On a machine that is dedicated to metlog. Servers divide the tables among themselves, and share the merge jobs
+    /// of a busy table.
     Server,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Lease {
     pub(super) role: Role,
-    /// Identifies what this compactor is set to delete; 0 if nothing.
+    /// A checksum of the settings that make this compactor delete data, or 0 if there are none.
     pub(super) removal_digest: u32,
-    /// True from a crash or a failed pass until the next commit. Such a server must not keep the hosts from merging.
+    /// True from a crash or a failed pass until the next commit. A failing server does not announce itself, so that the
+    /// hosts take over merging.
     pub(super) is_failing: bool,
     /// The time between passes, in µs; 0 if this compactor does not take turns.
     interval: i64,
-    /// For the pass and each table, the start of the last interval that it tried to claim, and who got it.
+    /// For the pass (`None`) and for each table: the start of the last interval that this compactor tried to claim, and
+    /// who got the lease.
     last: BTreeMap<Option<Table>, (i64, Holder)>,
-    /// True if the current pass is another compactor's.
+    /// True if another compactor holds the lease of the current pass, so that this one only works on single tables.
     is_guest: bool,
-    /// The table that it works on under a lease.
+    /// The table on which this compactor is working under a lease.
     table: Option<Table>,
-    /// How many passes it has had.
+    /// The number of passes whose lease this compactor has won.
     passes: u64,
-    /// When it last made sure that a server counts as alive.
+    /// When this compactor last made sure that a server counts as alive, in µs.
     announced_at: i64,
     has_warned: bool,
 }
@@ -61,12 +71,13 @@ pub(super) struct Lease {
 enum Holder {
     This,
     Server,
-    /// A host, or a compactor of an earlier release. Neither leaves any table to others.
+    /// A host, or a compactor of an earlier release. Either works on all tables itself.
     Other,
 }
 
 impl Lease {
-    /// True if this compactor has the pass, or one of `tables`, in the interval that contains `now`.
+    /// Tries to get the lease of the pass, or else of one of `tables`, for the interval that contains `now`. Returns
+    /// true on success.
     pub(super) async fn acquire(
         &mut self,
         storage: &Storage,
@@ -107,7 +118,7 @@ impl Lease {
         Ok(until > now && is_covered)
     }
 
-    /// Ends what [`Lease::acquire`] began, so that a pass outside any turn does all the work.
+    /// Ends the turn that [`Lease::acquire`] began, so that a later pass outside any turn works on all tables.
     pub(super) fn end_turn(&mut self, has_succeeded: bool) {
         self.interval = 0;
         self.is_guest = false;
@@ -119,7 +130,7 @@ impl Lease {
         self.is_guest
     }
 
-    /// False if another server works on the table.
+    /// Tries to get a table's lease. Returns false if another server works on the table.
     pub(super) async fn acquire_table(&mut self, storage: &Storage, table: Table, now: i64) -> Result<bool> {
         if self.interval == 0 || self.role == Role::Host {
             return Ok(true);
@@ -128,31 +139,32 @@ impl Lease {
         Ok(self.table.is_some())
     }
 
-    /// Takes no lease for a table that needs no work, and forgets who had it last, who is no longer a sign of a busy
-    /// peer.
+    /// Passes over a table that needs no work, without taking its lease. The last holder is forgotten, so that it no
+    /// longer counts as a busy peer.
     pub(super) fn skip_table(&mut self, table: Table) {
         self.last.remove(&Some(table));
     }
 
-    /// True if it renewed the lease of its table too late.
+    /// True if this compactor renewed its table's lease too late, and another server has taken the table.
     pub(super) fn has_lost_table(&self) -> bool {
         self.table.is_some() && self.last.get(&self.table).is_some_and(|(_, holder)| *holder != Holder::This)
     }
 
-    /// Stops renewing the lease of its table. Returns false if it had lost it.
+    /// Stops renewing the lease of the current table. Returns false if the lease had been lost already.
     pub(super) fn release_table(&mut self) -> bool {
         let has_lost = self.has_lost_table();
         self.table = None;
         !has_lost
     }
 
-    /// False for a host, and for a server that got every lease when it last tried.
+    /// True if another server may have merge jobs to share. That is never so for a host, nor for a server that won
+    /// every lease at its last attempt.
     pub(super) fn may_have_busy_peers(&self) -> bool {
         let has_lost = self.last.values().any(|(_, holder)| *holder != Holder::This);
         self.role == Role::Server && (self.last.is_empty() || has_lost)
     }
 
-    /// Keeps others out while a long pass continues.
+    /// Claims the next interval in time, so that no other compactor starts while a long pass continues.
     pub(super) async fn renew(&mut self, storage: &Storage, now: i64) -> Result<()> {
         if self.interval > 0 {
             let ahead = now + RENEW_AHEAD_MICROS.min(self.interval / 4);
@@ -170,7 +182,8 @@ impl Lease {
     async fn announce(&mut self, storage: &Storage, now: i64) -> Result<()> {
         let life = self.interval.saturating_mul(3).clamp(ALIVE_MICROS_MIN, ALIVE_MICROS_MAX);
         if self.role == Role::Server && !self.is_failing && now >= self.announced_at + life / 6 {
-            // Looking first keeps many servers within the rate at which stores let one object be rewritten.
+            // Stores limit how often one object may be rewritten. Reading first keeps a large number of servers within
+            // that limit.
             if announcement(storage, now).await?.0 < now + life * 3 / 4 {
                 storage.put(SERVER_KEY, encode_json(&(now + life, self.removal_digest))).await?;
             }
@@ -201,14 +214,15 @@ impl Lease {
 async fn delete_old_leases(storage: &Storage, now: i64) -> Result<()> {
     let is_over = |name: &str| name.parse::<i64>().is_ok_and(|end| end <= now);
     let leases = storage.list(DIRECTORY).await?.into_iter().map(|meta| meta.location);
-    // A failure here must not end the pass: the interval is taken, so nobody else would do its work.
+    // A failure must not end the pass: this compactor holds the interval's lease, so no other would do the work.
     if let Err(error) = storage.delete(leases.filter(|path| path.filename().is_some_and(is_over)).collect()).await {
         tracing::warn!("warehouse: cannot delete the old leases in {DIRECTORY}: {error}");
     }
     Ok(())
 }
 
-/// Until when a server counts as alive, and its `removal_digest`; zeros if there is none, or its clock is far ahead.
+/// Returns the time until which a server counts as alive, and that server's `removal_digest`. Both are 0 if no server
+/// has announced itself, or if the server's clock is far ahead.
 async fn announcement(storage: &Storage, now: i64) -> Result<(i64, u32)> {
     let content = storage.get(&storage.path(SERVER_KEY)).await?;
     let announced: Option<(i64, u32)> = content.and_then(|text| decode_json(&text).ok());

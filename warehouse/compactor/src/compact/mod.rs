@@ -1,29 +1,29 @@
 //! The compactor: passes over the warehouse that merge, replace, expire and erase.
 //!
-//! Any number of compactors may run, and each may be killed or stalled at any step. A pass keeps no record of its own:
-//! it compares each hour's listing with its manifest, commits what it has decided, and only then changes the table. The
-//! next pass finds any unfinished work in the same way.
+//! Any number of compactors may run, and each may be killed or stalled at any step. A pass keeps no journal. Instead,
+//! the pass compares each hour's listing with the manifest, commits its decisions, and only then changes the table. The
+//! next pass finds any unfinished work by the same comparison.
 //!
-//! [`Compactor`] owns the state that outlives a pass, and has the entry points. `pass` puts the work on the tables in
-//! order, and `day` that on one day. The work itself is done by parts, each of which borrows only the state that it
-//! needs, and only for one step:
+//! [`Compactor`] owns the state that outlives a pass, and has the entry points. The module `pass` orders the work on
+//! the tables, and `day` orders the work on one day. The work itself is done by short-lived *parts*, each of which
+//! borrows only the state that it needs for one step:
 //!
 //! | module | part | job |
 //! |---|---|---|
-//! | `plan` | `Planner` | decides what an hour needs; its `rules` say which objects survive |
+//! | `plan` | `Planner` | decides what an hour needs; `plan::rules` says which objects survive |
 //! | `merge` | `HourMerger` | merges originals into copies, as `policy` chooses; `work` runs the jobs |
-//! | `replace` | `Replacer` | puts a copy in the place of its inputs, also one that joins others or leaves out rows |
+//! | `replace` | `Replacer` | puts a copy in the place of its inputs; also joins and filters objects |
 //! | `expire` | `Expirer`, `CapPlanner`, `Sweeper` | finds the rows that expire, or that are being erased |
-//! | `moves` | `Mover` | moves rows from the unknown partition to their hours, or removes them from it |
+//! | `moves` | `Mover` | moves rows from the unknown partition to their hours, or removes rows there |
 //! | `shards` | `ShardMerger` | merges the trace index across listeners |
 //! | `garbage` | `GarbageCollector` | deletes the copies and manifests that no query needs |
 //! | `daily` | `DailyBuilder`, `TallyBuilder` | builds daily objects and tallies |
 //! | `export` | `Exporter` | writes the Iceberg metadata |
 //! | `refusals` | `Refusals` | remembers the objects that the store does not deliver |
-//! | `verify` | `Inspector` | reads objects whole and names their problems, without changing anything |
+//! | `verify` | `Inspector` | reads whole objects and names their problems, without changing anything |
 //! | `integrity` | several | notices losses, restores and damage |
 //!
-//! `erase`, `verify` and `room` run passes themselves, so they also direct the parts as `pass` does.
+//! `erase`, `verify` and `room` run passes themselves, so these modules direct the parts just as `pass` does.
 mod action;
 mod backlog;
 mod clock;
@@ -84,24 +84,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use work::{PATIENCE, Patience};
 
-/// Maintains one warehouse. Unless it has workers, its futures do the work on rows themselves, so run them on a thread
-/// of their own.
+/// Maintains one warehouse.
+///
+/// Without workers, the futures of a compactor decode and encode rows on the thread that polls them. So run a compactor
+/// on a thread of its own.
 pub struct Compactor {
-    // What all parts share.
+    // The state that all parts share.
     pub(crate) context: Context,
 
-    // How it was set up.
+    // The configuration.
     replacement: Replacement,
     workers: usize,
     pub(crate) patience: Patience,
-    /// False if it only finishes the moves that others have begun.
+    /// False if this compactor only finishes the moves that other compactors have begun.
     pub(crate) begins_moves: bool,
-    /// A daily object has at least this many parts.
+    /// The least number of merged objects that are worth combining into a daily object.
     pub(crate) daily_parts_min: usize,
     on_progress: Box<dyn FnMut(Progress)>,
 
-    // What it has learnt. Each part borrows only the fields that it uses.
-    /// True once the store has shown that it has conditional writes.
+    // What the compactor remembers between passes. Each part borrows only the fields that it uses.
+    /// True once the store has passed the check for conditional writes.
     has_checked_store: bool,
     outlines: Outlines,
     lease: Lease,
@@ -113,16 +115,17 @@ pub struct Compactor {
     unfinished_tally: Option<daily::tallies::UnfinishedTally>,
     /// The keys and versions of damaged objects that could not be healed.
     incurable: BTreeSet<(String, u32)>,
-    /// The merged objects that were bad in the table, until the next round sees to them.
+    /// The merged objects that failed their check after being copied into the table. The next round merges them again.
     unsound: BTreeSet<MergedId>,
-    /// The objects that were deleted from a full volume ahead of the commit. They are not lost.
+    /// The objects that were deleted to make room on a full volume, before a commit could record that. These objects
+    /// must not be reported as lost.
     pub(crate) freed: BTreeSet<Path>,
-    /// The smaller job sizes of tables whose copies were much larger than their originals.
+    /// Reduced job sizes, for the tables whose copies turned out much larger than their originals.
     table_job_bytes: BTreeMap<Table, u64>,
 }
 
 impl Compactor {
-    /// A compactor for the warehouse in `store`.
+    /// Creates a compactor for the warehouse in `store`. No request is made until a pass runs.
     pub fn new(store: Store, settings: Settings) -> Compactor {
         Compactor {
             context: Context::new(store, settings),
@@ -148,7 +151,7 @@ impl Compactor {
         }
     }
 
-    /// Takes the time, in µs, from `clock`, even if that is ahead of the store's.
+    /// Takes the time, in µs, from `clock`. That time is used unchecked, even if it is ahead of the store's.
     #[must_use]
     pub fn with_clock(mut self, clock: impl Fn() -> i64 + 'static) -> Compactor {
         self.context.clock.is_skipped = true;
@@ -156,14 +159,15 @@ impl Compactor {
         self
     }
 
-    /// Skips the originals whose copies cannot be built in this many bytes of memory. By default, none is too large.
+    /// Sets the memory budget. An original whose copy cannot be built within the budget is skipped. By default, there
+    /// is no limit.
     #[must_use]
     pub fn with_memory(mut self, memory_bytes: u64) -> Compactor {
         self.context.limits.memory_bytes = memory_bytes;
         self
     }
 
-    /// Decides how it takes turns with other compactors.
+    /// Sets how this compactor takes turns with other compactors.
     #[must_use]
     pub fn with_role(mut self, role: Role) -> Compactor {
         self.lease.role = role;
@@ -176,36 +180,36 @@ impl Compactor {
         Compactor { on_progress: Box::new(on_progress), ..self }
     }
 
-    /// Takes the clock of a directory's machine to be right, however far it has leapt.
+    /// For a warehouse in a directory, accepts the machine's clock as right, however far the clock has leapt.
     #[must_use]
     pub fn trusting_clock(mut self) -> Compactor {
         self.context.clock.is_trusted = true;
         self
     }
 
-    /// Merges on this many threads. By default, there are none besides the caller's.
+    /// Merges on this many threads. By default, merging runs on the caller's thread.
     #[must_use]
     pub fn with_workers(self, workers: usize) -> Compactor {
         Compactor { workers: workers.max(1), ..self }
     }
 
-    /// Also exports each table as Iceberg metadata. `url` is the warehouse's, under which other engines will read it.
+    /// Also exports each table as Iceberg metadata. `url` is the URL under which other engines will read the warehouse.
     #[must_use]
     pub fn with_export(mut self, url: &str) -> Compactor {
         self.context.export_url = Some(url.to_owned());
         self
     }
 
-    /// Unless `replace_after` is set, replaces originals after half an hour in a warehouse that was created to keep
-    /// each row once.
+    /// Lets the warehouse decide about replacing, unless `replace_after` is set. If the warehouse was created to keep
+    /// each row once, originals are replaced half an hour after the end of their hour.
     #[must_use]
     pub fn with_default_replacement(self) -> Compactor {
         let is_set = self.context.settings.replace_after.is_some();
         Compactor { replacement: if is_set { Replacement::AsSet } else { Replacement::ByDefault(None) }, ..self }
     }
 
-    /// Keeps originals, and makes that the warehouse's default, so that a compactor without this setting keeps them
-    /// too.
+    /// Keeps the originals beside their copies. This also becomes the warehouse's default, so that compactors without
+    /// this setting keep the originals too.
     #[must_use]
     pub fn without_replacement(mut self) -> Compactor {
         self.replacement = Replacement::Never;
@@ -213,8 +217,10 @@ impl Compactor {
         self
     }
 
-    /// Takes the steps at which earlier processes died, and calls `on_step` before each of its own; with `None` after
-    /// the last of a round.
+    /// Runs under a supervisor that restarts the process after a crash.
+    ///
+    /// `crashes` are the steps at which earlier processes died, and which this compactor approaches with more care.
+    /// `on_step` is called before each step, and with `None` after the last step of a round.
     #[must_use]
     pub fn supervised(mut self, crashes: &[Step], on_step: impl FnMut(Option<Step>) + 'static) -> Compactor {
         self.crashes.learn(crashes, Box::new(on_step), &mut self.skipped);
@@ -222,8 +228,11 @@ impl Compactor {
         self
     }
 
-    /// Runs a background pass, unless another compactor has claimed the current `interval`. A [`Role::Server`] then still
-    /// works on the tables that the other has not reached, and gives a report without a status.
+    /// Runs a background pass, unless another compactor has claimed the current `interval`, in which case the result is
+    /// `None`.
+    ///
+    /// A [`Role::Server`] that misses the claim still works on the tables that the other server has not reached, and
+    /// returns a report without a status.
     ///
     /// # Errors
     /// If the store fails or lacks conditional writes. Failures of single tables and days are in [`Report::errors`].
@@ -245,7 +254,7 @@ impl Compactor {
         self.with_room(None, pass).await.map(Option::unwrap_or_default)
     }
 
-    /// Merges what the planner of another server offers. Returns the number of jobs that it took.
+    /// Runs merge jobs that another server has offered, and returns the number of jobs taken.
     ///
     /// # Errors
     /// If the store fails.
@@ -254,12 +263,12 @@ impl Compactor {
         self.job_runner().help().await
     }
 
-    /// What the size cap did in the last pass.
+    /// Returns what the size cap did in the last pass.
     pub fn cap_outcome(&self) -> &CapOutcome {
         &self.cap_outcome
     }
 
-    /// The objects that the last pass found missing or damaged, and whose loss has not been accepted.
+    /// Returns the objects that the last pass found missing or damaged, and whose loss has not been accepted.
     pub fn losses(&self) -> impl Iterator<Item = Loss> {
         self.outlines.losses()
     }

@@ -1,4 +1,7 @@
-//! The default of `replace_after`, which depends on whether the warehouse was created to keep each row once.
+//! Decides whether merged objects replace their originals when `replace_after` is not set.
+//!
+//! A warehouse that was created to keep each row only once has a marker object, and there the default is to replace. In
+//! a warehouse without the marker, the originals stay beside their copies.
 use super::context::Context;
 use super::settings::{Mode, Settings};
 use crate::error::Result;
@@ -11,15 +14,15 @@ use std::time::Duration;
 /// for the last time, unless rows come late.
 pub(super) const REPLACE_AFTER: Duration = Duration::from_secs(30 * 60);
 
-/// What decides whether originals are replaced.
+/// The source of the decision whether originals are replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Replacement {
     /// Only [`super::Settings::replace_after`] decides.
     AsSet,
-    /// The marker of a warehouse that keeps each row once decides. The value says whether the last attempt to delete
-    /// succeeded, if there was one.
+    /// Originals are replaced if the warehouse has the marker, and the store allows deleting. The value is the result
+    /// of the last test of deleting, or `None` before the first test.
     ByDefault(Option<bool>),
-    /// The owner has opted out.
+    /// The operator has turned replacing off. The marker is deleted, so that other compactors stop replacing too.
     Never,
 }
 
@@ -38,7 +41,8 @@ impl Replacement {
                     tracing::warn!("warehouse: cannot delete {ONE_COPY_KEY}, so other compactors may replace: {error}");
                 }
             }
-            // A replacement that cannot finish would make other engines fail for good.
+            // Test deleting first. A replacement that cannot delete its inputs leaves its guards behind, and other
+            // engines would fail on the guards for good.
             Replacement::ByDefault(last @ (None | Some(false))) => {
                 let outcome = context.try_deleting().await;
                 if let (Err(error), None) = (&outcome, last) {
@@ -53,7 +57,8 @@ impl Replacement {
         Ok(())
     }
 
-    /// Identifies what this compactor is set to delete; 0 if nothing.
+    /// Returns a checksum of the settings that make this compactor delete data, or 0 if there are none. A host compares
+    /// this digest with a server's, to find out whether the server does all of the host's work.
     pub(super) fn removal_digest(self, settings: &Settings) -> u32 {
         let replace_after = settings.replace_after.filter(|_| self == Replacement::AsSet);
         if settings.retention.is_empty() && settings.max_bytes.is_none() && replace_after.is_none() {
@@ -64,13 +69,15 @@ impl Replacement {
     }
 }
 
-/// True if the warehouse has the marker. One that an earlier release has put into `catalog/` is moved out of it.
+/// True if the warehouse has the marker. A marker that an earlier release has put into `catalog/` is moved to the
+/// current key.
 async fn find_marker(storage: &Storage, mode: Mode) -> Result<bool> {
     if storage.head(ONE_COPY_KEY).await?.is_some() {
         return Ok(true);
     }
     let Some(earlier) = storage.head(EARLIER_ONE_COPY_KEY).await? else { return Ok(false) };
-    // Either marker will do, so a failure here must not keep retention from making room.
+    // The marker is valid at either key, so a failed move is ignored. An error would keep retention from making room on
+    // a full volume.
     if mode != Mode::DryRun && storage.put(ONE_COPY_KEY, Bytes::new()).await.is_ok() {
         let _ = storage.delete(vec![earlier.location]).await;
     }

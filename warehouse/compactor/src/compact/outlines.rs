@@ -1,6 +1,7 @@
 //! What a compactor remembers of the warehouse between passes, so that a pass reads only what has changed.
 //!
-//! That is the [`Outline`] of each day's newest manifest: about 20 KiB, however many objects the day has.
+//! For each day, the compactor keeps an [`Outline`]: a summary of the newest manifest that takes about 20 KiB, however
+//! many objects the day has.
 use super::context::Context;
 use super::report::Report;
 use crate::catalog::{self, Cover, Loss, Losses, Manifest, ManifestCache, Outline, Versions, version_of};
@@ -19,18 +20,19 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(super) struct Outlines {
     pub(super) days: BTreeMap<(Table, Day), Outline>,
-    /// What the unknown partitions have lost.
+    /// The missing and damaged objects of each table's unknown partition.
     pub(super) unpartitioned: BTreeMap<Table, Losses>,
-    /// The tables that it finished without an error when it last worked on them.
+    /// The tables on which this compactor's last work ended without an error.
     pub(super) finished_tables: BTreeSet<Table>,
     /// Each listener's highest segment seen so far.
     pub(super) last_segments: HashMap<String, u64>,
-    /// The covers of the copies that are held back, in the manifests that this compactor has committed.
+    /// The covers of the copies that are held back (see `replace::filter`), in the manifests that this compactor has
+    /// committed.
     held_back: BTreeMap<(Table, Hour), Vec<Cover>>,
 }
 
 impl Outlines {
-    /// The objects that the last pass found missing or damaged, and whose loss has not been accepted.
+    /// Returns the objects that the last pass found missing or damaged, and whose loss has not been accepted.
     pub(super) fn losses(&self) -> impl Iterator<Item = Loss> {
         let of_hours = self.days.iter().flat_map(|((table, day), outline)| {
             day.hours().flat_map(move |hour| outline.head.hour(hour).losses.iter(*table, hour))
@@ -38,33 +40,34 @@ impl Outlines {
         of_hours.chain(self.unpartitioned.iter().flat_map(|(table, losses)| losses.iter(*table, Partition::Unknown)))
     }
 
-    /// True if any hour of a table had objects at its last listing, or should have had.
+    /// True if any hour of a table had objects when it was last listed, or has lost objects.
     pub(super) fn expects_objects(&self, table: Table) -> bool {
         let mut days = self.days.iter().filter(|((of, _), _)| *of == table);
         days.any(|((_, day), outline)| day.hours().any(|hour| outline.head.hour(hour).expects_objects()))
     }
 
-    /// The hours of a table that are [withheld](Context::is_withheld) from the export.
+    /// Returns the hours of a table that are [withheld](Context::is_withheld) from the export.
     pub(super) fn withheld_hours(&self, context: &Context, table: Table) -> BTreeSet<Hour> {
         let days = self.days.iter().filter(|((of, _), _)| *of == table);
         days.flat_map(|((_, day), outline)| day.hours().filter(|hour| context.is_withheld(outline.head.hour(*hour))))
             .collect()
     }
 
-    /// True if inputs of a table's merged objects only wait for running queries before they are deleted.
+    /// True if the table has inputs that are already hidden by a merged object, and are only kept for running queries.
     pub(super) fn is_replacing(&self, table: Table) -> bool {
         let mut days = self.days.iter().filter(|((of, _), _)| *of == table);
         days.any(|((_, day), outline)| day.hours().any(|hour| outline.hour(hour).replacing_bytes > 0))
     }
 
-    /// The size of the hours that only wait for running queries before they are deleted.
+    /// Returns the size of the hours that have left the export, and are only kept for running queries.
     pub(super) fn released_bytes(&self) -> u64 {
         let hours = self.days.iter().flat_map(|((_, day), outline)| day.hours().map(move |hour| (hour, outline)));
         let released = hours.filter(|(hour, outline)| outline.head.hour(*hour).released_at.is_some());
         released.map(|(hour, outline)| outline.hour(hour).stored_bytes).sum()
     }
 
-    /// Adds up what each table holds. The `empty` tables are known to have nothing in the unknown partition.
+    /// Adds up the objects and bytes of each table. The `empty` tables are known to have nothing in the unknown
+    /// partition, which saves a listing.
     pub(super) async fn measure(
         &self,
         context: &Context,
@@ -113,13 +116,16 @@ impl Outlines {
         Ok(())
     }
 
-    /// True if the last pass left nothing to do in a table without rows, and one listing shows that it still has none.
-    /// Most warehouses never use some of their tables, and a listing costs as much as a write.
+    /// True if the table had no rows and no unfinished work in the last pass, and a single listing shows no change.
+    ///
+    /// This shortcut saves money: most warehouses never use some of their tables, and a listing costs as much as a
+    /// write.
     pub(super) async fn is_still_empty(&self, storage: &Storage, table: Table) -> Result<bool> {
         if !self.finished_tables.contains(&table) || self.unpartitioned.get(&table).is_some_and(|it| !it.is_empty()) {
             return Ok(false);
         }
-        // A listener gives each table an object without rows, from which other engines take its columns.
+        // Even an unused table has an object without rows, which a listener writes so that other engines find the
+        // table's columns.
         let mut rowless = BTreeMap::new();
         for ((_, day), outline) in self.days.iter().filter(|((of, _), _)| *of == table) {
             for hour in day.hours() {
@@ -160,7 +166,8 @@ impl Outlines {
         }
     }
 
-    /// The hours of a table with a copy that is held back for listeners that have since stored later segments.
+    /// Returns the hours of a table in which a held-back copy may now replace its inputs, because the inputs' listeners
+    /// have since stored later segments.
     pub(super) fn ended_holds(&self, table: Table) -> impl Iterator<Item = Hour> {
         let has_moved_on = |(listener, segment): (&str, u64)| {
             listener == layout::MERGED || self.last_segments.get(listener).is_some_and(|last| *last > segment)
@@ -186,7 +193,7 @@ impl Outlines {
     }
 }
 
-/// Adds a day to its table's figures.
+/// Adds one day's objects and bytes to a table's status.
 fn add_day(status: &mut TableStatus, day: Day, outline: &Outline) {
     let manifest = &outline.head;
     status.expired_objects += manifest.expired.objects;

@@ -1,4 +1,5 @@
-//! Lends each part that works on whole tables the state that it needs. `day::parts` does so for the others.
+//! Constructs the parts that work on whole tables, each from the fields of the [`Compactor`] that it needs.
+//! `day::parts` constructs the parts that work on one day.
 use super::Compactor;
 use super::backlog::BacklogPublisher;
 use super::daily::DailyBuilder;

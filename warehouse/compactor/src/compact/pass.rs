@@ -1,8 +1,19 @@
 //! The order of the work in one pass.
 //!
-//! For each table in turn, a pass moves rows out of the unknown partition, works through the days, and updates the
-//! export. Then, for the whole warehouse, it checks the listeners' notes, applies the size cap, expires what has no
-//! hour, builds tallies and daily objects, and writes the status. A table that fails is reported, and the others go on.
+//! For each table in turn, a pass:
+//!
+//! 1. moves rows out of the unknown partition;
+//! 2. works through the days, newest first (see `day`);
+//! 3. updates the Iceberg export.
+//!
+//! Then, for the whole warehouse, the pass:
+//!
+//! 1. checks that the objects which listeners have reported exist, and merges the trace index;
+//! 2. applies the size cap;
+//! 3. *sweeps*: expires the data that belongs to no hour, in the unknown partition and the trace index;
+//! 4. builds tallies and daily objects, and writes the status.
+//!
+//! If one table fails, the error is reported and the pass goes on with the other tables.
 use super::Compactor;
 use super::backlog::Pace;
 use super::context::{Context, is_store_failing};
@@ -31,17 +42,17 @@ use object_store::ObjectMeta;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A table is given up for this pass after this many days failed because of the store.
+/// The pass abandons a table once more than this many of its days have failed because of the store.
 const STORE_ERRORS_MAX: usize = 3;
 
-/// What came of a pass's turn at one table.
+/// The result of a pass's work on one table.
 enum Visit {
-    /// It still has no rows.
+    /// The table still has no rows, so there was nothing to do.
     Empty,
     Finished,
-    /// Some of its work has failed, or another server has taken it over.
+    /// Some of the work has failed, or another server has taken the table over.
     Unfinished,
-    /// Another server has its lease.
+    /// Another server holds the table's lease.
     Elsewhere,
 }
 
@@ -56,7 +67,7 @@ impl Compactor {
         Ok(Some(report))
     }
 
-    /// One whole pass over `tables`.
+    /// Runs one whole pass over `tables`.
     pub(crate) async fn run_tables(&mut self, mode: Mode, tables: &[Table]) -> Result<Report> {
         if mode != Mode::DryRun {
             self.check_store(mode).await?;
@@ -100,8 +111,8 @@ impl Compactor {
         status.tables = self.outlines.measure(&self.context, tables, &empty, &mut report).await;
         let total: u64 = status.tables.values().map(|table| table.bytes).sum();
         let cap = match self.context.settings.max_bytes.filter(|max_bytes| total > *max_bytes) {
-            // The size cap waits, since it would delete history to make room for originals that may go in the next
-            // pass.
+            // Replacing is blocked because deleting fails, so the originals still take up space. The size cap waits:
+            // otherwise it would delete history to make room for originals that the next pass may replace.
             Some(_) if self.replacement == Replacement::ByDefault(Some(false)) => {
                 CapPlan::blocked_by(CapObstacle::CannotDelete)
             }
@@ -158,7 +169,7 @@ impl Compactor {
         Ok(report)
     }
 
-    /// What the status says has gone wrong, including what the store has refused other servers.
+    /// Builds the error text of the warehouse's status. `refused_elsewhere` has the refusal warnings of other servers.
     fn describe_problems(&self, report: &Report, refused_elsewhere: Vec<String>) -> Option<String> {
         let mut refusals = self.context.refusals.warnings(report, None);
         for warning in refused_elsewhere {
@@ -177,7 +188,8 @@ impl Compactor {
         problems.reduce(|first, second| format!("{first}; {second}"))
     }
 
-    /// Lets a pass try the refused objects again: all of them, or in the background those that the store now delivers.
+    /// Lets the pass try refused objects again. A background pass forgets only the objects that the store now delivers,
+    /// and any other pass forgets all refusals.
     pub(super) async fn forget_refusals(&mut self, mode: Mode) -> Result<()> {
         let Context { refusals, storage, .. } = &mut self.context;
         let keys = if mode == Mode::Background { refusals.ask_again(storage).await? } else { refusals.clear() };
@@ -186,7 +198,7 @@ impl Compactor {
         Ok(())
     }
 
-    /// Reports the failure of one table, so that the pass can go on to the next.
+    /// Adds the failure of one table to the report and returns `None`, so that the pass can go on to the next table.
     fn or_report<T>(&mut self, table: Table, outcome: Result<T>, report: &mut Report) -> Option<T> {
         let error = match outcome {
             Ok(value) => return Some(value),
@@ -200,9 +212,9 @@ impl Compactor {
         None
     }
 
-    /// Works on a table, unless it has no rows or another server does.
+    /// Works on a table, unless the table has no rows or another server holds its lease.
     async fn visit_table(&mut self, table: Table, mode: Mode, sweeps: bool, report: &mut Report) -> Result<Visit> {
-        // A table without rows needs no work, and so no lease, which would cost as much as this look at it.
+        // A table without rows needs no work. Check that before taking the lease, which costs as much as the check.
         if !sweeps && self.outlines.is_still_empty(&self.context.storage, table).await? {
             self.lease.skip_table(table);
             return Ok(Visit::Empty);
@@ -226,8 +238,8 @@ impl Compactor {
         Ok(Visit::Finished)
     }
 
-    /// Expires what belongs to no hour, in the objects that are `wanted`: rows of the unknown partition, and entries of
-    /// the trace index.
+    /// Expires the data that belongs to no hour: rows of the unknown partition, and entries of the trace index. Only
+    /// the `wanted` objects are read.
     async fn sweep(
         &mut self,
         task: &Task<'_>,
@@ -248,8 +260,10 @@ impl Compactor {
         Ok(())
     }
 
-    /// Checks that the store has conditional writes. Once it has passed, a background pass only looks for the object
-    /// that the check leaves and listeners rely on, since looking costs a twelfth of a write.
+    /// Checks that the store has conditional writes.
+    ///
+    /// The check leaves an object behind, on which listeners rely. After one successful check, a background pass only
+    /// makes sure that this object still exists, since a lookup costs a twelfth of a write.
     async fn check_store(&mut self, mode: Mode) -> Result<()> {
         let is_known = mode == Mode::Background && self.has_checked_store;
         if !is_known || self.context.storage.head(COMPACTOR_KEY).await?.is_none() {
@@ -262,12 +276,13 @@ impl Compactor {
     /// Moves, merges and exports the rows of a table.
     async fn run_and_export(&mut self, task: &Task<'_>, table: Table, report: &mut Report) -> Result<()> {
         let exports = task.mode != Mode::DryRun;
-        // The pieces are merged and exported in the same pass.
+        // Moves come first, so that the same pass merges and exports the moved rows.
         if exports && let Err(error) = self.mover().move_rows(table, Extent::Due(task.mode), report).await {
             report.errors.push((table, Hour::of(self.context.now()).into(), error));
         }
         self.run_table(task, table, report).await?;
-        // Older hours may have shown later segments, and a command has no next pass to act on that.
+        // Listing the older hours may have revealed later segments, which let held-back copies replace their inputs. A
+        // command has no next pass, so go through the table once more.
         if task.mode == Mode::Complete && self.outlines.ended_holds(table).next().is_some() {
             let again = Task { mode: Mode::Background, cutoffs: task.cutoffs.clone(), ..*task };
             Box::pin(self.run_table(&again, table, report)).await?;
@@ -278,7 +293,7 @@ impl Compactor {
         Ok(())
     }
 
-    /// Works through a table's days, newest first: recent data is queried most.
+    /// Works through a table's days, newest first, because recent data is queried most.
     pub(super) async fn run_table(&mut self, task: &Task<'_>, table: Table, report: &mut Report) -> Result<()> {
         let mut markers = catalog::late_markers(&self.context.storage, table).await?;
         let versions = Versions::list(&self.context.storage, table).await?;
@@ -286,7 +301,7 @@ impl Compactor {
         if task.mode != Mode::DryRun && existing.last().is_some_and(|day| task.cutoffs.expires_all(Hour(day.0 * 24))) {
             existing.push(self.context.keep_columns(table).await?);
         }
-        // Only its history is left of a day that was lost together with its manifests.
+        // A day that was lost together with its manifests is known only from `history/`.
         if task.mode != Mode::Background || versions.days().next().is_none() {
             let remembered = self.context.storage.days(&layout::history(table)).await?;
             existing.extend(remembered.into_iter().filter(|day| versions.newest(*day).is_none()));
@@ -298,7 +313,7 @@ impl Compactor {
         }
         let late = markers.keys().map(|hour| Day::from(*hour));
         let mut days: BTreeSet<Day> = existing.iter().copied().chain(versions.days()).chain(late).collect();
-        // Copies outlive their day if both its originals and its manifests were deleted by hand.
+        // An erasure must also reach the copies of a day whose originals and manifests were both deleted by hand.
         for root in layout::roots(table).filter(|_| task.erase.is_some()) {
             days.extend(self.context.storage.days(&format!("{}/{root}", layout::COPIES)).await?);
         }
@@ -324,7 +339,8 @@ impl Compactor {
                 }
             }
         }
-        // A lifecycle rule also deletes the object from which other engines take the columns of an unused table.
+        // A bucket's lifecycle rule can delete even the empty object from which other engines take the columns of an
+        // unused table. Write that object again.
         if has_vanished && task.mode != Mode::DryRun && task.erase.is_none() && !self.outlines.expects_objects(table) {
             self.context.keep_columns(table).await?;
         }
@@ -334,7 +350,7 @@ impl Compactor {
         Ok(())
     }
 
-    /// Brings the manifest of the unknown partition up to date, and heals what it can of its objects.
+    /// Brings the manifest of the unknown partition up to date, and heals its damaged objects where possible.
     async fn tend_unpartitioned(&mut self, table: Table, mode: Mode, report: &mut Report) -> Result<()> {
         self.unpartitioned().update(table, &Cover::default(), |_| ()).await?;
         let losses = self.outlines.unpartitioned.get(&table).cloned().unwrap_or_default();
@@ -346,7 +362,7 @@ impl Compactor {
         self.unpartitioned().update(table, &Cover::default(), unmark).await
     }
 
-    /// Works on the hours that the pass has left out because they have crashed an earlier process.
+    /// Works on the hours that the pass has postponed because they crashed an earlier process.
     async fn retry_crashed_hours(&mut self, report: &mut Report) {
         for (table, hour) in self.crashes.hours_to_retry() {
             self.crashes.retried = Some(hour);

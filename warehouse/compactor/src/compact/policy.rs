@@ -1,49 +1,64 @@
-//! Decides which of an hour's objects are merged next. It does no I/O.
+//! Decides which of an hour's objects are merged next. This module does no I/O.
 //!
-//! While an hour is open, only originals are merged. Afterwards small copies join in, but only if that at least doubles
-//! them. So a row is written twice in a busy table, and three times in a quiet one: by its listener, while the hour is open,
-//! and after it.
+//! While an hour is open, only originals are merged. Once the hour is over, small copies are merged too, but only if
+//! that at least doubles their size. So a row in a busy table is written twice: by its listener, and while the hour is
+//! open. A row in a quiet table is written a third time, after the hour.
 //!
-//! Large originals that have a search index stay as they are, and are not among the candidates. Any other that is too
-//! large to be merged with others, or has no others once its hour is over, gets a copy of its own, if memory allows.
+//! Large originals that have a search index stay as they are, and are not among the candidates. Two other kinds of
+//! original get a copy of their own, which adds the index, if memory allows: an original that is too large to be merged
+//! with others, and the only original of an hour that is over.
 //!
-//! Replacements are joined by the same rule as copies, so a trickle of late rows never rewrites a large object.
+//! Replacements are joined by the same doubling rule as copies, so a trickle of late rows never rewrites a large
+//! object.
+//!
+//! # Example
+//!
+//! In an hour that is over:
+//!
+//! | originals | copies | next job |
+//! |---|---|---|
+//! | 1 MiB, 1 MiB | 2 MiB | merges all three, which doubles the copy |
+//! | 9 bytes | 1 MiB | copies the original alone, and leaves the older copy as it is |
+//! | none | 2 MiB, 3 MiB | none, because the larger copy would not double |
 use metlog_model::time::SECOND;
 
 /// Originals and copies of at least these sizes gain nothing from being merged with others.
 pub(super) const ORIGINAL_BYTES_MAX: u64 = 32 << 20;
 const COPY_BYTES_MAX: u64 = 16 << 20;
-/// From this fraction of `STAYING_BYTES_MIN` on, an indexed original is not merged if it is alone, or while it could
-/// not be replaced. Smaller ones belong in daily objects.
+/// An indexed original of at least `STAYING_BYTES_MIN` divided by this number stays unmerged if it has nothing to be
+/// merged with, or while it could not be replaced. Smaller originals are merged, so that daily objects can include
+/// their rows.
 pub(super) const STAYING_FRACTION: u64 = 8;
-/// A move takes no further source once it has this many bytes.
+/// A move takes no further source once its sources have this many bytes.
 pub(super) const MOVE_BYTES: u64 = 8 << 20;
-/// Inputs are divided evenly among as few jobs as keep each below about this size.
+/// Inputs are divided evenly among the fewest jobs that keep each job below about this size.
 pub(super) const JOB_BYTES: u64 = 2 * COPY_BYTES_MAX;
-/// A copy that would be larger than this, and much larger than its inputs, is made from fewer of them.
+/// A copy that would exceed this size, and be much larger than its inputs, is made from fewer inputs.
 pub(super) const GROWN_BYTES_MAX: u64 = 3 * COPY_BYTES_MAX;
-/// A large original and its copy are in memory together, which takes up to about this multiple of its size. Rows are
-/// unpacked a few at a time, within limits of their own.
+/// Copying a large original takes up to about this multiple of its size in memory, because the original and the copy
+/// are held together. Rows are unpacked a few at a time, within separate limits.
 pub(super) const MEMORY_FACTOR: u64 = 4;
-/// Copies up to this total size are always merged: a request costs more than rewriting them.
+/// Copies up to this total size are always merged, because an extra request in each query costs more than rewriting the
+/// copies.
 const TINY_BYTES: u64 = 1 << 20;
-/// An open hour is merged when this many originals wait, one has waited this many µs, or they make a copy that is final.
+/// An open hour is merged when `PENDING_OBJECTS_MAX` originals are waiting, when one has waited `PENDING_MICROS_MAX`,
+/// or when the originals add up to a copy that will never be merged again.
 const PENDING_OBJECTS_MAX: usize = 50;
 const PENDING_MICROS_MAX: i64 = 10 * 60 * SECOND;
 
-/// An original or a copy.
+/// An original or a copy that could be merged.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Candidate {
     pub(super) size: u64,
-    /// When it was stored, in µs.
+    /// When the object was stored, in µs.
     pub(super) stored_at: i64,
 }
 
-/// What is known about an hour.
+/// Everything about an hour that the policy needs for its decision.
 #[derive(Debug, Clone)]
 pub(super) struct Situation {
     pub(super) now: i64,
-    /// True if no more originals are expected, or the pass does not wait for them.
+    /// True if no more originals are expected, or if the pass does not wait for more.
     pub(super) is_over: bool,
     /// True if the table's merged objects get a search index.
     pub(super) has_index: bool,
@@ -58,10 +73,10 @@ pub(super) struct Situation {
     pub(super) memory_bytes: u64,
 }
 
-/// One job. Numbers are positions in the lists of the [`Situation`].
+/// One merge job. The numbers are positions in the lists of the [`Situation`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Work {
-    /// Copy the hour's only original, provided that it has enough rows for an index.
+    /// Copies the hour's only original, provided that the original has enough rows for a search index.
     CopyIfIndexed(usize),
     Merge {
         copies: Vec<usize>,
@@ -71,9 +86,10 @@ pub(super) enum Work {
 
 #[derive(Debug)]
 pub(super) struct Plan {
-    /// No two have an input in common.
+    /// The jobs to run. No two jobs have an input in common.
     pub(super) work: Vec<Work>,
-    /// When the oldest original was stored that is in `work` or waits for others, and the oldest that waits.
+    /// When the oldest original that still needs merging was stored, whether that original is in `work` or waits for a
+    /// later merge. `waiting_since` considers only the originals that wait.
     pub(super) pending_since: Option<i64>,
     pub(super) waiting_since: Option<i64>,
     /// The originals that need a copy, but do not fit in memory.
@@ -110,7 +126,8 @@ pub(super) fn plan(hour: &Situation) -> Plan {
     Plan { work: alone.chain(work).collect(), pending_since, waiting_since, too_large }
 }
 
-/// Cuts inputs into jobs by their age, so that each copy spans little time. A job has at least two, unless it is the only one.
+/// Divides inputs into jobs in the order of their age, so that each copy spans little time. Each job has at least two
+/// inputs, unless there is only one job.
 fn divide(hour: &Situation, copies: &[usize], mut originals: Vec<usize>) -> Vec<Work> {
     originals.sort_by_key(|at| hour.originals[*at].stored_at);
     let sizes =
@@ -126,7 +143,7 @@ fn divide(hour: &Situation, copies: &[usize], mut originals: Vec<usize>) -> Vec<
     ends.windows(2).map(job).collect()
 }
 
-/// Where to cut inputs of these sizes into jobs: 0, followed by the position at which each job ends.
+/// Returns where to cut inputs of these sizes into jobs: 0, followed by the position at which each job ends.
 fn cuts(sizes: &[u64], job_bytes: u64) -> Vec<usize> {
     let mut ends = vec![0];
     let mut bytes = 0;
@@ -142,7 +159,8 @@ fn cuts(sizes: &[u64], job_bytes: u64) -> Vec<usize> {
     ends
 }
 
-/// The replacements of an hour that are worth merging with each other, for each job.
+/// Chooses the replacements of an hour that are worth merging with each other, and returns their positions for each
+/// job.
 pub(super) fn joins(replacements: &[Candidate], job_bytes: u64) -> Vec<Vec<usize>> {
     let chosen = small_copies(replacements, 0);
     let sizes: Vec<u64> = chosen.iter().map(|at| replacements[*at].size).collect();
@@ -150,15 +168,15 @@ pub(super) fn joins(replacements: &[Candidate], job_bytes: u64) -> Vec<Vec<usize
     ends.windows(2).map(|ends| chosen[ends[0]..ends[1]].to_vec()).filter(|inputs| inputs.len() >= 2).collect()
 }
 
-/// How many bytes of originals the next job should take, after one that made a copy of this size from that many; `None`
-/// if that tells nothing.
+/// Returns how many bytes of originals the next job should take, given that the last job turned `original_bytes` into
+/// `copy_bytes`. Returns `None` if that copy was too small to draw a conclusion from.
 pub(super) fn job_bytes_after(original_bytes: u64, copy_bytes: u64) -> Option<u64> {
     let has_grown = copy_bytes > original_bytes + original_bytes / 2;
     (copy_bytes >= COPY_BYTES_MAX / 2)
         .then(|| if has_grown { JOB_BYTES * original_bytes / copy_bytes } else { JOB_BYTES })
 }
 
-/// The copies worth merging with this many bytes of originals, oldest first.
+/// Returns the copies that are worth merging with `original_bytes` of originals, oldest first.
 fn small_copies(copies: &[Candidate], original_bytes: u64) -> Vec<usize> {
     let mut chosen: Vec<usize> = (0..copies.len()).filter(|at| copies[*at].size < COPY_BYTES_MAX).collect();
     chosen.sort_by_key(|at| copies[*at].size);
@@ -181,7 +199,8 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    /// An hour that is over, with objects of these sizes. The first of each kind was stored at 0, the next at 1.
+    /// Builds an hour that is over, with objects of these sizes. The objects of each kind were stored at the times 0,
+    /// 1, 2 and so on.
     fn over(originals: &[u64], copies: &[u64]) -> Situation {
         let candidates = |sizes: &[u64]| -> Vec<Candidate> {
             (0..).zip(sizes).map(|(stored_at, size)| Candidate { size: *size, stored_at }).collect()

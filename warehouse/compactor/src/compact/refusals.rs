@@ -1,6 +1,8 @@
-//! The objects that the store refuses to deliver, such as archived ones. They are skipped and named, but are no losses.
+//! Tracks the objects that the store refuses to deliver, such as objects in an archive tier. A refused object is
+//! skipped and named in the status, but does not count as lost.
 //!
-//! A background compactor remembers them, so that a year of archived hours does not cost every pass a request for each.
+//! A background compactor remembers refusals between passes. Otherwise a year of archived hours would cost every pass
+//! one request for each object.
 use super::report::Report;
 use crate::error::{Error, Result};
 use crate::layout::{self, COPIES};
@@ -13,25 +15,26 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-/// A background pass stops asking again once the store has repeated this many refusals.
+/// A background pass stops retrying refused objects once the store has refused this many again.
 const REPEATS_MAX: usize = 2;
 /// The status names at most this many objects.
 const NAMES_MAX: usize = 5;
 
-/// Begins each part of a status's error that names something refused.
+/// The prefix of each refusal warning in the error text of the status.
 const SKIPPED: &str = "skipped what the store refuses";
 
-/// The first part of a status's error that names what the store refuses to deliver, delete or do otherwise.
+/// Returns the first warning in the status's error text about a request that the store has refused, such as a read or a
+/// delete.
 pub fn refusal_warning(status: &WarehouseStatus) -> Option<&str> {
     status.error.as_deref()?.split("; ").find(|part| part.starts_with(SKIPPED))
 }
 
-/// The refused objects, and how far they have been asked for again.
+/// The refused objects, and the progress of retrying them in turn.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
     /// The store's reason for each key.
     reasons: RefCell<BTreeMap<String, String>>,
-    /// The key that was asked for last.
+    /// The key that was retried last. The next pass continues after this key.
     cursor: String,
 }
 
@@ -50,7 +53,7 @@ impl Refusals {
         self.reasons.borrow().contains_key(key)
     }
 
-    /// Each key with the store's reason.
+    /// Returns each refused key with the store's reason.
     pub(super) fn all(&self) -> BTreeMap<String, String> {
         self.reasons.borrow().clone()
     }
@@ -60,7 +63,7 @@ impl Refusals {
         self.reasons.borrow().range(start.clone()..).next().is_some_and(|(key, _)| key.starts_with(&start))
     }
 
-    /// True if an object of this hour is refused, or a copy of one.
+    /// True if the store refuses any object of this hour, in the table or among the copies.
     pub(super) fn has_any_in(&self, table: Table, hour: Hour) -> bool {
         if self.reasons.borrow().is_empty() {
             return false;
@@ -74,7 +77,8 @@ impl Refusals {
         self.reasons.take().into_keys().collect()
     }
 
-    /// Asks for the objects again in turn, and returns the keys of those that have been restored or deleted.
+    /// Retries the refused objects in turn, and returns the keys of the objects that have been restored or deleted
+    /// since.
     pub(super) async fn ask_again(&mut self, storage: &Storage) -> Result<Vec<String>> {
         let mut keys: Vec<String> = self.reasons.get_mut().keys().cloned().collect();
         let asked = keys.partition_point(|key| *key <= self.cursor);
@@ -98,8 +102,8 @@ impl Refusals {
         Ok(ended)
     }
 
-    /// What the status says about these objects, and about the other requests that were refused in a pass. With a
-    /// `table`, that is only what concerns it.
+    /// Returns the status's warnings about the refused objects, and about other requests that the store has refused in
+    /// this pass. If `table` is given, only warnings about that table are returned.
     pub(super) fn warnings(&self, report: &Report, table: Option<Table>) -> Vec<String> {
         let mut warnings = Vec::new();
         let is_in = |key: &str, table| key.split('/').any(|part| layout::roots(table).any(|root| root == part));
@@ -121,7 +125,7 @@ impl Refusals {
     }
 }
 
-/// True if the store works, but has refused a request that is no read of an object, such as a delete under a lock.
+/// True if the store works, but has refused a request other than a read, such as the deletion of a locked object.
 pub(super) fn is_refused_request(error: &Error) -> bool {
     match error {
         Error::Export(cause) => is_refused_request(cause),

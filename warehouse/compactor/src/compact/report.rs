@@ -1,4 +1,4 @@
-//! What a pass did, and what the warehouse holds afterwards.
+//! The [`Report`] and [`Progress`] of a pass, and reading the status that the last pass has stored.
 use crate::error::{Error, Result};
 use crate::layout::Day;
 use crate::storage::Storage;
@@ -9,49 +9,49 @@ use metlog_store::Store;
 use metlog_store::checksum::decode_json;
 use std::collections::BTreeSet;
 
-/// Where the last pass leaves its status.
+/// The key under which each pass stores the warehouse's status.
 pub(super) const STATUS_KEY: &str = "catalog/status.json";
 
-/// What a pass did; for a dry run, what it would do.
+/// What a pass did, or what a dry run would do.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// Originals that were merged.
+    /// The number of originals that were merged.
     pub merged: u64,
-    /// Merged objects that were written.
+    /// The number of merged objects that were written.
     pub written: u64,
-    /// Originals that were deleted in favour of merged objects.
+    /// The number of originals that were deleted in favour of merged objects.
     pub replaced: u64,
-    /// Objects that retention or the size cap deleted.
+    /// The number of objects that retention or the size cap deleted.
     pub expired: u64,
-    /// Rows that were removed from objects.
+    /// The number of rows that an erasure or retention removed from objects.
     pub erased_rows: u64,
-    /// The keys of objects that were skipped because they cannot be decoded, or the store refuses them.
+    /// The keys of the objects that were skipped, because they cannot be decoded or the store refuses to deliver them.
     pub unreadable: BTreeSet<String>,
     /// True if objects were left unmerged because the disk is nearly full.
     pub is_low_on_disk: bool,
-    /// True if an original was found too large to copy.
+    /// True if an original was too large to copy within the memory budget, or work was skipped after repeated crashes.
     pub is_low_on_memory: bool,
-    /// The days that could not be finished.
+    /// The days that could not be finished, each with its error.
     pub errors: Vec<(Table, Day, Error)>,
-    /// The warehouse afterwards; empty for a dry run or an erasure.
+    /// The state of the warehouse after the pass. The status is empty after a dry run or an erasure.
     pub status: WarehouseStatus,
 }
 
 impl Report {
-    /// A line for each day that could not be finished, with the error as `words` puts it.
+    /// Returns one line for each day that could not be finished. `words` formats the error.
     pub fn describe_errors(&self, words: fn(&dyn std::error::Error) -> String) -> impl Iterator<Item = String> {
         self.errors
             .iter()
             .map(move |(table, day, error)| format!("{} on {}: {}", table.name(), day.date(), words(error)))
     }
 
-    /// The line of [`Report::describe_errors`] for the first error that `is_wanted`.
+    /// Returns the line of [`Report::describe_errors`] for the first error that `is_wanted` accepts.
     pub(super) fn describe_first_error(&self, is_wanted: impl Fn(Table, &Error) -> bool) -> Option<String> {
         let at = self.errors.iter().position(|(table, _, error)| is_wanted(*table, error))?;
         self.describe_errors(|error| error.to_string()).nth(at)
     }
 
-    /// Records an error, unless the day has one already.
+    /// Records an error, unless the report already has one for this table and day.
     pub(super) fn note_once(&mut self, table: Table, day: Day, error: Error) {
         if self.errors.iter().all(|(of, on, _)| (*of, *on) != (table, day)) {
             self.errors.push((table, day, error));
@@ -70,13 +70,13 @@ impl Report {
 pub struct Progress {
     /// The table being worked on.
     pub table: Table,
-    /// Its days that are finished.
+    /// The number of the table's days that are finished.
     pub days_done: usize,
-    /// Its number of days.
+    /// The number of days that the table has.
     pub days: usize,
 }
 
-/// What the last pass of any compactor found; `None` if there was none.
+/// Returns the status that the last pass of any compactor stored, or `None` if no pass has run.
 ///
 /// # Errors
 /// If the store fails.

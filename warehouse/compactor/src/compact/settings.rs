@@ -1,4 +1,4 @@
-//! What a compactor may do, what one pass is asked to do, and the cutoffs that retention implies.
+//! A compactor's [`Settings`], the [`Task`] of one pass, and the [`Cutoffs`] that follow from retention.
 use crate::codec::RowFilter;
 use crate::layout;
 use arrow::array::{AsArray, BooleanArray, RecordBatch};
@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A compactor's configuration. By default it only adds copies.
+/// A compactor's configuration. With the default settings, a compactor adds copies and deletes no original.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Settings {
-    /// For the objects that it writes, as in the Parquet sink's configuration.
+    /// The compression level of the objects that the compactor writes, as in the Parquet sink's configuration.
     pub compression_level: i32,
-    /// How long after the end of an hour merged objects replace its originals.
+    /// How long after the end of an hour its originals are replaced by merged objects. `None` keeps the originals.
     pub replace_after: Option<Duration>,
     /// How long rows are kept, by table name.
     pub retention: BTreeMap<String, Retention>,
@@ -32,18 +32,18 @@ impl Default for Settings {
 /// How long a table's rows are kept, by their event time.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Retention {
-    /// For rows without a rule of their own; `None` is for ever.
+    /// The retention of the rows to which no rule in `owners` applies. `None` keeps these rows for ever.
     pub default: Option<Duration>,
-    /// By logger or service, for tables that have such a column.
+    /// The retention by logger or service, for tables that have such a column.
     pub owners: BTreeMap<String, Duration>,
 }
 
 /// How thorough a pass is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// Lists the hours that need it, and merges when enough has gathered.
+    /// Lists only the hours that may need work, and merges only once enough originals have gathered.
     Background,
-    /// Lists every hour, and merges whatever it can.
+    /// Lists every hour, and merges everything that can be merged.
     Complete,
     /// Reports what `Complete` would do, and writes nothing.
     DryRun,
@@ -53,22 +53,22 @@ pub enum Mode {
 pub(super) struct Task<'t> {
     pub(super) mode: Mode,
     pub(super) cutoffs: Cutoffs,
-    /// Rows to erase. Such a pass starts no other work.
+    /// Selects the rows to erase. A pass that erases starts no other work.
     pub(super) erase: Option<&'t dyn RowFilter>,
-    /// True if objects stay for running queries before they are deleted. Only a command may skip that.
+    /// True if hidden objects are kept for running queries before they are deleted. Only a command may skip the wait.
     pub(super) waits: bool,
-    /// True if `cutoffs` lack the hours that the size cap takes, which the pass finds out later.
+    /// True if `cutoffs` do not yet include the hours that the size cap deletes. The pass determines these hours later.
     pub(super) awaits_cap: bool,
 }
 
 impl Task<'_> {
-    /// A task that erases nothing.
+    /// Creates a task that erases nothing.
     pub(super) fn new(mode: Mode, cutoffs: Cutoffs) -> Self {
         Task { mode, cutoffs, erase: None, waits: mode == Mode::Background, awaits_cap: false }
     }
 
-    /// False in a dry run that needs no sizes. What the size cap deletes depends on objects that do not exist yet, so
-    /// a dry run with a cap builds them in memory.
+    /// True if merged objects must really be built. A dry run normally skips that. But what the size cap deletes
+    /// depends on the sizes of the merged objects, so a dry run with a cap builds them in memory.
     pub(super) fn builds_objects(&self, settings: &Settings) -> bool {
         self.mode != Mode::DryRun || settings.max_bytes.is_some()
     }
@@ -78,18 +78,19 @@ pub(super) fn micros(duration: Duration) -> i64 {
     i64::try_from(duration.as_micros()).unwrap_or(i64::MAX)
 }
 
-/// The times before which a table's rows have expired. Each is the start of an hour, or 0.
+/// The times, in µs, before which a table's rows have expired. Each cutoff is the start of an hour, or 0 if nothing
+/// expires.
 #[derive(Debug, Clone)]
 pub(crate) struct Cutoffs {
     table: Table,
     default: i64,
     owners: BTreeMap<String, i64>,
-    /// Rows from this time on match too.
+    /// As a filter, the cutoffs also match the rows from this time on. See [`Cutoffs::until`].
     ceiling: i64,
 }
 
 impl Cutoffs {
-    /// The cutoffs at the time `now`. All rows before `floor` expire too, which is how the size cap deletes.
+    /// Computes the cutoffs at the time `now`. All rows before `floor` expire too, which is how the size cap deletes.
     pub(super) fn new(table: Table, retention: Option<&Retention>, now: i64, floor: i64) -> Cutoffs {
         let cutoff = |keep: &Duration| Hour::of(now.saturating_sub(micros(*keep)).max(floor)).start();
         let owners = retention.into_iter().flat_map(|retention| &retention.owners);
@@ -101,12 +102,13 @@ impl Cutoffs {
         }
     }
 
-    /// Cutoffs under which no row expires.
+    /// Returns cutoffs under which no row expires.
     pub(super) fn none(table: Table) -> Cutoffs {
         Cutoffs::new(table, None, 0, 0)
     }
 
-    /// A filter that also matches the rows from `ceiling` on. It is for measuring: such rows never expire.
+    /// Returns a filter that also matches the rows from `ceiling` on. The size cap uses this filter to leave future
+    /// rows out of a measurement. Such rows never really expire.
     pub(super) fn until(self, ceiling: i64) -> Cutoffs {
         Cutoffs { ceiling, ..self }
     }
@@ -124,7 +126,8 @@ impl Cutoffs {
         self.all().all(|cutoff| layout::end(hour) <= cutoff)
     }
 
-    /// Identifies which rules apply to an hour; `None` if none does.
+    /// Returns a checksum of the set of rules whose cutoff an hour has passed, or `None` if there is no such rule. The
+    /// manifest keeps the checksum, so that an hour is read again only when the set changes.
     pub(super) fn rules(&self, hour: Hour) -> Option<u32> {
         let due: Vec<bool> = self.all().map(|cutoff| layout::end(hour) <= cutoff).collect();
         due.contains(&true).then(|| crc32c::crc32c(format!("{:?}{due:?}", self.owners.keys()).as_bytes()))

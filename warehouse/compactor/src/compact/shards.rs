@@ -1,13 +1,15 @@
-//! Merges the listeners' objects of the trace index into its shards (see `catalog::Shard`), and keeps those few.
+//! Merges the listeners' objects of the trace index into shards (see `catalog::Shard`), so that a lookup reads few
+//! objects.
 //!
-//! Each merge reads either some listeners' objects, which count as the root's, or four objects of one shard. Few
-//! entries become one object of that shard, and many are divided among its children. So memory does not grow with the
-//! index.
+//! The shards form a tree in which each shard has four children. A merge reads either some listeners' objects, which
+//! count as part of the root, or four objects of one shard. If there are few entries, the output is one object of the
+//! same shard. Otherwise the entries are divided among the shard's children. So memory does not grow with the index.
 //!
 //! # Invariants
 //!
 //! - An entry may be in any number of objects, so a merge that is killed, or runs twice, does no harm.
-//! - An input is deleted only after its entries have been stored and read back, and the catalog expects them there.
+//! - An input is deleted only after its entries have been stored and read back, and the catalog expects the new
+//!   objects.
 use super::context::{Context, download};
 use super::integrity::indexed::IndexKeeper;
 use super::integrity::notes::read_notes;
@@ -27,19 +29,22 @@ use metlog_model::trace_index::{FOLDER, IndexPath};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// A shard is merged once it has this many objects. As it has four children, their objects are as large as its own.
+/// A shard is merged once it has this many objects. A shard also has four children, so dividing the entries gives the
+/// children objects as large as the inputs.
 const SHARD_OBJECTS_DUE: usize = 4;
-/// One merge takes listeners' objects until it has this many bytes.
+/// A merge takes no further object of a listener once its inputs have this many bytes.
 const INPUT_BYTES: u64 = 16 << 20;
 /// The entries that are being sorted take at most the compactor's memory divided by this.
 const MEMORY_DIVISOR: u64 = 8;
-/// A background pass begins no merge after this many µs, so that a backlog holds up neither rows nor retention.
+/// A background pass starts no further merge of the index after this many µs, so that a backlog holds up neither the
+/// merging of rows nor retention.
 const BACKGROUND_MICROS: i64 = 60 * SECOND;
 
 /// The objects that a pass may still merge.
 #[derive(Default)]
 struct Candidates {
-    /// Largest first. The small ones go first, since each costs a lookup about as much as a large one.
+    /// The listeners' objects, largest first. Merges take the small objects from the end first, since a small object
+    /// costs a lookup about as much as a large one.
     of_listeners: Vec<IndexObject>,
     of_shards: BTreeMap<Shard, Vec<IndexObject>>,
 }
@@ -92,10 +97,11 @@ pub(super) struct ShardMerger<'a> {
 }
 
 impl ShardMerger<'_> {
-    /// Merges what is due among the objects that the last survey listed. If that is nothing, it makes no request.
+    /// Runs the merges that are due among the objects that the last survey of the index listed. If none is due, no
+    /// request is made.
     pub(super) async fn run(&mut self, mode: Mode, report: &mut Report) {
         match Box::pin(self.merge_due(mode, report)).await {
-            // The next pass tries again.
+            // After a conflict, the next pass tries again.
             Ok(()) | Err(Error::Conflict) => (),
             Err(error) => report.errors.push((Table::Spans, Hour::of(self.index.context.now()).into(), error)),
         }
@@ -121,15 +127,17 @@ impl ShardMerger<'_> {
         Ok(())
     }
 
-    /// Returns false if inputs could not be deleted: each pass would then only add to the index.
+    /// Prepares the first merge of a pass. Returns false if the store does not allow deleting inputs, because each
+    /// merge would then only enlarge the index.
     async fn prepare(&mut self) -> Result<bool> {
         let storage = &self.index.context.storage;
         if let Err(error) = storage.delete(vec![storage.path(&format!("{FOLDER}/delete-check"))]).await {
             tracing::warn!("warehouse: cannot merge the trace index, so lookups by trace ID will be slow: {error}");
             return Ok(false);
         }
-        // Retiring a segment retires the lower ones that are not expected, which would hide the loss of their objects.
-        // Notes that are read after the listing have them all.
+        // Retiring a segment also retires the lower segments that the catalog does not expect, which would hide the
+        // loss of their objects. So first make the catalog expect every stored segment. The listeners' notes name all
+        // of these segments, because the notes are read after the listing.
         let noted = read_notes(storage).await?.of_table(Table::Spans);
         let noted = noted.values().fold(Cover::default(), |all, some| all.union(some));
         self.index.survey(&noted, true).await?;
@@ -137,7 +145,7 @@ impl ShardMerger<'_> {
         Ok(true)
     }
 
-    /// Replaces those of the inputs that can be read, and returns the new objects.
+    /// Replaces the readable inputs with new objects of the shard or its children, and returns the new objects.
     async fn merge(&mut self, shard: Shard, inputs: Vec<IndexObject>, report: &mut Report) -> Result<Vec<IndexObject>> {
         let context = self.index.context;
         let indexed = load_unpartitioned(&context.storage, Table::Spans).await?.indexed;
@@ -154,7 +162,8 @@ impl ShardMerger<'_> {
                 Ok(outputs)
             }
             Err(error) => {
-                // Another compactor's survey may have come to expect them.
+                // Retire the outputs before deleting them: another compactor's survey may have recorded them as
+                // expected.
                 Box::pin(self.index.retire(&segments(&outputs))).await?;
                 delete(context, outputs).await?;
                 Err(error)
@@ -186,7 +195,8 @@ impl Merge<'_> {
         limits.shard_entries_max.min(limits.memory_bytes / MEMORY_DIVISOR / ShardBuilder::ENTRY_BYTES) as usize
     }
 
-    /// Returns the inputs whose entries are all in the outputs. After an error, the outputs must not stay.
+    /// Copies the entries of `inputs`, and returns the inputs that were copied completely. After an error, the caller
+    /// must delete the outputs.
     async fn copy_all(&mut self, inputs: Vec<IndexObject>, report: &mut Report) -> Result<Vec<IndexObject>> {
         let context = self.context;
         let pruning = last_pruning(context).await?;
@@ -195,7 +205,7 @@ impl Merge<'_> {
         let mut copied = Vec::new();
         while let Some((downloaded, input)) = downloads.next().await {
             let bytes = match downloaded {
-                // Its listener or another compactor has merged it.
+                // The input is gone, because its listener or another compactor has merged it.
                 Err(Error::Conflict) => continue,
                 other => context.skip_refused(other)?,
             };
@@ -206,7 +216,7 @@ impl Merge<'_> {
             }
         }
         self.flush().await?;
-        // Otherwise the outputs may bring back erased traces.
+        // If an erasure has pruned the index during this merge, the outputs could bring erased traces back.
         if last_pruning(context).await? == pruning { Ok(copied) } else { Err(Error::Conflict) }
     }
 

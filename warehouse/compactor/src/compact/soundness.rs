@@ -1,6 +1,7 @@
-//! Tells whether a merged object is whole, and whether it could be made again from its inputs.
+//! Checks whether a merged object is undamaged, and whether it could be made again from its inputs.
 //!
-//! Merging, replacing and expiring all ask this before they give up either of the two.
+//! A waiting copy and its inputs hold the same rows. Merging, replacing and expiring all make these checks before they
+//! discard either the copy or the inputs.
 use super::context::{Context, SkippedObjects};
 use super::report::Report;
 use super::settings::Cutoffs;
@@ -23,8 +24,10 @@ pub(super) struct CopyChecker<'a> {
 }
 
 impl CopyChecker<'_> {
-    /// Reads a merged object back. Decoding does not show all damage, so one without checksums, which an earlier
-    /// release wrote, counts as sound only if its inputs are no better.
+    /// Reads a merged object back, and returns true if the object may replace its inputs.
+    ///
+    /// An earlier release wrote objects without checksums, and decoding does not reveal all damage. So an object
+    /// without checksums is accepted only if it decodes and cannot be merged again from its inputs.
     pub(super) async fn is_sound(&self, meta: ObjectMeta, merged: &Merged, listing: &[Listed]) -> Result<bool> {
         let storage = &self.context.storage;
         let key = storage.key(&meta.location);
@@ -47,7 +50,7 @@ impl CopyChecker<'_> {
         Resolver { storage: &self.context.storage, table: self.table, hot: None }.copy(hour, merged).meta
     }
 
-    /// True if all inputs are there, and can be decoded.
+    /// True if all inputs of a merged object still exist, and can be decoded.
     pub(super) async fn can_merge_again(&self, merged: &Merged, listing: &[Listed]) -> Result<bool> {
         let is_skipped = |input: &Listed| self.skipped.contains(&(input.path.key(), input.meta.size));
         if !merged.is_intact(listing) || merged.inputs_in(listing).any(is_skipped) {
@@ -56,8 +59,10 @@ impl CopyChecker<'_> {
         Ok(self.context.unreadable_input(self.table, merged.inputs_in(listing)).await?.is_none())
     }
 
-    /// Takes a waiting copy out of `state` if its inputs are the better source. Returns true if it did. One that is
-    /// whole stays even if this release cannot decode it.
+    /// Removes a waiting copy from `state` if the copy is unsound or refused, and its inputs are the better source.
+    /// Returns true if the copy was removed.
+    ///
+    /// A copy that matches its checksums stays, even if this release cannot decode it.
     pub(super) async fn drop_if_unsound(
         &self,
         state: &mut HourState,
@@ -78,7 +83,8 @@ impl CopyChecker<'_> {
         Ok(true)
     }
 
-    /// Drops the copies that were found unreadable and can be merged again. Returns true if there were any.
+    /// Removes from `state` the copies that were found unreadable and can be merged again. Returns true if any copy was
+    /// removed.
     pub(super) async fn drop_unreadable_copies(
         &self,
         state: &mut HourState,

@@ -1,6 +1,10 @@
-//! Lists the trace index, removes erased traces from it, and adds those that no listener has entered.
+//! Lists the trace index, removes erased traces from the index, and adds traces that no listener has indexed.
 //!
-//! Erased IDs are noted in the catalog before their spans go, so that an interrupted erasure still finds them.
+//! An erasure removes traces in three steps, so that a later erasure can finish the work after an interruption:
+//!
+//! 1. Write the IDs of the affected traces to a *note* in `catalog/erased-traces`.
+//! 2. Erase the spans.
+//! 3. Drop the index entries of the noted traces that have no spans left, and delete the notes.
 use super::context::Context;
 use super::report::Report;
 use crate::catalog::{Cover, Shard, covered_segments};
@@ -20,24 +24,27 @@ use rand::RngExt;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Each object here is named `<hour>_<random>_<checksum>`, and has a trace ID on each line.
+/// The directory of the notes. A note is named `<hour>_<random>_<checksum>`, and has one trace ID on each line.
 const NOTES: &str = "catalog/erased-traces";
-/// Gets new content whenever an erasure has pruned the index.
+/// An object that gets new content whenever an erasure has pruned the index. A merge of the index compares the content
+/// before and after its work.
 const PRUNING_KEY: &str = "catalog/pruned-traces.json";
 /// An erasure whose newest note is older than this many µs is taken to have been interrupted.
 const ERASURE_MICROS: i64 = HOUR;
-/// The number of an object with added entries is its time in seconds, followed by this many random bits.
+/// An object with added entries has a number in place of a segment: the time in seconds, followed by this many random
+/// bits.
 const RANDOM_BITS: u32 = 24;
-/// The listener name of added entries. It has no objects, so a lookup reads all those of an entry's hour.
+/// The listener name under which the compactor adds entries. No object with spans has this name, so a lookup reads all
+/// objects of the entry's hour.
 pub(super) const REBUILT: &str = "metlog.rebuilt";
-/// Entries that are added in one object.
+/// Added entries are stored in a new object once this many have gathered.
 pub(super) const ADDED_ENTRIES_MAX: usize = 1 << 20;
-/// Bytes of notes that are handled in one rewrite of the index.
+/// The total size of the notes that one rewrite of the index handles.
 const NOTE_BYTES_MAX: u64 = 16 << 20;
-/// How often the index is listed again because it was being merged.
+/// How often pruning starts again because the index was being merged, or rows were being moved.
 const CONFLICTS_MAX: usize = 4;
 
-/// An object of the index.
+/// An object of the trace index, as listed.
 pub(super) struct IndexObject {
     pub(super) path: IndexPath,
     pub(super) meta: ObjectMeta,
@@ -55,12 +62,13 @@ pub(super) async fn is_erasing(context: &Context) -> Result<bool> {
     Ok(context.storage.list(NOTES).await?.iter().any(|note| note.last_modified.timestamp_micros() > since))
 }
 
-/// Identifies the last time that an erasure pruned the index.
+/// Returns a value that changes whenever an erasure prunes the index.
 pub(super) async fn last_pruning(context: &Context) -> Result<Option<Bytes>> {
     context.storage.get(&context.storage.path(PRUNING_KEY)).await
 }
 
-/// True for entries that were added in the last minute. Retiring their number could retire that of the next ones.
+/// True for an object with entries that were added in the last minute. Such an object must not be merged yet: retiring
+/// its number could also retire the number of an object that is about to be added.
 pub(super) fn is_newly_added(context: &Context, path: &IndexPath) -> bool {
     path.listener == REBUILT && (path.first >> RANDOM_BITS) + 60 > (context.now() / SECOND).unsigned_abs()
 }
@@ -69,7 +77,8 @@ fn checksum(note: &[u8]) -> String {
     format!("{:08x}", crc32c::crc32c(note))
 }
 
-/// Matches no row, but shows each batch and its trace IDs to a function.
+/// A filter that matches no row, but passes each batch and the batch's trace IDs to a function. This lets callers read
+/// rows through `Codec::count`.
 pub(super) struct Inspect<F>(pub(super) RefCell<F>);
 
 impl<F: FnMut(&RecordBatch, Vec<&str>) -> std::result::Result<(), ArrowError>> RowFilter for Inspect<F> {
@@ -80,7 +89,7 @@ impl<F: FnMut(&RecordBatch, Vec<&str>) -> std::result::Result<(), ArrowError>> R
     }
 }
 
-/// Notes the traces that have matching spans in these objects of one partition.
+/// Writes a note with the traces that have matching spans in `objects`, which are all in one partition.
 pub(super) async fn note_traces(
     context: &Context,
     table: Table,
@@ -93,7 +102,7 @@ pub(super) async fn note_traces(
     write_trace_note(context, partition, traces).await
 }
 
-/// The IDs of the traces that have matching spans in these objects, one on each line, as a note holds them.
+/// Returns the IDs of the traces that have matching spans in `objects`, in the format of a note.
 pub(super) async fn matching_traces(
     context: &Context,
     table: Table,
@@ -124,7 +133,7 @@ pub(super) async fn write_trace_note(context: &Context, partition: Partition, tr
     context.storage.put(&key, traces.into()).await
 }
 
-/// The traces that an object has spans of.
+/// Returns the IDs of all traces in an object of spans.
 pub(super) fn traces_in(context: &Context, spans: Bytes) -> Result<BTreeSet<String>> {
     let mut traces = BTreeSet::new();
     let collect = |_: &RecordBatch, ids: Vec<&str>| {
@@ -135,14 +144,16 @@ pub(super) fn traces_in(context: &Context, spans: Bytes) -> Result<BTreeSet<Stri
     Ok(traces)
 }
 
-/// Stores an object of the index with these entries, if there are any, and returns what its name covers.
+/// Stores `entries`, each a trace ID and an hour, as a new object of the index. Returns the segments that the object's
+/// name covers. Nothing is stored if there are no entries.
 pub(super) async fn store_traces(context: &Context, mut entries: Vec<(String, i64)>) -> Result<Cover> {
     if entries.is_empty() {
         return Ok(Cover::default());
     }
     entries.sort_unstable();
     entries.dedup();
-    // These numbers must grow like those of segments, because retiring one also retires the unused ones below it.
+    // These numbers must increase over time like segment numbers, because retiring a number also retires the unused
+    // numbers below it.
     let random = context.generator.borrow_mut().random_range(0..1_u64 << RANDOM_BITS);
     let number = ((context.now() / SECOND).unsigned_abs() << RANDOM_BITS) | random;
     let path = IndexPath { listener: REBUILT.to_owned(), level: 0, first: number, last: number };
@@ -150,7 +161,7 @@ pub(super) async fn store_traces(context: &Context, mut entries: Vec<(String, i6
     Ok(covered_segments([&path]))
 }
 
-/// Drops the index entries of noted traces that have no spans left in their hour, and then the notes.
+/// Drops the index entries of the noted traces that have no spans left in their hour, and then deletes the notes.
 pub(super) async fn forget_traces(context: &Context, report: &mut Report) -> Result<()> {
     let mut conflicts = 0;
     loop {
@@ -164,7 +175,7 @@ pub(super) async fn forget_traces(context: &Context, report: &mut Report) -> Res
             return Ok(());
         }
         match prune_traces(context, &notes, report).await {
-            // The notes stay for an erasure that can read everything.
+            // The store has refused an object, so keep the notes for a later erasure that can read everything.
             Ok(false) => return Ok(()),
             Ok(true) => context.storage.delete(notes.into_iter().map(|note| note.location).collect()).await?,
             Err(Error::Conflict | Error::Moved(_)) if conflicts < CONFLICTS_MAX => conflicts += 1,
@@ -173,9 +184,10 @@ pub(super) async fn forget_traces(context: &Context, report: &mut Report) -> Res
     }
 }
 
-/// Returns false if entries may be left, because the store refuses an object.
+/// Prunes the index for some notes. Returns false if entries may be left because the store refuses an object.
 async fn prune_traces(context: &Context, notes: &[ObjectMeta], report: &mut Report) -> Result<bool> {
-    // An entry is written after its spans, so a later scan finds the spans of every entry that is still needed.
+    // List the index before scanning the spans. An entry is written after its spans, so the scan finds the spans of
+    // every listed entry that is still needed.
     let index = list_index(context).await?;
     let mut gone: BTreeMap<i64, BTreeSet<String>> = BTreeMap::new();
     for note in notes {
@@ -194,7 +206,7 @@ async fn prune_traces(context: &Context, notes: &[ObjectMeta], report: &mut Repo
     let all: BTreeSet<String> = gone.values().flatten().cloned().collect();
     gone.insert(UNKNOWN_HOUR, all);
     let view = context.verified_view(Table::Spans).await?;
-    // The index may have entries for pieces that this view leaves out.
+    // During a move, the index may already have entries for pieces that this view leaves out.
     if view.is_moving() {
         return Err(Error::Moved(Table::Spans));
     }
@@ -209,7 +221,7 @@ async fn prune_traces(context: &Context, notes: &[ObjectMeta], report: &mut Repo
             Ok(())
         };
         context.count_rows(Table::Spans, objects, &Inspect(spare.into()), report).await?;
-        // A refused object may have spans of any trace.
+        // A refused object may have spans of any trace, so keep all entries of this partition.
         let directory = layout::directory(Table::Spans.name(), partition);
         if context.refusals.has_any_below(&directory)
             || context.refusals.has_any_below(&format!("{COPIES}/{directory}"))
@@ -229,7 +241,8 @@ async fn prune_traces(context: &Context, notes: &[ObjectMeta], report: &mut Repo
             context.storage.update(meta, rest).await?;
         }
     }
-    // A merge that has read the old entries either sees this write and gives up, or has its outputs in the listing.
+    // A concurrent merge may have read the old entries. Either that merge sees this write and discards its outputs, or
+    // the outputs are already stored and appear in the listing below.
     context.storage.put(PRUNING_KEY, encode_json(&[context.random::<u64>()])).await?;
     let pruned: BTreeSet<&IndexPath> = index.iter().map(|object| &object.path).collect();
     let is_output = |path: &IndexPath| Shard::from_name(&path.listener).is_some() && !pruned.contains(path);

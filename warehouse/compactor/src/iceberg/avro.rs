@@ -1,4 +1,7 @@
-//! Avro container files with Iceberg's metadata in their header.
+//! Writes and reads the Avro container files that Iceberg uses for manifests and manifest lists.
+//!
+//! Iceberg requires its own entries in the file's header, so this module writes the header itself. The header also
+//! holds metlog's data as JSON, from which the next export continues.
 use arrow::datatypes::Schema;
 use arrow::error::ArrowError;
 use arrow_avro::compression::CompressionCodec;
@@ -16,12 +19,14 @@ use std::collections::HashMap;
 use std::io::Write;
 use std::sync::Arc;
 
-/// The header entry with what a file was made from, for the next export. Iceberg has no fields for some of it.
+/// The header entry with the data from which a file was made. The next export reads this entry, because Iceberg has no
+/// fields for some of the data.
 const SOURCE_KEY: &str = "metlog.source";
-/// Records are encoded this many at a time, since each takes kilobytes until then.
+/// Records are encoded this many at a time, since each record takes kilobytes of memory as a JSON value.
 const BLOCK_RECORDS: usize = 1_000;
 
-/// Encodes `records`, in which bytes are hexadecimal strings.
+/// Encodes `records` as an Avro file with the given schema and header. In the records, values of the type `bytes` are
+/// hexadecimal strings.
 pub(super) fn encode(
     schema: &str,
     header: &[(&str, String)],
@@ -31,7 +36,7 @@ pub(super) fn encode(
     let source = serde_json::to_string(source).map_err(|error| ArrowError::JsonError(error.to_string()))?;
     let own = [(SCHEMA_METADATA_KEY, schema.to_owned()), ("avro.codec", "null".to_owned()), (SOURCE_KEY, source)];
     let header: HashMap<_, _> = header.iter().cloned().chain(own).map(|(key, text)| (key.to_owned(), text)).collect();
-    // Only the reader translates an Avro schema to Arrow.
+    // Only the library's reader can translate an Avro schema to Arrow, so read the schema from a file without records.
     let empty = Container::default().header(&header);
     let schema = arrow_avro::reader::ReaderBuilder::new().build(empty.as_slice())?.schema();
     let schema = Schema::new_with_metadata(schema.fields().clone(), header);
@@ -46,14 +51,14 @@ pub(super) fn encode(
     add_to_avro(&writer.into_inner()).map_err(|damage| ArrowError::ExternalError(damage.into()))
 }
 
-/// The `source` that a file was encoded with; `None` if it is damaged or another program wrote it.
+/// Returns the `source` that a file was encoded with, or `None` if the file is damaged or another program wrote it.
 pub(super) fn source<T: DeserializeOwned>(file: &[u8]) -> Option<T> {
     check_avro(file).ok()?;
     let reader = arrow_avro::reader::ReaderBuilder::new().build(file).ok()?;
     serde_json::from_slice(reader.avro_header().get(SOURCE_KEY)?).ok()
 }
 
-/// The `records` that a file was encoded with.
+/// Decodes the records of a file. Returns `None` if they cannot be decoded as `T`.
 pub(super) fn records<T: DeserializeOwned>(file: &[u8]) -> Option<Vec<T>> {
     let mut records = Vec::new();
     for batch in arrow_avro::reader::ReaderBuilder::new().build(file).ok()? {
@@ -65,7 +70,7 @@ pub(super) fn records<T: DeserializeOwned>(file: &[u8]) -> Option<Vec<T>> {
     Some(records)
 }
 
-/// Like the library's container format, but its header is the schema's whole metadata.
+/// Like the library's container format, except that the header gets all metadata of the schema.
 #[derive(Debug)]
 struct Container {
     sync_marker: [u8; 16],
@@ -108,7 +113,7 @@ impl AvroFormat for Container {
     }
 }
 
-/// Appends a zigzag varint.
+/// Appends a length in Avro's encoding, a zigzag varint.
 fn push_length(bytes: &mut Vec<u8>, length: usize) {
     varint::put((length as u64) << 1, bytes);
 }

@@ -1,4 +1,4 @@
-//! What Iceberg records about one object, taken from its footer.
+//! [`DataFile`]: what the Iceberg export records about one object, taken from the object's footer.
 use super::schema::RECEIVED_AT;
 use crate::catalog::{Contents, time_range};
 use crate::error::Result;
@@ -10,25 +10,29 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct DataFile {
     pub(crate) key: String,
-    /// The key of its [link](super::links), which the manifest then names instead.
+    /// The key of the object's [link](super::links), if it has one. The manifest then names the link instead of the
+    /// object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) link: Option<String>,
     pub(super) size: u64,
-    /// Changes when a damaged object is repaired or restored.
+    /// The object's ETag, which changes when a damaged object is repaired or restored.
     e_tag: Option<String>,
-    /// The hour of its partition; `None` in the unknown partition.
+    /// The hour of the object's partition, or `None` in the unknown partition.
     pub(crate) hour: Option<i64>,
-    /// The number of its rows; `None` if its footer cannot be decoded.
+    /// The number of rows, or `None` if the footer cannot be read.
     pub(super) rows: Option<i64>,
-    /// Its first and last time. They must be exact: Spark answers `min` and `max` with them.
+    /// The first and the last time of the rows. Both must be exact, because Spark answers `min` and `max` from these
+    /// bounds.
     pub(super) times: Option<(i64, i64)>,
-    /// The same for [`RECEIVED_AT`]. It is read back from the manifest's entry.
+    /// The first and the last value of [`RECEIVED_AT`]. These bounds are not serialised, but read back from the Iceberg
+    /// manifest's entry.
     #[serde(skip)]
     pub(super) received: Option<(i64, i64)>,
 }
 
 impl DataFile {
-    /// The entry of an object whose footer the store refuses, with what the catalog knows of its rows.
+    /// Creates an entry from what the catalog knows about an object's rows. This is all there is if the store refuses
+    /// to deliver the footer.
     pub(super) fn from_contents(storage: &Storage, object: &Object, contents: Option<Contents>) -> DataFile {
         DataFile {
             key: storage.key(&object.meta.location).to_owned(),
@@ -52,12 +56,12 @@ impl DataFile {
         })
     }
 
-    /// The key of the file that engines open.
+    /// Returns the key of the file that other engines open: the link if there is one, or else the object.
     pub(crate) fn exported_key(&self) -> &str {
         self.link.as_deref().unwrap_or(&self.key)
     }
 
-    /// True if the object with its key is unchanged.
+    /// True if the stored object `meta` has not changed since this entry was made.
     pub(super) fn describes(&self, meta: &ObjectMeta) -> bool {
         self.size == meta.size && self.e_tag == meta.e_tag
     }

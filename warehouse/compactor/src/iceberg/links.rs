@@ -1,8 +1,9 @@
-//! The *links* through which a snapshot names the objects of the unknown partition: hard links in a directory, and
-//! copies in a bucket.
+//! The *links* through which a snapshot names the objects of the unknown partition. A link is a hard link in a
+//! directory, and a copy in a bucket.
 //!
 //! A move deletes its sources at once, because engines that read the table's directory fail while a row is there twice.
-//! A link stays for as long as a version that names it, so queries on the export get their time all the same.
+//! That would break running queries on the export if the snapshot named the sources directly. A link stays for as long
+//! as any kept version names the link, so these queries can finish.
 use super::{DataFile, Transaction, Version};
 use crate::catalog::version_of;
 use crate::error::{Error, Result};
@@ -13,21 +14,22 @@ use metlog_model::ddl::ICEBERG_DIRECTORY;
 use metlog_model::table::Table;
 use std::collections::BTreeSet;
 
-/// Their directory, beside `metadata`.
+/// The name of the links' directory, which is beside `metadata`.
 pub(super) const DIRECTORY: &str = "links";
 
-/// The key of the directory with a table's links.
+/// Returns the key of the directory with a table's links.
 pub(crate) fn directory(table: Table) -> String {
     format!("{ICEBERG_DIRECTORY}/{}/{DIRECTORY}", table.name())
 }
 
-/// The only version that may introduce the link with this name; `None` if the name is not a link's.
+/// Parses a link's name, and returns the only version that may introduce the link. Returns `None` for the name of any
+/// other file.
 pub(super) fn version_in(name: &str) -> Option<u64> {
     name.strip_suffix(".parquet")?.split_once('-')?.0.parse().ok()
 }
 
 impl Transaction {
-    /// Gives each of `files` a link to the one of `objects` that it describes.
+    /// Gives each of `files` a link to the object at the same position in `objects`.
     pub(super) async fn link_all(&self, files: &mut [DataFile], objects: &[Object]) -> Result<()> {
         let links = stream::iter(files.iter().zip(objects)).map(|(file, object)| self.link(file, object));
         let links: Vec<Option<String>> = links.buffered(CONCURRENT_REQUESTS).try_collect().await?;
@@ -37,12 +39,13 @@ impl Transaction {
         Ok(())
     }
 
-    /// The key of a file's link, which is made unless it exists. `None` if the store will not copy the object.
+    /// Returns the key of a file's link, and creates the link if necessary. Returns `None` if the store will not copy
+    /// the object.
     async fn link(&self, file: &DataFile, object: &Object) -> Result<Option<String>> {
         let exists = |key: &&String| {
             key.rsplit('/').next().and_then(|name| self.files.get(name)).is_some_and(|meta| meta.size == file.size)
         };
-        // An export that keeps failing makes the same link each time, and so only one.
+        // The name has no random part, so an export that keeps failing reuses one link instead of piling up copies.
         let name = object.meta.location.filename().unwrap_or_default();
         let new = self.key(&format!("{}-{:08x}-{name}", self.base.number + 1, version_of(&object.meta)));
         if let Some(key) = file.link.iter().chain([&new]).find(exists) {
@@ -60,12 +63,12 @@ impl Transaction {
         }
     }
 
-    /// Deletes the links that only earlier versions than the newest use, without waiting for queries.
+    /// Deletes the links that the newest version does not use, without waiting for running queries.
     pub(crate) async fn delete_unused_links(&self) -> Result<()> {
         self.delete_links_before(&self.base).await
     }
 
-    /// Deletes the links that neither `version` nor a later one uses.
+    /// Deletes the links that neither `version` nor a later version uses.
     pub(super) async fn delete_links_before(&self, version: &Version) -> Result<()> {
         let is_decided = |name: &str| version_in(name).is_some_and(|number| number <= version.number);
         let mut links = Vec::from_iter(self.files.iter().filter(|(name, _)| is_decided(name)).map(|(_, meta)| meta));

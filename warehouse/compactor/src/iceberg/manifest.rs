@@ -1,4 +1,7 @@
-//! Iceberg's manifests, one for each day and one for the unknown partition, and the list of them.
+//! Encodes Iceberg's manifests, which list data files, and the manifest list of a snapshot.
+//!
+//! The export has one manifest for each day, and one for the unknown partition. Iceberg's manifests are unrelated to
+//! the manifests in metlog's catalog.
 use super::avro;
 use super::data_file::DataFile;
 use super::schema::{TableSchema, partition_fields};
@@ -8,23 +11,24 @@ use metlog_model::time::Hour;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-/// The status of an entry that inherits its snapshot and sequence number from the list.
+/// Iceberg's status for an entry that inherits its snapshot and sequence number from the manifest list.
 const ADDED: u8 = 1;
-/// The content of files that hold rows, rather than deletions.
+/// Iceberg's content type for files that hold rows, rather than deletions.
 const DATA: u8 = 0;
-/// A record count that makes engines open the file.
+/// The record count of a file whose rows are unknown. This value makes engines open the file.
 const UNKNOWN_COUNT: i64 = -1;
 
-/// An entry of the list.
+/// One manifest, as an entry of the manifest list.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ManifestFile {
-    /// Its first and last hour; `None` for the unknown partition.
+    /// The first and the last hour of the manifest's files, or `None` for the unknown partition.
     pub(crate) hours: Option<(i64, i64)>,
-    /// Identifies the state of the catalog that it is at least as new as; `None` if that does not settle its content.
+    /// A checksum of the day's state in the catalog. The manifest is at least as new as that state, so a day with the
+    /// same digest needs no new export. `None` if the catalog's state did not determine the manifest's content.
     pub(crate) digest: Option<u32>,
     pub(super) name: String,
     pub(super) size: usize,
-    /// The snapshot that added it.
+    /// The snapshot that added the manifest.
     pub(super) version: u64,
     pub(super) files: usize,
     pub(super) rows: i64,
@@ -36,11 +40,11 @@ pub(crate) struct ManifestFile {
 struct Bound {
     /// The column's ID.
     key: usize,
-    /// Little-endian bytes, in hexadecimal.
+    /// The time in µs as little-endian bytes, in hexadecimal.
     value: String,
 }
 
-/// What is read back of a manifest's entry.
+/// The part of a manifest's entry that the next export reads back.
 #[derive(Deserialize)]
 struct Entry {
     data_file: Bounds,
@@ -53,7 +57,7 @@ struct Bounds {
     upper_bounds: Vec<Bound>,
 }
 
-/// The files of a manifest; `None` if it is damaged or another program wrote it.
+/// Returns the files of a manifest, or `None` if the manifest is damaged or another program wrote it.
 pub(super) fn decode_manifest(schema: &TableSchema, manifest: &[u8]) -> Option<Vec<DataFile>> {
     let received = |bounds: &[Bound]| {
         let bound = bounds.iter().find(|bound| Some(bound.key) == schema.received_id)?;
@@ -66,7 +70,7 @@ pub(super) fn decode_manifest(schema: &TableSchema, manifest: &[u8]) -> Option<V
     Some(files)
 }
 
-/// Encodes a manifest of these files. `url` is the warehouse's.
+/// Encodes a manifest of `files`. `url` is the URL of the warehouse.
 pub(super) fn encode_manifest(url: &str, schema: &TableSchema, files: &[DataFile]) -> Result<Bytes, ArrowError> {
     let bounds = |file: &DataFile, end: fn((i64, i64)) -> i64| {
         let ranges = std::iter::once((schema.time_id, file.times?)).chain(schema.received_id.zip(file.received));
@@ -81,7 +85,7 @@ pub(super) fn encode_manifest(url: &str, schema: &TableSchema, files: &[DataFile
             "partition": {"dt": hour.map(Hour::date), "hour": hour.map(Hour::of_day)},
             "record_count": file.rows.unwrap_or(UNKNOWN_COUNT),
             "file_size_in_bytes": file.size,
-            // It is optional, but PyIceberg's `inspect.entries()` fails without it.
+            // This field is optional, but PyIceberg's `inspect.entries()` fails without it.
             "column_sizes": [],
             "lower_bounds": bounds(file, |(first, _)| first),
             "upper_bounds": bounds(file, |(_, last)| last),
@@ -98,7 +102,7 @@ pub(super) fn encode_manifest(url: &str, schema: &TableSchema, files: &[DataFile
     avro::encode(include_str!("manifest_entry.avsc"), &header, &files, files.iter().map(entry))
 }
 
-/// Encodes a manifest list. `url` is that of the manifests' directory.
+/// Encodes a manifest list. `url` is the URL of the directory with the manifests.
 pub(super) fn encode_list(url: &str, version: u64, manifests: &[ManifestFile]) -> Result<Bytes, ArrowError> {
     let entry = |manifest: &ManifestFile| {
         let summary = |bound: fn(Hour) -> String| {

@@ -1,4 +1,5 @@
-//! Iceberg's table metadata, in format version 2. Each file has one snapshot, whose ID is the file's version.
+//! Builds Iceberg's table metadata, the JSON file `v<N>.metadata.json`, in format version 2. Each file has a single
+//! snapshot, whose ID is the version number N.
 use super::manifest::ManifestFile;
 use super::schema::{LAST_PARTITION_ID, TableSchema, partition_fields};
 use serde_json::{Value, json};
@@ -8,7 +9,7 @@ pub(super) struct Metadata<'m> {
     pub(super) location: &'m str,
     pub(super) schema: &'m TableSchema,
     pub(super) version: u64,
-    /// In µs.
+    /// When the version was made, in µs.
     pub(super) time: i64,
     pub(super) list_url: &'m str,
     pub(super) manifests: &'m [ManifestFile],
@@ -59,7 +60,7 @@ impl Metadata<'_> {
     }
 }
 
-/// The file name of the current snapshot's manifest list.
+/// Returns the file name of the current snapshot's manifest list.
 pub(super) fn list_name(metadata: &Value) -> Option<&str> {
     let is_current = |snapshot: &&Value| snapshot["snapshot-id"] == metadata["current-snapshot-id"];
     metadata["snapshots"].as_array()?.iter().find(is_current)?["manifest-list"].as_str()?.rsplit('/').next()

@@ -1,9 +1,18 @@
-//! The read-only Iceberg table in `iceberg/<table>/metadata/`: reading its newest version, committing the next, and
-//! deleting old ones. `compact::export` decides which objects it has.
+//! The read-only Iceberg table in `iceberg/<table>/metadata/`: reading the newest version, committing the next, and
+//! deleting old versions. `compact::export` decides which objects the table has.
 //!
-//! A commit creates `v<N+1>.metadata.json` if it is absent, with objects that were listed after version N was read, so
-//! a later version is never older. It reuses manifests only from version N, and the name of an Avro file starts with
-//! the only version that may introduce it. A file that a version does not use is therefore never needed again.
+//! ```text
+//! v7.metadata.json                  version 7, with one snapshot
+//!   7-list-<random>.avro            the snapshot's manifest list
+//!     3-2025-01-01-<random>.avro    the manifest of a day that is unchanged since version 3
+//!     7-2025-01-02-<random>.avro    the manifest of a day that version 7 has changed
+//! ```
+//!
+//! A commit creates `v<N+1>.metadata.json`, and fails if that file exists. The objects in the commit were listed after
+//! version N was read, so a later version never shows an older state.
+//!
+//! A commit reuses manifests only from version N, and the name of an Avro file starts with the only version that may
+//! introduce the file. So once a version does not use an older file, no later version needs that file.
 mod avro;
 mod data_file;
 mod links;
@@ -32,41 +41,44 @@ use schema::TableSchema;
 use serde_json::Value;
 use std::collections::{BTreeMap, HashMap};
 
-/// Holds the newest version's number, for engines that need no catalog.
+/// The file with the newest version's number, for engines that read Iceberg without a catalog.
 const VERSION_HINT: &str = "version-hint.text";
-/// Exists while the first version is being made. It sorts before the versions, so a listing has at least one of both.
+/// A file that exists while the first version is being made. The name sorts before the versions, so a concurrent
+/// listing sees this file or the first version.
 const FIRST_EXPORT: &str = "first-export.text";
-/// Versions beyond this many are kept only half as long, which is still the time that running queries are promised.
+/// If there are more versions than this, the oldest are kept only half as long as usual. That is still as long as
+/// running queries are promised.
 const VERSIONS_MAX: usize = 100;
-/// Manifests wait for the commit, so that a failed export leaves none behind, until they have this many bytes.
+/// New manifests stay in memory until the commit, so that a failed export leaves none behind. Beyond this many bytes,
+/// they are written early.
 const UNWRITTEN_BYTES_MAX: usize = 8 << 20;
 
 impl ManifestFile {
-    /// The day that this manifest is for; `None` for the unknown partition.
+    /// Returns the day of this manifest, or `None` for the unknown partition.
     pub(crate) fn day(&self) -> Option<Day> {
         self.hours.map(|(first, _)| Hour(first).into())
     }
 }
 
-/// A version as a listing shows it. These sort by their numbers.
+/// A version as a listing shows it. Versions sort by their numbers.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct ListedVersion {
     number: u64,
-    /// In µs.
+    /// When the version's metadata file was stored, in µs.
     created_at: i64,
 }
 
-/// One version, as far as it can be read.
+/// The content of one version. Fields that cannot be read keep their defaults.
 #[derive(Debug, Default)]
 struct Version {
     number: u64,
     bytes: Bytes,
     metadata: Value,
-    /// `None` if the list is missing or damaged, or another program wrote it.
+    /// The entries of the manifest list. `None` if the list is missing or damaged, or another program wrote it.
     manifests: Option<Vec<ManifestFile>>,
 }
 
-/// The step from a table's newest version to the next.
+/// Reads the newest version of a table's export, and builds and commits the next version.
 #[derive(Debug)]
 pub(crate) struct Transaction {
     storage: Storage,
@@ -78,7 +90,7 @@ pub(crate) struct Transaction {
     /// The files in `metadata/` and the links, by name.
     files: BTreeMap<String, ObjectMeta>,
     base: Version,
-    /// Manifests that the commit stores, by name.
+    /// The new manifests that are not stored yet, by name.
     unwritten: Vec<(String, Bytes)>,
 }
 
@@ -99,7 +111,8 @@ impl Files {
 /// A file of the export that cannot be read.
 pub(crate) struct DamagedFile {
     pub(crate) key: String,
-    /// The next export does without a damaged version or list, but reuses a manifest for as long as that exists.
+    /// True for a manifest, which a repair must delete. The next export replaces a damaged version or list by itself,
+    /// but reuses a manifest for as long as the file exists.
     pub(crate) is_manifest: bool,
 }
 
@@ -125,13 +138,16 @@ impl Transaction {
         Ok(transaction)
     }
 
-    /// True if the table has no version, and nobody has begun to make one.
+    /// True if the table has no version, and no compactor has begun to make one.
     pub(crate) fn is_unexported(&self) -> bool {
         self.base.number == 0 && !self.files.contains_key(FIRST_EXPORT)
     }
 
-    /// Tells other compactors that the first version is being made, before any object is looked up for it. One that
-    /// deletes objects either sees this and exports too, or has hidden them from that lookup already.
+    /// Tells other compactors that the first version is being made. Call this before looking up any object for that
+    /// version.
+    ///
+    /// A compactor that is about to delete objects then either sees the announcement and exports too, or has already
+    /// hidden these objects from the lookup.
     pub(crate) async fn announce_if_first(&self) -> Result<()> {
         if self.is_unexported() {
             self.storage.put(&self.key(FIRST_EXPORT), "metlog is writing the first version.\n".into()).await?;
@@ -139,22 +155,22 @@ impl Transaction {
         Ok(())
     }
 
-    /// False if the newest version's manifests cannot be used again.
+    /// True if the newest version has manifests that the next version can reuse.
     pub(crate) fn has_snapshot(&self) -> bool {
         self.base.manifests.is_some()
     }
 
-    /// The manifests of the newest version.
+    /// Returns the manifests of the newest version.
     pub(crate) fn manifests(&self) -> &[ManifestFile] {
         self.base.manifests.as_deref().unwrap_or_default()
     }
 
-    /// The newest version's manifest of a day, unless a lifecycle rule has deleted it.
+    /// Returns the newest version's manifest of a day, unless a lifecycle rule has deleted the file.
     pub(crate) fn manifest(&self, day: Option<Day>) -> Option<&ManifestFile> {
         self.manifests().iter().find(|manifest| manifest.day() == day && self.files.contains_key(&manifest.name))
     }
 
-    /// The newest version's files that cannot be read.
+    /// Returns the newest version's metadata files that cannot be read.
     pub(crate) async fn damaged_files(&self) -> Result<Vec<DamagedFile>> {
         let has_moved = self.base.metadata["location"].as_str().is_some_and(|location| location != self.location());
         if self.base.number == 0 || has_moved {
@@ -179,7 +195,8 @@ impl Transaction {
         Ok(damaged)
     }
 
-    /// The newest version's files of a day, or of the unknown partition; `None` if their manifest cannot be read.
+    /// Returns the newest version's data files of a day, or of the unknown partition if `day` is `None`. The result is
+    /// `None` if the manifest cannot be read.
     pub(crate) async fn files(&self, day: Option<Day>) -> Result<Option<Files>> {
         self.files_among(self.manifests(), day).await
     }
@@ -190,8 +207,11 @@ impl Transaction {
         Ok(stored.and_then(|bytes| manifest::decode_manifest(&self.schema, &bytes)).map(Files))
     }
 
-    /// A day's manifest, with the objects that were `found`, and the old files that it `keeps`. It reads only the
-    /// footers of new objects.
+    /// Builds a day's manifest from the objects that were `found`, and the old files that `keeps` accepts. Returns
+    /// `None` if there are no files.
+    ///
+    /// Footers are read only for new or changed objects, and for old entries that lack the bounds of `received_at`. If
+    /// nothing has changed, the old manifest is reused.
     pub(crate) async fn add_manifest(
         &mut self,
         day: Option<Day>,
@@ -206,7 +226,8 @@ impl Transaction {
         let files = stream::iter(&found.objects).map(|object| async move {
             let contents = found.contents.get(&object.path).copied();
             match known.get(storage.key(&object.meta.location)).filter(|file| file.describes(&object.meta)) {
-                // An entry without these bounds is still right, so an object that cannot be read keeps it.
+                // Add the missing bounds of `received_at`. The entry is still correct without them, so keep the old
+                // entry if the object cannot be read.
                 Some(file) if has_received_at && file.times.is_some() && file.received.is_none() => {
                     Ok(DataFile::read(storage, object).await.unwrap_or_else(|_| (*file).clone()))
                 }
@@ -254,8 +275,10 @@ impl Transaction {
         stream::iter(unwritten).map(put).buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
     }
 
-    /// Commits a version with these manifests, unless the newest has them and it is not `forced`. Versions that were
-    /// superseded before `keep_since` are deleted. Times are in µs.
+    /// Commits a version with these manifests. No version is made if the newest one has the same manifests, unless
+    /// `forced` is set.
+    ///
+    /// Versions that were superseded before `keep_since` are deleted. Times are in µs.
     pub(crate) async fn commit(
         mut self,
         manifests: &[ManifestFile],
@@ -271,14 +294,15 @@ impl Transaction {
         } else {
             self.create(manifests, now).await?
         };
-        // Checked every time, because a compactor may have been killed or stalled at this point.
+        // The pointers to the newest version are checked even without a change, because an earlier compactor may have
+        // been killed or stalled before writing them.
         for (name, content) in [(ICEBERG_CURRENT_METADATA, metadata), (VERSION_HINT, version.to_string().into())] {
             if !is_unchanged || self.get(name).await?.as_ref() != Some(&content) {
                 self.storage.put(&self.key(name), content).await?;
             }
         }
         if self.files.contains_key(FIRST_EXPORT) {
-            // Once there is a version, the announcement means nothing, so it may also stay.
+            // A failure is ignored, because the announcement has no meaning once there is a version.
             let _ = self.storage.delete(vec![self.storage.path(&self.key(FIRST_EXPORT))]).await;
         }
         self.prune(keep_since, now).await
@@ -305,13 +329,14 @@ impl Transaction {
         if !self.storage.create(&self.key(&metadata_name(version)), bytes.clone()).await? {
             return Err(Error::Conflict);
         }
-        // After a long stall, the version may have been free only because it was pruned.
+        // After a long stall, the create may have succeeded only because this version had been committed and pruned
+        // meanwhile. So check that no later version exists.
         self.list().await?;
         let is_newest = self.versions().pop().is_some_and(|newest| newest.number == version);
         if is_newest { Ok((version, bytes)) } else { Err(Error::Conflict) }
     }
 
-    /// Deletes the versions that were superseded before `keep_since`, and the files that only they use.
+    /// Deletes the versions that were superseded before `keep_since`, and the files that only these versions use.
     pub(crate) async fn prune(&self, keep_since: i64, now: i64) -> Result<()> {
         let versions = self.versions();
         let in_use_at = |time: i64| versions.iter().rposition(|version| version.created_at <= time).unwrap_or(0);
@@ -343,7 +368,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// All versions, oldest first.
+    /// Returns all versions, oldest first.
     fn versions(&self) -> Vec<ListedVersion> {
         let files = self.files.iter().map(|(name, meta)| (name, meta.last_modified.timestamp_micros()));
         let mut versions: Vec<_> = files
@@ -364,7 +389,8 @@ impl Transaction {
         Ok(Version { number, bytes, metadata, manifests })
     }
 
-    /// A file that the store refuses is as useless to engines as a missing one, and is written again in the same way.
+    /// Reads a file of the export. A file that the store refuses counts as missing: it is just as useless to other
+    /// engines, and is written again in the same way.
     async fn get(&self, name: &str) -> Result<Option<Bytes>> {
         match self.storage.get(&self.storage.path(&self.key(name))).await {
             Err(Error::Refused { .. }) => Ok(None),

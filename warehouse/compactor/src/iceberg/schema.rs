@@ -1,19 +1,33 @@
-//! A table's columns in Iceberg's terms. Our objects have no field IDs, so engines match their columns by name.
+//! Translates a table's Arrow schema to an Iceberg schema.
+//!
+//! Iceberg identifies columns by field IDs, but metlog's objects have none. So the export includes a name mapping, by
+//! which engines match the columns of a file. Each column gets a block of 100 IDs:
+//!
+//! | field | ID |
+//! |---|---|
+//! | the partition columns `dt` and `hour` | 1 and 2 |
+//! | the first column | 100 |
+//! | the second column | 200 |
+//! | the key and the value of the second column, if it is a map | 201 and 202 |
 use arrow::datatypes::{DataType, Field, FieldRef, Schema, TimeUnit};
 use arrow::error::ArrowError;
 use metlog_model::table::PARTITION_COLUMNS;
 use serde_json::{Value, json};
 
-/// Each column has this many IDs for itself and its parts, so that appending a column changes no other ID.
+/// Each column has this many IDs for itself and its nested fields, so that appending a column changes no other ID.
 const IDS_PER_COLUMN: usize = 100;
 /// The ID of the first partition field, as in `manifest_entry.avsc`.
 const FIRST_PARTITION_ID: usize = 1000;
 pub(super) const LAST_PARTITION_ID: usize = FIRST_PARTITION_ID + PARTITION_COLUMNS.len() - 1;
-/// Java readers put partition fields and columns in one struct, as for `select _partition, fields`, and older ones
-/// have failed on an ID that both have. So the column whose IDs would begin there uses the second half of its range.
+/// The first ID of the column whose block would begin at `FIRST_PARTITION_ID`. That column uses the second half of its
+/// block.
+///
+/// Java readers put partition fields and columns into one struct, as for `select _partition, fields`, and older readers
+/// fail if a partition field and a column have the same ID.
 const FIRST_ID_AFTER_PARTITIONS: usize = FIRST_PARTITION_ID + IDS_PER_COLUMN / 2;
 
-/// The column by whose bounds a job finds late rows. Not every table has it.
+/// The column with the time at which a row was received. Its bounds are exported, so that a batch job can find late
+/// rows. Not every table has this column.
 pub(crate) const RECEIVED_AT: &str = "received_at";
 
 #[derive(Debug)]
@@ -23,7 +37,7 @@ pub(super) struct TableSchema {
     pub(super) last_id: usize,
     /// The ID of the column that partitions the table.
     pub(super) time_id: usize,
-    /// The ID of [`RECEIVED_AT`].
+    /// The ID of [`RECEIVED_AT`], if the table has that column.
     pub(super) received_id: Option<usize>,
 }
 
@@ -45,7 +59,8 @@ impl TableSchema {
         }
         let columns: Vec<_> = fields.iter().map(Node::field).collect();
         Ok(TableSchema {
-            // Exports in which a column has a partition field's ID use `last_id` itself.
+            // Earlier exports, in which a column shares a partition field's ID, use `last_id` as their schema ID.
+            // Adding 1 keeps this schema distinct from theirs.
             json: json!({"type": "struct", "schema-id": last_id + 1, "fields": columns}),
             name_mapping: fields.iter().map(Node::mapping).collect(),
             last_id,
@@ -55,13 +70,13 @@ impl TableSchema {
     }
 }
 
-/// The fields of the only partition spec.
+/// Returns the fields of the export's only partition spec.
 pub(super) fn partition_fields() -> Value {
     let field = |(index, (name, _)): (usize, (&str, DataType))| json!({"name": name, "transform": "identity", "source-id": index + 1, "field-id": FIRST_PARTITION_ID + index});
     PARTITION_COLUMNS.into_iter().enumerate().map(field).collect()
 }
 
-/// A column, or a part of one.
+/// A column or a nested field, with its Iceberg ID and type.
 struct Node {
     id: usize,
     name: String,
@@ -70,7 +85,7 @@ struct Node {
 }
 
 impl Node {
-    /// Takes the IDs after `last_id`.
+    /// Translates a field and its nested fields, which get the IDs after `last_id`.
     fn new(field: &Field, last_id: &mut usize) -> Result<Node, ArrowError> {
         *last_id += 1;
         let id = *last_id;

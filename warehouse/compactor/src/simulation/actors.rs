@@ -1,4 +1,5 @@
-//! The processes of a run, and the model that says which rows each reader must and must not see.
+//! The simulated processes (listeners, compactors, readers and an eraser), and the model that says which rows each
+//! reader must and must not see.
 use super::Bug;
 use super::rows::{self, DEBUG, FIRST_HOUR, Row, SECRET, Secrets, Tiny};
 use super::store::{Client, pause};
@@ -24,11 +25,11 @@ use std::time::Duration;
 pub(super) const LISTENERS: usize = 2;
 const ROWS_MAX: u8 = 60;
 
-/// What a listener keeps across kills.
+/// The state that a listener keeps when it is killed.
 #[derive(Default)]
 struct Journal {
     segments: Vec<Vec<Row>>,
-    /// The number of segments with a receipt.
+    /// The number of segments that the listener knows to be stored.
     stored: usize,
 }
 
@@ -36,16 +37,17 @@ struct Journal {
 pub(super) struct Model {
     journals: [Journal; LISTENERS],
     rows: u8,
-    /// Stored under the name of a segment that had been replaced.
+    /// Rows that were stored under the name of a segment that had been replaced already.
     returned: Vec<Row>,
-    /// Sent to the unknown partition at least once.
+    /// Rows that were sent to the unknown partition at least once.
     strays: BTreeSet<Row>,
-    /// Sent there again, perhaps after they had been moved. Other engines then count them twice until the next pass.
+    /// Rows that were sent to the unknown partition again, perhaps after being moved. Other engines may count these
+    /// rows twice until the next pass.
     pub(super) repeated_strays: BTreeSet<Row>,
-    /// Sent in one object with a secret at least once.
+    /// Rows that were sent at least once in the same object as a secret row.
     beside_secrets: BTreeSet<Row>,
-    /// Sent in that object again. An erasure cannot wait for a receipt, so it may have replaced the object. Other
-    /// engines then count these rows twice until the next pass.
+    /// Rows that were sent again in an object with a secret row. An erasure cannot wait until an object is settled, so
+    /// it may have replaced the first object. Other engines may then count these rows twice until the next pass.
     pub(super) repeated_secret: BTreeSet<Row>,
     has_started_erasing: bool,
     /// True once faults have stopped.
@@ -71,7 +73,7 @@ pub(super) struct Run {
     pub(super) codec: Tiny,
     /// True if every original counts as worth an index, and one with two rows as too large to be merged with others.
     pub(super) copies_alone: bool,
-    /// True if originals with three rows are never merged, and no others alone.
+    /// True if originals with three rows are never merged, and smaller originals are not merged alone.
     pub(super) leaves_originals: bool,
     /// True if two merged objects are enough for a daily object.
     pub(super) builds_daily: bool,
@@ -81,7 +83,8 @@ pub(super) struct Run {
     pub(super) has_wrong_clocks: bool,
     /// True if a compactor without retention works beside the others.
     pub(super) mixes_retentions: bool,
-    /// True if a listener is restored in the end, and does not notice.
+    /// True if, at the end, a listener is restored from a backup without noticing, and stores other rows under an old
+    /// name.
     pub(super) reuses_segment: bool,
     /// True if most compactors split every manifest.
     pub(super) splits: bool,
@@ -121,12 +124,12 @@ impl Run {
         keep.is_some_and(|keep| layout::end(row.hour()) + keep.as_micros() as i64 <= now)
     }
 
-    /// True if objects may have been replaced in order to remove some of their rows.
+    /// True if objects may have been replaced in order to remove rows, by an erasure or by a logger's retention.
     pub(super) fn removes_rows(&self, model: &Model) -> bool {
         model.has_started_erasing || self.settings.retention.values().any(|retention| !retention.owners.is_empty())
     }
 
-    /// Commits the first snapshot, so that every pass has to keep one whole.
+    /// Commits the first Iceberg snapshot, so that every pass has a snapshot to keep readable.
     pub(super) fn export_empty_table(&self) {
         let failure_rate = std::mem::take(&mut self.client.world().failure_rate);
         let client = self.client.clone();
@@ -135,7 +138,8 @@ impl Run {
         self.client.world().failure_rate = failure_rate;
     }
 
-    /// Checks that no row was seen twice, all of `required` that may not be gone were seen, and none of `forbidden`.
+    /// Checks the rows that a reader has seen. No row may occur twice, and no `forbidden` row at all. Every `required`
+    /// row must occur, unless it may have expired or been erased.
     pub(super) fn check(&self, reader: &str, seen: Vec<Row>, required: &BTreeSet<Row>, forbidden: &BTreeSet<Row>) {
         let now = self.now();
         let mut model = self.model.borrow_mut();
@@ -150,7 +154,8 @@ impl Run {
         }
     }
 
-    /// What another engine would get from the table's directory right now. A guard makes it fail, which is not wrong.
+    /// Checks what another engine would read from the table's directory right now. A guard makes such an engine fail,
+    /// which is allowed.
     pub(super) fn check_directory(&self) {
         let objects: Vec<_> = self.client.world().below("messages/").map(|(_, bytes)| bytes.clone()).collect();
         if objects.iter().all(|bytes| bytes[0] == 0) {
@@ -215,7 +220,8 @@ impl Run {
         Ok(())
     }
 
-    /// Stores one more segment, which settles the listener's others. Its row is neither a secret nor a stray.
+    /// Stores one more segment, which settles the listener's earlier segments. The new row is neither secret nor sent
+    /// to the unknown partition.
     pub(super) async fn store_last_segment(&self, listener: usize) -> Result<()> {
         let row = Row { id: 250 + 4 * listener as u8, age: (Hour::of(self.now()).0 - FIRST_HOUR.0) as u8 };
         self.model.borrow_mut().journals[listener].segments.push(vec![row]);
@@ -255,11 +261,13 @@ impl Run {
         compactor.context.clock.is_skipped = !self.has_wrong_clocks || self.has(Bug::TrustsClock);
         compactor.context.codec = Arc::new(self.codec.clone());
         compactor.context.reads_footers = false;
-        // A process that is killed while it makes room leaves losses, which the owner accepts.
+        // A process that is killed while it makes room leaves losses behind. The operator accepts these losses, which
+        // marking all deleted objects as freed imitates.
         if !has_faults && self.client.world().runs_full {
             compactor.freed = self.client.world().deleted.clone();
         }
-        // One in three is like a compactor of an earlier release: a single worker that shares nothing, and has no default.
+        // One compactor in three behaves like an earlier release: one worker, no shared jobs, and no replacing by
+        // default.
         if self.is_new && !has_faults || self.below(3) > 0 {
             let role = if self.below(4) == 0 { Role::Host } else { Role::Server };
             compactor = compactor.with_default_replacement().with_role(role).with_workers(1 + self.below(2));
@@ -271,7 +279,7 @@ impl Run {
             compactor.context.limits.indexed_rows_min = 0;
             compactor.context.limits.original_bytes_max = 5;
         }
-        // Not every compactor does, like those of an earlier release.
+        // Some compactors merge these originals anyway, as an earlier release does.
         if self.leaves_originals && self.below(6) > 0 {
             compactor.context.limits.staying_bytes_min = 7;
         }
@@ -286,7 +294,7 @@ impl Run {
         compactor
     }
 
-    /// Runs some passes in one process. Returns true if the last had no errors.
+    /// Runs some passes in one process. Returns true if the last pass had no errors.
     pub(super) async fn compact(&self, mode: Mode, passes: usize) -> Result<bool> {
         let mut compactor = self.compactor();
         let mut is_complete = false;
@@ -306,7 +314,7 @@ impl Run {
         Ok(is_complete)
     }
 
-    /// A pass of an earlier release, which trusts its fast clock.
+    /// Runs a pass as an earlier release would, with a clock that is two hours fast and is not checked.
     pub(super) async fn compact_ahead(&self) -> Result<()> {
         let lead = Duration::from_secs(2 * 3_600);
         let mut settings = Settings::default();
@@ -331,7 +339,7 @@ impl Run {
         compactor.run_tables(Mode::Complete, &[Table::Messages]).await.map(drop)
     }
 
-    /// Merges for a planner, as another server.
+    /// Acts as a second server, which runs the jobs that a planner has offered.
     pub(super) async fn help(&self) -> Result<()> {
         let taken = self.compactor().with_role(Role::Server).help().await?;
         self.count("jobs of other servers", taken as u64);
@@ -350,7 +358,7 @@ impl Run {
         Ok(())
     }
 
-    /// Takes out of `hours` those that have a tally, as a count does, and returns the tallies.
+    /// Removes the hours that have a tally from `hours`, as a counting query does, and returns the tallies.
     async fn take_tallied(&self, view: &TableView, hours: &mut BTreeSet<Hour>) -> Result<Vec<Object>> {
         let days: BTreeSet<Day> = hours.iter().copied().map(Day::from).collect();
         let mut objects = Vec::new();
@@ -365,7 +373,8 @@ impl Run {
         Ok(objects)
     }
 
-    /// Reads the whole table, or looks up some objects as the trace index does, with or without a listener's hot rows.
+    /// Runs a query and checks its rows. The query reads the whole table, or with `is_lookup` finds single objects as a
+    /// trace lookup does. With `has_hot_rows`, the query also gets a listener's unstored rows.
     pub(super) async fn query(&self, is_lookup: bool, has_hot_rows: bool) -> Result<()> {
         let mut required = self.model.borrow().stored();
         let forbidden = self.model.borrow().erased.clone();
@@ -388,7 +397,7 @@ impl Run {
         let mut tallies = Vec::new();
         let mut objects: Vec<Object> = if is_lookup {
             required.retain(|row| wanted.contains_key(row));
-            // A move adds entries for the hours of its rows.
+            // A move adds index entries for the hours to which it moves rows, so the lookup asks for these hours too.
             let strays = wanted.iter().filter(|(_, path)| path.partition == Partition::Unknown);
             let moved = strays.map(|(row, path)| ObjectPath {
                 partition: row.hour().into(),
@@ -407,12 +416,13 @@ impl Run {
             }
             let partitions: Vec<_> = hours.into_iter().map(Partition::Hour).chain([Partition::Unknown]).collect();
             let FoundObjects { objects, losses, .. } = view.find(&partitions).await?;
-            // On a full volume, objects go before the commit that allows it. A slow clock takes an expiry back.
+            // No loss may be reported, with two exceptions. On a full volume, objects are deleted before the commit.
+            // And a compactor with a slow clock can cancel the expiry of an hour that another has begun to delete.
             let false_loss = losses.first().filter(|_| !self.client.world().runs_full && !self.has_wrong_clocks);
             self.model.borrow_mut().violations.extend(false_loss.map(|loss| format!("a query took it that {loss}")));
             if self.builds_daily {
                 parts = view.daily_parts(&objects).await;
-                // As a scan does with the hours at the ends of its time range.
+                // Leave out some parts, as a scan does with the hours at the ends of its time range.
                 parts.retain(|_| self.below(6) > 0);
             }
             objects

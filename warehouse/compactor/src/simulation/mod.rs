@@ -1,7 +1,10 @@
-//! A seeded simulation of the real read side and compactor, with listeners, retention and erasure, on a store that fails.
+//! A seeded simulation of the real readers and compactor, with listeners, retention and erasure, on a store that fails.
 //!
-//! One thread polls all processes. Each pauses before every request, so the scheduler can interleave, stall or kill it at
-//! any step, while the clock jumps by minutes or hours. `METLOG_SIMULATION_SEEDS` sets the number of seeds.
+//! One thread polls all processes. Each process pauses before every request, so the scheduler can interleave, stall or
+//! kill the process at any step, while the clock jumps by minutes or hours. `METLOG_SIMULATION_SEEDS` sets the number
+//! of seeds.
+//!
+//! A second test plants each [`Bug`] in turn, to prove that the simulation would notice a broken protocol.
 mod actors;
 mod rows;
 mod stall;
@@ -25,14 +28,15 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 use store::{Client, World};
 
-/// The kinds of runs repeat after this many seeds.
+/// The seed selects the kind of run, and the basic kinds repeat after this many seeds.
 const SEEDS: u64 = 210;
-/// A planted bug must show with one of this many seeds.
+/// A planted bug must be detected within this many seeds.
 const SEARCHED_SEEDS: u64 = 5_000;
 const TURNS: usize = 70;
-/// The last process. It is not drawn like the others, but steps in while there is an offer.
+/// The slot of the server that helps to merge. Unlike the other processes, the helper is not scheduled at random, but
+/// runs whenever there is an offer.
 const HELPER: usize = 7;
-/// A run ends before an unacknowledged segment counts as settled.
+/// The latest time in a run. It is less than a week after the start, so no segment becomes settled through age alone.
 const END: i64 = FIRST_HOUR.start() + 100 * HOUR;
 
 /// Faults that the simulation must find. Each breaks one rule of the protocol from outside the code under test.
@@ -40,9 +44,10 @@ const END: i64 = FIRST_HOUR.start() + 100 * HOUR;
 enum Bug {
     /// Listeners do not announce late objects.
     NoMarkers,
-    /// Readers hide hot originals, but not the copies that hold their rows.
+    /// Readers skip the originals whose rows a listener has supplied as hot rows, but not the copies that hold the same
+    /// rows.
     HotRowsInCopies,
-    /// Readers do not list the catalog again after the objects.
+    /// Readers do not list the catalog again after listing the objects.
     NoSecondLook,
     /// Two compactors can commit the same version.
     UnconditionalCommit,
@@ -72,7 +77,7 @@ enum Bug {
     EternalTableLeases,
     /// A copy is not read back before its inputs are deleted.
     UncheckedCopies,
-    /// Nor is the object in the table.
+    /// The object in the table is not read back before its inputs are deleted.
     UncheckedReplacements,
     /// A damaged copy is merged into one with good checksums.
     MergesDamage,
@@ -84,11 +89,12 @@ enum Bug {
     FreesLiveRows,
     /// A compactor does not compare its clock with the store's.
     TrustsClock,
-    /// A manifest's own time is that of a fast clock, so readers keep its seals.
+    /// A manifest's modification time comes from a fast clock, so readers trust seals that were made too early.
     KeepsEarlySeals,
     /// Manifests do not say that an hour is about to be deleted.
     UnmarkedExpiry,
-    /// A segment that returns is deleted if its rows only resemble those of its replacement.
+    /// Rows are compared by only some columns, so a returning segment is deleted if its rows merely resemble the
+    /// replaced rows.
     ComparesPartsOfRows,
     /// The seal of an hour leaves out an original that stays unmerged.
     SealsTooLittle,
@@ -96,14 +102,14 @@ enum Bug {
     ChangesBytes,
     /// Half the compactors delete objects without exporting first.
     UnexportedDeletes,
-    /// A compactor does not say that it is making a table's first version.
+    /// A compactor does not announce that it is making the first version of the Iceberg export.
     UnannouncedFirstExport,
-    /// Readers count an hour from its own tally and from that of its day.
+    /// Readers count an hour twice: from the hour's tally, and from the day's tally.
     OverlappingTallies,
 }
 
 impl Bug {
-    /// False for the kinds of runs (see [`start`]) that lack what it needs.
+    /// False for the kinds of runs (see [`start`]) that lack a feature which this bug needs.
     fn can_show(self, seed: u64) -> bool {
         match self {
             Bug::UncheckedCopies | Bug::UncheckedReplacements | Bug::MergesDamage => seed % 7 == 1,
@@ -154,8 +160,8 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
     let builds_daily = seed.is_multiple_of(2);
     let has_wrong_clocks = seed % 7 == 3;
     let reuses_segment = seed % 7 == 4;
-    // Eleven, thirteen, seventeen and nineteen share no factor with the other kinds, so splits, tallies, exports and
-    // mixed retentions meet each of them.
+    // The moduli 11, 13, 17 and 19 share no factor with the moduli above. So splits, tallies, exports and mixed
+    // retentions are each combined with every other kind of run.
     let exports = bug.map_or(seed % 17 < 9, |bug| bug == Bug::UnexportedDeletes);
     let mixes_retentions = has_wrong_clocks && (!exports || seed % 19 < 10);
     let client = Client::new(world);
@@ -179,8 +185,8 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
     }
 }
 
-/// The next thing that process `slot` does: two listeners, two compactors, two readers, a user who erases, and a
-/// server that helps to merge.
+/// Starts the next task of the process in `slot`. The slots are two listeners, two compactors, two readers, a user who
+/// erases, and a server that helps to merge.
 fn spawn(run: &Run, slot: usize) -> LocalBoxFuture<'_, ()> {
     let work = async move {
         match slot {
@@ -194,12 +200,13 @@ fn spawn(run: &Run, slot: usize) -> LocalBoxFuture<'_, ()> {
             4 | 5 => run.query(run.below(3) == 0, run.below(2) == 0).await,
             HELPER => run.help().await,
             _ if run.below(4) == 0 => run.erase().await,
-            // Without a stall, after which nothing would show that its clock was wrong.
+            // This pass runs without a stall. After a stall, the store's time could have caught up, and nothing would
+            // show that the clock was wrong.
             _ if run.has_wrong_clocks => finish(run.compact_ahead()),
             _ => Ok(()),
         }
     };
-    // A failure is always allowed; a wrong result never.
+    // Errors are ignored: a process may always fail, but must never give a wrong result.
     work.map(drop).boxed_local()
 }
 
@@ -244,7 +251,8 @@ fn interleave(run: &Run) {
     }
 }
 
-/// Once faults stop, one pass finishes all work, and after the grace another leaves nothing that should be gone.
+/// Stops the faults, and checks that the warehouse recovers. One pass must finish all work, and a second pass after the
+/// grace period must leave nothing that should be gone.
 async fn settle(run: &Run) -> crate::Result<()> {
     run.client.world().stop_faults();
     run.model.borrow_mut().is_settling = true;
@@ -252,7 +260,8 @@ async fn settle(run: &Run) -> crate::Result<()> {
         run.store_segment(listener, false).await?;
     }
     run.reuse_segment();
-    // A logger's expired rows stay in the table for as long as their segment is a listener's last.
+    // A logger's expired rows stay in the table for as long as their segment is the listener's last, so store one more
+    // segment.
     for listener in (0..LISTENERS).filter(|_| !run.settings.retention["messages"].owners.is_empty()) {
         run.store_last_segment(listener).await?;
     }
@@ -301,7 +310,8 @@ fn finish<T>(process: impl Future<Output = T>) -> T {
 
 fn simulate(seed: u64, bug: Option<Bug>) -> actors::Model {
     let run = start(seed, bug);
-    // In the other runs that export, the first version races with the passes that delete.
+    // Some runs start with a snapshot. In the other runs that export, the first version races with the passes that
+    // delete.
     if run.exports && (bug.is_some() || seed % 17 < 5) {
         run.export_empty_table();
     }
@@ -310,8 +320,8 @@ fn simulate(seed: u64, bug: Option<Bug>) -> actors::Model {
     run.count("reads of splits", run.client.world().split_reads);
     let watch = std::mem::take(&mut run.client.world().watch);
     run.count("exported files deleted", watch.released);
-    // On a full volume, objects go before the export that releases them. A compactor with a longer retention exports an
-    // hour again, although a stalled one may still delete that hour.
+    // The snapshot may name missing files in two kinds of runs. On a full volume, objects are deleted before the
+    // export. With mixed retentions, one compactor can export an hour again that a stalled compactor is still deleting.
     let may_lack_files = run.client.world().runs_full || run.mixes_retentions;
     let missing = if may_lack_files { Vec::new() } else { watch.missing_files };
     let mut model = run.model.into_inner();
@@ -356,7 +366,8 @@ fn readers_see_each_row_once_whatever_fails() {
 #[test]
 fn simulation_finds_each_planted_bug() {
     let mut missed = Vec::new();
-    // To save time, each search begins at a seed that has shown the bug before. It goes on through all the others.
+    // To save time, each search begins at a seed that is known to show the bug, and continues through all other seeds
+    // if necessary.
     for (bug, symptom, first_seed) in [
         (Bug::NoMarkers, "a query saw", 3),
         (Bug::HotRowsInCopies, "twice", 17),

@@ -1,4 +1,7 @@
-//! Rows and objects that are cheap to make: an object is a byte, which is 0 unless it is damaged, followed by its rows.
+//! The simulation's rows, and the codec [`Tiny`], which is far cheaper than Parquet.
+//!
+//! An object consists of one status byte, followed by two bytes for each row. The status byte stands in for the
+//! checksums, and is 0 unless the object is damaged.
 use super::Bug;
 use crate::catalog::Cover;
 use crate::codec::{Codec, Counter, EncodedTally, Fit, Merger, Output, Piece, Pieces, Reading, Rewritten, RowFilter};
@@ -16,7 +19,7 @@ use parquet::errors::ParquetError;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Late in a day, so that runs cross midnight.
+/// The hour in which a run starts. It is late in a day, so that runs cross midnight.
 pub(super) const FIRST_HOUR: Hour = Hour(20_000 * 24 + 20);
 /// The logger that users erase.
 pub(super) const SECRET: &str = "secret";
@@ -48,14 +51,14 @@ pub(super) fn decode(object: &[u8]) -> impl Iterator<Item = Row> {
     object[1..].chunks(2).map(|row| Row { id: row[0], age: row[1] })
 }
 
-/// Where an object was damaged.
+/// The write during which an object was damaged. The value becomes the object's status byte.
 #[derive(Clone, Copy)]
 pub(super) enum Damage {
     Upload = 1,
     CopyToTable = 2,
 }
 
-/// The object with other rows, and checksums that tell.
+/// Returns a damaged version of an object: the rows are changed, and the status byte shows the damage.
 pub(super) fn damaged(object: &[u8], damage: Damage) -> Bytes {
     [damage as u8].into_iter().chain(decode(object).flat_map(|row| [!row.id, row.age])).collect()
 }
@@ -120,7 +123,7 @@ impl Codec for Tiny {
         Ok(Box::new(pieces.into_iter().map(|(partition, rows)| Ok(Piece { partition, object: encode(&rows) }))))
     }
 
-    /// A side object repeats the rows, so that one which outlives them is found.
+    /// Each side object repeats the rows, so that the checks notice a side object that outlives removed rows.
     fn sides(&self, _: Table, object: Bytes, sides: &[Side]) -> Result<Vec<(Side, Bytes)>> {
         self.read(&object)?;
         Ok(sides.iter().map(|side| (*side, object.clone())).collect())
@@ -163,7 +166,7 @@ impl Codec for Tiny {
     }
 }
 
-/// Its tallies repeat the rows, so that a query can tell which ones were counted.
+/// A counter whose tallies repeat the rows, so that a query can tell which rows were counted.
 struct TinyCounter {
     codec: Tiny,
     rows: Vec<Row>,
@@ -205,7 +208,7 @@ impl Merger for (Tiny, Vec<Row>) {
     }
 
     fn finish_within(self: Box<Self>, bytes_max: u64) -> Result<Fit> {
-        // One size stands for rows that take more room together than apart.
+        // Copies of exactly five rows stand for copies that grow larger than their inputs.
         if self.1.len() == 5 && bytes_max < u64::MAX {
             return Ok(Fit::Beyond(bytes_max));
         }

@@ -1,4 +1,8 @@
-//! A server stalls in the middle of a replacement, while others finish it, join the hour's objects and erase rows.
+//! Scripted races that the random simulation would rarely hit. In each, one process stalls after a varying number of
+//! requests, while other processes change the warehouse.
+//!
+//! In the first scenario, a server stalls in the middle of a replacement, while other compactors finish the
+//! replacement, join the hour's objects and erase rows.
 use super::actors::{LISTENERS, Model, Run};
 use super::{Bug, finish, rows, start};
 use crate::{Compactor, Mode, Role, Settings};
@@ -84,7 +88,7 @@ fn is_day_held(run: &Run) -> bool {
     run.client.world().below("catalog/messages/").any(|(_, bytes)| serde_json::from_slice(bytes).is_ok_and(is_held))
 }
 
-/// An eraser stalls after its commit, while a pass seals and tallies the hours again. Then it changes one more
+/// An eraser stalls after its commit, while a pass seals and tallies the hours again. Then the eraser changes one more
 /// object, and is killed.
 fn simulate_eraser(seed: u64) -> Model {
     let mut run = start(seed, None);
@@ -134,7 +138,7 @@ fn rows_that_a_killed_eraser_has_removed_are_not_counted() {
     }
 }
 
-/// A query stalls after some of its requests, while a pass replaces what it was about to read.
+/// A query stalls after some of its requests, while a pass replaces the objects that the query was about to read.
 fn simulate_query(seed: u64, bug: Option<Bug>) -> Model {
     let mut run = start(seed, bug);
     run.settings = Settings { replace_after: Some(Duration::ZERO), ..Settings::default() };
@@ -145,7 +149,7 @@ fn simulate_query(seed: u64, bug: Option<Bug>) -> Model {
     let has_ended = (0..seed % 10).any(|_| (&mut query).now_or_never().is_some());
     finish(run.compact(Mode::Complete, 1)).unwrap();
     if !has_ended {
-        // It may fail.
+        // The query may fail. Only a wrong result is a violation.
         let _ = finish(&mut query);
     }
     drop(query);
@@ -182,8 +186,8 @@ fn stalled_query_is_exact_or_fails_when_rows_move() {
     assert!(failures > 0);
 }
 
-/// The first export stalls after some of its requests, while another compactor replaces what it has found. Returns the
-/// files that a snapshot has named in vain.
+/// The first export stalls after `requests` requests, while another compactor replaces the objects that the export has
+/// found. Returns the missing files that a snapshot has named.
 fn simulate_first_export(requests: u64, bug: Option<Bug>) -> Vec<String> {
     let mut run = start(0, bug);
     run.settings = Settings::default();
@@ -192,7 +196,7 @@ fn simulate_first_export(requests: u64, bug: Option<Bug>) -> Vec<String> {
     finish(store_segments(&run));
     run.client.world().now += 2 * HOUR;
     let mut compactor = run.compactor().without_replacement();
-    // All originals then stay unmerged, so the export names them.
+    // With this limit all originals stay unmerged, so the export names the originals.
     compactor.context.limits.staying_bytes_min = 0;
     let mut first = compactor.run_tables(Mode::Complete, &[Table::Messages]).boxed_local();
     let mut is_running = true;

@@ -1,4 +1,5 @@
-//! An object store in which every request can wait for any time, fail, or take effect and lose its response.
+//! The simulated object store, in which every request can wait for any time, fail, or take effect and lose its
+//! response.
 use super::Bug;
 use super::rows::{Damage, damaged};
 use super::watch::Watch;
@@ -32,9 +33,9 @@ pub(super) struct World {
     pub(super) now: i64,
     pub(super) random: SmallRng,
     pub(super) failure_rate: f64,
-    /// True if some copies are stored with other bytes than were sent, and some objects that are copied into the table.
+    /// True if the store damages some uploads of copies, and some objects that are copied into the table.
     pub(super) damages_writes: bool,
-    /// True if its failures say that the volume is full.
+    /// True if the injected failures say that the volume is full.
     pub(super) runs_full: bool,
     /// Listings are not atomic: they come in pages of this many objects.
     pub(super) page_size: usize,
@@ -59,7 +60,8 @@ impl World {
         later.take_while(move |(key, _)| key.starts_with(prefix)).map(|(_, object)| object)
     }
 
-    /// Also deletes the damaged copies, as `metlog verify` advises: nothing reads one back until it is to replace.
+    /// Turns off all faults. This also deletes the damaged copies, as `metlog verify` advises, because no pass reads a
+    /// copy back before the copy is due to replace its inputs.
     pub(super) fn stop_faults(&mut self) {
         self.failure_rate = 0.0;
         self.damages_writes = false;
@@ -132,7 +134,7 @@ fn is_copy(key: &str) -> bool {
     key.starts_with("merged/messages/") && key.contains("hour=")
 }
 
-/// Plants the bugs that are in a manifest.
+/// Plants the bugs that consist of a wrong manifest, by editing the manifest as it is stored.
 fn tamper_with_manifest(bug: Bug, bytes: &[u8]) -> Bytes {
     let mut manifest: Value = serde_json::from_slice(bytes).unwrap();
     let hours = manifest["hours"].as_array_mut().unwrap().iter_mut();
@@ -152,7 +154,7 @@ fn tamper_with_manifest(bug: Bug, bytes: &[u8]) -> Bytes {
     add_to_json(manifest.to_string())
 }
 
-/// Plants the bugs that are in what servers tell each other.
+/// Plants the bugs that consist of a wrong offer, job result or manifest, by editing the object as it is stored.
 fn tamper(bug: Option<Bug>, key: &str, bytes: Bytes) -> Bytes {
     let mut content: Value = match (bug, key.rsplit('.').next()) {
         (Some(Bug::OverlappingJobs), Some("offer")) | (Some(Bug::OverstatedResults), Some("result")) => {
@@ -181,11 +183,11 @@ fn failure() -> Error {
     Error::Generic { store: "simulation", source: "injected failure".into() }
 }
 
-/// One client of the world.
+/// An `ObjectStore` whose requests go to the shared [`World`].
 #[derive(Debug, Clone)]
 pub(super) struct Client {
     world: Arc<Mutex<World>>,
-    /// For [`Bug::NoSecondLook`].
+    /// The first listing of the catalog, which a client with [`Bug::NoSecondLook`] returns for ever.
     first_catalog: Option<Arc<Mutex<Option<Vec<ObjectMeta>>>>>,
 }
 
@@ -198,7 +200,7 @@ impl Client {
         self.world.lock()
     }
 
-    /// A client that lists the catalog only once.
+    /// Returns a client that lists the catalog only once, and then repeats that listing.
     pub(super) fn caching(&self) -> Client {
         Client { first_catalog: Some(Arc::default()), ..self.clone() }
     }
@@ -237,7 +239,7 @@ impl Client {
     }
 }
 
-/// Lets the scheduler run, stall or kill the caller.
+/// Yields once, so that the scheduler can run, stall or kill the caller.
 pub(super) async fn pause() {
     let mut has_paused = false;
     std::future::poll_fn(|context| {
@@ -267,7 +269,7 @@ impl ObjectStore for Client {
                 }
                 _ => world.write(path, Some(payload.into())),
             }
-            // A client that retries after a lost response finds its own object.
+            // Imitate a client that retries a create after a lost response, and fails on its own object.
             if options.mode == PutMode::Create {
                 world.fail().map_err(|_| exists())?;
             }
@@ -324,7 +326,8 @@ impl ObjectStore for Client {
     async fn copy_opts(&self, from: &Path, to: &Path, _: CopyOptions) -> Result<()> {
         self.request(|world| {
             let (_, bytes) = world.get(from)?;
-            // No protocol survives a store that damages an object which has been read back already.
+            // Only the first copy to a path can be damaged. No protocol survives a store that damages an object which
+            // has been read back already.
             let bytes = if world.get(to).is_ok() { bytes } else { world.perhaps_damaged(bytes, Damage::CopyToTable) };
             world.write(to, Some(bytes));
             Ok(())

@@ -1,7 +1,8 @@
-//! The trace index against a plain list of spans, with the real sink and real Parquet.
+//! A simulation that compares the trace index with a plain list of spans, using the real sink and real Parquet.
 //!
 //! Listeners, two compactors, an erasure and a reader take turns between requests, and are killed at random. A lookup
-//! may distrust the index, but one that trusts it must find every span. `METLOG_SIMULATION_SEEDS` adds seeds.
+//! may distrust the index, but a lookup that trusts the index must find every span. `METLOG_SIMULATION_SEEDS` adds
+//! seeds.
 use super::store::{Client, World};
 use crate::catalog::{IndexScope, Shard};
 use crate::codec::read_index;
@@ -26,10 +27,11 @@ use std::task::Poll;
 use std::time::Duration;
 
 const NOW: Hour = Hour(480_010);
-/// Each listener with its segments in one round. The first two have enough to merge their own.
+/// Each listener, with the number of segments that it stores in one round. The first two store enough segments to merge
+/// their own index objects.
 const LISTENERS: [(&str, u64); 5] = [("api", 20), ("old", 20), ("db", 10), ("web", 10), ("zoo", 10)];
 const REBUILT: &str = "metlog.rebuilt";
-/// The traces from this one on have only spans that are erased.
+/// The traces with this ID or a higher one consist only of spans that are erased.
 const FIRST_SECRET: u128 = 1 << 64;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,10 +44,10 @@ struct Span {
 
 struct Fleet {
     client: Client,
-    /// What is stored, and has to stay.
+    /// The model: the spans that are stored, and that lookups must find.
     spans: RefCell<BTreeSet<Span>>,
     last_segments: RefCell<BTreeMap<&'static str, u64>>,
-    /// The entries of the objects that have been read, by entity tag.
+    /// A cache of the entries of the index objects that have been read, by ETag.
     decoded: RefCell<BTreeMap<String, Vec<Span>>>,
 }
 
@@ -95,7 +97,8 @@ impl Fleet {
         compactor
     }
 
-    /// Stores a listener's segments up to `last`, half of them hours late. After a kill it repeats one.
+    /// Stores a listener's segments up to `last`, half of them hours late. After a kill, the listener stores its
+    /// unfinished segment again.
     async fn listen(&self, listener: &'static str, last: u64) {
         let first = self.last_segments.borrow().get(listener).map_or(1, |stored| stored + 1);
         let mut sink = Parquet::new(Config::default(), self.store());
@@ -118,7 +121,7 @@ impl Fleet {
         }
     }
 
-    /// The entries of an object; `None` if it is gone or damaged.
+    /// Returns the entries of an index object, or `None` if the object is gone or damaged.
     fn read(&self, path: &IndexPath) -> Option<Vec<Span>> {
         let (meta, object) = self.client.world().objects.get(&path.key())?.clone();
         let tag = meta.e_tag.unwrap();
@@ -138,7 +141,8 @@ impl Fleet {
         Some(entries)
     }
 
-    /// Looks up all traces as the engine does, and checks the result. Returns the entries, unless it distrusts them.
+    /// Looks up all traces as the query engine does, and checks the result. Returns the entries, or `None` if the
+    /// lookup distrusts the index.
     async fn look_up(&self) -> Option<BTreeSet<Span>> {
         let stored = self.spans.borrow().clone();
         let scope = IndexScope::new(stored.iter().map(|span| &span.trace));
@@ -172,12 +176,12 @@ impl Fleet {
                 None => self.listen(LISTENERS[process].0, round * LISTENERS[process].1).await,
                 Some(0 | 1) => {
                     let mut compactor = self.compactor(Settings::default());
-                    // Without tables, a pass spends its requests on the index.
+                    // A pass over no tables spends all its requests on the index.
                     let _ = Box::pin(compactor.run_tables(Mode::Background, &[])).await;
                 }
                 Some(2) if round == 3 => {
                     let _ = Box::pin(self.compactor(Settings::default()).erase(Table::Spans, &Logger("secret"))).await;
-                    // It starts again only when it is killed.
+                    // Idle until the scheduler kills this process, so that the erasure is repeated only after a kill.
                     loop {
                         let _ = Storage::from(self.store()).head(FOLDER).await;
                     }
@@ -208,7 +212,8 @@ impl Fleet {
         }
     }
 
-    /// Runs a pass with nothing beside it, and returns the entries of the index, which must then be whole and small.
+    /// Runs a pass while no other process runs. Checks that the index is then complete and has few objects, and returns
+    /// its entries.
     async fn settle(&self, settings: Settings) -> BTreeSet<Span> {
         self.client.world().now += 120 * SECOND;
         let report = Box::pin(self.compactor(settings).run_tables(Mode::Complete, &[Table::Spans])).await.unwrap();
@@ -221,7 +226,7 @@ impl Fleet {
         self.look_up().await.unwrap()
     }
 
-    /// Returns the number of findings.
+    /// Verifies the spans and their index, and returns the number of findings.
     async fn verify(&self, repairs: bool) -> usize {
         let hours = Hour(0)..Hour(i64::MAX);
         let tables = vec![Table::Spans];
@@ -254,7 +259,8 @@ async fn simulate(seed: u64) {
     let stored = fleet.spans.borrow().clone();
     assert_eq!(fleet.settle(Settings::default()).await, stored);
 
-    // The catalog is lost; then an older one is restored, with objects that were merged since. No entry is rebuilt.
+    // First the catalog is lost. Then an older catalog is restored, along with some index objects that have been merged
+    // since. Neither case may lead to rebuilt entries.
     for restored in [BTreeMap::new(), backup] {
         fleet.client.world().objects.retain(|key, _| !key.starts_with("catalog/"));
         for (key, object) in restored {
@@ -266,7 +272,7 @@ async fn simulate(seed: u64) {
         assert_eq!(fleet.settle(Settings::default()).await, stored);
     }
 
-    // A quarter of the tree is lost or damaged.
+    // Lose or damage a quarter of the shards.
     for (nth, key) in fleet.keys(&format!("trace_index/metlog.shard{}", fleet.draw(4))).into_iter().enumerate() {
         fleet.client.world().write(&key.into(), (nth % 2 == 1).then(|| "damaged".into()));
     }
@@ -283,7 +289,7 @@ async fn simulate(seed: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn no_lookup_misses_a_span() {
-    // One run takes as long as hundreds of the other simulation's.
+    // One run takes as long as hundreds of runs of the main simulation, so there are far fewer seeds.
     for seed in 0..metlog_test_libraries::simulation_seeds(1, 1_000).div_ceil(1_000) {
         println!("seed {seed}");
         Box::pin(simulate(seed)).await;

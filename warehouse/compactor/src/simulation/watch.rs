@@ -1,5 +1,7 @@
-//! Checks, at each write to the store, what other engines rely on: that the newest Iceberg snapshot has all its files,
-//! and that no path of an object with rows ever has other bytes than it had.
+//! Checks, at each write to the simulated store, two properties on which other engines rely:
+//!
+//! - All files of the newest Iceberg snapshot exist.
+//! - An object with rows never changes its bytes, because engines cache objects by path.
 use bytes::Bytes;
 use object_store::ObjectMeta;
 use serde_json::Value;
@@ -12,7 +14,7 @@ type Objects = BTreeMap<String, (ObjectMeta, Bytes)>;
 
 #[derive(Debug, Default)]
 pub(super) struct Watch {
-    /// The bytes that each path had when it first held a whole object.
+    /// The bytes that each path had when it first held an undamaged object.
     pub(super) first_bytes: BTreeMap<String, Bytes>,
     version: u64,
     /// The data files of the newest version.
@@ -25,7 +27,7 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    /// Looks at a write, or with `None` a delete, that is about to happen.
+    /// Checks a write that is about to happen. `bytes` is `None` for a delete.
     pub(super) fn see(&mut self, objects: &Objects, key: &str, bytes: Option<&Bytes>) {
         let Some(bytes) = bytes else {
             if self.snapshot.contains(key) && objects.contains_key(key) {
@@ -54,7 +56,8 @@ impl Watch {
     }
 }
 
-/// Follows the paths from a version's metadata to its data files. The Avro files are not compressed.
+/// Follows the paths from a version's metadata to its data files. The Avro files are not compressed, so a text search
+/// finds the paths.
 fn data_files(objects: &Objects, metadata: &[u8]) -> BTreeSet<String> {
     let metadata: Value = serde_json::from_slice(metadata).unwrap();
     let named = |key: &str, ending: &str| -> Vec<String> {

@@ -1,4 +1,4 @@
-//! The size cap, and what a dry run says about it.
+//! Tests of the size cap, and of a dry run's prediction of what the cap deletes.
 use super::*;
 use crate::{CapObstacle, CapOutcome, Retention};
 use metlog_model::object_path::ObjectPath;
@@ -18,13 +18,13 @@ fn capped(bytes: u64) -> Settings {
 }
 
 impl Warehouse {
-    /// Text that begins with an age and does not compress.
+    /// Returns incompressible text that begins with `age`, by which a test can tell which rows have survived.
     fn noise(&self, age: i64, bytes: usize) -> String {
         let mut random = SmallRng::seed_from_u64(self.segment.get() ^ (age.unsigned_abs() << 16));
         format!("{age} {}", Alphanumeric.sample_string(&mut random, bytes))
     }
 
-    /// One row for each age, with about this many bytes.
+    /// Builds one row of about `bytes` bytes for each age in hours.
     fn rows(&self, table: Table, ages: impl IntoIterator<Item = i64>, bytes: usize) -> RecordBatch {
         let row = |age| match table {
             Table::Spans => {
@@ -41,7 +41,8 @@ impl Warehouse {
         self.store_rows(table, self.rows(table, ages, bytes)).await;
     }
 
-    /// Stores messages in the unknown partition, without the 64 other hours that the sink needs for that.
+    /// Stores messages directly in the unknown partition. The sink would do that only for a segment that also has 64
+    /// other hours.
     pub(super) async fn store_unpartitioned(&self, rows: &RecordBatch) {
         self.segment.set(self.segment.get() + 1);
         let listener = "import".to_owned();
@@ -52,7 +53,7 @@ impl Warehouse {
         self.store.objects.put(&self.store.path(&path.key()), writer.into_inner().unwrap().into()).await.unwrap();
     }
 
-    /// The ages of all stored messages and spans, sorted.
+    /// Returns the sorted ages of all stored messages and spans.
     async fn ages(&self) -> Vec<i64> {
         let texts = [self.glob("messages", "payload").await, self.glob("spans", "name").await].concat();
         let mut ages: Vec<i64> = texts.iter().map(|text| text.split_once(' ').unwrap().0.parse().unwrap()).collect();
@@ -60,7 +61,8 @@ impl Warehouse {
         ages
     }
 
-    /// The bytes in the store, without the catalog, the history and the objects whose key contains one of `except`.
+    /// Returns the bytes in the store, without the catalog, the history and the objects whose key contains one of
+    /// `except`.
     pub(super) async fn bytes_except(&self, except: &[String]) -> u64 {
         let listed: Vec<_> = self.store.objects.list(None).try_collect().await.unwrap();
         let counts = |key: &str| {
@@ -78,7 +80,7 @@ impl Warehouse {
         duplicate
     }
 
-    /// A pass on a clock that stands still.
+    /// Runs a pass on a clock that stands still.
     async fn pass(&self, mode: Mode, settings: &Settings) -> (Report, CapOutcome) {
         let now = self.started;
         let mut compactor = self.compactor(settings).with_clock(move || now);
@@ -89,7 +91,7 @@ impl Warehouse {
         (report, compactor.cap_outcome().clone())
     }
 
-    /// A complete pass, which must do just what a dry run has announced.
+    /// Runs a dry run and then a complete pass, and checks that the pass does exactly what the dry run announced.
     async fn announced_pass(&self, settings: &Settings) -> (Report, CapOutcome) {
         let keys = self.keys("").await;
         let (dry, announced) = self.pass(Mode::DryRun, settings).await;
@@ -100,7 +102,7 @@ impl Warehouse {
         (report, outcome)
     }
 
-    /// What a duplicate holds after retention has deleted all hours before `first`.
+    /// Returns a duplicate of this warehouse in which retention has deleted all hours before `first`.
     async fn keeping_from(&self, first: Hour) -> Warehouse {
         let keep = Duration::from_micros((self.started - first.start()).unsigned_abs());
         let rule = |table: Table| (table.name().to_owned(), Retention { default: Some(keep), ..Retention::default() });
@@ -132,7 +134,7 @@ async fn check_cap(segments: Vec<(Segment, usize)>, percent: u64) {
     let warehouse = Warehouse::remote();
     let now = Hour::of(warehouse.started);
     let directory = |age: i64| Partition::Hour(Hour(now.0 - age)).folder();
-    // Parts of the keys of all objects that hold future rows, and rows of the current hour.
+    // Collect key fragments that identify the objects with future rows, and the objects with rows of the current hour.
     let mut future = vec![directory(AHEAD)];
     let mut current = vec![directory(0)];
     warehouse.store_aged(Table::Messages, [3], 10).await;
@@ -260,7 +262,7 @@ async fn data_that_is_already_leaving_goes_before_any_other() {
     let retention = [("messages".to_owned(), keep)].into();
     let settings = Settings { replace_after: Some(Duration::from_secs(3_600)), retention, ..capped(260_000) };
     warehouse.store_aged(Table::Spans, [200], 10).await;
-    // The next sweep is then 12 hours away.
+    // This first pass sweeps, so the next regular sweep is 12 hours away.
     warehouse.pass(Mode::Background, &settings).await;
     warehouse.store_unpartitioned(&warehouse.rows(Table::Messages, [100], 400_000)).await;
     for (age, bytes) in [(5, 100_000), (5, 100_000), (1, 10)] {

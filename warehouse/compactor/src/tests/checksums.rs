@@ -1,4 +1,4 @@
-//! Damage never gets into an object with valid checksums.
+//! Tests that checksums catch damage, and that merging never copies damage into an object with valid checksums.
 use super::{Logger, Warehouse, messages, spans};
 use crate::codec::{Codec, Parquet, prune_index};
 use crate::error::Error;

@@ -1,7 +1,8 @@
-//! The tests' own clock, which shows the same time of day whenever they run, and a test that sweeps the hours.
+//! The tests' own clock, which shows the same time of day whenever the tests run, and a test that tries every hour of
+//! the day.
 //!
-//! Stores and directories date their objects by the real clock. So this one runs at a fixed distance ahead of it, and
-//! the tests' store adds that distance to each object's time.
+//! Stores and directories date their objects by the real clock. So the test clock runs at a fixed distance ahead of the
+//! real one, and the tests' store adds the same distance to each object's time.
 use super::losses::replacing;
 use super::*;
 use crate::Retention;
@@ -18,24 +19,24 @@ use object_store::{
 use std::time::Duration;
 
 const DAY: i64 = 24 * HOUR;
-/// No test takes long enough to reach the next hour from here.
+/// The time of day at which tests start, 12:20. No test takes long enough to reach the next hour from here.
 const USUAL_TIME_OF_DAY: i64 = 12 * HOUR + 20 * 60 * SECOND;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Clock {
-    /// How far it is ahead of the real one, in µs.
+    /// How far this clock is ahead of the real clock, in µs.
     lead: i64,
 }
 
 impl Clock {
-    /// Only for tests in which a compactor compares its machine's clock with a directory's.
+    /// The real clock. Use it only in tests in which a compactor compares the machine's clock with a directory's.
     pub(super) const REAL: Clock = Clock { lead: 0 };
 
     pub(super) fn usual() -> Clock {
         Clock::starting_at(USUAL_TIME_OF_DAY)
     }
 
-    /// One that now shows this many µs after a midnight in UTC.
+    /// Returns a clock that now shows `time_of_day` µs after a midnight in UTC.
     fn starting_at(time_of_day: i64) -> Clock {
         let now = Clock::REAL.now();
         Clock { lead: (now / DAY + 2) * DAY + time_of_day - now }
@@ -45,7 +46,7 @@ impl Clock {
         chrono::Utc::now().timestamp_micros() + self.lead
     }
 
-    /// A store that dates its objects by this clock.
+    /// Wraps a store, so that its objects are dated by this clock.
     pub(super) fn dating(self, store: Store) -> Store {
         Store { objects: Arc::new(Dated { objects: store.objects, clock: self }), ..store }
     }

@@ -1,4 +1,4 @@
-//! An hour that crashes the compactor stops neither other hours nor itself.
+//! Tests that an hour which crashes the compactor blocks no other hour, and is itself merged as far as possible.
 use super::*;
 use crate::Step;
 use futures::FutureExt;
@@ -9,7 +9,8 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Restarts a compactor that dies at some steps, as the server does, up to this many times. Returns its crashes.
+/// Runs a compactor that dies at the steps for which `dies_at` is true, and restarts it as the server does, for at most
+/// `starts` starts. Returns the number of crashes.
 async fn supervise(warehouse: &Warehouse, starts: usize, dies_at: fn(&serde_json::Value) -> bool) -> usize {
     let crashes = Rc::new(RefCell::new(Vec::new()));
     for _ in 0..starts {
@@ -48,7 +49,7 @@ async fn object_that_crashes_the_compactor_twice_is_skipped() {
 async fn single_original_whose_copy_crashes_the_compactor_twice_is_skipped() {
     let warehouse = Warehouse::remote();
     warehouse.store_rows(Table::Messages, messages(&vec![(warehouse.hours_ago(3), "app", "a"); 3_000])).await;
-    // The second step with bytes follows decoding, and lasts while the copy is written.
+    // A job reports two steps with input bytes. The second step follows decoding, and lasts while the copy is written.
     static STEPS: AtomicUsize = AtomicUsize::new(0);
     let is_writing = |step: &serde_json::Value| {
         step["input_bytes"].as_u64() > Some(0) && STEPS.fetch_add(1, Ordering::Relaxed) % 2 == 1
@@ -60,7 +61,7 @@ async fn single_original_whose_copy_crashes_the_compactor_twice_is_skipped() {
 #[tokio::test]
 async fn hour_that_is_too_large_is_merged_in_pieces() {
     let warehouse = Warehouse::remote();
-    // About 300 kB each.
+    // Each original takes about 300 kB.
     let payload = Alphanumeric.sample_string(&mut rand::rng(), 400_000);
     warehouse.store(3, "app", &[payload.as_str(); 8]).await;
     assert_eq!(supervise(&warehouse, 9, |step| step["input_bytes"].as_u64() > Some(1_900_000)).await, 1);

@@ -1,4 +1,5 @@
-//! Daily objects follow their parts through late rows, replacement, erasure, expiry, loss and other releases.
+//! Tests that daily objects stay consistent with their parts through late rows, replacement, erasure, expiry, loss, and
+//! commits by other releases.
 use super::*;
 use crate::Retention;
 use metlog_catalog::substitute_daily;
@@ -10,12 +11,13 @@ fn replacing() -> Settings {
 }
 
 impl Warehouse {
-    /// The age of an hour of the day before yesterday.
+    /// Returns how many hours ago the given hour of the day before yesterday was.
     fn age(&self, hour: i64) -> i64 {
         Hour::of(self.started).of_day() + 48 - hour
     }
 
-    /// Stores two rows in each of that day's first eight hours, and one more today, which settles them.
+    /// Stores two rows in each of the first eight hours of the day before yesterday. One more row today settles these
+    /// originals.
     async fn fill_day(&self) {
         for hour in 0..8 {
             self.store(self.age(hour), "app", &[&format!("a{hour}")]).await;
@@ -28,7 +30,8 @@ impl Warehouse {
         self.keys("merged").await.into_iter().filter(|key| key.contains(".daily-")).collect()
     }
 
-    /// How often a query would read a daily object, and how many others. It must get the table's rows.
+    /// Returns how many reads of a query would go to daily objects, and how many to other objects. Also checks that the
+    /// query gets exactly the table's rows.
     async fn reads(&self) -> (usize, usize) {
         let view =
             self.catalog.table(Arc::clone(&self.store.objects), Table::Messages, None, self.now()).await.unwrap();
@@ -50,7 +53,7 @@ impl Warehouse {
         (daily.len(), objects.len())
     }
 
-    /// Commits the newest manifest of that day again, after `change`.
+    /// Applies `change` to the newest manifest of the day before yesterday, and stores the result as the next version.
     async fn edit_manifest(&self, change: impl FnOnce(&mut serde_json::Value)) {
         let day = metlog_catalog::Day::from(Hour::of(self.hours_ago(self.age(0))));
         let key = self.keys("catalog/messages").await.into_iter().rfind(|key| key.contains(&day.date())).unwrap();
@@ -120,7 +123,7 @@ async fn part_that_was_overwritten_after_the_build_is_read_itself() {
     let warehouse = Warehouse::local();
     warehouse.fill_day().await;
     warehouse.compact(Mode::Complete, &replacing()).await;
-    // As an erasure does that had committed before the daily object was built.
+    // Overwrite a part in place, as an erasure does that had committed before the daily object was built.
     let keys = warehouse.keys("messages").await;
     let objects = &warehouse.store.objects;
     let empty = crate::codec::Codec::empty(&crate::codec::Parquet::new(1), Table::Messages).unwrap();
@@ -186,7 +189,8 @@ async fn earlier_release_can_share_a_warehouse_with_daily_objects() {
     let warehouse = Warehouse::remote();
     warehouse.fill_day().await;
     warehouse.compact(Mode::Complete, &replacing()).await;
-    // Its rule for garbage, which cannot change any more: it deletes such a file only after a commit of its own.
+    // An earlier release deletes a file as garbage only after committing the version in the file's name. That rule is
+    // fixed, so a daily object is named for a version that is never reached.
     let key = warehouse.daily_keys().await.remove(0);
     let (directory, name) = key.rsplit_once('/').unwrap();
     let id: u64 = name.strip_prefix("metlog.merged-").unwrap().split_once('.').unwrap().0.parse().unwrap();
@@ -195,7 +199,8 @@ async fn earlier_release_can_share_a_warehouse_with_daily_objects() {
     let commit = |manifest: &mut serde_json::Value| {
         manifest.as_object_mut().unwrap().remove("daily").unwrap();
         for hour in manifest["hours"].as_array_mut().unwrap() {
-            // It would look for the copies of a sealed hour.
+            // An earlier release would look for the copies of a sealed hour, so an hour with replacements must not have
+            // `is_sealed`.
             let has_replacements = hour.as_object_mut().unwrap().remove("sealed_replacements").is_some();
             assert!(!has_replacements || hour.get("is_sealed").is_none(), "{hour}");
         }

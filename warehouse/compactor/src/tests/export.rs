@@ -1,4 +1,4 @@
-//! The Iceberg export, read as another engine would.
+//! Tests of the Iceberg export, which read the metadata as another engine would.
 use super::{Logger, Warehouse, messages, strings};
 use crate::{Compactor, Error, Mode, Retention, Settings};
 use arrow::array::{AsArray, RecordBatch};
@@ -54,7 +54,7 @@ impl Warehouse {
         list.iter().flat_map(|batch| strings(batch, "manifest_path")).collect()
     }
 
-    /// The payloads of a version, sorted. Checks the recorded sizes and row counts.
+    /// Returns the sorted payloads of a version, and checks the sizes and row counts that the version records.
     async fn payloads_of(&self, version: u64) -> Vec<String> {
         let mut payloads = Vec::new();
         for url in self.manifest_urls(version).await {
@@ -74,7 +74,7 @@ impl Warehouse {
         payloads
     }
 
-    /// The keys of a version's data files.
+    /// Returns the keys of a version's data files.
     async fn files_of(&self, version: u64) -> Vec<String> {
         let mut paths = Vec::new();
         for url in self.manifest_urls(version).await {
@@ -89,7 +89,8 @@ impl Warehouse {
         self.files_of(0).await.iter().any(|file| file == key)
     }
 
-    /// What engines read, whether they follow the hint or the copy of the newest metadata.
+    /// Returns the payloads that other engines read. Checks that the version hint and the copy of the newest metadata
+    /// lead to the same manifests.
     pub(super) async fn exported(&self) -> Vec<String> {
         let version = self.version().await;
         assert_eq!(self.manifest_urls(0).await, self.manifest_urls(version).await);
@@ -116,7 +117,7 @@ async fn follows_merging_replacing_erasure_and_retention() {
             .await;
         assert_eq!(warehouse.exported().await, ["a", "b", "c", "d", "e", "f", "late"]);
 
-        // The copies of replaced objects are deleted.
+        // Once the grace period is over, the pass deletes the copies of replaced objects.
         warehouse.ahead.set(2 * HOUR);
         warehouse.export(Mode::Background, &Settings::default()).await;
         warehouse.exporter(&Settings::default()).erase(Table::Messages, &Logger("secret")).await.unwrap();
@@ -176,7 +177,7 @@ async fn object_leaves_the_snapshot_half_an_hour_before_it_is_deleted() {
     }
 }
 
-/// Checks that background passes leave a version readable for half an hour, and then delete its oldest file.
+/// Checks that background passes keep the current version readable for half an hour, and then delete its oldest file.
 async fn check_wait(warehouse: &Warehouse, compactor: impl Fn() -> Compactor, before: &[&str], after: &[&str]) {
     let version = warehouse.version().await;
     let files = warehouse.files_of(version).await;
@@ -194,7 +195,7 @@ async fn check_wait(warehouse: &Warehouse, compactor: impl Fn() -> Compactor, be
     assert!(!keys.contains(&files[0]), "{files:?}");
 }
 
-/// Exports one old and one new message. The size cap in the result has room only for the new one.
+/// Exports one old and one new message, and returns settings whose size cap has room only for the new message.
 async fn fill_beyond_cap(warehouse: &Warehouse) -> Settings {
     warehouse.store(50, "app", &["old"]).await;
     warehouse.store(5, "app", &["new"]).await;
@@ -262,7 +263,7 @@ async fn rows_that_move_or_expire_out_of_the_unknown_partition_stay_for_running_
             let rows = [(warehouse.hours_ago(100), "app", "old"), (warehouse.hours_ago(5), "app", "new")];
             warehouse.store_unpartitioned(&messages(&rows)).await;
             warehouse.export(Mode::Background, &Settings::default()).await;
-            // Without the status, the next pass looks for expired rows that have no hour.
+            // Without the status, the next pass sweeps, and so looks for expired rows in the unknown partition.
             warehouse.delete("catalog/status.json").await;
             let version = warehouse.version().await;
             for minutes in [10, 39] {
@@ -308,7 +309,7 @@ async fn snapshot_stays_readable_while_room_is_made_on_a_full_volume() {
         warehouse
             .export(Mode::Complete, &Settings { replace_after: Some(Duration::ZERO), ..Settings::default() })
             .await;
-        // No pass gets as far as its own export.
+        // The pass always fails, so only the step that makes room can have updated the export.
         let fail = async |_: &mut Compactor| Err(super::replacing::volume_is_full());
         assert!(warehouse.exporter(&settings).with_room(None, fail).await.is_err());
         assert_eq!(warehouse.glob("messages", "payload").await, ["a", "b"]);
@@ -329,7 +330,8 @@ async fn reuses_unchanged_days_and_prunes_old_versions() {
     let first = warehouse.manifest_urls(1).await;
     let unchanged = first[0].strip_prefix(LOCATION).unwrap();
     let content = warehouse.bytes(unchanged).await;
-    // An export that looked at this day again would replace its manifest.
+    // Spoil the unchanged day's manifest. An export that looked at this day again would notice, and replace the
+    // manifest.
     warehouse.put(unchanged, "unreadable").await;
     warehouse.store(50, "app", &["e"]).await;
     warehouse.export(Mode::Complete, &Settings::default()).await;
@@ -341,7 +343,7 @@ async fn reuses_unchanged_days_and_prunes_old_versions() {
     warehouse.ahead.set(2 * HOUR);
     warehouse.export(Mode::Background, &Settings::default()).await;
     assert_eq!(warehouse.exported().await, ["a", "b", "c", "d", "e"]);
-    // Two manifests, their list, the metadata, its copy and the hint.
+    // The remaining files are two manifests, the manifest list, the metadata, the copy of the metadata, and the hint.
     assert_eq!(warehouse.keys(METADATA).await.len(), 6);
 }
 
@@ -351,7 +353,7 @@ async fn repairs_whatever_a_kill_or_another_program_left() {
     warehouse.store(50, "app", &["a", "b"]).await;
     warehouse.export(Mode::Complete, &Settings::default()).await;
     warehouse.ahead.set(2 * HOUR);
-    // A manifest, a list, the copy, the hint and the only version.
+    // Delete in turn a manifest, a manifest list, the copy of the metadata, the hint, and the only version.
     for part in ["/1-2", "/2-list", "/v0.", "/version-hint", "/v3."] {
         let key = warehouse.keys(METADATA).await.into_iter().find(|key| key.contains(part)).unwrap();
         warehouse.delete(&key).await;

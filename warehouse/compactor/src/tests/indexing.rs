@@ -1,4 +1,5 @@
-//! Every row ends up in an object with a search index, and large originals that have one are left alone.
+//! Tests that every row ends up in an object with a search index, and that large originals with an index are left
+//! alone.
 use super::losses::replacing;
 use super::*;
 use crate::{FindingOutcome, Retention};
@@ -11,7 +12,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 impl Warehouse {
-    /// For each object that queries read, whether it has an index.
+    /// Returns, for each object that queries read, whether the object has a search index.
     pub(super) async fn indexed(&self, table: Table) -> Vec<bool> {
         let mut indexed = Vec::new();
         for object in self.objects(table).await {
@@ -25,7 +26,8 @@ impl Warehouse {
         messages(&vec![(self.hours_ago(hours_ago), "app", "a"); rows])
     }
 
-    /// They take about 750 bytes each, so that copies are not joined merely for being tiny. The first is a secret.
+    /// Builds rows that take about 750 bytes each, so that their copies are not joined merely for being tiny. The first
+    /// row has the logger `secret`.
     fn long_rows(&self, rows: usize) -> RecordBatch {
         let logger = |nth| if nth == 0 { "secret" } else { "app" };
         let row = |nth| (self.hours_ago(3), logger(nth), Alphanumeric.sample_string(&mut rand::rng(), 1_000));
@@ -40,7 +42,7 @@ impl Warehouse {
         self.write(&path.key(), without_index(&rows)).await;
     }
 
-    /// The originals that a pass merges, and the copies that it writes.
+    /// Runs a pass, and returns the numbers of originals merged and of copies written.
     async fn work(&self, mode: Mode, settings: &Settings) -> (u64, u64) {
         let mut compactor = self.exporter(settings);
         compactor.context.limits.original_bytes_max = 1 << 20;
@@ -50,7 +52,8 @@ impl Warehouse {
         (report.merged, report.written)
     }
 
-    /// Two large originals and two small ones, which are settled.
+    /// Stores two large and two small originals, all settled, and compacts them. Returns the keys of the large
+    /// originals.
     async fn with_large_originals(&self) -> Vec<String> {
         for _ in 0..2 {
             self.store_rows(Table::Messages, self.long_rows(ROWS + 1)).await;
@@ -58,7 +61,7 @@ impl Warehouse {
         let large = self.keys("messages").await;
         self.store(3, "app", &["a", "b"]).await;
         self.store(0, "app", &["z"]).await;
-        // A directory counts as unchanged only once its time is clearly in the past.
+        // A directory counts as unchanged only once its modification time is clearly in the past.
         self.ahead.set(60 * SECOND);
         for (mode, expected) in [(Mode::DryRun, (2, 1)), (Mode::Complete, (2, 1)), (Mode::Complete, (0, 0))] {
             assert_eq!(self.work(mode, &replacing()).await, expected, "{mode:?}");
@@ -84,7 +87,8 @@ async fn large_originals_stay_without_a_duplicate_in_a_sealed_hour() {
         assert!(warehouse.exported().await == warehouse.payloads().await);
         assert_eq!(warehouse.verify(false, false).await, []);
 
-        // Only a listing would show this one.
+        // Add an object without a marker. A query would find this object only by listing the hour, which the seal must
+        // avoid.
         let stray = large[0].replace("/web-", "/other-");
         if warehouse.store.folder.is_none() {
             warehouse.write(&stray, warehouse.content(&large[0]).await).await;
@@ -108,7 +112,7 @@ async fn large_originals_are_missed_erased_from_capped_and_expired() {
 
     let report = warehouse.compactor(&replacing()).erase(Table::Messages, &Logger("secret")).await.unwrap();
     assert_eq!((report.erased_rows, warehouse.work(Mode::Complete, &replacing()).await), (2, (0, 0)));
-    // One merged object has the remaining rows of both.
+    // One merged object has the remaining rows of both large originals.
     assert_eq!(warehouse.indexed(Table::Messages).await, [false, true, false]);
     assert_eq!(warehouse.payloads().await.len(), 2 * ROWS + 3);
     assert!(warehouse.exported().await == warehouse.payloads().await);
@@ -148,7 +152,7 @@ async fn small_single_original_is_copied_once_if_it_is_worth_an_index() {
         assert_eq!(warehouse.keys("merged").await, [""; 0]);
         assert_eq!(warehouse.compact(Mode::Background, &settings).await.written, 2);
         assert_eq!(warehouse.indexed(Table::Messages).await, [false, true]);
-        // The first is the empty object that the sink writes for a table without rows.
+        // The first object is the empty one that the sink writes for a table without rows.
         assert_eq!(warehouse.indexed(Table::Spans).await, [false, true]);
         assert_eq!(warehouse.payloads().await.len(), 2 * ROWS - 1);
         assert_eq!(warehouse.compact(Mode::Complete, &settings).await.written, 0);
@@ -168,7 +172,7 @@ async fn single_original_waits_until_its_hour_is_over() {
 #[tokio::test]
 async fn large_originals_of_an_earlier_release_are_copied_one_by_one() {
     let warehouse = Warehouse::remote();
-    // The second copy is larger than the first, so joining them would not double it.
+    // The second copy is larger than the first, so joining the two would not double the larger one.
     for rows in [ROWS, ROWS + 500] {
         warehouse.store_as_earlier_release(warehouse.long_rows(rows)).await;
     }
@@ -186,7 +190,7 @@ async fn large_originals_of_an_earlier_release_are_copied_one_by_one() {
 #[tokio::test]
 async fn original_that_is_too_large_for_the_memory_is_not_downloaded() {
     let warehouse = Warehouse::remote();
-    // About 2 and 6 MiB.
+    // The originals take about 2 MiB and 6 MiB.
     for rows in [ROWS, 3 * ROWS] {
         warehouse.store_as_earlier_release(warehouse.long_rows(rows)).await;
     }
@@ -241,7 +245,7 @@ async fn replacement_of_an_earlier_release_that_has_no_index_is_merged_again() {
     assert!(keys.len() == 1 && keys[0] != path.key(), "{keys:?}");
     assert_eq!(warehouse.indexed(Table::Messages).await, [true]);
 
-    // Its original is still told by its rows.
+    // If the replacement's original returns, comparing the rows still identifies it as a leftover.
     warehouse.store_as_earlier_release(rows).await;
     warehouse.compact(Mode::Complete, &Settings::default()).await;
     assert_eq!((warehouse.keys("messages").await, warehouse.payloads().await.len()), (keys, ROWS));

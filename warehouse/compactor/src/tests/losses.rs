@@ -1,4 +1,5 @@
-//! Lost and damaged objects are reported until they are back or given up, and a verification mends what it can.
+//! Tests that lost and damaged objects are reported until they are restored or given up, and that a verification
+//! repairs what it can.
 use super::*;
 use crate::{Defect, Error, Event, Finding, FindingOutcome, Retention, Scope, merge_status};
 use metlog_model::object_path::ObjectPath;
@@ -9,7 +10,7 @@ pub(super) fn replacing() -> Settings {
     Settings { replace_after: Some(Duration::ZERO), ..Settings::default() }
 }
 
-/// What can happen to an object; `None` is its deletion.
+/// A way to harm an object: returns the new content, or `None` to delete the object.
 pub(super) type Harm = fn(&[u8]) -> Option<Vec<u8>>;
 
 pub(super) const HARMS: [Harm; 3] = [|_| None, |_| Some(Vec::new()), |it| Some(it[..it.len() / 2].into())];
@@ -25,7 +26,7 @@ impl Warehouse {
         self.store.objects.put(&self.store.path(key), content.into().into()).await.unwrap();
     }
 
-    /// Returns what it held before.
+    /// Harms an object, and returns its previous content.
     pub(super) async fn harm(&self, key: &str, harm: Harm) -> Bytes {
         let content = self.content(key).await;
         match harm(&content) {
@@ -35,7 +36,7 @@ impl Warehouse {
         content
     }
 
-    /// The keys of the losses that a query of all days reports.
+    /// Returns the keys of the losses that a query of all days reports.
     pub(super) async fn reported(&self) -> Vec<String> {
         let view =
             self.catalog.table(Arc::clone(&self.store.objects), Table::Messages, None, self.now()).await.unwrap();
@@ -59,7 +60,8 @@ impl Warehouse {
         self.verify(repairs, accepts_losses).await.into_iter().map(|it| (it.key, it.outcome)).collect()
     }
 
-    /// Replaces two rows of an hour on another day, and returns the key of their only copy.
+    /// Stores two rows 30 hours ago and replaces their originals. Returns the key of the replacement, which is the only
+    /// object with these rows.
     pub(super) async fn with_replacement(&self) -> String {
         self.store(30, "app", &["a", "b"]).await;
         self.store(0, "app", &["z"]).await;
@@ -103,7 +105,7 @@ async fn query_reports_a_vanished_day_before_any_pass() {
         if let Some(root) = &warehouse.store.folder {
             std::fs::remove_dir_all(root.join(&key).ancestors().nth(2).unwrap()).unwrap();
         } else {
-            // As the engine does when it misses an object.
+            // Invalidate the catalog, as the query engine does when an object is missing.
             warehouse.catalog.invalidate();
         }
         assert_eq!(warehouse.reported().await, [key]);
@@ -176,7 +178,7 @@ async fn daily_object_outlives_its_lost_part_and_a_repair_takes_the_rows_from_it
         warehouse.store(0, "app", &["z"]).await;
         warehouse.compact(Mode::Complete, &replacing()).await;
         let key = warehouse.keys("messages").await.remove(3);
-        // Another part changes, which would outdate the daily object.
+        // Change another part. Without the loss, that would make the pass rebuild the daily object.
         warehouse.store(age(5), "app", &["late"]).await;
         warehouse.store(0, "app", &["zz"]).await;
         let all = warehouse.payloads().await;

@@ -1,4 +1,4 @@
-//! Damage costs only the rows that it has hit, and no command makes that worse.
+//! Tests that damage costs only the row groups that it has hit, and that no command loses further rows.
 use super::losses::{flipped, replacing};
 use super::*;
 use crate::FindingOutcome;
@@ -19,7 +19,7 @@ fn with_changed(object: &Bytes, bytes: Range<u64>) -> Bytes {
     content.into()
 }
 
-/// The rows of the row groups in which no checksum fails.
+/// Counts the rows of the row groups in which no checksum fails.
 fn whole_rows(object: &Bytes) -> i64 {
     let Ok(damaged) = damaged_blocks(object) else { return 0 };
     let is_hit = |(start, length): (u64, u64)| {
@@ -31,7 +31,7 @@ fn whole_rows(object: &Bytes) -> i64 {
 }
 
 impl Warehouse {
-    /// Stores an original with this many rows of random IDs, which give it a large index.
+    /// Stores an original whose rows consist of random IDs, so that the search index is large.
     async fn store_noise(&self, rows: usize, row_group_rows: usize) {
         let mut random = SmallRng::seed_from_u64(self.segment.get());
         let mut text = || [(); 6].map(|()| format!("{:016x}", random.random::<u64>())).join(" ");
@@ -43,7 +43,7 @@ impl Warehouse {
         Parquet::new(Config { row_group_rows, ..Config::default() }, self.store.clone()).write(&batch).await.unwrap();
     }
 
-    /// How many rows a query that accepts gaps can get from what the catalog gives it.
+    /// Counts the rows that a query which accepts partial results can read from the objects that the catalog names.
     async fn readable_rows(&self) -> i64 {
         let mut rows = 0;
         for object in self.objects(Table::Messages).await {
@@ -53,7 +53,7 @@ impl Warehouse {
         rows
     }
 
-    /// Changes a file as a disk or `cp -p` does: its size, inode and time stay.
+    /// Overwrites a file as disk decay or `cp -p` does: the size, inode and modification time stay the same.
     fn overwrite_in_place(&self, key: &str, content: &[u8]) {
         let mut file =
             std::fs::File::options().write(true).open(self.store.folder.as_ref().unwrap().join(key)).unwrap();
@@ -149,8 +149,8 @@ async fn object_that_is_healed_in_place_is_healthy_after_any_command() {
     }
 }
 
-/// A seeded simulation on real objects: bits flip and objects are healed, between commands that should remove no row
-/// that can be read. Even `--accept-loss` gives up only the others.
+/// A seeded simulation on real objects. Bits flip and objects are healed between commands, and no command may remove a
+/// row that can still be read. Even `--accept-loss` gives up only unreadable rows.
 #[tokio::test]
 async fn no_command_reduces_the_rows_that_can_be_read() {
     let mut partly_readable = 0;

@@ -1,4 +1,4 @@
-//! Merging, sealing and replacing.
+//! Tests of the ordinary life of an hour: merging its originals, sealing the hour, and replacing the originals.
 use super::*;
 use crate::Error;
 use async_trait::async_trait;
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Records the prefixes that are listed, and ignores the conditions of writes.
+/// A store that records which prefixes are listed, and ignores the conditions of writes.
 #[derive(Debug)]
 struct Careless(Arc<dyn ObjectStore>, Mutex<Vec<String>>);
 
@@ -90,7 +90,7 @@ async fn background_passes_write_each_row_twice_after_its_listener() {
     let warehouse = Warehouse::remote();
     let mut copies = BTreeMap::new();
     for minute in (5..=120).step_by(5) {
-        // Enough originals for a merge, four times in the hour.
+        // Store enough originals for a merge, four times during the hour.
         if minute < 60 && minute % 15 == 5 {
             warehouse.store(3, "app", &[format!("{minute:02}").as_str(); 50]).await;
         }
@@ -121,7 +121,7 @@ async fn dry_run_reports_the_work_and_writes_nothing() {
 async fn sealed_hours_are_not_listed_until_a_late_object_is_announced() {
     for warehouse in Warehouse::both() {
         warehouse.store(3, "app", &["a", "b"]).await;
-        // A directory counts as unchanged only once its time is clearly in the past.
+        // A directory counts as unchanged only once its modification time is clearly in the past.
         warehouse.ahead.set(60 * SECOND);
         warehouse.compact(Mode::Complete, &Settings::default()).await;
         let hour = Partition::Hour(Hour::of(warehouse.hours_ago(3)));

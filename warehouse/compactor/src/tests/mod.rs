@@ -1,4 +1,5 @@
-//! Tests with the real sink and real Parquet, in a directory and in a store, and their helpers.
+//! Tests with the real sink and real Parquet, both in a directory and in an in-memory store. This module has the shared
+//! helpers, above all the test [`Warehouse`].
 mod cap;
 mod checksums;
 mod clock;
@@ -53,7 +54,7 @@ pub(crate) fn strings(rows: &RecordBatch, column: &str) -> Vec<String> {
     rows[column].as_string::<i32>().iter().flatten().map(str::to_owned).collect()
 }
 
-/// Messages with these times, loggers and payloads.
+/// Builds messages from triples of a time, a logger and a payload.
 pub(crate) fn messages(rows: &[(i64, &str, impl AsRef<str>)]) -> RecordBatch {
     let mut builder = MessageRows::default();
     for (timestamp, logger, payload) in rows {
@@ -64,7 +65,7 @@ pub(crate) fn messages(rows: &[(i64, &str, impl AsRef<str>)]) -> RecordBatch {
     builder.finish().unwrap()
 }
 
-/// Spans with these traces and names.
+/// Builds spans from pairs of a trace ID and a name.
 pub(crate) fn spans(time: i64, rows: &[(u128, &str)]) -> RecordBatch {
     let mut builder = SpanRows::default();
     builder.resource("otlp");
@@ -77,7 +78,7 @@ pub(crate) fn spans(time: i64, rows: &[(u128, &str)]) -> RecordBatch {
     builder.finish().unwrap()
 }
 
-/// Matches the messages of a logger, or the spans with this name.
+/// Matches the messages of this logger, or the spans with this name.
 pub(crate) struct Logger(pub(crate) &'static str);
 
 impl RowFilter for Logger {
@@ -93,7 +94,7 @@ struct Warehouse {
     clock: Clock,
     /// When the test started, in µs.
     started: i64,
-    /// How far compactors and readers are ahead of that clock, in µs.
+    /// How far the time of compactors and readers is ahead of `clock`, in µs.
     ahead: Cell<i64>,
     segment: Cell<u64>,
     _directory: Option<TempDir>,
@@ -139,7 +140,7 @@ impl Warehouse {
         self.clock.now() + self.ahead.get()
     }
 
-    /// The start of the hour this many before the current one.
+    /// Returns the time one second into the hour that is `hours` before the test's start, in µs.
     fn hours_ago(&self, hours: i64) -> i64 {
         Hour(Hour::of(self.started).0 - hours).start() + SECOND
     }
@@ -163,7 +164,7 @@ impl Warehouse {
         self.compactor_through(Arc::clone(&self.store.objects), settings)
     }
 
-    /// One that reaches the warehouse through `objects`, which may delay or refuse its requests.
+    /// Returns a compactor that reaches the warehouse through `objects`, which may delay or refuse requests.
     fn compactor_through(&self, objects: Arc<dyn ObjectStore>, settings: &Settings) -> Compactor {
         let clock = self.clock;
         let ahead = self.ahead.get();
@@ -195,7 +196,7 @@ impl Warehouse {
         self.store.objects.delete(&self.store.path(key)).await.unwrap();
     }
 
-    /// A column of all files below a directory, sorted: what another engine sees.
+    /// Returns the sorted values of a column in all files below a directory, as another engine would read them.
     async fn glob(&self, directory: &str, column: &str) -> Vec<String> {
         let mut values = Vec::new();
         for key in self.keys(directory).await {
@@ -209,7 +210,7 @@ impl Warehouse {
         let catalog = Arc::clone(&self.catalog);
         let store = Arc::clone(&self.store.objects);
         let now = self.now();
-        // On another thread, as in the engine.
+        // Read in a spawned task, as the query engine does, which requires the futures to be `Send`.
         let objects = tokio::spawn(async move {
             let view = catalog.table(store, table, None, now).await.unwrap();
             let hours = view.days().await.unwrap().into_iter().flat_map(|day| day.hours()).map(Partition::Hour);
@@ -219,7 +220,7 @@ impl Warehouse {
         objects.await.unwrap()
     }
 
-    /// The payloads that metlog sees, sorted.
+    /// Returns the sorted payloads that a metlog query sees.
     async fn payloads(&self) -> Vec<String> {
         let mut payloads = Vec::new();
         for object in self.objects(Table::Messages).await {

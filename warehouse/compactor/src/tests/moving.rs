@@ -1,4 +1,5 @@
-//! Rows move from the unknown partition to their hours: exactly once, and only if they look like history.
+//! Tests that rows move from the unknown partition to their hours exactly once, and only if the rows look like real
+//! history.
 use super::losses::replacing;
 use super::restores::Snapshot;
 use super::*;
@@ -16,7 +17,7 @@ fn unknown(table: Table) -> String {
 }
 
 impl Warehouse {
-    /// Stores one message for each age in hours in the unknown partition, and returns their sorted payloads.
+    /// Stores one message in the unknown partition for each age in hours, and returns the sorted payloads.
     async fn import(&self, ages: impl IntoIterator<Item = i64>) -> Vec<String> {
         let rows: Vec<_> = ages.into_iter().map(|age| (self.hours_ago(age), "app", age.to_string())).collect();
         self.store_unpartitioned(&messages(&rows)).await;
@@ -33,7 +34,7 @@ impl Warehouse {
         warehouse
     }
 
-    /// Checks that metlog and other engines see these messages, and that nothing is left to mend.
+    /// Checks that metlog and other engines see exactly these messages, and that nothing is left to repair.
     async fn holds(&self, payloads: &[String]) {
         assert_eq!(self.payloads().await, payloads);
         assert_eq!(self.glob("messages", "payload").await, payloads);
@@ -213,7 +214,7 @@ async fn index_is_distrusted_from_the_loss_of_an_object_until_a_repair() {
         assert!(!warehouse.has_whole_index().await);
         let status = warehouse.compact(Mode::Background, &replacing()).await.status;
         assert!(status.error.unwrap().contains("trace index"));
-        // As if the listener had merged its neighbours.
+        // Add an object whose name spans the lost segment, as if the listener had merged the neighbouring segments.
         let merged = IndexPath { listener: "web".to_owned(), level: 1, first: 1, last: 3 };
         warehouse.write(&merged.key(), warehouse.content(&keys[0]).await).await;
         assert!(!warehouse.has_whole_index().await);

@@ -1,9 +1,10 @@
-//! What releases from before the catalog see. They list a table's directory, and read every object whose name fits.
+//! Tests what releases from before the catalog see during a replacement. These releases list a table's directory, and
+//! read every object whose name fits their pattern.
 use super::*;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use std::time::Duration;
 
-/// Their rule for names, which cannot change any more.
+/// True if the old releases read the object with this key. The rule is copied from these releases, and must not change.
 fn is_read(key: &str) -> bool {
     let name = key.rsplit('/').next().and_then(|name| name.strip_suffix(".parquet")?.rsplit_once('-'));
     name.is_some_and(|(listener, segment)| {
@@ -13,7 +14,7 @@ fn is_read(key: &str) -> bool {
     })
 }
 
-/// The payloads that they see, sorted; `None` if the query fails.
+/// Returns the sorted payloads that an old release sees, or `None` if its query would fail.
 async fn payloads(warehouse: &Warehouse) -> Option<String> {
     let mut payloads = Vec::new();
     for key in warehouse.keys("messages").await.into_iter().filter(|key| is_read(key)) {

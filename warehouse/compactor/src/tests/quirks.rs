@@ -1,4 +1,4 @@
-//! Stores that deny deletes, respond with 403 for a missing object, or lose the response to a write.
+//! Tests with stores that deny deletes, respond with 403 for a missing object, or lose the response to a write.
 use super::*;
 use crate::{Role, refusal_warning};
 use async_trait::async_trait;
@@ -14,12 +14,12 @@ use std::time::Duration;
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Quirk {
     DeniesDeletes,
-    /// Denies deleting only the objects whose key contains this.
+    /// Denies deleting only the objects whose key contains this text.
     Locks(&'static str),
     ForbidsMissing,
-    /// Also to objects that exist, if their key contains this.
+    /// Also responds with 403 for an existing object whose key contains this text.
     ForbidsReading(&'static str),
-    /// Each conditional write to a key that contains this is sent twice, and the caller gets the second response.
+    /// Each conditional write to a key that contains this text is sent twice, and the caller gets the second response.
     RetriesWrites(&'static str),
 }
 
@@ -99,7 +99,7 @@ async fn merging_goes_on_where_nothing_can_be_deleted() {
         compactor(&warehouse, Quirk::DeniesDeletes).with_clock(move || now)
     };
     at(0).run_in_turn(interval).await.unwrap().unwrap();
-    // Each of these days has markers of late objects.
+    // Each of these days has markers of late objects, which the pass fails to delete.
     for day in 1..=6 {
         warehouse.store(24 * day, "app", &["a", "b"]).await;
     }
@@ -111,7 +111,7 @@ async fn merging_goes_on_where_nothing_can_be_deleted() {
 #[tokio::test]
 async fn locked_object_is_named_as_refused_and_keeps_no_other_hour() {
     let warehouse = Warehouse::remote();
-    // The two hours share a day, and a pass reaches the later one first.
+    // Choose two hours of the same day. A pass reaches the later hour, which has the locked object, first.
     let ages = if Hour::of(warehouse.hours_ago(50)).of_day() == 0 { [51, 52] } else { [50, 51] };
     warehouse.store(ages[0], "app", &["locked"]).await;
     warehouse.store(ages[1], "app", &["free"]).await;
@@ -131,7 +131,8 @@ async fn status_names_what_the_store_has_refused_another_server() {
     for (turn, part) in [(1, "web-000000000001.parquet"), (2, "nothing")] {
         let start = Hour::of(warehouse.started).start() + turn * 300 * SECOND;
         let server = |quirk| compactor(&warehouse, quirk).with_role(Role::Server).with_clock(move || start);
-        // The holder of the pass is busy with another table, so the guest gets the messages.
+        // The server that holds the pass works on no table here, as if busy elsewhere, so the other server gets the
+        // table of messages.
         let mut holder = server(Quirk::ForbidsReading("nothing"));
         holder.run_tables_in_turn(interval, &[]).await.unwrap().unwrap();
         let mut guest = server(Quirk::ForbidsReading(part));
@@ -187,8 +188,8 @@ async fn erasure_leaves_no_guard_where_nothing_can_be_deleted() {
     assert_eq!(warehouse.glob("messages", "payload").await, ["a"]);
 }
 
-/// Guarantees: an idle server's pass takes no lease for a table, and repeats the check of conditional writes only if
-/// the object that it leaves is gone.
+/// An idle server's pass takes no lease for a table. It repeats the check of conditional writes only if the object from
+/// the last check is gone.
 #[tokio::test(start_paused = true)] // so that the time that passes counts the requests
 async fn idle_turn_makes_few_writes_and_listings() {
     use metlog_store::late::COMPACTOR_KEY;
@@ -213,8 +214,8 @@ async fn idle_turn_makes_few_writes_and_listings() {
         started.elapsed().as_secs()
     };
     turn().await;
-    // Writes of the server's announcement, the pass's lease and the status; two listings each of the listeners' notes
-    // and the trace index; and one of each table.
+    // Three writes: the server's announcement, the pass's lease and the status. Four listings: two each of the
+    // listeners' notes and the trace index. And one listing of each table.
     assert_eq!(turn().await, 3 + 4 + Table::ALL.len() as u64);
 
     let check = warehouse.store.path(COMPACTOR_KEY);
@@ -222,7 +223,7 @@ async fn idle_turn_makes_few_writes_and_listings() {
     turn().await;
     assert!(warehouse.store.objects.head(&check).await.is_ok());
 
-    // The thirteenth pass deletes the leases of the earlier ones.
+    // The thirteenth pass deletes the leases of the earlier passes.
     for _ in 3..13 {
         turn().await;
     }
@@ -233,7 +234,7 @@ async fn idle_turn_makes_few_writes_and_listings() {
 async fn idle_pass_lists_an_empty_table_once_and_notices_its_first_rows() {
     use object_store::throttle::{ThrottleConfig, ThrottledStore};
     let warehouse = Warehouse::remote();
-    // This also gives each other table an object without rows.
+    // Storing spans also gives each other table an object without rows.
     warehouse.store_rows(Table::Spans, spans(warehouse.hours_ago(3), &[(1, "pay")])).await;
     let listing = Duration::from_secs(1);
     let delays = ThrottleConfig {

@@ -1,4 +1,4 @@
-//! Retention, the size cap and erasure.
+//! Tests of the three ways in which rows are removed: retention, the size cap and erasure.
 use super::*;
 use crate::codec::Codec;
 use crate::{Place, Retention};
@@ -138,7 +138,7 @@ async fn erasure_reaches_the_copies_of_a_deleted_catalog() {
             }
             warehouse.compact(Mode::Background, &Settings::default()).await;
         }
-        // The older day also loses its originals.
+        // Delete the catalog and the older day's originals, so that only copies are left of that day.
         let old = format!("messages/dt={}", Hour::of(warehouse.hours_ago(100)).date());
         for key in [warehouse.keys("catalog").await, warehouse.keys(&old).await].concat() {
             warehouse.delete(&key).await;
@@ -239,7 +239,7 @@ async fn erasure_changes_no_object_in_an_hour_or_in_the_unknown_partition() {
     }
 }
 
-/// An earlier release wrote a marker, overwrote one of two objects, and was killed.
+/// An earlier release, which erased by overwriting, wrote a marker, overwrote one of two objects, and was killed.
 #[tokio::test]
 async fn erasure_that_overwrote_objects_is_finished() {
     let warehouse = Warehouse::remote();
@@ -258,7 +258,8 @@ async fn erasure_that_overwrote_objects_is_finished() {
     for (key, content) in [(&key, rest.object), (&marker, Bytes::new())] {
         warehouse.store.objects.put(&warehouse.store.path(key), content.into()).await.unwrap();
     }
-    // Its manifests have tags, side objects that name their source, and the commit before the overwriting.
+    // Imitate that release's manifests, which have tags, side objects that name their source, and the state that was
+    // committed before the overwriting.
     for key in warehouse.keys("catalog/messages").await {
         let mut manifest: serde_json::Value = serde_json::from_slice(&warehouse.content(&key).await).unwrap();
         manifest["held_until"] = (warehouse.now() + 600 * SECOND).into();
@@ -315,7 +316,8 @@ async fn erasure_reaches_a_waiting_copy_from_a_clock_that_is_ahead() {
     assert_eq!(warehouse.payloads().await, ["app", "last"]);
 }
 
-/// Stores two segments with a row of each logger, two days ago. The second is the listener's last.
+/// Stores two segments, two days ago, each with one row of each logger. The second segment is the listener's last, and
+/// so is not settled.
 async fn store_two_mixed_segments(warehouse: &Warehouse) {
     for segment in [1, 2] {
         let rows = ["app", "debug", "trace"].map(|it| (warehouse.hours_ago(50), it, format!("{it} {segment}")));
@@ -336,7 +338,7 @@ async fn retention_hides_rows_of_a_listeners_last_segment_but_deletes_it_only_af
     warehouse.compact(Mode::Background, &settings).await;
     assert_eq!(warehouse.keys("catalog/messages").await, manifests, "a waiting hour costs no commits");
 
-    // Neither a further rule nor the loss of the copy leaves expired rows in sight.
+    // Queries must see no expired rows after a further rule is added, nor after the held-back copy is lost.
     let settings = keeping(Table::Messages, None, &[("debug", 5), ("trace", 5)]);
     for _ in 0..2 {
         warehouse.compact(Mode::Complete, &settings).await;

@@ -1,4 +1,5 @@
-//! Only a sound object replaces others, late rows join their hour, and a full volume is freed.
+//! Tests that only an undamaged object replaces others, that late rows are joined into their hour, and that room is
+//! made on a full volume.
 use super::*;
 use crate::catalog::{self, Cover, Versions};
 use crate::layout::{self, MergedId};
@@ -24,7 +25,7 @@ impl Warehouse {
         self.store.objects.put(&self.store.path(key), content.into()).await.unwrap();
     }
 
-    /// Flips a bit, this many tenths into an object.
+    /// Flips one bit of an object, at a position given in tenths of the object's size.
     async fn flip_bit(&self, key: &str, tenths: usize) {
         let mut content = self.content(key).await.to_vec();
         let at = (content.len() - 1) * tenths / 10;
@@ -32,7 +33,7 @@ impl Warehouse {
         self.overwrite(key, content).await;
     }
 
-    /// Stores [`ROWS`], and returns the key of the copy of the first three.
+    /// Stores and merges [`ROWS`], and returns the key of the copy with the first three rows.
     async fn with_waiting_copy(&self) -> String {
         self.store(3, "app", &ROWS[..3]).await;
         self.store(0, "app", &ROWS[3..]).await;
@@ -40,7 +41,7 @@ impl Warehouse {
         self.keys("merged/messages").await.remove(0)
     }
 
-    /// Commits a change to the entry of that copy.
+    /// Commits a change to the manifest's entry for the copy that `with_waiting_copy` has made.
     async fn change_entry(&self, change: impl FnOnce(&mut catalog::Merged)) {
         let storage = Storage::from(self.store.clone());
         let hour = Hour::of(self.hours_ago(3));
@@ -50,7 +51,7 @@ impl Warehouse {
         catalog::commit(&storage, Table::Messages, hour.into(), &mut manifest).await.unwrap();
     }
 
-    /// Makes that copy one of an earlier release, with these payloads.
+    /// Overwrites a copy with these payloads and without checksums, as if an earlier release had written the copy.
     async fn drop_checksums(&self, copy: &str, payloads: [&str; 3]) {
         let rows = messages(&payloads.map(|payload| (self.hours_ago(3), "app", payload)));
         let mut writer = parquet::arrow::ArrowWriter::try_new(Vec::new(), rows.schema(), None).unwrap();
@@ -111,7 +112,7 @@ async fn damaged_replacement_that_cannot_be_merged_again_deletes_nothing() {
 async fn copy_without_checksums_is_trusted_neither_to_replace_nor_to_be_merged() {
     for has_late_row in [false, true] {
         let warehouse = Warehouse::remote();
-        // Damage that decoding does not show.
+        // The `B` stands for damage that decoding does not reveal.
         warehouse.drop_checksums(&warehouse.with_waiting_copy().await, ["a", "B", "c"]).await;
         let mut expected = ROWS.to_vec();
         if has_late_row {
@@ -223,7 +224,7 @@ pub(super) fn volume_is_full() -> Error {
     object_store::Error::Generic { store: "test", source }.into()
 }
 
-/// Runs a pass or an erasure in a warehouse that takes no write while it has this object.
+/// Runs a pass or an erasure that fails for lack of space for as long as the object `filler` exists.
 async fn with_full_volume(warehouse: &Warehouse, settings: &Settings, erased: Option<&Logger>, filler: &str) -> Report {
     let pass = async |compactor: &mut Compactor| {
         if warehouse.keys("").await.iter().any(|key| key == filler) {

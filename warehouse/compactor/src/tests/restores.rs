@@ -1,4 +1,5 @@
-//! A simulation of backups: each object is copied at another moment of a warehouse's history, in one run or several.
+//! A simulation of restores from inconsistent backups. A backup takes one or several runs, and copies each object at a
+//! different moment of the warehouse's history.
 use super::losses::replacing;
 use super::*;
 use crate::FindingOutcome;
@@ -15,12 +16,12 @@ const FIRST_ROWS: [&str; 3] = ["a", "b", "c"];
 
 pub(super) type Snapshot = BTreeMap<String, Bytes>;
 
-/// Faults that the simulation must find. Each takes away what one rule depends on.
+/// Faults that the simulation must find. Each fault removes the information on which one rule depends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Bug {
     /// Footers name the wrong originals.
     WrongCovers,
-    /// Manifests do not say what they expect.
+    /// Everything outside the table is lost, so no manifest or inventory says which objects to expect.
     Forgetful,
 }
 
@@ -33,7 +34,7 @@ impl Warehouse {
         snapshot
     }
 
-    /// The warehouse after each write of a pass.
+    /// Runs a pass, and appends a snapshot of the warehouse to `history` after each write.
     pub(super) async fn record_pass(&self, history: &mut Vec<Snapshot>) {
         let step = Duration::from_secs(1);
         let delays =
@@ -48,7 +49,7 @@ impl Warehouse {
     }
 }
 
-/// One hour is replaced, gets late rows, and is replaced again.
+/// Returns the snapshots of a warehouse in which one hour is replaced, gets late rows, and is replaced again.
 async fn history() -> Vec<Snapshot> {
     let warehouse = Warehouse::remote();
     warehouse.store(30, "app", &FIRST_ROWS).await;
@@ -62,7 +63,7 @@ async fn history() -> Vec<Snapshot> {
     history
 }
 
-/// A run lists each directory at one moment, and copies what is still there at later ones.
+/// Makes a backup. Each run lists a directory at one moment, and copies the objects that still exist at later moments.
 fn back_up(history: &[Snapshot], random: &mut SmallRng) -> Snapshot {
     let mut backup = Snapshot::new();
     let mut now = 0;
@@ -97,7 +98,7 @@ fn plant(bug: Option<Bug>, key: &str, content: Bytes) -> Option<Bytes> {
     }
 }
 
-/// Restores a backup, and returns what is wrong with it before and after a repair.
+/// Restores a backup, and returns the violations that show before and after a repair.
 async fn restore(backup: Snapshot, has_catalog: bool, bug: Option<Bug>) -> Vec<&'static str> {
     let warehouse = Warehouse::remote();
     let mut copied = BTreeSet::new();
@@ -111,7 +112,8 @@ async fn restore(backup: Snapshot, has_catalog: bool, bug: Option<Bug>) -> Vec<&
     let mut wrong = Vec::new();
     let lacks_rows = |payloads: &[String]| FIRST_ROWS.iter().any(|row| !payloads.iter().any(|it| it == row));
     let has_doubles = |payloads: &[String]| payloads.windows(2).any(|pair| pair[0] == pair[1]);
-    // As the engine does when it misses an object. Guards may make a query fail, which is not wrong.
+    // Invalidate the catalog, as the query engine does when an object is missing. Guards may make a query fail, which
+    // is allowed.
     warehouse.catalog.invalidate();
     if warehouse.keys("messages").await.iter().all(|key| !key.contains("guard")) {
         let is_whole = warehouse.reported().await.is_empty();
@@ -177,7 +179,8 @@ async fn segment_that_returns_with_other_rows_keeps_both() {
         warehouse.compactor(&replacing()).erase(Table::Messages, &Logger("secret")).await.unwrap();
         let at = warehouse.hours_ago(3);
         let mut path = metlog_model::object_path::ObjectPath::parse(&warehouse.keys("messages").await[1]).unwrap();
-        // As a listener of an earlier release does after a restore: it goes on with one segment, and starts another.
+        // Imitate a restored listener of an earlier release, which adds rows to one old segment and reuses the number
+        // of the next.
         for (segment, rows) in [(1, &[(at, "app", "a"), (at, "app", "x")][..]), (2, &[(at, "app", "y")])] {
             let other = Warehouse::remote();
             other.store_rows(Table::Messages, messages(rows)).await;
@@ -230,7 +233,7 @@ async fn erased_rows_stay_erased_whichever_originals_return() {
             warehouse.compact(Mode::Complete, &replacing()).await;
         }
         warehouse.compactor(&replacing()).erase(Table::Messages, &Logger("secret")).await.unwrap();
-        // The rest is joined with a late row, into an object that was never rewritten.
+        // The remaining rows are joined with a late row, so the resulting object shows no sign of the erasure.
         warehouse.store(3, "app", &["c"]).await;
         warehouse.store(0, "app", &["z"]).await;
         warehouse.compact(Mode::Complete, &replacing()).await;

@@ -1,4 +1,4 @@
-//! Side objects follow their merged object through loss, replacement, erasure and upgrades.
+//! Tests that side objects stay consistent with their merged object through loss, replacement, erasure and upgrades.
 use super::*;
 use arrow::datatypes::Int64Type;
 use metlog_catalog::Side;
@@ -6,7 +6,8 @@ use std::time::Duration;
 
 const SUMMARIES: &str = "merged/trace_summaries";
 
-/// Three segments with a span of one trace each. The last is too new to be replaced.
+/// Stores and merges three segments, each with one span of the same trace. The last segment is not settled, and so
+/// cannot be replaced.
 async fn merge_spans(warehouse: &Warehouse, settings: &Settings) {
     for name in ["a", "secret", "c"] {
         warehouse.store_rows(Table::Spans, spans(warehouse.hours_ago(3), &[(7, name)])).await;
@@ -14,7 +15,7 @@ async fn merge_spans(warehouse: &Warehouse, settings: &Settings) {
     warehouse.compact(Mode::Complete, settings).await;
 }
 
-/// The spans that the summary of the merged object counts.
+/// Returns the number of spans that the merged object's summary counts, or `None` if readers get no summary.
 async fn summarized(warehouse: &Warehouse) -> Option<i64> {
     let merged = warehouse.objects(Table::Spans).await.into_iter().find(Object::is_merged).unwrap();
     Some(warehouse.get(&merged.side(Side::Summary)?.location).await["spans"].as_primitive::<Int64Type>().value(0))
@@ -50,7 +51,7 @@ async fn erasing_from_a_replacement_replaces_its_side_objects_too() {
         warehouse.compactor(&settings).erase(Table::Spans, &Logger("secret")).await.unwrap();
         assert_eq!((summarized(&warehouse).await, warehouse.keys(SUMMARIES).await.len()), (Some(1), 1));
 
-        // As if an earlier release had overwritten the object.
+        // Overwrite the merged object in place, as an earlier release did. Readers must then ignore the old summary.
         let merged = warehouse.objects(Table::Spans).await.into_iter().find(Object::is_merged).unwrap();
         let last = warehouse.store.path(warehouse.keys("spans").await.last().unwrap());
         warehouse.store.objects.copy(&last, &merged.meta.location).await.unwrap();

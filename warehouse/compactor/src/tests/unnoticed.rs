@@ -1,4 +1,5 @@
-//! Losses that no manifest of an hour would tell of, and a clock that no store contradicts.
+//! Tests of faults that the usual checks would miss: losses that no hour's manifest records, and a wrong clock in a
+//! directory, where no store can contradict it.
 use super::losses::{HARMS, flipped, replacing};
 use super::*;
 use crate::catalog::{self, Versions};
@@ -17,7 +18,7 @@ fn keeping(hours: u64) -> Settings {
 }
 
 impl Warehouse {
-    /// Stores rows in the unknown partition that are too old and too few to be moved, and returns their key.
+    /// Stores rows in the unknown partition that are too old and too few to be moved, and returns the object's key.
     async fn store_strays(&self) -> String {
         self.store_unpartitioned(&messages(&[100_000, 300_000].map(|hours| (self.hours_ago(hours), "app", "u")))).await;
         let key = self.keys("messages").await.pop().unwrap();
@@ -25,13 +26,13 @@ impl Warehouse {
         key
     }
 
-    /// As a listener does.
+    /// Writes the note with which a listener reports that it has stored the object at `key`.
     async fn note(&self, key: &str) {
         let path = ObjectPath::parse(key).unwrap();
         self.write(&stored::keys(&path.listener, path.segment, &[(path.table, path.partition)])[0], "").await;
     }
 
-    /// Checks that all who should name a loss do, and no longer once it is accepted.
+    /// Checks that verification, queries and the status all report a loss, and that all stop once the loss is accepted.
     async fn names_until_accepted(&self, key: &str) {
         assert_eq!(self.outcomes(false, false).await, [(key.to_owned(), FindingOutcome::Lost)]);
         for mode in [Mode::Background, Mode::Complete] {
@@ -95,7 +96,7 @@ async fn noted_objects_that_are_replaced_or_expire_are_not_missed() {
     warehouse.store(3, "app", &["a", "b"]).await;
     warehouse.store_strays().await;
     let keys = warehouse.keys("messages").await;
-    // The second time as from a backup.
+    // The second time, the notes reappear as if restored from a backup.
     for _ in 0..2 {
         for key in &keys {
             warehouse.note(key).await;
@@ -151,7 +152,7 @@ async fn retention_in_a_directory_goes_by_the_time_that_has_provably_passed() {
     let warehouse = Warehouse::local_by(Clock::REAL);
     warehouse.store(24 * 80, "app", &["expired"]).await;
     warehouse.store(24 * 40, "app", &["a"]).await;
-    // A moment ago, the clock showed 40 days less.
+    // Pretend that the clock has just leapt 40 days ahead.
     let record = Record::trusting(warehouse.now() - 40 * 24 * HOUR, &Uptime::now());
     warehouse.write(CLOCK_KEY, encode_json(&record)).await;
     let compactor = || Compactor::new(warehouse.store.clone(), keeping(30 * 24));

@@ -1,4 +1,4 @@
-//! Merging on several threads and servers, the leases that divide the work, and the backlog.
+//! Tests of merging on several threads and servers, of the leases that divide the work, and of the published backlog.
 use super::*;
 use crate::{Role, merge_status};
 use metlog_model::merge_status::{MergeStatus, Outlook};
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(300);
 
-/// Twelve originals in each of two hours of one day, and their payloads.
+/// Stores twelve originals in each of two hours of one day, and returns their payloads.
 async fn fill(warehouse: &Warehouse) -> Vec<String> {
     let payloads: Vec<String> = (0..24).map(|nth| format!("{nth:02}")).collect();
     for (hours_ago, payloads) in [4, 3].into_iter().zip(payloads.chunks(12)) {
@@ -21,7 +21,7 @@ async fn fill(warehouse: &Warehouse) -> Vec<String> {
     payloads
 }
 
-/// A compactor whose jobs have two inputs.
+/// Returns a compactor whose jobs have two inputs each.
 fn in_pairs(warehouse: &Warehouse, role: Role) -> Compactor {
     let mut compactor = warehouse.compactor(&Settings::default()).with_role(role);
     compactor.context.limits.job_bytes = 1;
@@ -74,7 +74,8 @@ async fn jobs_whose_inputs_another_server_cannot_read_are_done_again() {
     let jobs = warehouse.store.folder.as_ref().unwrap().join("catalog/jobs");
     let is_answered = Rc::new(Cell::new(false));
     let has_answered = Rc::clone(&is_answered);
-    // While the planner is at its first job, a server of an older release takes the last ones.
+    // While the planner is at its first job, a server of an older release claims the last jobs and fails to read their
+    // inputs.
     let answer = move |_| {
         let files = std::fs::read_dir(&jobs).into_iter().flatten().map(|file| file.unwrap().path());
         for offer in files.filter(|path| path.extension().is_some_and(|it| it == "offer")).collect::<Vec<_>>() {
@@ -98,7 +99,8 @@ async fn rows_that_grow_when_hosts_are_interleaved_are_merged_into_several_copie
     let warehouse = Warehouse::remote();
     let start = warehouse.hours_ago(3);
     for _ in 0..40 {
-        // Each original stores its host's name once. Together, they have more names than a page holds.
+        // Each original stores its host's long name once. Merged, the originals have more names than a dictionary page
+        // holds, so the copy grows.
         let host = Alphanumeric.sample_string(&mut rand::rng(), 64 << 10);
         let window = |second| {
             let data = MetricData::Gauge { value: 1.0 };
@@ -149,7 +151,7 @@ async fn host_merges_only_while_no_server_is_alive() {
     assert!(merges(Role::Server, 3_300).await);
     assert!(!merges(Role::Host, 3_600).await && !merges(Role::Host, 4_199).await);
     assert!(merges(Role::Host, 4_200).await);
-    // A server whose clock is a day ahead must not stop all merging for that long.
+    // A server whose clock is a day ahead must not stop all merging for a day.
     assert!(merges(Role::Server, 90_000).await && merges(Role::Host, 4_500).await);
 }
 

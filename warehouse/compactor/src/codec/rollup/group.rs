@@ -1,4 +1,5 @@
-//! One row of a rollup: how rows of `metrics` are read, combined, and turned into columns again.
+//! Computes one row of a rollup. [`Columns`] reads rows of the table `metrics`, a [`Group`] combines the rows of one
+//! series, and [`RollupRows`] turns the groups into columns again.
 use crate::rollup::{Combine, MEASURES, schema};
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BinaryBuilder, Float64Array, Float64Builder, Int64Array, Int64Builder,
@@ -11,10 +12,10 @@ use sketches_ddsketch::DDSketch;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Separates the texts of a series' key, and stands for null; UTF-8 has neither byte.
+/// `SEPARATOR` divides the texts of a series' key, and `NULL` stands for a null text. UTF-8 contains neither byte.
 const SEPARATOR: u8 = 0xff;
 const NULL: &[u8] = &[0xfe];
-/// The memory of one bin of a sketch, and of one percentile.
+/// The estimated memory of one bin of a sketch. `PERCENTILE_BYTES` is the same for one percentile.
 const BIN_BYTES: usize = 8;
 const PERCENTILE_BYTES: usize = 64;
 
@@ -33,7 +34,7 @@ struct MapColumn<'b, V> {
     values: &'b V,
 }
 
-/// The columns of a batch of `metrics`.
+/// The typed columns of a batch of `metrics`.
 pub(super) struct Columns<'b> {
     pub(super) names: &'b StringArray,
     pub(super) times: &'b TimestampMicrosecondArray,
@@ -47,7 +48,7 @@ pub(super) struct Columns<'b> {
 }
 
 impl<'b> Columns<'b> {
-    /// `None` if the rows are not metrics.
+    /// Looks up the columns of a batch. Returns `None` if the rows are not metrics.
     pub(super) fn of(rows: &'b RecordBatch) -> Option<Columns<'b>> {
         let column = |name| rows.column_by_name(name);
         let tags = column("tags")?.as_map_opt()?;
@@ -69,7 +70,8 @@ impl<'b> Columns<'b> {
         })
     }
 
-    /// Writes what tells a row's series from others of its name: its kind, host and tags.
+    /// Writes the key that distinguishes a row's series from other series with the same name: the kind, the host and
+    /// the tags.
     pub(super) fn write_key(&self, row: usize, key: &mut Vec<u8>) {
         let MapColumn { map, keys, values } = self.tags;
         let tags = entries(map, row).flat_map(|at| [(keys, at), (values, at)]);
@@ -82,7 +84,7 @@ impl<'b> Columns<'b> {
     }
 }
 
-/// Combined rows of one series.
+/// The combined rows of one series in one interval.
 #[derive(Default)]
 pub(super) struct Group {
     latest: Option<i64>,
@@ -106,7 +108,8 @@ impl Group {
         for at in entries.clone() {
             let key = keys.value(at);
             let value = get(values, at, |at| values.value(at));
-            // What a row keeps of an OTLP point cannot be combined. SQL finds only the first of equal keys.
+            // Skip the entries that preserve an OTLP point, which cannot be combined. Also skip a repeated key, because
+            // SQL finds only the first of equal keys.
             if key.starts_with(sent::PREFIX) || (entries.start..at).any(|earlier| keys.value(earlier) == key) {
                 continue;
             }
@@ -117,7 +120,7 @@ impl Group {
         }
     }
 
-    /// `None` if the row's sketch is invalid, or of another accuracy.
+    /// Merges a row's sketch into the group's. Returns `None` if the row's sketch is invalid, or has another accuracy.
     pub(super) fn add_sketch(&mut self, columns: &Columns<'_>, row: usize) -> Option<()> {
         if columns.sketches.is_valid(row) {
             let sketch = DDSketch::from_java_bytes(columns.sketches.value(row)).ok()?;
@@ -129,7 +132,7 @@ impl Group {
         Some(())
     }
 
-    /// The memory that it has allocated, roughly.
+    /// Estimates the heap memory of this group.
     pub(super) fn heap_bytes(&self) -> usize {
         self.sketch.as_ref().map_or(0, DDSketch::length) * BIN_BYTES + self.percentiles.len() * PERCENTILE_BYTES
     }
@@ -137,7 +140,7 @@ impl Group {
 
 /// Builds a batch of a rollup.
 pub(super) struct RollupRows {
-    /// Name, kind and host.
+    /// The columns for the name, the kind and the host.
     labels: [StringBuilder; 3],
     tags: MapBuilder<StringBuilder, StringBuilder>,
     times: Vec<Option<i64>>,
@@ -165,7 +168,7 @@ impl RollupRows {
         self.times.len()
     }
 
-    /// `key` is from [`Columns::write_key`].
+    /// Appends the row of one group. `key` must come from [`Columns::write_key`].
     pub(super) fn push(&mut self, name: &str, key: &[u8], group: Group) -> Result<(), ArrowError> {
         let texts = key.split(|byte| *byte == SEPARATOR).map(|text| std::str::from_utf8(text).ok());
         let mut texts = [Some(name)].into_iter().chain(texts);
@@ -186,7 +189,7 @@ impl RollupRows {
         self.percentiles.append(!group.percentiles.is_empty())
     }
 
-    /// Takes the rows so far.
+    /// Takes the rows so far as a batch, and leaves the builder empty.
     pub(super) fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
         let times = TimestampMicrosecondArray::from(std::mem::take(&mut self.times)).with_data_type(timestamp_type());
         let mut columns: Vec<ArrayRef> = self.labels.iter_mut().map(|it| Arc::new(it.finish()) as ArrayRef).collect();

@@ -1,4 +1,7 @@
-//! Writes a rollup in bounded memory, from rows that are sorted by name and time.
+//! Writes a *rollup*: a side object in which the rows of each metric series are combined by minute or by hour.
+//!
+//! The input must be sorted by name and time. So only the groups of one name and one interval are open at a time, and
+//! memory stays bounded. A rollup that would be too large, or would save too few rows, is not stored.
 mod group;
 #[cfg(test)]
 mod tests;
@@ -14,21 +17,22 @@ use parquet::arrow::ArrowWriter;
 use parquet::file::properties::WriterProperties;
 use std::collections::BTreeMap;
 
-/// Beyond this, an interval's groups are written early, which only gives their series further rows.
+/// When the open groups take more memory than this, they are written early. A series then has several rows for the
+/// interval, which is still correct.
 const GROUPS_BYTES_MAX: usize = 32 << 20;
 const BATCH_ROWS: usize = 2 * 1024;
-/// A rollup is worth storing if it has at most this fraction of the rows.
+/// A rollup is stored only if it has at most the input's rows divided by this number.
 const ROWS_FRACTION: usize = 2;
-/// Beyond this size, it is given up, because it must fit in memory beside its object.
+/// A rollup is abandoned beyond this size, because it must fit in memory beside the merged object.
 const ROLLUP_BYTES_MAX: usize = 32 << 20;
 
 pub(super) struct RollupWriter {
     resolution: Resolution,
-    /// `None` once the rollup is given up. Queries then read the rows themselves.
+    /// `None` once the rollup is abandoned. Queries then read the merged object's rows instead.
     writer: Option<ArrowWriter<Vec<u8>>>,
     rows_read: usize,
     rows_written: usize,
-    /// The name and interval of `groups`.
+    /// The metric name of the open `groups`, which all belong to `interval`.
     name: String,
     interval: Interval,
     groups: BTreeMap<Vec<u8>, Group>,
@@ -36,12 +40,12 @@ pub(super) struct RollupWriter {
     batch: RollupRows,
 }
 
-/// The times whose rows are combined.
+/// The span of time whose rows are combined.
 #[derive(Default, PartialEq)]
 struct Interval {
-    /// Counts the minutes or hours since 1970.
+    /// The number of minutes or hours since 1970.
     number: i64,
-    /// An hourly rollup keeps the rows at exactly the start of an hour apart from the rest of it.
+    /// True for the rows at exactly the start of an hour, which an hourly rollup keeps apart from the rest of the hour.
     is_on_the_hour: bool,
 }
 

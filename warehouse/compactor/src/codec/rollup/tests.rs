@@ -1,4 +1,5 @@
-//! When a rollup is not stored. What it holds is checked by the queries that read it.
+//! Tests of the cases in which a rollup is not stored. The content of rollups is tested through the queries that read
+//! them.
 use super::*;
 use crate::tests::read;
 use arrow::array::BinaryArray;
@@ -8,7 +9,8 @@ use metlog_model::window::{Metric, MetricData, Window};
 use sketches_ddsketch::{Config, DDSketch};
 use std::sync::Arc;
 
-/// The number of rows in the rollup of one timer, given the second and sketch of each row.
+/// Builds the rollup of one timer from pairs of a second and a sketch. Returns the number of rows, or `None` if the
+/// rollup is not stored.
 fn rolled_up(resolution: Resolution, rows: &[(i64, &[u8])]) -> Option<usize> {
     let window = |(second, _): &(i64, _)| {
         let rows =

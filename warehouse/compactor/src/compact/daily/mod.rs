@@ -1,6 +1,9 @@
-//! The last stage of a pass: builds the daily objects that are due, and drops those that the size cap has no room for.
+//! The last stage of a pass: builds the daily objects that are due, and drops the ones that the size cap has no room
+//! for.
 //!
-//! They only repeat what is merged, so this stage commits by itself, and leaves a day to the next pass on any conflict.
+//! A *daily object* combines the small merged objects of a quiet day, called its *parts*, so that a query of the day
+//! makes fewer requests. The parts stay in place. Since a daily object only duplicates rows, this stage makes its own
+//! commits, and leaves a day to the next pass after any conflict.
 pub(super) mod tallies;
 
 use super::context::{Context, SkippedObjects, download};
@@ -23,16 +26,18 @@ use metlog_model::time::{Hour, SECOND};
 use metlog_model::warehouse_status::WarehouseStatus;
 use parquet::errors::ParquetError;
 
-/// Fewer parts are not worth a daily object, nor, until the day is over, worth building it again.
+/// A daily object is built only from at least this many parts. Until the day is over, rebuilding also waits for this
+/// many new parts.
 pub(super) const PARTS_MIN: usize = 6;
-/// The rows of all parts wait in this fraction of the memory. Parts can unpack to far more than they store.
+/// The decoded rows of all parts may take the compactor's memory divided by this number. A limit is needed because
+/// parts can unpack to far more than their stored size.
 const ROWS_MEMORY_FRACTION: u64 = 3;
 /// A background pass starts no further day after this many µs, so that a long history does not hold up merging.
 const STAGE_MICROS: i64 = 30 * SECOND;
 
-/// What a daily object needs.
+/// A change to one daily object.
 enum Change {
-    /// It is built from the candidates of these hours.
+    /// Builds the daily object from the suitable merged objects of these hours.
     Build(Vec<Hour>),
     Drop,
 }
@@ -43,13 +48,13 @@ pub(super) struct DailyBuilder<'a> {
     pub(super) crashes: &'a Crashes,
     pub(super) outlines: &'a mut Outlines,
     pub(super) skipped: &'a mut SkippedObjects,
-    /// A daily object has at least this many parts.
+    /// The least number of parts that a daily object has.
     pub(super) parts_min: usize,
 }
 
 impl DailyBuilder<'_> {
-    /// Brings the daily objects of `tables` up to date, and corrects the sizes in `status`. That and the outlines must
-    /// be those of a finished pass.
+    /// Brings the daily objects of `tables` up to date, and corrects the sizes in `status`. Both `status` and the
+    /// outlines must come from a finished pass.
     pub(super) async fn update(
         &mut self,
         mode: Mode,
@@ -63,7 +68,8 @@ impl DailyBuilder<'_> {
         let total: u64 = status.tables.values().map(|table| table.bytes).sum();
         let total = total.saturating_sub(self.outlines.released_bytes());
         let others = total.saturating_sub(days.iter().map(|key| self.stored_bytes(*key)).sum());
-        // Daily objects get only what the rows leave, so they never cost history.
+        // Daily objects get only the room that the rows leave under the size cap, so no history is ever deleted to fit
+        // a daily object.
         let mut room = self.context.settings.max_bytes.map_or(u64::MAX, |max_bytes| max_bytes.saturating_sub(others));
         let started = self.context.now();
         for key @ (table, day) in days {
@@ -87,7 +93,7 @@ impl DailyBuilder<'_> {
         }
     }
 
-    /// The size of a day's daily objects. For the size cap, its tallies belong to the rows.
+    /// Returns the size of a day's daily objects. Tallies are excluded, because the size cap counts them with the rows.
     fn stored_bytes(&self, key: (Table, Day)) -> u64 {
         self.outlines.days[&key].head.daily.values().map(StoredDaily::bytes).sum()
     }
@@ -103,14 +109,14 @@ impl DailyBuilder<'_> {
         let manifest = &outline.head;
         let now = self.context.now();
         let mut changes = Vec::new();
-        // A day with losses is left alone: its daily object may be the last that has the lost rows.
+        // A day with losses is left alone, because its daily object may be the last source of the lost rows.
         if manifest.has_losses() {
             return changes;
         }
         let first = Hour(day.0 * 24);
         let last = Hour(day.0 * 24 + 23);
         let cutoffs = self.context.cutoffs(table, 0);
-        // A day that expires hour by hour would be built again each time.
+        // A day that is expiring hour by hour gets no daily object, which would have to be rebuilt every hour.
         let may_build = manifest.expired.objects == 0
             && cutoffs.rules(first) == cutoffs.rules(last)
             && now >= manifest.held_until
@@ -120,7 +126,7 @@ impl DailyBuilder<'_> {
             let state = manifest.hour(*hour);
             state.listed_at >= layout::end(*hour) + CLOSED_AFTER_MICROS
                 && state.pending_since.is_none()
-                // Late rows tend to be followed by more.
+                // Late rows tend to be followed by more, so wait until the hour has been quiet for a while.
                 && (mode != Mode::Background || outline.hour(*hour).merged_at + GRACE_MICROS <= now)
         };
         let ready: Vec<Hour> = day.hours().filter(is_ready).collect();
@@ -133,8 +139,8 @@ impl DailyBuilder<'_> {
                 && parts >= self.parts_min.max(stored.map_or(0, |daily| daily.parts))
                 && new >= if is_over { 1 } else { self.parts_min }
                 && !self.skipped.contains(&attempt(key, kind, manifest));
-            // The estimate is generous, since an object that turns out too large would be dropped and built again by
-            // turns.
+            // The estimate is generous on purpose. An object that turned out too large would be dropped and built again
+            // in alternate passes.
             let estimate = 2 * shares.iter().map(|share| share.bytes).sum::<u64>();
             let bytes = stored.map_or(0, StoredDaily::bytes);
             if is_due && estimate <= room && !self.context.is_low_on_disk() {
@@ -180,7 +186,7 @@ impl DailyBuilder<'_> {
         self.context.storage.delete(dropped).await
     }
 
-    /// Stores a daily object, and enters it in `manifest`.
+    /// Builds and stores a daily object, and records it in `manifest`.
     async fn build_daily(
         &mut self,
         manifest: &mut Manifest,
@@ -222,7 +228,8 @@ impl DailyBuilder<'_> {
         Ok(())
     }
 
-    /// A merged object, where it is stored now.
+    /// Returns a merged object with its current location: in the table if it has replaced its inputs, or else among the
+    /// copies.
     fn object(&self, table: Table, hour: Hour, merged: &Merged) -> Object {
         let mut object = Resolver { storage: &self.context.storage, table, hot: None }.copy(hour, merged);
         if merged.state == State::Replaced {
@@ -232,7 +239,8 @@ impl DailyBuilder<'_> {
     }
 }
 
-/// Identifies a failed build among the skipped objects. It is tried again when the manifest has changed.
+/// Returns the key under which a failed build is remembered among the skipped objects. The key includes the manifest's
+/// version, so the build is tried again once the day has changed.
 fn attempt((table, day): (Table, Day), kind: DailyKind, manifest: &Manifest) -> (String, u64) {
     (format!("{} of {}", kind.name(), day.directory(table.name())), manifest.version)
 }

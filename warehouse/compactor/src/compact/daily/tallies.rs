@@ -1,7 +1,11 @@
-//! Builds the [tallies](metlog_catalog::tally) of busy hours of messages, and combines those of a day that is over.
+//! Builds the [tallies](metlog_catalog::tally) of busy hours of messages, and combines the hourly tallies of a day that
+//! is over.
 //!
-//! Like daily objects, they only repeat what is stored, so this stage commits by itself and gives way on any conflict.
-//! An hour may change while it is counted. Its digest then differs, and the commit leaves the tally out.
+//! A tally holds precomputed message counts. Like a daily object, a tally only duplicates stored data, so this stage
+//! makes its own commits and gives way after any conflict.
+//!
+//! An hour may change while it is being counted. The hour's digest then differs from the one that the tally was built
+//! for, and the commit leaves the tally out.
 use crate::catalog::{self, Manifest, StoredDaily, StoredTally, TalliedHour, Versions};
 use crate::codec::{Counter, EncodedTally};
 use crate::compact::context::{Context, SkippedObjects, download};
@@ -30,19 +34,20 @@ use std::sync::Arc;
 const TABLE: Table = Table::Messages;
 /// A background pass stops counting after this many µs, so that it does not hold up merging.
 const STAGE_MICROS: i64 = 30 * SECOND;
-/// An object of up to this size is downloaded, since the request for its footer would fetch all of it anyway.
+/// An object of up to this size is downloaded whole, since the request for its footer would fetch all of the object
+/// anyway.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
-/// An hour is counted only if the size cap has this much room for its tally, which is nearly always far smaller.
+/// An hour is counted only if the size cap leaves this much room for the tally. Nearly all tallies are far smaller.
 const RESERVED_BYTES: u64 = 2 << 20;
 
-/// An hour that is being counted. The next pass goes on with it.
+/// An hour whose counting ran out of time. The next pass continues the count.
 pub(in crate::compact) struct UnfinishedTally {
     hour: TalliedHour,
     uncounted: Vec<ObjectMeta>,
     counter: Box<dyn Counter>,
 }
 
-/// Builds tallies.
+/// Builds the tallies that are due, within a time limit and the room that the size cap leaves.
 pub(in crate::compact) struct TallyBuilder<'a> {
     pub(in crate::compact) context: &'a Context,
     pub(in crate::compact) crashes: &'a Crashes,
@@ -52,7 +57,7 @@ pub(in crate::compact) struct TallyBuilder<'a> {
 }
 
 impl TallyBuilder<'_> {
-    /// Builds what is due, newest day first, and corrects the size in `status`.
+    /// Builds the tallies that are due, newest day first, and corrects the size in `status`.
     pub(in crate::compact) async fn update(&mut self, mode: Mode, status: &mut WarehouseStatus, report: &mut Report) {
         if self.context.is_low_on_disk() {
             return;
@@ -81,7 +86,8 @@ impl TallyBuilder<'_> {
         *self.unfinished = None;
     }
 
-    /// The bytes that the size cap leaves for new tallies. Daily objects give way to them.
+    /// Returns the bytes that the size cap leaves for new tallies. The space of daily objects counts as free, because
+    /// tallies take priority.
     fn room(&self, status: &WarehouseStatus) -> u64 {
         let Some(max_bytes) = self.context.settings.max_bytes else { return u64::MAX };
         let total: u64 = status.tables.values().map(|table| table.bytes).sum();
@@ -94,12 +100,14 @@ impl TallyBuilder<'_> {
         &self.outlines.days[&(TABLE, day)].head
     }
 
-    /// True once an hour's objects are unlikely to change again: late rows and replacements come soon after its end.
+    /// True once an hour's objects are unlikely to change again. Late rows and replacements come soon after the end of
+    /// the hour.
     fn is_settled(&self, hour: Hour, mode: Mode) -> bool {
         mode != Mode::Background || self.context.now() >= layout::end(hour) + 2 * GRACE_MICROS
     }
 
-    /// The busy hours of a day that should have a tally and have none. The one that was begun comes last.
+    /// Returns the busy hours of a day that need a tally. An hour whose count is unfinished comes last, and so is
+    /// counted first.
     fn due_hours(&self, day: Day, mode: Mode) -> Vec<TalliedHour> {
         let outline = &self.outlines.days[&(TABLE, day)];
         let objects_min = self.context.limits.tallied_objects_min;
@@ -129,7 +137,8 @@ impl TallyBuilder<'_> {
         let versions = Versions::list(&self.context.storage, TABLE).await?;
         let mut manifest = catalog::load(&self.context.storage, versions.newest(day)).await?;
         for (hour, tally) in counted {
-            // What has been erased in the meantime must not be stored again.
+            // Discard the tally if the hour has changed meanwhile. Otherwise the tally could bring back data that has
+            // been erased.
             if manifest.is_as_tallied(hour) {
                 manifest.tallies.retain(|other| other.hours != [hour]);
                 room = room.saturating_sub(tally.content.len() as u64);
@@ -144,7 +153,7 @@ impl TallyBuilder<'_> {
         Ok(())
     }
 
-    /// The tallies of these hours, from the last one on, as far as there is time.
+    /// Counts the `due` hours, starting from the last, until the deadline. Returns the finished tallies.
     async fn count_hours(&mut self, due: &[TalliedHour], deadline: i64) -> Result<Vec<(TalliedHour, EncodedTally)>> {
         if due.is_empty() {
             return Ok(Vec::new());
@@ -169,7 +178,7 @@ impl TallyBuilder<'_> {
         Ok(counted)
     }
 
-    /// `None` if the time has run out.
+    /// Counts one hour. If the deadline passes, this saves the progress for the next pass and returns `None`.
     async fn count_hour(
         &mut self,
         catalog: &Arc<Catalog>,
@@ -195,7 +204,8 @@ impl TallyBuilder<'_> {
         tally.counter.finish().map(Some)
     }
 
-    /// The objects that a query would read for an hour. It is a conflict if the hour has changed.
+    /// Returns the objects that a query would read for an hour. Fails with a conflict if the hour has changed or has
+    /// losses.
     async fn objects(&self, catalog: &Arc<Catalog>, hour: TalliedHour) -> Result<Vec<ObjectMeta>> {
         let store = Arc::clone(&self.context.storage.store);
         let view = catalog.table(store, TABLE, None, self.context.now()).await?;
@@ -207,7 +217,8 @@ impl TallyBuilder<'_> {
         Ok(found.objects.into_iter().map(|object| object.meta).collect())
     }
 
-    /// Adds a tally of the whole day, if that is due. If one of an hour is lost or damaged, all are built again.
+    /// Adds a tally of the whole day, if one is due. If an hourly tally is lost or damaged, all of the day's tallies
+    /// are dropped, so that the next pass builds them again.
     async fn combine(&self, manifest: &mut Manifest, day: Day, room: u64) -> Result<()> {
         let parts = parts_to_combine(manifest, room);
         if parts.is_empty() {
@@ -231,7 +242,7 @@ impl TallyBuilder<'_> {
         Ok(())
     }
 
-    /// Stores a tally, and enters it in `manifest`.
+    /// Stores a tally, and records it in `manifest`.
     async fn store(
         &self,
         manifest: &mut Manifest,
@@ -252,8 +263,11 @@ impl TallyBuilder<'_> {
     }
 }
 
-/// The tallies of a day's hours, in order, unless one has them all already. A day that expires hour by hour has none
-/// to combine, since the result would last only an hour. Nor has one whose result may not fit in `room` bytes.
+/// Returns the hourly tallies of a day in order, if they should be combined. The result is empty in three cases:
+///
+/// - One tally covers all of these hours already.
+/// - The day is expiring hour by hour, so a combined tally would last only an hour.
+/// - The combined tally may not fit in `room` bytes.
 fn parts_to_combine(manifest: &Manifest, room: u64) -> Vec<StoredTally> {
     let hourly = manifest.tallies.iter().filter(|tally| tally.hours.len() == 1);
     let count = hourly.clone().count();
@@ -266,12 +280,13 @@ fn parts_to_combine(manifest: &Manifest, room: u64) -> Vec<StoredTally> {
     parts
 }
 
-/// Identifies a failed build among the skipped objects. It is tried again when the hour has changed.
+/// Returns the key under which a failed build is remembered among the skipped objects. The key includes the hour's
+/// digest, so the build is tried again once the hour has changed.
 fn attempt(hour: TalliedHour) -> (String, u64) {
     (format!("the tally of {}", layout::directory(TABLE.name(), hour.hour())), hour.digest)
 }
 
-/// Counts some objects by their indexes, and downloads those for which that is not enough.
+/// Counts objects from the tallies in their search indexes where possible, and downloads the remaining objects.
 async fn count_objects(storage: &Storage, objects: Vec<ObjectMeta>, counter: &mut dyn Counter) -> Result<()> {
     let indexed = try_join_all(objects.iter().map(|meta| tallies_of_row_groups(storage, meta))).await?;
     let mut others = Vec::new();
@@ -287,7 +302,10 @@ async fn count_objects(storage: &Storage, objects: Vec<ObjectMeta>, counter: &mu
     Ok(())
 }
 
-/// The tallies in an object's search index. `None` if a row group has none, or a message has tokens, which they lack.
+/// Reads the tallies of an object's row groups from its search index.
+///
+/// Returns `None` if the object must be downloaded instead: because it is small, a row group has no tally, or a message
+/// has tokens, which the tallies of row groups do not count.
 async fn tallies_of_row_groups(storage: &Storage, meta: &ObjectMeta) -> Result<Option<Vec<Tally>>> {
     if meta.size <= SMALL_BYTES_MAX {
         return Ok(None);

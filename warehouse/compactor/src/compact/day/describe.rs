@@ -1,7 +1,8 @@
-//! Records the rows and times of each object in a busy hour, so that queries can skip or count them unopened.
+//! *Describes* busy hours: records the row count and time range of each object in the manifest, so that queries can
+//! skip or count an object without opening it.
 //!
-//! A survey reads the footers of new objects in the table anyway. This adds those of copies, and those that an earlier
-//! release has read without recording the times.
+//! The survey of an hour already reads the footers of new objects in the table. This module reads the remaining
+//! footers: of copies, and of objects that an earlier release has checked without recording their times.
 use super::DayJob;
 use crate::catalog::{Checked, HourState, Outline, State};
 use crate::error::Result;
@@ -10,8 +11,8 @@ use crate::storage::{CONCURRENT_REQUESTS, Listed};
 use futures::{StreamExt, TryStreamExt, stream};
 use metlog_model::time::Hour;
 
-/// A background pass describes no further day of a table once it has read this many footers for that, so that a long
-/// history does not hold up merging.
+/// A background pass describes no further day of a table once it has read this many footers, so that a long history
+/// does not hold up merging.
 pub(super) const FOOTERS_MAX: usize = 20_000;
 
 impl DayJob<'_> {
@@ -19,13 +20,13 @@ impl DayJob<'_> {
         self.compactor.context.reads_footers && objects >= self.compactor.context.limits.busy_objects_min
     }
 
-    /// True for a sealed hour that this job should list only in order to describe it.
+    /// True for a busy hour that is not described yet. The job lists such an hour even if the hour is sealed.
     pub(super) fn is_description_due(&self, outline: &Outline, hour: Hour) -> bool {
         let is_busy = outline.totals(hour).is_some_and(|totals| self.is_busy(totals.objects));
         self.may_describe && is_busy && !outline.head.hour(hour).is_described
     }
 
-    /// Describes an hour's merged objects, and the originals that are `staying` as they are.
+    /// Describes an hour's merged objects, and the `staying` originals, which are never merged.
     pub(super) async fn describe(
         &mut self,
         state: &mut HourState,

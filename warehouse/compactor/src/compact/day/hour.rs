@@ -1,11 +1,11 @@
-//! The order of the steps for one hour. Each step is the work of one part, and the first that has something to do ends
-//! the hour's turn in this round:
+//! The order of the steps for one hour. Each step is the work of one part. The first step that has something to commit
+//! ends the hour's turn in this round:
 //!
-//! 1. Compare the listing with the manifest, and heal what can be healed.
+//! 1. Compare the listing with the manifest, and heal damaged objects where possible.
 //! 2. Finish the replacements that are due, delete leftovers, or remove rows that have expired or are being erased.
 //! 3. Merge originals into copies, and then build the side objects that are missing.
-//! 4. Start the replacements that are due, or join small ones.
-//! 5. Write the hour's inventory, record what its objects hold if it is busy, and seal it.
+//! 4. Start the replacements that are due, or join small replacements.
+//! 5. Write the hour's inventory, describe the objects of a busy hour, and seal the hour.
 use super::DayJob;
 use crate::catalog::{HourState, Manifest, Versions};
 use crate::compact::action::{Action, HourOutcome};
@@ -24,7 +24,8 @@ use object_store::path::Path;
 use std::collections::BTreeMap;
 
 impl DayJob<'_> {
-    /// Lists an hour, unless it was `absent_at` a time in this round.
+    /// Lists an hour. `absent_at` is the time at which this round found that the hour has no directory. If it is set,
+    /// an empty listing is returned without a request.
     pub(super) async fn list(&mut self, hour: Hour, absent_at: Option<i64>) -> Result<Listing> {
         let mut listing =
             Listing { started_at: absent_at.unwrap_or(self.compactor.context.now()), ..Listing::default() };
@@ -32,7 +33,8 @@ impl DayJob<'_> {
             return Ok(listing);
         }
         listing.modified_at = self.compactor.context.storage.modified_at(self.table, hour);
-        // Summaries are written last, so one whose original is missing from the later listing is an orphan.
+        // List the trace summaries first. A listener writes a summary after its original, so a summary whose original
+        // is missing from the later listing is an orphan.
         if layout::has_traces(self.table) {
             listing.summaries =
                 self.compactor.context.storage.list(&layout::directory(trace_summary::NAME, hour)).await?;
@@ -46,7 +48,8 @@ impl DayJob<'_> {
         Ok(listing)
     }
 
-    /// Brings the hour's state in `manifest` up to date. `copies` are those that exist.
+    /// Brings the hour's state in `manifest` up to date, and returns what the hour needs next. `copies` has the paths
+    /// and sizes of the day's stored copies.
     pub(super) async fn plan_hour(
         &mut self,
         manifest: &mut Manifest,
@@ -59,7 +62,7 @@ impl DayJob<'_> {
         let known = state.known();
         let has_new_piece = listing.objects.iter().any(|it| it.path.listener == MOVED && !known.contains(&it.path));
         if has_new_piece && has_unfinished_piece(&self.compactor.context.storage, self.table, &listing.objects).await? {
-            // The hour's markers must not be deleted: they still have to announce the piece when it begins to count.
+            // Keep the hour's markers, because they must still announce the piece when its move is finished.
             self.markers.remove(&hour);
             return Ok(HourOutcome::Finished);
         }
@@ -69,7 +72,8 @@ impl DayJob<'_> {
             return Ok(HourOutcome::Finished);
         }
         state.is_expired |= self.task.cutoffs.expires_all(hour);
-        // An erasure must delete the copies of a catalog that was lost, whatever they hold.
+        // Copies from a lost catalog are normally kept in case their originals are lost too. An erasure skips that,
+        // since it must delete such copies whatever rows they hold.
         if state.listed_at == 0 && self.task.erase.is_none() {
             self.compactor.surveyor().add_unknown_copies((self.table, hour), state, copies, &listing.objects).await?;
         }
@@ -111,7 +115,8 @@ impl DayJob<'_> {
         Ok(HourOutcome::Merge(merges, objects))
     }
 
-    /// The rest of [`DayJob::plan_hour`], for an hour that has nothing left to merge into the manifest `version`.
+    /// Runs the steps of [`DayJob::plan_hour`] that follow merging, for an hour that has nothing left to merge.
+    /// `version` is the version of the manifest that this round will commit.
     pub(super) async fn conclude(
         &mut self,
         state: &mut HourState,
@@ -157,8 +162,8 @@ impl DayJob<'_> {
         Ok(())
     }
 
-    /// Fails if a guard names a later manifest than this `version`. Either another compactor has committed since, or
-    /// the catalog was lost during a replacement.
+    /// Fails if a guard was written for a manifest later than `version`. Either another compactor has committed since,
+    /// or the catalog was lost during a replacement.
     async fn check_guards(&self, version: u64, state: &HourState, objects: &[Listed]) -> Result<()> {
         let is_unknown = |object: &&Listed| match Kind::from(&object.path) {
             Kind::Guard(id) => id.version() > version && !state.replacements().any(|merged| merged.holds(id)),
@@ -170,15 +175,15 @@ impl DayJob<'_> {
         Err(if is_outdated { Error::Conflict } else { Error::UnknownGuard(guard.path.key()) })
     }
 
-    /// True if the disk is low, and a copy of this table is already waiting beside its inputs. More would take the room
-    /// that the journal needs.
+    /// True if the disk is low, and a copy in this table is already waiting beside its inputs. Further copies would
+    /// take the room that the listener's journal needs.
     fn lacks_room_for_waiting_copy(&self) -> bool {
         self.compactor.context.is_low_on_disk()
             && self.planner().wait() > 0
             && (self.has_filtered() || self.compactor.outlines.is_replacing(self.table))
     }
 
-    /// What must be deleted or replaced before anything is merged, if anything.
+    /// Returns the deletion or replacement that must happen before anything is merged, if there is one.
     async fn plan_removal(&mut self, manifest: &mut Manifest, hour: Hour, listing: &Listing) -> Result<Option<Action>> {
         let objects = &listing.objects;
         if let Some(action) = self.replacer().resume_replacing(manifest, hour, objects).await? {
@@ -196,7 +201,8 @@ impl DayJob<'_> {
             Due::WholeHour => return Ok(Some(Action::Expire(objects.clone()))),
             Due::Rows(inputs) => inputs,
         };
-        // A replacement that cannot delete its inputs would make other engines fail for good.
+        // Test deleting first. A replacement that cannot delete its inputs leaves its guards behind, and other engines
+        // would fail on the guards for good.
         self.compactor.context.try_deleting().await?;
         let version = manifest.version + 1;
         let state = manifest.hour_mut(hour);

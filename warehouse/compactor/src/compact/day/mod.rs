@@ -1,10 +1,16 @@
-//! The work on one day of a table, in rounds: read the manifest, plan hours, commit, export, then act.
+//! The work on one day of a table. The work is done in *rounds*, each of which has these steps:
 //!
-//! A round's decisions rest on listings made after it read the manifest, and the commit fails if anyone else has
-//! committed since. An hour that was acted on is planned again, until nothing is left to do.
+//! 1. Read the day's newest manifest.
+//! 2. List and plan the hours, and run their merge jobs.
+//! 3. Commit the next version of the manifest.
+//! 4. Take the objects that are about to be deleted out of the Iceberg export.
+//! 5. Act: replace or delete objects in the table.
 //!
-//! `hour` has the order of the steps for one hour, `preview` the same steps in a dry run, and `parts` lends each step
-//! the state that it needs.
+//! A round's decisions rest on listings made after step 1, and the commit fails if another compactor has committed
+//! since. An hour that was acted on is planned again in the next round, until nothing is left to do.
+//!
+//! `hour` has the order of the steps for one hour, `preview` has the same steps for a dry run, and `parts` lends each
+//! step the state that it needs.
 mod describe;
 mod hour;
 mod parts;
@@ -34,23 +40,23 @@ const ROUND_MICROS: i64 = 30 * SECOND;
 const ROUND_OBJECTS_MAX: usize = 50_000;
 /// A round plans no further hour once it has this many jobs.
 const ROUND_JOBS: usize = 64;
-/// A day is given up for this pass after this many conflicts, or this many actions on one hour.
+/// The pass abandons a day after more than `CONFLICTS_MAX` conflicts, or more than `ACTIONS_MAX` actions on one hour.
 const CONFLICTS_MAX: usize = 8;
 const ACTIONS_MAX: usize = 12;
 /// How long background passes keep away from a day in which rows are being erased, in µs.
 const HOLD_MICROS: i64 = 15 * 60 * SECOND;
 
-/// Directs the parts of a compactor through one day, and commits what they decide.
+/// Directs the parts of a compactor through one day, and commits their decisions.
 pub(super) struct DayJob<'j> {
     compactor: &'j mut Compactor,
     task: &'j Task<'j>,
     table: Table,
     day: Day,
     report: &'j mut Report,
-    /// The markers to delete once their hours are finished. They were listed before any hour was. An hour
-    /// is wanted even if its entry is empty.
+    /// The markers of late objects, which are deleted once their hour is finished. The markers were listed before any
+    /// hour was. An hour with an entry here is planned even if the entry is empty.
     markers: BTreeMap<Hour, Vec<Path>>,
-    /// What this job has deleted for its age, and not yet added to the manifest.
+    /// The expired objects that this job has deleted, and not yet added to the manifest's totals.
     expired: Expired,
     /// The copies written in this round.
     uncommitted: Vec<UncommittedCopy>,
@@ -58,11 +64,11 @@ pub(super) struct DayJob<'j> {
     copies: BTreeMap<Path, u64>,
     /// The hour that is being planned or acted on.
     current_hour: Option<Hour>,
-    /// False if the pass leaves it to a later one to describe the busy hours.
+    /// False if this pass has read too many footers already, and leaves describing busy hours to a later pass.
     may_describe: bool,
     /// When this job started, in µs.
     started_at: i64,
-    /// True if the last round had no time for all that was due.
+    /// True if the last round ran out of time before all due merges were done.
     is_behind: bool,
 }
 
@@ -92,7 +98,7 @@ impl<'j> DayJob<'j> {
         }
     }
 
-    /// Works on the day. `exists` tells whether the table has a directory for it.
+    /// Works on the day until nothing is left to do. `exists` tells whether the table has a directory for the day.
     pub(super) async fn run(mut self, versions: &Versions, exists: bool) -> Result<()> {
         // Boxed, like other large futures, to spare the stack.
         match Box::pin(self.run_rounds(versions, exists)).await {
@@ -103,7 +109,8 @@ impl<'j> DayJob<'j> {
             }
             other => other?,
         }
-        // The rows may be in the object, in its copy or in its daily object, none of which can be rewritten.
+        // An erasure fails if the day has lost or damaged objects. Matching rows may survive in such an object, in its
+        // copy or in its daily object, and none of these can be rewritten.
         let outline = self.compactor.outlines.days.get(&(self.table, self.day)).filter(|_| self.task.erase.is_some());
         let mut losses = outline.into_iter().flat_map(|outline| {
             let unreachable = self.day.hours().map(|hour| (hour, &outline.head.hour(hour).losses));
@@ -116,15 +123,15 @@ impl<'j> DayJob<'j> {
 
     async fn run_rounds(&mut self, versions: &Versions, exists: bool) -> Result<()> {
         let key = (self.table, self.day);
-        // An earlier release has committed it, or a compactor that was killed, or it is from a backup. Other modes of
-        // a pass commit the day again anyway.
+        // A large manifest lacks its split if an earlier release committed it, if the compactor was killed after the
+        // commit, or if it comes from a backup. Other modes commit the day again anyway, which writes the split.
         if self.task.mode == Mode::Background && self.compactor.context.lacks_split(versions, self.day) {
             Box::pin(self.add_split(versions)).await?;
         }
         self.compactor.outlines.refresh(&self.compactor.context.storage, self.table, self.day, versions).await?;
         let outline = self.compactor.outlines.days.get(&key).cloned().unwrap_or_default();
         let is_empty = |hour| !outline.head.hour(hour).expects_objects() && outline.head.hour(hour).summary_bytes == 0;
-        // The manifest of a day that is gone stays, so that its version numbers are never used twice.
+        // A day that is gone keeps its manifest, so that the day's version numbers are never used twice.
         let is_gone = !exists && self.markers.is_empty() && self.day.hours().all(is_empty);
         let age_max = self.compactor.pace.listing_age_max();
         let is_wanted = |hour: Hour| self.markers.contains_key(&hour) || self.is_description_due(&outline, hour);
@@ -145,13 +152,13 @@ impl<'j> DayJob<'j> {
             let counts = (self.report.replaced, self.report.expired, self.report.erased_rows);
             let outcome = self.round(&mut queue).await;
             if outcome.is_err() && self.task.mode == Mode::DryRun {
-                // The next round counts the same hours again.
+                // Undo this round's counts, because the next round counts the same hours again.
                 (self.report.replaced, self.report.expired, self.report.erased_rows) = counts;
             }
             self.compactor.crashes.step(None);
             match (outcome, self.current_hour.take()) {
                 (Ok(acted), _) => {
-                    // A round that removes rows makes progress, however many such rounds an hour needs.
+                    // A round that removes rows makes progress, so it does not count towards `ACTIONS_MAX`.
                     let cost = usize::from(self.report.erased_rows == counts.2);
                     acted.into_iter().for_each(|hour| *actions.entry(hour).or_default() += cost);
                 }
@@ -159,7 +166,7 @@ impl<'j> DayJob<'j> {
                     conflicts += 1;
                     Box::pin(self.hold_for_erasure()).await?;
                 }
-                // The hour cannot do without this object, but the other hours can.
+                // The refused object blocks only its own hour, so go on with the other hours.
                 (Err(Error::Refused { key, cause }), Some(hour)) => {
                     self.compactor.context.refusals.note(&key, &cause);
                     queue.remove(&hour);
@@ -179,7 +186,7 @@ impl<'j> DayJob<'j> {
         Ok(())
     }
 
-    /// In an erasure, asks background passes to leave the day alone, so that their commits spoil no further round.
+    /// In an erasure, asks background passes to leave the day alone, so that their commits cause no further conflicts.
     async fn hold_for_erasure(&mut self) -> Result<()> {
         if self.task.erase.is_none() {
             return Ok(());
@@ -197,9 +204,14 @@ impl<'j> DayJob<'j> {
         }
     }
 
-    /// Takes what the garbage and the `actions` are about to delete out of the export, and then deletes the garbage.
-    /// It also exports the hours whose objects have just begun `waiting`, since the pass may go on for a long time.
-    /// Returns false if the export has failed, so that nothing may be deleted. Merging goes on after either failure.
+    /// Takes the objects that the garbage and the `actions` are about to delete out of the export, and then deletes the
+    /// garbage.
+    ///
+    /// The `waiting` hours have objects that were just hidden and will be deleted after a wait. These hours are
+    /// exported now as well, since the export at the end of the table may be a long time away.
+    ///
+    /// Returns false if the export has failed, in which case nothing may be deleted. Merging goes on whether the export
+    /// or the deletion fails.
     async fn release_and_collect(
         &mut self,
         garbage: Garbage,
@@ -239,7 +251,8 @@ impl<'j> DayJob<'j> {
         Ok(())
     }
 
-    /// Counts the copies that made it into `manifest`. A commit can succeed although its retry reports a conflict.
+    /// Adds the copies that are in `manifest` to the report. The manifest decides, because a commit can succeed
+    /// although its retry reports a conflict.
     fn count_committed(&mut self, manifest: &Manifest) {
         let is_committed = |id| manifest.merged().any(|merged| merged.id == id);
         for copy in self.uncommitted.drain(..) {
@@ -256,7 +269,7 @@ impl<'j> DayJob<'j> {
         }
     }
 
-    /// Takes the hours that it finishes out of `queue`, and returns those that it acted on.
+    /// Runs one round. Removes the finished hours from `queue`, and returns the hours that were acted on.
     async fn round(&mut self, queue: &mut BTreeSet<Hour>) -> Result<Vec<Hour>> {
         let storage = self.compactor.context.storage.clone();
         let versions = Versions::list(&storage, self.table).await?;
@@ -264,7 +277,8 @@ impl<'j> DayJob<'j> {
         self.count_committed(&manifest);
         let started = self.compactor.context.now();
         self.compactor.lease.renew(&storage, started).await?;
-        // A hold that ends too far ahead is ignored: a fast clock must not hold a day for longer.
+        // A hold that ends too far ahead is ignored, so that an eraser with a fast clock cannot block the day for
+        // longer than `HOLD_MICROS`.
         let is_held = (started + 1..=started + HOLD_MICROS + CLOCK_LEAD_MICROS).contains(&manifest.held_until);
         if (is_held && self.task.mode == Mode::Background) || self.compactor.lease.has_lost_table() {
             queue.clear();
@@ -275,7 +289,8 @@ impl<'j> DayJob<'j> {
             queue.clear();
             self.count_committed(&manifest);
             self.compactor.outlines.remember(self.table, self.day, &manifest);
-            // Its version is not what the store has.
+            // This outline was never committed. An impossible version makes the next pass read the stored manifest
+            // again.
             self.compactor.outlines.days.entry((self.table, self.day)).or_default().head.version = u64::MAX;
             return Ok(Vec::new());
         }
@@ -323,7 +338,7 @@ impl<'j> DayJob<'j> {
             Box::pin(self.rescuer().keep_unique_rows(&manifest, hour, &action)).await?;
             match self.act(hour, action, manifest.hour(hour)).await {
                 Ok(()) => acted.push(hour),
-                // An object under a lock must not keep the other hours.
+                // One locked object must not keep the other hours from being finished.
                 Err(error) if is_refused_request(&error) => {
                     self.report.errors.push((self.table, self.day, error));
                     queue.remove(&hour);
@@ -334,7 +349,7 @@ impl<'j> DayJob<'j> {
         Ok(acted)
     }
 
-    /// Makes an hour the one to blame for a crash or a refusal.
+    /// Records the hour that is being worked on, so that a crash or a refusal is attributed to that hour.
     fn turn_to(&mut self, hour: Hour) {
         self.current_hour = Some(hour);
         self.compactor.crashes.step(Some(Step::new(self.table, hour)));
@@ -345,7 +360,8 @@ impl<'j> DayJob<'j> {
         self.uncommitted.iter().any(|copy| matches!(copy, UncommittedCopy::Filtered { .. }))
     }
 
-    /// Plans hours, newest first, until the round is long enough. Returns the finished ones, and what to do to others.
+    /// Plans hours, newest first, until the round reaches one of its limits, and runs their merge jobs. Returns the
+    /// finished hours, and the actions that other hours need.
     async fn plan_hours(
         &mut self,
         manifest: &mut Manifest,
@@ -354,7 +370,8 @@ impl<'j> DayJob<'j> {
     ) -> Result<(Vec<Hour>, Vec<(Hour, Action)>)> {
         let storage = self.compactor.context.storage.clone();
         let existing = if queue.len() > 2 { Some(storage.hours(self.table.name(), self.day).await?) } else { None };
-        // Without merged objects, a day has copies only if its manifests were deleted, or for its losses.
+        // Save the listing if possible. A day without merged objects has copies only if its manifests were deleted, or
+        // if copies are kept for lost objects.
         let lists_copies = manifest.version == 0
             || manifest.merged().next().is_some()
             || manifest.has_losses()
@@ -368,7 +385,7 @@ impl<'j> DayJob<'j> {
         let mut outcomes = Vec::new();
         let mut jobs = Vec::new();
         let mut objects = 0;
-        // A dry run stores nothing that another round could start from.
+        // A dry run does all hours in one round, because it commits nothing that another round could start from.
         let deadline = if self.task.mode == Mode::DryRun { i64::MAX } else { started + ROUND_MICROS };
         for hour in queue.iter().copied().rev() {
             let now = self.compactor.context.now();
@@ -411,7 +428,7 @@ impl<'j> DayJob<'j> {
                 let state = manifest.hour_mut(hour);
                 let unreadable = self.report.unreadable.len();
                 let has_more = self.merger().enter(state, &listing, &merges, &mut results).await?;
-                // The next round records what is damaged.
+                // If a job has found an unreadable object, leave the hour to the next round, which records the damage.
                 if has_more || self.report.unreadable.len() > unreadable {
                     continue;
                 }

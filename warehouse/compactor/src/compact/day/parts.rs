@@ -1,4 +1,4 @@
-//! Lends each part that works on a day the state that it needs, for the length of one step.
+//! Constructs the parts that work on one day. Each part borrows only the state that it needs, for one step.
 use super::DayJob;
 use crate::compact::Compactor;
 use crate::compact::expire::Expirer;

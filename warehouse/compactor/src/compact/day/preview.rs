@@ -1,4 +1,7 @@
-//! A dry run's work on one hour: the steps that a real pass takes in several rounds, applied to its state alone.
+//! A dry run's work on one hour.
+//!
+//! A real pass needs several rounds for an hour, and changes the table between rounds. A dry run takes the same steps
+//! in one go, and changes only the hour's state in memory.
 use super::DayJob;
 use crate::catalog::{HourState, Manifest, State};
 use crate::compact::expire::Due;
@@ -10,7 +13,7 @@ use metlog_model::object_path::ObjectPath;
 use metlog_model::time::Hour;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The objects that an hour would have.
+/// The objects that an hour would have, with their sizes.
 type Sizes = BTreeMap<ObjectPath, ObjectSize>;
 
 /// The bytes of an object, and of its trace summary.
@@ -20,7 +23,8 @@ struct ObjectSize {
 }
 
 impl DayJob<'_> {
-    /// Reports what would happen to an hour, and leaves in `manifest` what it would hold then, unless it expires.
+    /// Adds to the report what a real pass would do to an hour. Unless the whole hour expires, `manifest` is left with
+    /// the hour's resulting state, from which the size cap is planned.
     pub(super) async fn preview(&mut self, manifest: &mut Manifest, hour: Hour, listing: &Listing) -> Result<()> {
         let objects = &listing.objects;
         let version = manifest.version + 1;

@@ -1,7 +1,11 @@
-//! Erases the rows that match a condition from every place where a table has them, or only counts them.
+//! Erases the rows that match a condition from every place where a table stores them, or only counts the matching rows.
 //!
-//! An erasure is a pass over the table whose task has a filter, so it uses the same parts that expire rows. This module
-//! puts the steps in order.
+//! An erasure is a pass over one table whose task has a filter, so it uses the same parts that expire rows. This module
+//! puts the steps in order:
+//!
+//! 1. Remove the rows from the unknown partition, and then from the hours.
+//! 2. Start again if another compactor has moved rows from the unknown partition to an hour in between.
+//! 3. Remove the erased traces from the trace index, and update the Iceberg export.
 use super::Compactor;
 use super::integrity::notes::read_notes;
 use super::integrity::unpartitioned::{commit_unpartitioned, load_unpartitioned};
@@ -20,7 +24,7 @@ use metlog_runtime::boxed;
 use object_store::ObjectMeta;
 use std::time::Duration;
 
-/// An erasure is given up after it has started this often because rows were being moved.
+/// An erasure makes at most this many attempts when concurrent moves or commits force it to start again.
 const ATTEMPTS_MAX: usize = 4;
 
 impl Compactor {
@@ -50,8 +54,8 @@ impl Compactor {
         Ok(report)
     }
 
-    /// Among a day's `objects`, puts the inputs of each copy that is held back in its place. They also have the expired
-    /// rows, which other engines can still read.
+    /// Replaces each held-back copy among a day's `objects` with the copy's inputs. The inputs also have the expired
+    /// rows, which other engines can still read, and which an erasure would therefore remove.
     async fn prefer_held_inputs(
         &self,
         table: Table,
@@ -76,7 +80,9 @@ impl Compactor {
     }
 
     /// Removes the matching rows from all stored objects of a table, and deletes the copies and side objects that held
-    /// them. It is complete if the report has neither errors nor unreadable objects; otherwise, run it again.
+    /// these rows.
+    ///
+    /// The erasure is complete if the report has neither errors nor unreadable objects. Otherwise, run it again.
     ///
     /// # Errors
     /// If the store or the filter fails, or the store lacks conditional writes.
@@ -86,7 +92,7 @@ impl Compactor {
         self.with_room(Some((table, filter)), pass).await.map(Option::unwrap_or_default)
     }
 
-    /// Erases the rows, and then what the trace index and the export still say about them.
+    /// Erases the rows, and then the references to them in the trace index and the export.
     async fn run_erasure(&mut self, table: Table, filter: &dyn RowFilter) -> Result<Report> {
         self.context.check_conditional_writes().await?;
         self.context.check_clock(Mode::Complete).await?;
@@ -127,7 +133,8 @@ impl Compactor {
         if after.moves.epoch != epoch {
             return Err(Error::Moved(table));
         }
-        // A compactor that has read the objects which were deleted to make room can then no longer begin to move them.
+        // Another compactor may have read the objects that were deleted to make room, in order to move their rows. This
+        // commit makes that move fail, so that it cannot bring erased rows back.
         if !self.freed.is_empty() {
             commit_unpartitioned(storage, table, &mut after).await?;
         }

@@ -1,7 +1,13 @@
-//! The size cap: finds the earliest hour from which on the warehouse fits `max_bytes`. It deletes nothing itself.
+//! Plans the size cap: finds how many of the oldest hours must go for the warehouse to fit `max_bytes`. The pass then
+//! deletes these hours as if they had expired.
 //!
-//! Bytes count only if moving that hour can free them, or else something out of reach would cost all history. Copies
-//! go with their hour and no sooner: rows always grow back to the cap, so in the end no hour would have a copy.
+//! For example, with a cap of 10 GB and four hours of 3 GB each, the oldest hour goes.
+//!
+//! Only bytes that deleting old hours can free are counted. Otherwise data out of the cap's reach, such as rows dated
+//! in the future, would make the cap delete all history.
+//!
+//! Copies are deleted together with their hour, and no sooner. Dropping copies first would save history only briefly:
+//! rows always grow back to the cap, so in the end no hour would have a copy.
 use super::remaining::{PieceSizes, remaining_rows};
 use crate::codec::prune_index;
 use crate::compact::context::Context;
@@ -20,17 +26,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 
-/// What the size cap did in a pass; for a dry run, what it would do.
+/// What the size cap did in a pass, or would do in a dry run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CapOutcome {
-    /// The rows of all earlier hours were deleted.
+    /// The rows of all hours before this one were deleted. `None` if the cap deleted nothing.
     pub deleted_before: Option<Hour>,
-    /// Why the warehouse is still above the cap.
+    /// Why the warehouse is still above the cap, if it is.
     pub obstacle: Option<CapObstacle>,
 }
 
-/// Data that the size cap cannot free.
+/// A reason why deleting old hours cannot bring the warehouse below the size cap.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CapObstacle {
@@ -38,13 +44,13 @@ pub enum CapObstacle {
     CurrentHour,
     /// These tables have rows that are dated after the current hour.
     FutureRows(Vec<Table>),
-    /// This object belongs to no hour, and cannot be read.
+    /// The object with this key belongs to no hour and cannot be read, so its age is unknown.
     Unreadable(String),
     /// The store refuses to delete.
     CannotDelete,
 }
 
-// The text has no sizes, so that it stays the same, and a server logs it once and not after every pass.
+// The text contains no sizes, so it stays the same between passes and a server logs it only once.
 impl fmt::Display for CapObstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the size cap `warehouse.max_bytes` cannot be met: ")?;
@@ -62,13 +68,13 @@ impl fmt::Display for CapObstacle {
     }
 }
 
-/// What a pass must do for the cap.
+/// What a pass must delete to meet the size cap.
 #[derive(Debug, Default)]
 pub(in crate::compact) struct CapPlan {
     pub(in crate::compact) outcome: CapOutcome,
-    /// The objects in the hours that go, apart from those that retention deletes.
+    /// The number of objects in the hours that the cap deletes, apart from the hours that retention deletes anyway.
     pub(in crate::compact) objects: u64,
-    /// The objects of the unknown partition and the trace index that have something to lose.
+    /// The objects of the unknown partition and the trace index that have rows or entries to remove.
     pub(in crate::compact) to_sweep: BTreeSet<Path>,
 }
 
@@ -78,7 +84,7 @@ impl CapPlan {
     }
 }
 
-/// What all tables hold in one hour.
+/// The objects and bytes of all tables in one hour.
 #[derive(Default)]
 struct HourTotals {
     objects: u64,
@@ -89,12 +95,12 @@ struct HourTotals {
 #[derive(Default)]
 struct Inventory {
     hours: BTreeMap<Hour, HourTotals>,
-    /// The objects of the unknown partitions and of the trace index, each with the hours that it has rows of.
+    /// The objects of the unknown partitions, each with the hours of its rows. `index` is the same for the trace index.
     unpartitioned: Vec<(Listed, BTreeSet<Hour>)>,
     index: Vec<(ObjectMeta, BTreeSet<Hour>)>,
     /// The sizes of the objects that cannot be decoded, by key.
     unreadable: BTreeMap<String, u64>,
-    /// The last day of each table that has no object in the current hour.
+    /// The tables that have no object in the current hour, each with its last day.
     idle: Vec<(Table, Day)>,
     with_future_rows: BTreeSet<Table>,
 }
@@ -106,7 +112,7 @@ pub(in crate::compact) struct CapPlanner<'a> {
 }
 
 impl CapPlanner<'_> {
-    /// Finds what must go for `tables` to fit `max_bytes`. The outlines must be those of a finished pass.
+    /// Finds what must be deleted for `tables` to fit `max_bytes`. The outlines must come from a finished pass.
     pub(in crate::compact) async fn plan(
         &self,
         tables: &[Table],
@@ -116,11 +122,13 @@ impl CapPlanner<'_> {
         let now = Hour::of(self.context.store_time());
         let inventory = self.inventory(tables, now, report).await;
         let next = Hour(now.0 + 1);
-        // Room is made for the current hour, unless no amount of deleting would be enough.
+        // The current hour counts towards the size, unless it exceeds the cap by itself. Then no amount of deleting
+        // would be enough, and only the past hours are fitted to the cap.
         let has_room = self.size(&inventory, Some(now), next, report).await? <= max_bytes;
         let end = if has_room { next } else { now };
 
-        // How many of these hours must go. Nearly always it is one, so the search starts with small steps.
+        // Search for the number of past hours that must go. The answer is nearly always one, so the search starts with
+        // small steps that double.
         let sparse = inventory.unpartitioned.iter().flat_map(|(_, hours)| hours);
         let past: BTreeSet<Hour> = inventory.hours.keys().chain(sparse).copied().filter(|hour| *hour < now).collect();
         let past: Vec<Hour> = past.into_iter().collect();
@@ -178,7 +186,8 @@ impl CapPlanner<'_> {
                         continue;
                     }
                     let sums = outline.hour(hour);
-                    // Like superseded copies, these originals only wait for running queries.
+                    // Originals that are about to be replaced do not count. Like superseded copies, they are only kept
+                    // for running queries.
                     let is_due = self.context.is_replace_due(hour);
                     let leaving = sums.replacing_bytes + sums.ready_bytes.filter(|_| is_due).unwrap_or_default();
                     let totals = inventory.hours.entry(hour).or_default();
@@ -215,7 +224,8 @@ impl CapPlanner<'_> {
         Ok(())
     }
 
-    /// For each object, the hours that a column names; none if it has gone, or cannot be decoded.
+    /// Returns, for each object, the hours that occur in `column`. The set is empty if the object is gone or cannot be
+    /// decoded.
     async fn hours_of(
         &self,
         objects: &[ObjectMeta],
@@ -237,15 +247,18 @@ impl CapPlanner<'_> {
         Ok(found.into_iter().map(Option::unwrap_or_default).collect())
     }
 
-    /// The size of the warehouse without the rows before `floor`, and without those from `end` on.
+    /// Returns the size that the warehouse would have without the rows before `floor`, and without the rows from `end`
+    /// on.
     ///
-    /// Objects that would lose only some of their rows are rewritten in memory, just as the pass would store them: an
-    /// estimate that is too high deletes hours for nothing. An object that has changed meanwhile counts as empty.
+    /// Objects that would lose only some of their rows are rewritten in memory, just as the pass would store them,
+    /// because too high an estimate would delete hours for nothing. An object that has been deleted meanwhile counts as
+    /// empty.
     async fn size(&self, inventory: &Inventory, floor: Option<Hour>, end: Hour, report: &mut Report) -> Result<u64> {
         let kept: Range<Hour> = floor.unwrap_or(Hour(0))..end;
         let outside = |table: Table| self.context.cutoffs(table, kept.start.start()).until(end.start());
         let mut bytes: u64 = inventory.hours.range(kept.clone()).map(|(_, totals)| totals.bytes).sum();
-        // Expiring a table's last day adds an object to the current hour.
+        // When a table's last day expires, the pass adds an empty object to the current hour to keep the table's
+        // columns.
         for (table, last_day) in inventory.idle.iter().filter(|_| end.start() > self.context.store_time()) {
             if outside(*table).expires_all(Hour(last_day.0 * 24)) {
                 bytes += self.context.codec.empty(*table)?.len() as u64;

@@ -1,7 +1,9 @@
 //! Finds the rows of an hour that have expired or are being erased.
 //!
-//! An hour all of whose rows have expired is deleted unread. Otherwise `replace::filter` replaces the objects that have
-//! matching rows. `cap` decides which hours expire early for lack of room, and `sweep` expires the trace index.
+//! If all rows of an hour have expired, the hour's objects are deleted unread. Otherwise this module finds the objects
+//! that have matching rows, and `replace::filter` replaces each with an object that lacks these rows.
+//!
+//! `cap` decides which hours expire early for lack of room, and `sweep` expires the entries of the trace index.
 pub(super) mod cap;
 pub(super) mod remaining;
 pub(super) mod sweep;
@@ -43,7 +45,7 @@ pub(super) struct Expirer<'a> {
 }
 
 impl Expirer<'_> {
-    /// What an hour has to lose. The copies of an hour that has expired are taken out of `manifest`.
+    /// Finds what must be removed from an hour. If the whole hour has expired, its copies are removed from `manifest`.
     pub(super) async fn plan(&mut self, manifest: &mut Manifest, hour: Hour, objects: &[Listed]) -> Result<Due> {
         let state = manifest.hour_mut(hour);
         match removal(&self.task.cutoffs, hour, state.checked_rules, self.task.erase.is_some()) {
@@ -57,7 +59,8 @@ impl Expirer<'_> {
             }
             Removal::MatchingRows => {
                 Box::pin(self.end_holds_for_erasure(state, objects)).await?;
-                // The hour is read again once the inputs are gone.
+                // An earlier removal is still waiting to delete its inputs. The hour is read again once the inputs are
+                // gone.
                 if state.merged.iter().any(|it| it.state == State::Replacing && it.is_filtered && !it.is_held) {
                     return Ok(Due::Nothing);
                 }
@@ -66,8 +69,10 @@ impl Expirer<'_> {
         }
     }
 
-    /// Lets the copies that are held back replace their inputs, if those have rows to erase. Queries do not read such
-    /// inputs, so nothing else would find the rows that have also expired.
+    /// In an erasure, lets each held-back copy replace its inputs at once if the inputs have rows to erase.
+    ///
+    /// A held-back copy lacks the expired rows of its inputs, and the search for matching rows reads only the copy.
+    /// Without this step, an expired row that should be erased would survive in an input.
     async fn end_holds_for_erasure(&mut self, state: &mut HourState, objects: &[Listed]) -> Result<()> {
         let Some(filter) = self.task.erase else { return Ok(()) };
         for merged in state.merged.iter_mut().filter(|merged| merged.is_held_back()) {
@@ -84,7 +89,8 @@ impl Expirer<'_> {
         let resolver = Resolver { storage: &context.storage, table, hot: None };
         let visible = resolver.resolve(manifest, hour, objects, |_| true)?.into_iter().map(|it| it.meta).collect();
         let recording = Recording { filter, hashes: Default::default() };
-        // Expired rows that return expire again.
+        // Only an erasure records the hashes of the rows that it removes. If a restore brings expired rows back, they
+        // simply expire again.
         let counted: &dyn RowFilter = if task.erase.is_some() { &recording } else { filter };
         let matching = context.find_matching(table, visible, counted, self.report).await?;
         let checker = CopyChecker { context, table, cutoffs, skipped: self.skipped };
@@ -110,8 +116,11 @@ impl Expirer<'_> {
         Ok(Due::Rows(inputs))
     }
 
-    /// The objects to write again for one that queries read, which has this many matching rows. For a waiting copy,
-    /// those are its inputs that have such rows, so that a warehouse which keeps its originals keeps the others.
+    /// Returns the objects to rewrite in order to remove `rows` matching rows from the object `meta`, which queries
+    /// read.
+    ///
+    /// Usually that is the object itself. For a waiting copy, it is the inputs that have matching rows, so that a
+    /// warehouse which keeps its originals keeps the unaffected ones.
     async fn inputs_for(
         &mut self,
         state: &HourState,
@@ -138,14 +147,15 @@ impl Expirer<'_> {
                 let own = Cover::from_iter([&merged.id.path(self.table, hour)]);
                 return Ok(vec![input(meta, Some(merged.cover.union(&own)), rows)]);
             }
-            // Its turn comes when it is in the table.
+            // The object is filtered in a later round, once it has replaced its inputs.
             State::Replacing => return Ok(Vec::new()),
             State::Copy => (),
         }
         match self.context.unreadable_input(self.table, merged.inputs_in(listing)).await? {
             None => (),
             Some(UnreadableInput { reason: Error::Refused { .. }, .. }) => return Ok(itself),
-            // The copy may be the last object that has the rows of this input.
+            // Report an error instead of dropping the copy, which may be the last source of the unreadable input's
+            // rows.
             Some(UnreadableInput { key, reason }) => {
                 self.report.note_unreadable(&key, &reason);
                 self.report.errors.push((self.table, Day::from(hour), Error::OnlyInCopy(key)));
@@ -161,7 +171,7 @@ impl Expirer<'_> {
     /// Deletes an hour that has expired.
     pub(super) async fn delete_hour(&mut self, hour: Hour, listing: &[Listed]) -> Result<()> {
         let storage = &self.context.storage;
-        // The history goes first. If it outlived the objects, it would report them as lost.
+        // Delete the hour's inventory first. If the inventory outlived the objects, they would be reported as lost.
         storage.delete(history_of(storage, self.table, hour).await?).await?;
         storage.delete(listing.iter().map(|it| it.meta.location.clone()).collect()).await?;
         self.report.expired += listing.len() as u64;

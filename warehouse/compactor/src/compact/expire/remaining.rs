@@ -1,4 +1,5 @@
-//! Tells what would be left of objects after an erasure or retention.
+//! Computes in memory what would be left of objects after an erasure or retention. The size cap and `room` use the
+//! results to predict sizes.
 use crate::codec::{Rewritten, RowFilter};
 use crate::compact::context::Context;
 use crate::compact::policy::MOVE_BYTES;
@@ -15,7 +16,8 @@ pub(in crate::compact) struct RemainingRows {
     pub(in crate::compact) erased_rows: u64,
 }
 
-/// What is left of an object without its matching rows; `None` if no row matches, or it cannot be decoded.
+/// Rewrites an object in memory without its matching rows. Returns `None` if no row matches, or if the object cannot be
+/// decoded.
 pub(in crate::compact) fn remaining_rows(
     context: &Context,
     listed: &Listed,
@@ -29,15 +31,17 @@ pub(in crate::compact) fn remaining_rows(
     Ok(Some(RemainingRows { object, rows, erased_rows }))
 }
 
-/// Adds up the objects that removing rows from the unknown partition leaves. Each move puts the remaining rows of all
-/// its sources into one piece, which is smaller than those would be apart.
+/// Predicts the size of the unknown partition after rows have been removed from it.
+///
+/// Rows are removed by moves. Each move puts the remaining rows of all its sources into one piece, which is smaller
+/// than the sources would be if each were rewritten alone.
 pub(super) struct PieceSizes<'a> {
     context: &'a Context,
     table: Table,
-    /// The size of the current move's sources, and their remaining rows.
+    /// The total size of the current move's sources. `remains` has their remaining rows.
     source_bytes: u64,
     remains: Vec<Bytes>,
-    /// The size of the pieces of earlier moves.
+    /// The total size of the pieces of earlier moves.
     piece_bytes: u64,
 }
 
@@ -46,7 +50,7 @@ impl PieceSizes<'_> {
         PieceSizes { context, table, source_bytes: 0, remains: Vec::new(), piece_bytes: 0 }
     }
 
-    /// Adds a source of this size, with its remaining rows if it has any.
+    /// Adds a source of `size` bytes, with its remaining rows if there are any.
     pub(super) fn add_source(&mut self, size: u64, remains: Option<Bytes>) -> Result<()> {
         self.source_bytes += size;
         self.remains.extend(remains);
@@ -63,7 +67,7 @@ impl PieceSizes<'_> {
         Ok(())
     }
 
-    /// The size of all pieces.
+    /// Returns the total size of all pieces.
     pub(super) fn finish(mut self) -> Result<u64> {
         self.end_move()?;
         Ok(self.piece_bytes)

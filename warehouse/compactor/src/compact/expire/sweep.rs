@@ -1,4 +1,7 @@
-//! Expires the entries of the trace index, which belong to no hour's directory.
+//! Expires the entries of the trace index.
+//!
+//! An object of the index has entries for many hours, so it cannot be deleted together with an hour's directory.
+//! Instead, a sweep rewrites each object without the entries whose spans are gone.
 use crate::catalog::covered_segments;
 use crate::codec::prune_index;
 use crate::compact::integrity::indexed::IndexKeeper;
@@ -18,7 +21,7 @@ pub(in crate::compact) struct Sweeper<'a> {
 }
 
 impl Sweeper<'_> {
-    /// Expires the index entries of a table. It looks only into the objects that are `wanted`.
+    /// Expires the index entries of a table. Only the `wanted` objects are read.
     pub(in crate::compact) async fn sweep(
         &mut self,
         table: Table,
@@ -32,12 +35,13 @@ impl Sweeper<'_> {
         Ok(())
     }
 
-    /// Drops the entries whose spans are gone.
+    /// Rewrites one object without the entries whose spans are gone, or deletes the object if no entry is left.
     async fn prune_index_object(&mut self, meta: &ObjectMeta, cutoffs: &Cutoffs, report: &mut Report) -> Result<()> {
         let context = self.index.context;
         let Some(path) = IndexPath::parse(context.storage.key(&meta.location)) else { return Ok(()) };
         let Some(bytes) = context.get_unless_refused(&meta.location).await? else { return Ok(()) };
-        // An entry is written after its spans, so a later listing has the spans of all entries that are still needed.
+        // List the spans after reading the index object. An entry is written after its spans, so the listing has the
+        // spans of every entry that is still needed.
         let root = Table::Spans.name();
         let mut hours = BTreeSet::new();
         for (nth, day) in context.storage.days(root).await?.into_iter().enumerate() {
@@ -61,7 +65,7 @@ impl Sweeper<'_> {
                 context.storage.delete(vec![meta.location.clone()]).await
             }
             Some((rest, _)) => match context.storage.update(meta, rest).await {
-                // It has been merged; the next sweep finds the result.
+                // The object has been merged meanwhile. The next sweep prunes the result of that merge.
                 Err(Error::Conflict) => Ok(()),
                 other => other,
             },

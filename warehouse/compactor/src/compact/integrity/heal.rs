@@ -1,8 +1,10 @@
-//! Ends the "damage" of objects whose rows are whole: those that were healed from a backup, and those that are damaged
-//! only in what is derived from their rows.
+//! Heals objects that are marked as damaged although all their rows are intact. There are two cases:
 //!
-//! A mark of damage names an object's size and ETag. Neither decay nor a restore need change those, so only reading the
-//! object again tells whether the mark still holds.
+//! - The object has been restored from a backup, so only the mark is removed.
+//! - The damage is in data derived from the rows, such as the search index, so the object is written again.
+//!
+//! A mark of damage records the object's size and ETag. Neither decay nor a restore has to change these, so only
+//! reading the object again tells whether the mark still holds.
 use crate::catalog::Losses;
 use crate::codec::Remains;
 use crate::compact::context::{Context, SkippedObjects};
@@ -13,18 +15,18 @@ use metlog_model::object_path::ObjectPath;
 use metlog_store::checksum::Integrity;
 use std::collections::BTreeSet;
 
-/// What came of looking at an object that was thought damaged.
+/// The result of reading an object that was thought to be damaged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::compact) enum Health {
-    /// It matches its checksums.
+    /// The object matches its checksums.
     Sound,
-    /// It has been written again, with all its rows.
+    /// The object has been written again, with all its rows.
     Mended,
-    /// It has lost rows, or nothing proves that it has not.
+    /// The object has lost rows, or cannot be proved complete.
     Damaged,
 }
 
-/// Reads an object of a table, and mends it if its checksums prove all its rows whole.
+/// Reads an object of a table, and mends the object if its checksums prove that all rows are intact.
 pub(in crate::compact) async fn heal_object(context: &Context, path: &ObjectPath) -> Result<Health> {
     let meta = if context.reads_footers { context.storage.head(&path.key()).await? } else { None };
     let Some(meta) = meta.filter(|meta| meta.size > 0) else { return Ok(Health::Damaged) };
@@ -37,12 +39,12 @@ pub(in crate::compact) async fn heal_object(context: &Context, path: &ObjectPath
     }
     let Some(remains) = Remains::of(&content).filter(|it| it.lost_rows == 0) else { return Ok(Health::Damaged) };
     let mended = match remains.rebuild(path, context.settings.compression_level) {
-        // A newer release may have added a column.
+        // This release cannot rewrite the object, perhaps because a newer release has added a column.
         Err(Error::Parquet(_)) => return Ok(Health::Damaged),
         other => other?,
     };
     match context.storage.update(&meta, mended).await {
-        // A store that cannot overwrite on a condition must not stop the other work on this day.
+        // Some stores cannot overwrite conditionally. That must not stop the other work on this day.
         Err(Error::Store(error)) => {
             tracing::warn!("warehouse: cannot write {} again: {error}", path.key());
             return Ok(Health::Damaged);
@@ -53,7 +55,7 @@ pub(in crate::compact) async fn heal_object(context: &Context, path: &ObjectPath
     Ok(Health::Mended)
 }
 
-/// Heals the objects that a manifest has as damaged.
+/// Heals the objects that a manifest marks as damaged.
 pub(in crate::compact) struct Healer<'a> {
     pub(in crate::compact) context: &'a Context,
     /// The keys and versions of damaged objects that could not be healed.
@@ -62,8 +64,8 @@ pub(in crate::compact) struct Healer<'a> {
 }
 
 impl Healer<'_> {
-    /// Heals what it can of the objects that `losses` has as damaged, and returns their keys. A background pass looks
-    /// at each only once in this process.
+    /// Tries to heal each object that `losses` marks as damaged, and returns the keys of the healed objects. Background
+    /// passes try each version of an object only once in the life of the process.
     pub(in crate::compact) async fn heal_all(
         &mut self,
         losses: &Losses,

@@ -1,5 +1,11 @@
-//! The records in `history/`, which a partition keeps even if the catalog is lost: an *inventory* of its objects, and
-//! the hashes of the rows that were erased from it. Both are deleted once the partition has no objects left.
+//! The records in `history/`, which survive the loss of the catalog. Each partition has two kinds:
+//!
+//! | record | content | purpose |
+//! |---|---|---|
+//! | `objects.json` | the *inventory* of the partition's objects | shows a lost object even without a manifest |
+//! | `erased-…` | the hashes of erased rows | keeps a restored object from bringing these rows back |
+//!
+//! Both are deleted once the partition has no objects left.
 use super::rows::RowSet;
 use crate::catalog::{CLOSED_AFTER_MICROS, Cover, HourState, Manifest};
 use crate::compact::context::{Context, download, is_full};
@@ -18,8 +24,8 @@ use object_store::path::Path;
 
 /// The name of a partition's inventory, which holds a [`Cover`] of its objects.
 const INVENTORY: &str = "objects.json";
-/// The prefix of the objects that list erased rows, each as a hash of eight bytes. Such an object's name ends with the
-/// size and checksum of its content.
+/// The name prefix of the objects that list erased rows, each row as a hash of eight bytes. The name ends with the size
+/// and checksum of the object's content.
 const ERASED: &str = "erased-";
 /// The value of [`HourState::inventory`] for a stored inventory whose checksum is unknown. It differs from the checksum
 /// of the next inventory, so the stored one is rewritten or deleted.
@@ -57,7 +63,7 @@ pub(in crate::compact) async fn read_inventory(storage: &Storage, table: Table, 
     Ok(content.and_then(|content| decode_json(&content).ok()).unwrap_or_default())
 }
 
-/// Stores the inventory unless `state` says that it is up to date.
+/// Stores the inventory, unless the checksum in `state` shows that the stored inventory is up to date.
 pub(super) async fn write_inventory(
     storage: &Storage,
     (table, partition): (Table, Partition),
@@ -73,7 +79,7 @@ pub(super) async fn write_inventory(
     Ok(())
 }
 
-/// The paths of an hour's objects in `history/`.
+/// Lists an hour's objects in `history/`.
 pub(in crate::compact) async fn history_of(storage: &Storage, table: Table, hour: Hour) -> Result<Vec<Path>> {
     Ok(storage.list(&directory(table, hour)).await?.into_iter().map(|meta| meta.location).collect())
 }
@@ -109,7 +115,7 @@ pub(in crate::compact) async fn with_erased(
     objects.retain(|meta| meta.location.filename().is_some_and(|name| name.starts_with(ERASED)));
     let mut erased = Vec::new();
     let mut downloads = std::pin::pin!(download(storage, objects));
-    // A damaged hash matches no row, and the others still count.
+    // The checksum is not verified here: a damaged hash matches no row, and the other hashes are still useful.
     while let Some((_, content)) = downloads.try_next().await? {
         erased.extend(content.as_chunks().0.iter().map(|hash| u64::from_le_bytes(*hash)));
     }
@@ -126,8 +132,8 @@ pub(in crate::compact) struct DayHistory<'a> {
 }
 
 impl DayHistory<'_> {
-    /// Makes each hour that `manifest` has never listed expect the objects in its inventory, and notes which
-    /// inventories are gone.
+    /// Loads the inventory of each hour that `manifest` has never listed, so that the hour expects these objects. Also
+    /// records which inventories are gone, so that they are written again.
     pub(in crate::compact) async fn recall_inventories(&self, manifest: &mut Manifest) -> Result<()> {
         let storage = &self.context.storage;
         let stored = storage.list(&self.day.directory(&layout::history(self.table))).await?;

@@ -1,4 +1,9 @@
-//! Records which segments the trace index must cover (see `catalog::IndexedSegments`), and notices when it does not.
+//! Records in the catalog which segments the trace index must cover (see `catalog::IndexedSegments`), and notices when
+//! the index falls short.
+//!
+//! For example, the catalog expects the segments 1 to 9 of the listener `web`, but the names of the index's objects
+//! cover only 1 to 6. The segments 7 to 9 are then a *gap*, and lookups search all spans until a repair has indexed the
+//! missing traces.
 use super::unpartitioned::{UnpartitionedKeeper, load_unpartitioned};
 use crate::catalog::{self, Cover, HourState, IndexedSegments, Manifest, Shard, Versions, covered_segments};
 use crate::compact::context::Context;
@@ -18,14 +23,15 @@ use object_store::path::Path;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 
-/// Objects with such a listener name are no listener's segments, but the compactor's work.
+/// The prefix of the listener names under which the compactor stores its own objects. Such objects are not segments of
+/// a real listener.
 pub(in crate::compact) const OWN_PREFIX: &str = "metlog.";
-/// A copy of the catalog's record. The names of shards do not tell whose segments they have, so without it all those
-/// would have to be indexed again once the catalog is lost.
+/// A backup of the catalog's record of the index. The names of shards do not tell which segments they cover. So without
+/// this backup, all merged segments would have to be indexed again after the loss of the catalog.
 const HISTORY_KEY: &str = "history/trace_index.json";
 
-/// The segments that may have spans in a partition. A new warehouse also has an empty object with the table's columns,
-/// whose segment has no object in the index.
+/// Returns the segments that may have spans in a partition. The empty object that gives a new warehouse its columns is
+/// excluded, because the index has no object for that segment.
 fn segments_of(state: &HourState) -> Cover {
     state.covered().union(&state.unmerged).without(&state.rowless())
 }
@@ -33,7 +39,7 @@ fn segments_of(state: &HourState) -> Cover {
 /// What the last survey of the trace index found.
 #[derive(Default)]
 pub(in crate::compact) struct IndexHealth {
-    /// True if the index lacks an object.
+    /// True if the index lacks an object that the catalog expects.
     has_gaps: bool,
     /// True if the index has never been compared with the stored spans.
     is_comparison_due: bool,
@@ -41,19 +47,19 @@ pub(in crate::compact) struct IndexHealth {
 }
 
 impl IndexHealth {
-    /// The objects that the survey listed, unless they have been taken already.
+    /// Takes the objects that the survey listed. A second call returns nothing.
     pub(in crate::compact) fn take_listing(&mut self) -> Vec<IndexObject> {
         std::mem::take(&mut self.listing)
     }
 
-    /// What the status says about the index, if anything.
+    /// Returns the warning for the warehouse's status, if the index has gaps.
     pub(in crate::compact) fn warning(&self) -> Option<String> {
         let text = "an object of the trace index is missing, so lookups search all spans; run `metlog verify --repair`";
         self.has_gaps.then(|| text.to_owned())
     }
 }
 
-/// The partitions of `spans` whose rows, according to the catalog, come from a wanted set of segments.
+/// Returns the partitions of the table `spans` whose segments, according to the catalog, satisfy `is_wanted`.
 pub(in crate::compact) async fn span_partitions(
     storage: &Storage,
     is_wanted: impl Fn(&Cover) -> bool,
@@ -72,10 +78,11 @@ pub(in crate::compact) async fn span_partitions(
     Ok(partitions)
 }
 
-/// Keeps the catalog's record of the trace index, and adds what the index lacks.
+/// Maintains the catalog's record of the trace index, and adds the entries that the index lacks.
 pub(in crate::compact) struct IndexKeeper<'a> {
     pub(in crate::compact) context: &'a Context,
-    /// The objects that were deleted from a full volume ahead of the commit. They are not lost.
+    /// The objects that were deleted to make room on a full volume, before a commit could record that. These objects
+    /// must not be reported as lost.
     pub(in crate::compact) freed: &'a BTreeSet<Path>,
     pub(in crate::compact) outlines: &'a mut Outlines,
     pub(in crate::compact) index_health: &'a mut IndexHealth,
@@ -86,8 +93,8 @@ impl IndexKeeper<'_> {
         UnpartitionedKeeper { context: self.context, freed: self.freed, outlines: self.outlines }
     }
 
-    /// Adds these traces to the index, each for an hour, and records in the catalog that lookups must find the new
-    /// entries.
+    /// Adds entries, each a trace ID and an hour, to the index. The catalog then expects the new object, so that
+    /// lookups notice if it is lost.
     pub(in crate::compact) async fn index_traces(&mut self, entries: Vec<(String, i64)>) -> Result<()> {
         let added = store_traces(self.context, entries).await?;
         if !added.is_empty() {
@@ -101,7 +108,8 @@ impl IndexKeeper<'_> {
         Ok(covered_segments(self.index_health.listing.iter().map(|object| &object.path)))
     }
 
-    /// The record in `history/`, if the index has shards, and all that this record expects.
+    /// Reads the backup record in `history/`. The record is returned only if the index has shards, and if the `seen`
+    /// segments include everything that the record expects.
     async fn read_history(&self, seen: &Cover) -> Result<Option<IndexedSegments>> {
         if seen.listeners().all(|(name, _)| Shard::from_name(name).is_none()) {
             return Ok(None);
@@ -111,9 +119,11 @@ impl IndexKeeper<'_> {
         Ok(record.filter(|record| record.gaps(seen).is_empty()))
     }
 
-    /// Records in the catalog that the index must cover what it covers now, and the `noted` segments with spans.
-    /// Returns its gaps. Unless it is `thorough`, it spares the requests if there is no index: lookups then search all
-    /// spans anyway.
+    /// Lists the index, and records in the catalog that the index must cover both the listed segments and the `noted`
+    /// segments, which listeners have reported. Returns the gaps of the index.
+    ///
+    /// If there is no index and nothing is noted, the catalog is read only if `thorough` is set. Without an index,
+    /// lookups search all spans anyway.
     pub(in crate::compact) async fn survey(&mut self, noted: &Cover, thorough: bool) -> Result<Cover> {
         self.index_health.is_comparison_due = false;
         let mut seen = self.list_indexed_segments().await?;
@@ -123,7 +133,8 @@ impl IndexKeeper<'_> {
         }
         let mut indexed = load_unpartitioned(&self.context.storage, Table::Spans).await?.indexed;
         indexed.expect(noted);
-        // That listing is older than the manifest, and may also have overlapped a listener's merge.
+        // A gap may be false: the listing is older than the manifest, and may have overlapped a listener's merge. So
+        // list the index again.
         if !indexed.gaps(&seen).is_empty() {
             seen = seen.union(&self.list_indexed_segments().await?);
         }
@@ -147,21 +158,24 @@ impl IndexKeeper<'_> {
         Ok(gaps)
     }
 
-    /// Makes up for objects that the index had lost before the catalog first recorded it. This follows a survey, and
-    /// waits for a pass that has brought the manifests of `spans` up to date.
+    /// Indexes the segments whose index objects were lost before the catalog first recorded the index.
+    ///
+    /// This runs after a survey, and only once a pass has brought the manifests of `spans` up to date.
     pub(in crate::compact) async fn complete(&mut self, lease: &mut Lease, report: &mut Report) {
         if !self.index_health.is_comparison_due || !self.outlines.finished_tables.contains(&Table::Spans) {
             return;
         }
         match Box::pin(self.index_unknown_segments(lease, report)).await {
-            // The next pass tries again.
+            // After a conflict or a concurrent move, the next pass tries again.
             Ok(()) | Err(Error::Conflict | Error::Moved(_)) => (),
             Err(error) => report.errors.push((Table::Spans, Hour::of(self.context.now()).into(), error)),
         }
     }
 
-    /// A segment may also be unknown because it is new, or its spans were erased. So this adds the traces of its
-    /// partitions, which at worst repeats entries, instead of recording a gap that only a repair would end.
+    /// Indexes all traces in the partitions that have segments unknown to the index.
+    ///
+    /// An unknown segment need not be a loss: the segment may be new, or its spans may have been erased. Adding the
+    /// traces at worst repeats some entries, whereas recording a gap would slow down lookups until a repair.
     async fn index_unknown_segments(&mut self, lease: &mut Lease, report: &mut Report) -> Result<()> {
         let indexed = load_unpartitioned(&self.context.storage, Table::Spans).await?.indexed;
         let has_unknown =
@@ -203,7 +217,8 @@ impl IndexKeeper<'_> {
         self.commit(|manifest| manifest.indexed.replace(inputs, outputs)).await
     }
 
-    /// Commits a change after which objects are deleted, and copies the result to `history/` if there are shards.
+    /// Commits a change that allows deleting objects of the index. If the index has shards, the new record is also
+    /// copied to `history/`.
     async fn commit(&mut self, change: impl Fn(&mut Manifest) -> Result<()>) -> Result<()> {
         let record = Cell::new(None);
         let change = |manifest: &mut Manifest| {

@@ -1,6 +1,10 @@
-//! What lies beside a replacement under the name of one of its inputs is deleted only once its rows are known to be safe.
+//! Rescues rows from *leftovers*: objects that lie beside a replacement, under the name of one of its inputs.
 //!
-//! A name proves nothing: a listener whose disk was restored can store other rows under it.
+//! A leftover usually repeats rows that the replacement has, and is simply deleted. But the name proves nothing,
+//! because a listener whose disk was restored can store other rows under the same name. So the rows are compared first.
+//!
+//! For example, a replacement has the row `a` from `web-8`, and `web-8` returns with the rows `a` and `x`. The row `x`
+//! is stored as `metlog.kept_<checksum>-8`, and only then is `web-8` deleted.
 use super::history::with_erased;
 use super::indexed::IndexKeeper;
 use super::rows::rows_of;
@@ -20,7 +24,7 @@ use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use std::collections::BTreeSet;
 
-/// Begins the listener name of the rows that are kept.
+/// The prefix of the listener name under which rescued rows are stored.
 const KEPT: &str = "metlog.kept_";
 
 /// Saves the rows that deleting a table's leftovers would lose.
@@ -32,7 +36,8 @@ pub(in crate::compact) struct RowRescuer<'a> {
 }
 
 impl RowRescuer<'_> {
-    /// Stores, under other names, the rows that no other object has, of the inputs that `action` is about to delete.
+    /// Looks at the inputs that `action` is about to delete, and stores under new names any rows that no other object
+    /// has.
     pub(in crate::compact) async fn keep_unique_rows(
         &mut self,
         manifest: &Manifest,
@@ -41,7 +46,8 @@ impl RowRescuer<'_> {
     ) -> Result<()> {
         let state = manifest.hour(hour);
         match action {
-            // If all inputs are there unchanged, they are the ones that were merged, and have no rows of their own.
+            // If all inputs are present and unchanged, they are the very objects that were merged, and have no other
+            // rows.
             Action::Replace(listing, due) => {
                 for merged in state.merged.iter().filter(|it| due.contains(&it.id) && !it.is_intact(listing)) {
                     let originals = merged.inputs_in(listing).filter(|it| Kind::from(&it.path) == Kind::Original);
@@ -82,19 +88,21 @@ impl RowRescuer<'_> {
             merged.replacement_in(listing).map_or_else(|| resolver.copy(hour, merged).meta, |it| it.meta.clone());
         let is_doubled = |input: &Listed| manifest.hour(hour).losses.doubled.contains(&input.path);
         let rows = match rows_of(self.context, self.table, vec![holder.clone()]).await {
-            // A damaged object is left to the replacement, which notices the damage itself.
+            // The merged object is damaged. The swap notices that itself, and then deletes no input.
             Err(Error::Parquet(_)) if merged.state == State::Replacing => return Ok(()),
             Err(error @ Error::Refused { .. }) => return Err(error),
-            // The next round records the damage, and then the inputs are the last good copies of the rows.
+            // If the replacement cannot be decoded, the inputs are the last good source of its rows. Fail this round,
+            // so that the next one records the damage.
             rows => self.context.skip_unreadable(&holder, rows, self.report)?.ok_or(Error::Conflict)?,
         };
         let mut rows = with_erased(&self.context.storage, rows, self.table, hour).await?;
-        // These are the very inputs that were merged, so the rows that the replacement lacks were erased from it, even
-        // if no history tells.
+        // These are the very inputs that were merged. So any rows that the replacement lacks were erased on purpose,
+        // even if `history/` has no record of the erasure.
         if (merged.is_filtered || holder.size != merged.size) && merged.is_intact(listing) {
             return Ok(());
         }
-        // The name of a replacement is never used twice.
+        // Only originals and doubled objects can have unexpected rows, because the name of a replacement is never used
+        // twice.
         let doubtful = inputs.into_iter().filter(|it| Kind::from(&it.path) == Kind::Original || is_doubled(it));
         let doubtful: Vec<&Listed> = doubtful.collect();
         let mut downloads = std::pin::pin!(download(&storage, doubtful.iter().map(|it| it.meta.clone()).collect()));
@@ -103,7 +111,8 @@ impl RowRescuer<'_> {
             let (meta, bytes) = downloads.try_next().await?.ok_or(Error::Conflict)?;
             let path = ObjectPath { listener: format!("{KEPT}{:08x}", crc32c::crc32c(&bytes)), ..input.path.clone() };
             let mut rest = self.context.codec.erase(&input.path, bytes.clone(), &rows.repeats());
-            // The rows may have been rescued before, or belong to another replacement.
+            // Rows that the replacement lacks may have been rescued before, or belong to another replacement. So
+            // compare with all objects of the hour before storing anything.
             if matches!(rest, Ok(Rewritten { rows: 1.., .. })) && !std::mem::replace(&mut has_whole_hour, true) {
                 let needs_copy = |it: &Merged| it.state == State::Replacing && it.replacement_in(listing).is_none();
                 let objects = resolver.resolve(manifest, hour, listing, needs_copy)?;

@@ -1,5 +1,7 @@
-//! Finds the objects that are missing or damaged. Readers compare a listing with its manifest through
-//! `catalog::survey`; a pass also reads footers, to find the objects that are cut short.
+//! Finds the objects of a partition that are missing or damaged.
+//!
+//! A *survey* compares a listing with what the manifest expects. Readers make the same comparison, through
+//! `catalog::survey`. A pass also reads the footers of some objects, to find the objects that are cut short.
 use super::history::{read_inventory, with_erased};
 use super::moved::{MoveRecord, recorded_sources};
 use super::rows::rows_of;
@@ -19,19 +21,23 @@ use parquet::basic::ConvertedType;
 use parquet::file::metadata::ParquetMetaData;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An hour with up to this many originals may stay unmerged, so that no merge would notice their damage.
+/// An hour with up to this many originals may stay unmerged. No merge would notice damage in these originals, so their
+/// footers are checked.
 const FEW_ORIGINALS: usize = 2;
 
 /// Compares listings with manifests, to find the objects that are missing or damaged.
 pub(in crate::compact) struct Surveyor<'a> {
     pub(in crate::compact) context: &'a Context,
-    /// The objects that were deleted from a full volume ahead of the commit. They are not lost.
+    /// The objects that were deleted to make room on a full volume, before a commit could record that. These objects
+    /// must not be reported as lost.
     pub(in crate::compact) freed: &'a BTreeSet<Path>,
 }
 
 impl Surveyor<'_> {
-    /// Brings `state` up to date with a listing that includes empty objects, and takes the damaged ones out of that.
-    /// `copies` are those that exist, and `unreadable` the keys of objects that could not be decoded.
+    /// Brings `state` up to date with a listing, and removes the damaged objects from the listing.
+    ///
+    /// The listing must include files of size 0. `copies` has the paths and sizes of the stored copies, and
+    /// `unreadable` has the keys of the objects that could not be decoded.
     pub(in crate::compact) async fn survey(
         &self,
         (table, hour): (Table, Hour),
@@ -45,8 +51,8 @@ impl Surveyor<'_> {
             self.check_footers(state, &covered, listing, unreadable).await?;
         }
         let mut unknown = state.find_unknown(&self.context.storage, listing).await?;
-        // A replacement of an earlier release does not name its inputs. If they return, only comparing the rows can
-        // tell them.
+        // A replacement written by an earlier release does not name its inputs. If the inputs return, as from a backup,
+        // they can be recognised only by comparing rows.
         let is_new = |path| !state.unmerged.contains(path) && !covered.contains(path);
         let has_new = state.merged.iter().any(|merged| !merged.knows_originals())
             && listing.iter().any(|object| Kind::from(&object.path) == Kind::Original && is_new(&object.path));
@@ -71,15 +77,18 @@ impl Surveyor<'_> {
             let copied = state.merged.iter().filter(|merged| merged.state != State::Replaced);
             let copied = copied.map(|merged| merged.id.copy_key(table, hour));
             let keys: BTreeSet<String> = listing.iter().map(|it| it.path.key()).chain(lost).chain(copied).collect();
-            // The cover of a lost copy may still name an input without rows.
+            // The cover of a lost copy may still name an input without rows. Keep that input's entry, which shows that
+            // its absence loses nothing.
             let has_losses = !state.losses.merged.is_empty();
             state.checked.retain(|key, checked| keys.contains(key) || (has_losses && checked.rows == 0));
         }
         Ok(())
     }
 
-    /// A copy that the manifest does not know still says which originals there were. Enters those of an hour, so that the
-    /// next survey keeps the ones whose originals are lost.
+    /// Adds to `state` the hour's copies that the manifest does not know, as after the loss of the catalog.
+    ///
+    /// The footer of such a copy still says which originals there were. The next survey keeps the copies whose
+    /// originals are lost.
     pub(in crate::compact) async fn add_unknown_copies(
         &self,
         (table, hour): (Table, Hour),
@@ -105,8 +114,10 @@ impl Surveyor<'_> {
         Ok(())
     }
 
-    /// Brings the newest manifest up to date with a listing, and returns the objects of that which count, also the
-    /// empty ones. The `noted` objects must have been stored before.
+    /// Brings the newest manifest of the unknown partition up to date with a new listing.
+    ///
+    /// Returns the listed objects whose rows count, including files of size 0. `noted` has the objects that listeners
+    /// have reported, which must have been stored before this call.
     pub(in crate::compact) async fn survey_unpartitioned(
         &self,
         table: Table,
@@ -145,7 +156,8 @@ impl Surveyor<'_> {
         }
         state.unmerged = expected.without(&state.released).without(&state.rowless().without(&listed));
         state.checked.retain(|key, _| ObjectPath::parse(key).is_some_and(|path| listed.contains(&path)));
-        // This manifest may be older than the move that has deleted them.
+        // A missing object may have been deleted by a move that this manifest does not know, as after a restore.
+        // `history/` records the finished moves.
         let missing = state.unmerged.without(&listed);
         if !missing.is_empty() && !is_moving {
             let moved =
@@ -163,7 +175,8 @@ impl Surveyor<'_> {
         Ok(listing)
     }
 
-    /// The listed originals whose rows are all in a replacement that does not say what it replaces.
+    /// Returns the listed originals whose rows are all in `replacement`, for a replacement that does not name its
+    /// inputs.
     async fn originals_within(&self, replacement: &Listed, hour: Hour, listing: &[Listed]) -> Result<Cover> {
         let table = replacement.path.table;
         let originals: Vec<&Listed> =
@@ -226,7 +239,8 @@ impl Surveyor<'_> {
         Ok(())
     }
 
-    /// What an object's footer says; `None` if it is damaged.
+    /// Reads an object's footer, and returns the entry for the manifest, or `None` if the object is damaged. With
+    /// `is_read_whole`, the object's whole content is checked too.
     pub(in crate::compact) async fn check_whole(
         &self,
         object: &Listed,
@@ -245,8 +259,8 @@ impl Surveyor<'_> {
     }
 }
 
-/// The first and the last time of an object's rows. `None` if they may be null or are not in µs, as another program
-/// may write them.
+/// Returns the first and the last time of an object's rows. Returns `None` if the times may be null or are not in µs,
+/// as in an object that another program has written.
 fn times_in(footer: &ParquetMetaData, table: Table) -> Option<(i64, i64)> {
     let time = table.definition().time;
     let column = footer.file_metadata().schema_descr().columns().iter().find(|it| it.path().parts() == [time])?;

@@ -1,7 +1,8 @@
-//! Keeps the names of moved sources in `history/`, so that none is moved twice or missed if the catalog is lost or old.
+//! Keeps the names of moved sources in `history/`. Even if the catalog is lost or restored from an old backup, no
+//! source is then moved twice or reported as missing.
 //!
-//! Each addition writes a new object with all names, and deletes only the objects that it has read. So compactors that
-//! add at the same time lose nothing of each other's.
+//! Each addition writes a new object with all names, and deletes only the objects that were read for it. So compactors
+//! that add names at the same time lose none of each other's additions.
 use super::history;
 use crate::catalog::{Cover, Moves};
 use crate::compact::context::{Context, download};
@@ -17,9 +18,9 @@ use object_store::ObjectMeta;
 /// One of the two lists of sources that a table has.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::compact) enum MoveRecord {
-    /// Some of their rows may be in pieces.
+    /// The sources whose move has begun, so that some of their rows may be in pieces already.
     Begun,
-    /// All of their rows have been moved.
+    /// The sources whose rows have all been moved.
     Finished,
 }
 
@@ -32,7 +33,7 @@ impl MoveRecord {
     }
 }
 
-/// The sources in a record.
+/// Reads the sources that a record lists.
 pub(in crate::compact) async fn recorded_sources(storage: &Storage, table: Table, record: MoveRecord) -> Result<Cover> {
     read_records(storage, list_records(storage, table, record).await?).await
 }
@@ -60,7 +61,8 @@ async fn list_records(storage: &Storage, table: Table, record: MoveRecord) -> Re
     Ok(objects)
 }
 
-/// The sources in these objects. A damaged object counts as empty, and `metlog verify` names it.
+/// Returns the union of the sources that `objects` list. A damaged object counts as empty, and `metlog verify` reports
+/// it.
 async fn read_records(storage: &Storage, objects: Vec<ObjectMeta>) -> Result<Cover> {
     let add =
         async |all: Cover, (_, content): (ObjectMeta, Bytes)| Ok(all.union(&decode_json(&content).unwrap_or_default()));

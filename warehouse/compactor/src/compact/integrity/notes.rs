@@ -1,6 +1,10 @@
-//! Compares what listeners say they have stored (see `metlog_store::stored` and `MISSING_KEY`) with what passes have found.
+//! Compares the objects that listeners say they have stored with the objects that passes have found.
 //!
-//! Notes are listed before the tables, so the manifests nearly always have their objects, and nothing is committed.
+//! A listener writes a *note* after storing a segment (see `metlog_store::stored` and `MISSING_KEY`). Without notes, an
+//! object that vanished before any pass listed it would never be missed.
+//!
+//! A pass lists the notes before the tables. So by the time of the comparison, the manifests nearly always know the
+//! noted objects, and no commit is needed.
 use super::indexed::{IndexHealth, IndexKeeper};
 use super::unpartitioned::UnpartitionedKeeper;
 use crate::catalog::{self, Cover, Manifest, Versions};
@@ -20,7 +24,7 @@ use object_store::path::Path;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 
-/// A pass reads at most this many notes. They pile up while no compactor runs.
+/// A pass reads at most this many notes. Notes pile up while no compactor runs.
 const NOTES_MAX: usize = 100_000;
 
 /// The path of each note, with the objects that it names.
@@ -52,7 +56,7 @@ pub(in crate::compact) async fn read_notes(storage: &Storage) -> Result<Notes> {
     Ok(Notes(notes.take(NOTES_MAX).try_collect().await?))
 }
 
-/// True if an hour's objects may have been deleted for their age.
+/// True if retention or the size cap may have deleted an hour's objects, so that a missing object is not a loss.
 pub(in crate::compact) fn may_have_expired(context: &Context, manifest: &Manifest, table: Table, hour: Hour) -> bool {
     let state = manifest.hour(hour);
     state.is_expired
@@ -60,10 +64,11 @@ pub(in crate::compact) fn may_have_expired(context: &Context, manifest: &Manifes
         || (manifest.expired.objects > 0 && !state.expects_objects() && hour < Hour::of(context.store_time()))
 }
 
-/// Enters what listeners have noted into the manifests.
+/// Records in the manifests the objects that listeners have noted.
 pub(in crate::compact) struct NoteChecker<'a> {
     pub(in crate::compact) context: &'a Context,
-    /// The objects that were deleted from a full volume ahead of the commit. They are not lost.
+    /// The objects that were deleted to make room on a full volume, before a commit could record that. These objects
+    /// must not be reported as lost.
     pub(in crate::compact) freed: &'a BTreeSet<Path>,
     pub(in crate::compact) outlines: &'a mut Outlines,
     pub(in crate::compact) index_health: &'a mut IndexHealth,
@@ -83,15 +88,17 @@ impl NoteChecker<'_> {
         }
     }
 
-    /// Records the noted objects that are missing, and deletes the notes. Unless it is `thorough`, those of objects that
-    /// no pass has listed yet are left to the next: a commit would spoil the round of the server that has their table.
+    /// Records the noted objects that are missing as losses, and deletes the notes that have been dealt with.
+    ///
+    /// A noted object may exist although no pass has listed it yet. Unless `thorough` is set, such a note is left for
+    /// the next pass, because a commit now would make the round of the server that works on the table fail.
     pub(in crate::compact) async fn enter_notes(&mut self, notes: Notes, thorough: bool, report: &mut Report) {
         let mut days = BTreeMap::<(Table, Day), Vec<&ObjectPath>>::new();
         for path in notes.objects() {
             let day = path.partition.hour().map_or(Day::UNPARTITIONED, Day::from);
             days.entry((path.table, day)).or_default().push(path);
         }
-        // What was deleted ahead of a commit is known only now.
+        // Only this process knows which objects it has deleted to make room, so their notes cannot be left for later.
         let thorough = thorough || !self.freed.is_empty();
         let mut unfinished = BTreeSet::new();
         let of_spans = || notes.objects().filter(|path| layout::has_traces(path.table));
@@ -124,7 +131,7 @@ impl NoteChecker<'_> {
         }
     }
 
-    /// Returns the objects that the manifest still lacks.
+    /// Enters the noted objects of one day in its manifest. Returns the objects that are left for the next pass.
     async fn enter_day<'p>(
         &mut self,
         table: Table,
@@ -158,7 +165,8 @@ impl NoteChecker<'_> {
             state.losses.missing = state.losses.missing.union(&those(false));
             state.unseal();
         }
-        // Whoever has deleted one since the manifest was read has committed first, so this fails.
+        // A compactor commits before it deletes an object. So if a missing object was deleted on purpose since the
+        // manifest was read, this commit fails, and no false loss is recorded.
         self.context.commit(table, day, &mut manifest).await?;
         self.outlines.remember(table, day, &manifest);
         Ok(Vec::new())

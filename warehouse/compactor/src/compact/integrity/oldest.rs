@@ -1,8 +1,11 @@
 //! Notices within one pass that a bucket's lifecycle rule has deleted objects.
 //!
-//! Queries count a sealed hour from its manifest, and a pass lists such an hour only twice a day. But a rule deletes
-//! the oldest objects first. So each pass lists a table's oldest hour, and goes on for as long as it finds differences.
-//! Late rows and erasures put young objects into old hours, so it does the same from the hour with the oldest object.
+//! Queries count a sealed hour from its manifest, and a pass lists a sealed hour only twice a day. But a lifecycle rule
+//! deletes the oldest objects first. So each pass lists a table's oldest hour, and goes on to the next hour for as long
+//! as the listings differ from the manifests.
+//!
+//! Late rows and erasures put young objects into old hours. So the pass makes the same check a second time, with the
+//! hours ordered by the age of their oldest object.
 use crate::catalog::{self, CLOSED_AFTER_MICROS, Fingerprint, Versions};
 use crate::compact::context::Context;
 use crate::compact::outlines::Outlines;
@@ -12,12 +15,13 @@ use futures::{StreamExt, TryStreamExt};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 
-/// Of an hour with more objects, only the first page of a listing is requested, which has this many.
+/// For an hour with more objects than this, the check only requests the first `PAGE_OBJECTS` of the listing, and tests
+/// that there are still so many.
 const LISTED_OBJECTS_MAX: u64 = 10_000;
 const PAGE_OBJECTS: usize = 1_000;
 
-/// The hours that no longer have what their manifests say: the oldest ones, and those of days that are not among the
-/// `existing` ones.
+/// Returns the hours whose objects no longer match their manifests. Only the oldest hours are listed. The hours of a
+/// day that is not among the `existing` days count as changed without a listing.
 pub(in crate::compact) async fn changed_hours(
     context: &Context,
     outlines: &mut Outlines,
@@ -27,19 +31,19 @@ pub(in crate::compact) async fn changed_hours(
 ) -> Result<Vec<Hour>> {
     let cutoffs = context.cutoffs(table, 0);
     let mut changed = Vec::new();
-    // The hours that should still be there, each after the time of its oldest object.
+    // The hours that should still exist, each with the time at which its oldest object was stored.
     let mut candidates = Vec::new();
     for day in versions.days() {
         match outlines.refresh(&context.storage, table, day, versions).await {
             Ok(()) => (),
             Err(error @ Error::Store(_)) => return Err(error),
-            // The work on the day reports this.
+            // The work on this day meets the same error later, and reports it.
             Err(_) => continue,
         }
         let Some(outline) = outlines.days.get(&(table, day)) else { continue };
         for hour in day.hours().filter(|hour| !cutoffs.expires_all(*hour)) {
             let state = outline.head.hour(hour);
-            // Each pass lists an hour that has losses, or is still open.
+            // An hour that is open or has losses needs no check, because every pass lists such an hour anyway.
             let is_open = state.listed_at < layout::end(hour) + CLOSED_AFTER_MICROS;
             if state.listed.objects == 0 || !state.losses.is_empty() || is_open {
                 continue;

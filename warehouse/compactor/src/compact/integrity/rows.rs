@@ -1,4 +1,7 @@
-//! Tells which rows of one object are also in others.
+//! Finds the rows of one object that are also in other objects, by comparing hashes of whole rows.
+//!
+//! Equal rows are counted. If a [`RowSet`] has the rows `a, a, b`, its filter matches only the first two rows of an
+//! object with `a, a, a, c`.
 use crate::codec::RowFilter;
 use crate::compact::context::{Context, download};
 use crate::compact::traces::Inspect;
@@ -17,7 +20,7 @@ use twox_hash::XxHash64;
 /// The sorted hashes of some objects' rows.
 pub(in crate::compact) struct RowSet(Vec<u64>);
 
-/// Matches a row as often as a [`RowSet`] has it.
+/// A filter that matches each row at most as many times as the row occurs in a [`RowSet`].
 pub(in crate::compact) struct Repeats<'s> {
     set: &'s RowSet,
     /// How often each hash has matched, by the position of its first occurrence in the set.
@@ -31,7 +34,7 @@ impl RowSet {
         self
     }
 
-    /// A filter that matches the rows of this set. It remembers what it has matched, across calls.
+    /// Returns a filter that matches the rows of this set. The filter remembers its matches from one batch to the next.
     pub(in crate::compact) fn repeats(&self) -> Repeats<'_> {
         Repeats { set: self, matched: RefCell::default() }
     }
@@ -58,7 +61,7 @@ impl RowFilter for Repeats<'_> {
     }
 }
 
-/// A filter that keeps the hashes of the rows that it matches.
+/// Wraps a filter, and records the hashes of the rows that the filter matches.
 pub(in crate::compact) struct Recording<'f> {
     pub(in crate::compact) filter: &'f dyn RowFilter,
     pub(in crate::compact) hashes: RefCell<Vec<u64>>,
@@ -72,8 +75,10 @@ impl RowFilter for Recording<'_> {
     }
 }
 
-/// The hash of each row. Hashes are stored, so they depend only on names and values, and not on the null columns that a
-/// later release adds.
+/// Returns the hash of each row.
+///
+/// Hashes are stored in `history/`, and must stay valid across releases. So a hash depends only on the names and values
+/// of the columns that are not null, and a column that a later release adds changes nothing.
 fn hashes(rows: &RecordBatch) -> std::result::Result<Vec<u64>, ArrowError> {
     value_hashes(&StructArray::from(rows.clone()))
 }
@@ -116,7 +121,7 @@ fn value_hashes(array: &dyn Array) -> std::result::Result<Vec<u64>, ArrowError> 
     }
 }
 
-/// Reads these objects whole, and fails if one cannot be decoded.
+/// Downloads `objects` and hashes all their rows. Fails if an object cannot be decoded.
 pub(in crate::compact) async fn rows_of(context: &Context, table: Table, objects: Vec<ObjectMeta>) -> Result<RowSet> {
     let mut all = Vec::new();
     let mut downloads = std::pin::pin!(download(&context.storage, objects));

@@ -1,4 +1,5 @@
-//! Keeps the manifest of a table's unknown partition, whose objects can be lost like any others.
+//! Loads and commits the manifest of a table's unknown partition. That manifest records which objects the partition
+//! should have, because these objects can be lost like any others.
 use super::history::write_inventory;
 use super::losses::Surveyor;
 use crate::catalog::{self, Cover, HourState, Manifest, Versions};
@@ -16,7 +17,7 @@ const ATTEMPTS_MAX: usize = 8;
 /// How many versions of the manifest are kept. A reader whose version is gone lists the versions again.
 const VERSIONS_KEPT: usize = 3;
 
-/// The newest manifest of a table's unknown partition. A damaged one is rebuilt.
+/// Loads the newest manifest of a table's unknown partition. A damaged manifest is rebuilt first.
 pub(in crate::compact) async fn load_unpartitioned(storage: &Storage, table: Table) -> Result<Manifest> {
     let mut versions = Versions::list(storage, table).await?;
     match catalog::load(storage, versions.newest(Day::UNPARTITIONED)).await {
@@ -26,7 +27,7 @@ pub(in crate::compact) async fn load_unpartitioned(storage: &Storage, table: Tab
     catalog::load(storage, versions.newest(Day::UNPARTITIONED)).await
 }
 
-/// Stores the next version, and deletes old ones.
+/// Commits the next version of the unknown partition's manifest, and deletes old versions.
 pub(in crate::compact) async fn commit_unpartitioned(
     storage: &Storage,
     table: Table,
@@ -42,13 +43,15 @@ pub(in crate::compact) async fn commit_unpartitioned(
 /// Commits changes to the manifests of unknown partitions, each after a fresh survey.
 pub(in crate::compact) struct UnpartitionedKeeper<'a> {
     pub(in crate::compact) context: &'a Context,
-    /// The objects that were deleted from a full volume ahead of the commit. They are not lost.
+    /// The objects that were deleted to make room on a full volume, before a commit could record that. These objects
+    /// must not be reported as lost.
     pub(in crate::compact) freed: &'a BTreeSet<Path>,
     pub(in crate::compact) outlines: &'a mut Outlines,
 }
 
 impl UnpartitionedKeeper<'_> {
-    /// Commits what a survey shows after `change`, if that is anything new.
+    /// Surveys the partition, applies `change` to its state, and commits the result if anything differs. `noted` has
+    /// the objects that listeners have reported.
     pub(in crate::compact) async fn update(
         &mut self,
         table: Table,
@@ -62,7 +65,8 @@ impl UnpartitionedKeeper<'_> {
         self.change(table, noted, change).await
     }
 
-    /// Commits what a survey shows after `change`, which may alter any part of the manifest, or refuse with an error.
+    /// Like `update`, but `change` may alter any part of the manifest, or cancel the commit with an error. After a
+    /// conflict, the survey and the change are repeated.
     pub(in crate::compact) async fn change(
         &mut self,
         table: Table,

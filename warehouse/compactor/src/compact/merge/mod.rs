@@ -1,4 +1,7 @@
-//! Turns what `policy` chooses for an hour into jobs, and enters their copies in the hour's state.
+//! Turns the merges that `policy` chooses for an hour into jobs, and records the resulting copies in the hour's state.
+//!
+//! A round calls the [`HourMerger`] three times: `plan_merges` for each hour, `run_jobs` for the jobs of all hours
+//! together, and `enter` for each hour again. Readers see a copy only once the round has committed.
 pub(super) mod sides;
 
 use super::backlog::Pace;
@@ -25,15 +28,15 @@ enum Input {
     Copy(MergedId),
 }
 
-/// The merges that an hour needs next. Their inputs are disjoint.
+/// The merges that an hour needs next. No two merges share an input.
 #[derive(Debug, Default)]
 pub(super) struct Merges {
     pub(super) jobs: Vec<Job>,
     /// The inputs of each job.
     inputs: Vec<Vec<Input>>,
-    /// When the oldest original was stored that is due for these merges or for later ones.
+    /// When the oldest original that still needs merging was stored, whether in these merges or in later ones.
     pending_since: Option<i64>,
-    /// When the oldest original was stored that waits for a later merge.
+    /// When the oldest original that waits for a later merge was stored.
     waiting_since: Option<i64>,
 }
 
@@ -43,15 +46,15 @@ struct Candidates<'s> {
     /// The originals, by their positions in the listing.
     originals: Vec<usize>,
     copies: Vec<&'s Merged>,
-    /// True if the hour has a merged object, and can be sealed once these are merged too.
+    /// True if the hour already has a merged object, and can be sealed once these candidates are merged too.
     is_worth_sealing: bool,
 }
 
 /// A copy that is stored, and not yet in a committed manifest.
 pub(super) enum UncommittedCopy {
-    /// It holds this many originals that no earlier copy held.
+    /// An ordinary copy. `new_originals` counts the inputs that no earlier copy held.
     Merged { id: MergedId, new_originals: u64 },
-    /// It leaves out this many rows of its inputs.
+    /// A copy that leaves out `erased_rows` rows of its inputs.
     Filtered { id: MergedId, erased_rows: u64 },
 }
 
@@ -63,7 +66,7 @@ pub(super) struct HourMerger<'a> {
     pub(super) planner: Planner<'a>,
     pub(super) runner: JobRunner<'a>,
     pub(super) skipped: &'a mut SkippedObjects,
-    /// The smaller job sizes that it has learnt for tables whose copies were much larger than their originals.
+    /// Reduced job sizes, for the tables whose copies turned out much larger than their originals.
     pub(super) table_job_bytes: &'a mut BTreeMap<Table, u64>,
     pub(super) pace: &'a mut Pace,
     /// The copies written in this round.
@@ -76,7 +79,7 @@ impl HourMerger<'_> {
         CopyChecker { context: self.context, table: self.table, cutoffs: &self.task.cutoffs, skipped: self.skipped }
     }
 
-    /// Plans the copies for the manifest `version`.
+    /// Plans an hour's next merges. `version` is the version of the manifest that will name the copies.
     pub(super) async fn plan_merges(
         &mut self,
         state: &mut HourState,
@@ -85,7 +88,8 @@ impl HourMerger<'_> {
         version: u64,
     ) -> Result<Merges> {
         let is_replace_due = self.planner.is_replace_due(hour);
-        // Settled originals are kept apart from the others, which would hold back their replacement.
+        // An original is *settled* once its listener will not store it again, and only then may it be replaced. So
+        // unsettled originals are merged separately, or they would delay the replacement of the settled ones.
         let is_held = |original: &Listed| is_replace_due && !self.planner.is_settled(original);
         let has_held = |merged: &Merged| merged.inputs_in(listing).any(is_held);
         let mut split = Vec::new();
@@ -108,7 +112,7 @@ impl HourMerger<'_> {
             held.originals.sort_unstable();
         }
         let piece_bytes = self.runner.crashes.piece_bytes(self.table, hour);
-        // Only a dry run meets copies of this version, and it has not stored them.
+        // Only a dry run meets copies of the coming version. These copies were never stored, so they cannot be inputs.
         let is_stored = |merged: &&Merged| merged.state == State::Copy && merged.id.version() != version;
         let is_skipped = |it: &Merged| self.skipped.contains(&(it.id.copy_key(self.table, hour), it.size));
         let is_wanted = |it: &&Merged| piece_bytes.is_none() && !has_held(it) && !is_skipped(it);
@@ -152,7 +156,8 @@ impl HourMerger<'_> {
         Ok(merges)
     }
 
-    /// Carries out the jobs. After `deadline`, in µs, the rest are left to the next round.
+    /// Runs the jobs. A job that has not started by `deadline`, in µs, is left to the next round, and its result is
+    /// `None`.
     pub(super) async fn run_jobs(&mut self, jobs: &[Job], deadline: i64) -> Result<Vec<Option<JobResult>>> {
         if self.task.builds_objects(&self.context.settings) {
             let worker = Worker::for_task(self.context, self.task, self.table);
@@ -161,8 +166,8 @@ impl HourMerger<'_> {
         Ok(jobs.iter().map(|job| Some(JobResult::pretended(job, self.context.random()))).collect())
     }
 
-    /// Enters the copies that the jobs have made in `state`, taking a result for each job. Returns true if inputs are
-    /// left.
+    /// Records in `state` the copies that an hour's jobs have made, taking one item of `results` for each job. Returns
+    /// true if inputs are left to merge.
     pub(super) async fn enter(
         &mut self,
         state: &mut HourState,
@@ -238,12 +243,12 @@ impl HourMerger<'_> {
             is_worth_sealing: candidates.is_worth_sealing,
             original_bytes_max: self.context.limits.original_bytes_max,
             job_bytes: self.context.limits.job_bytes.min(learnt.copied().unwrap_or(u64::MAX)),
-            // An erasure copies nothing, and skips nothing.
+            // An erasure runs no merges, so it must not report originals as too large for the memory.
             memory_bytes: if self.task.erase.is_some() { u64::MAX } else { self.context.limits.memory_bytes },
         }
     }
 
-    /// Logs an original that there is no memory to copy, and leaves it out from now on.
+    /// Warns about an original that is too large to copy within the memory budget, and skips the original from now on.
     fn skip_for_memory(&mut self, original: &Listed) {
         let key = original.path.key();
         let size = original.meta.size;
@@ -258,10 +263,11 @@ impl HourMerger<'_> {
         Ok(footer.map_or(0, |footer| footer.file_metadata().num_rows()) >= self.context.limits.indexed_rows_min)
     }
 
-    /// True for an original that can be merged, and is not yet.
+    /// True for an original that should be merged, and is in no merged object yet.
     fn is_pending(&self, state: &HourState, covered: &Cover, object: &Listed) -> bool {
         let skipped = &self.skipped;
-        // A copy of a listener's last segment would be a duplicate for up to a week.
+        // An unsettled original cannot be replaced, so a copy of it would be a duplicate for up to a week. Such an
+        // original stays unmerged if it has an index.
         let is_held = self.context.settings.replace_after.is_some() && !self.planner.is_settled(object);
         let is_large = object.meta.size >= self.context.limits.staying_bytes_min;
         let stays = (is_large || is_held) && self.context.can_stay(state, covered, object);

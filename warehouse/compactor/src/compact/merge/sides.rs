@@ -1,4 +1,7 @@
-//! Builds the side objects that an earlier release or a loss left missing.
+//! Builds the side objects, such as summaries and rollups, that merged objects lack.
+//!
+//! A merge normally writes the side objects together with the copy. A side object is missing if it was lost, or if an
+//! earlier release made the copy.
 use crate::catalog::{HourState, State, StoredSide};
 use crate::codec::lacks_index;
 use crate::compact::context::{Context, SkippedObjects, download_each};
@@ -14,7 +17,7 @@ use futures::StreamExt;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 
-/// Completes the merged objects of one table.
+/// Adds the missing side objects to the merged objects of one table.
 pub(in crate::compact) struct SideBuilder<'a> {
     pub(in crate::compact) context: &'a Context,
     pub(in crate::compact) task: &'a Task<'a>,
@@ -28,7 +31,8 @@ impl SideBuilder<'_> {
         CopyChecker { context: self.context, table: self.table, cutoffs: &self.task.cutoffs, skipped: self.skipped }
     }
 
-    /// Builds the missing side objects of at most one merged object, for the manifest `version`. Returns true if it did.
+    /// Builds the missing side objects of at most one merged object, for the manifest `version`. Returns true if
+    /// `state` has changed so that the hour must be planned again.
     pub(in crate::compact) async fn add_sides(
         &mut self,
         state: &mut HourState,
@@ -54,7 +58,8 @@ impl SideBuilder<'_> {
                 (State::Copy, _) => {
                     Resolver { storage: &storage, table: self.table, hot: None }.copy(hour, merged).meta
                 }
-                // One of another size has been written again, and `join` gives it a new name first.
+                // A replacement with another size has been rewritten in place. That object is skipped until `join` has
+                // given it a new name.
                 (State::Replaced, Some(listed)) if listed.meta.size == merged.size => listed.meta.clone(),
                 _ => continue,
             };
@@ -62,7 +67,8 @@ impl SideBuilder<'_> {
             if self.skipped.contains(&version_key) {
                 continue;
             }
-            // The search index belongs inside the object, so one that lacks it is merged again; a replacement by `join`.
+            // The search index is embedded in the object, so it cannot be added later. A copy without an index is
+            // dropped and merged again. A replacement without an index is left to `join`.
             if missing.contains(&Side::Search)
                 && self.context.reads_footers
                 && let Some(footer) = self.context.skip_refused(storage.footer(&meta).await)?.flatten()

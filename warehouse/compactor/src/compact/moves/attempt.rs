@@ -1,4 +1,5 @@
-//! One attempt to carry out a move, in the steps that the parent module describes.
+//! One attempt to carry out a move: stage the pieces, commit, publish the pieces, commit again, and delete the sources.
+//! The parent module explains the steps.
 use super::{Mover, Source, staging_directory};
 use crate::catalog::{self, Cover, Defect, Manifest, Move, Moves, Versions};
 use crate::codec::Piece;
@@ -24,11 +25,11 @@ const GUARD_TEXT: &[u8] =
     b"metlog is moving the rows of this directory to their hours. This file is not Parquet, so that queries fail \
 rather than count rows twice. If it stays, run `metlog compact`. Do not delete it.\n";
 
-/// What an attempt has staged.
+/// The pieces that an attempt has staged, by their partitions.
 #[derive(Default)]
 struct Staged {
     partitions: Vec<Partition>,
-    /// For the trace index: each trace with the hour of a piece that has spans of it.
+    /// The entries for the trace index: each trace ID, with the hour of a piece that has spans of the trace.
     traces: Vec<(String, i64)>,
 }
 
@@ -38,8 +39,8 @@ fn staged_key(table: Table, attempt: MergedId, partition: Partition) -> String {
 }
 
 impl Mover<'_> {
-    /// Carries out one attempt at a move. `manifest` was read before the `sources`, so a commit in between, such as an
-    /// erasure's, makes this fail.
+    /// Carries out one attempt at a move. `manifest` must have been read before the `sources`. Any commit in between,
+    /// such as an erasure's, then makes the attempt fail.
     pub(super) async fn carry_out(
         &mut self,
         table: Table,
@@ -72,7 +73,8 @@ impl Mover<'_> {
         add_to_record(self.context, table, MoveRecord::Finished, &moved).await?;
 
         if is_first_attempt {
-            // A repeated move does not stage the rows that an earlier one has put into their hours.
+            // A repeated move does not stage the rows that an earlier move has put into their hours. So the staged
+            // partitions do not account for all rows of its sources, and the export must look at every day.
             let explained = if planned.is_repeated { Cover::default() } else { moved };
             self.release(table, &staged.partitions, explained).await?;
             let mut unchanged = self.context.list_unpartitioned(table).await?;
@@ -87,7 +89,8 @@ impl Mover<'_> {
     async fn stage(&mut self, table: Table, moves: &Moves, planned: &Move, mut sources: Vec<Bytes>) -> Result<Staged> {
         let view = if planned.is_repeated { Some(self.context.verified_view(table).await?) } else { None };
         if planned.is_repeated {
-            // Rows that stayed the first time may be due to move now.
+            // Rows that an earlier move left in the unknown partition may be due to move now. These rows are in another
+            // object already, so remove them from the sources, together with erased rows.
             let mut others = self.context.list_unpartitioned(table).await?;
             others.retain(|object| moves.counts(&object.path) && !planned.sources.contains(&object.path));
             let rows = rows_of(self.context, table, others.into_iter().map(|object| object.meta).collect()).await?;
@@ -121,11 +124,15 @@ impl Mover<'_> {
         Ok(staged)
     }
 
-    /// With the `view` of a repeated move, leaves out the rows that a piece's hour has, or that were erased from it.
+    /// Returns the part of a piece that must be added to the table, or `None` if nothing must be staged.
+    ///
+    /// A repeated move passes a `view`. The rows that the piece's hour already has, or that were erased from the hour,
+    /// are then left out.
     async fn rows_to_add(&self, view: Option<&TableView>, path: &ObjectPath, piece: Bytes) -> Result<Option<Bytes>> {
         let Some((view, hour)) = view.zip(path.partition.hour()) else { return Ok(Some(piece)) };
         let mut found = view.find(&[path.partition]).await?;
-        // The pass records what was deleted to make room only after its moves.
+        // Objects that were deleted to make room are not lost. The manifest does not say so yet, because the pass moves
+        // rows before it records these deletions.
         found.losses.retain(|loss| !self.freed.contains(&self.context.storage.path(&loss.path.key())));
         let rows =
             rows_of(self.context, path.table, found.objects.into_iter().map(|object| object.meta).collect()).await?;
@@ -136,16 +143,17 @@ impl Mover<'_> {
             [loss]
                 if loss.defect == Defect::Missing && self.rows_of_piece(&loss.path, hour).await? == Some(rest.rows) =>
             {
-                // Under its own name, the piece counts once even if a backup of it is restored too.
+                // The remaining rows are exactly a lost piece. Store them under that piece's name, so that the rows
+                // count once even if a backup of the piece is restored too.
                 self.context.storage.put(&loss.path.key(), rest.object).await?;
                 Ok(None)
             }
-            // The lost object may have these rows, and may yet come back.
+            // The lost object may have these rows and may yet be restored, so adding them could double them.
             [loss, ..] => Err(Error::Lost(loss.clone())),
         }
     }
 
-    /// How many rows an object had, if it is a piece and a pass has read its footer.
+    /// Returns the number of rows that an object had, if the object is a piece and a pass has read its footer.
     async fn rows_of_piece(&self, path: &ObjectPath, hour: Hour) -> Result<Option<u64>> {
         let versions = Versions::list(&self.context.storage, path.table).await?;
         let manifest = catalog::load(&self.context.storage, versions.newest(hour.into())).await?;
@@ -153,7 +161,7 @@ impl Mover<'_> {
         Ok(checked.filter(|_| path.listener == MOVED).map(|checked| checked.rows))
     }
 
-    /// Puts the staged pieces into the table, and leaves none staged, of this attempt or an earlier one.
+    /// Copies the staged pieces into the table, and deletes everything that this attempt or an earlier one has staged.
     async fn publish_pieces(&mut self, table: Table, planned: &Move, partitions: &[Partition]) -> Result<()> {
         let storage = self.context.storage.clone();
         let own = partitions.iter().map(|partition| storage.path(&staged_key(table, planned.attempt, *partition)));
@@ -174,14 +182,14 @@ impl Mover<'_> {
     async fn publish_piece(&self, table: Table, planned: &Move, partition: Partition) -> Result<()> {
         let path = planned.id.piece(table, partition);
         let key = path.key();
-        // Gives `None` if the piece does not exist.
+        // Checks the piece in the table against its checksums. Gives `None` if the piece does not exist.
         let is_sound = async || {
             let content = self.context.storage.get(&self.context.storage.path(&key)).await?;
             Result::Ok(content.map(|content| self.context.codec.check(&content).is_ok()))
         };
         let was_sound = if planned.attempt == planned.id { None } else { is_sound().await? };
         if was_sound != Some(true) {
-            // In a directory, a copy does not overwrite.
+            // In a directory, copying does not overwrite, so the damaged piece must be deleted first.
             if was_sound.is_some() && self.context.storage.directory.is_some() {
                 self.context.storage.delete(vec![self.context.storage.path(&key)]).await?;
             }

@@ -1,6 +1,16 @@
-//! Decides which days' rows leave the unknown partition. This is what bounds the objects that a broken clock creates.
+//! Decides which days' rows leave the unknown partition. The rule limits the number of partitions that a sender with a
+//! broken clock can create.
 //!
-//! History is recent, or else dense. Times from a broken clock are scattered over decades, a row here and there.
+//! Real history is either recent or dense, whereas times from a broken clock are scattered over decades. So the older a
+//! day is, the more rows are needed to create its partitions:
+//!
+//! | day | rows needed |
+//! |---|---|
+//! | exists in the table already | 1 |
+//! | after tomorrow | never moved |
+//! | up to two years old | 1 |
+//! | up to ten years old | 24 |
+//! | older | 240 |
 use super::Source;
 use crate::codec::times;
 use crate::compact::context::Context;
@@ -14,15 +24,15 @@ use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use std::collections::BTreeMap;
 
-/// Numbers of rows, by days since 1970.
+/// The number of rows on each day, keyed by days since 1970.
 pub(super) type RowsByDay = BTreeMap<i64, u64>;
 
 const YEAR_DAYS: i64 = 366;
 
-/// How many rows a day of this age needs before partitions are created for it.
+/// Returns how many rows a day of this age needs before partitions are created for the day.
 fn rows_min(age_days: i64) -> u64 {
     match age_days {
-        // Tomorrow may be a sender's mistake about its time zone.
+        // Future days never move, except for tomorrow, which may result from a sender's wrong time zone.
         ..-1 => u64::MAX,
         age if age <= 2 * YEAR_DAYS => 1,
         age if age <= 10 * YEAR_DAYS => 24,
@@ -40,7 +50,7 @@ pub(super) fn count_by_day(context: &Context, table: Table, object: Bytes) -> Re
     Ok(days)
 }
 
-/// Lists the table, and decides which days of these sources move.
+/// Lists the table's days, and returns the days whose rows move out of `sources`.
 pub(super) async fn choose_days(context: &Context, table: Table, sources: &[Source]) -> Result<Vec<i64>> {
     let mut days = RowsByDay::new();
     for (day, rows) in sources.iter().flat_map(|source| &source.days) {
@@ -52,10 +62,10 @@ pub(super) async fn choose_days(context: &Context, table: Table, sources: &[Sour
     Ok(moving_days(days, &existing, today, &cutoffs))
 }
 
-/// The days whose rows move, in order. Rows that have expired stay, to be deleted where they are.
+/// Returns the days whose rows move, in order. Rows that have expired stay, to be deleted where they are.
 ///
-/// A day that the table has already is always among them. A repeated move relies on that: it looks for the rows of
-/// an earlier one in their hours only if it would move them there itself.
+/// A day that the table already has is always included. A repeated move relies on this rule: it looks for the rows of
+/// an earlier move only in the hours to which it would move rows itself.
 fn moving_days(mut days: RowsByDay, existing: &[Day], today: i64, cutoffs: &Cutoffs) -> Vec<i64> {
     days.retain(|day, rows| {
         let has_expired = Day(*day).hours().all(|hour| cutoffs.expires_all(hour));

@@ -1,7 +1,8 @@
-//! Removes rows from the unknown partition, for retention or an erasure, by a move that leaves them out.
+//! Removes rows from the unknown partition, for retention or an erasure, by a move that leaves these rows out.
 //!
-//! The remaining rows get new names that way, so no object is overwritten. A compactor that takes such a move over
-//! knows nothing of the filter. So the partition is read again afterwards, until no object has a matching row.
+//! A move stores the remaining rows under new names, so no object is overwritten. If the compactor is killed, another
+//! one takes the move over without knowing the filter, and keeps the matching rows. So the partition is read again
+//! after each move, until no object has a matching row.
 use super::days::{choose_days, count_by_day};
 use super::{CONFLICTS_MAX, Extent, Mover, Source};
 use crate::catalog::{Manifest, Move};
@@ -31,13 +32,15 @@ struct Batch {
     erased_rows: u64,
     /// The number of sources that have no row left.
     emptied: u64,
-    /// The hashes of the erased rows, for an erasure.
+    /// The hashes of the removed rows. Only an erasure records them.
     hashes: Vec<u64>,
 }
 
 impl Mover<'_> {
-    /// Removes the rows that `task` expires or erases from the `wanted` objects. Returns the epoch of the table's moves
-    /// in which those had no such rows left.
+    /// Removes the rows that `task` expires or erases from the `wanted` objects.
+    ///
+    /// Returns the table's move epoch at the time when no matching row was left. A later change of the epoch tells the
+    /// caller that rows have been moved since.
     pub(in crate::compact) async fn remove_rows(
         &mut self,
         table: Table,
@@ -57,7 +60,8 @@ impl Mover<'_> {
         }
     }
 
-    /// Carries out one move, or returns the epoch if none is needed. `finished` are the objects not to read again.
+    /// Carries out one move and returns `None`, or returns the epoch if no move is needed. `finished` collects the
+    /// objects that need not be read again.
     async fn remove_next(
         &mut self,
         table: Table,
@@ -90,7 +94,8 @@ impl Mover<'_> {
         Ok(None)
     }
 
-    /// Reads objects until those with matching rows fill a move. The others are added to `finished`.
+    /// Reads objects until enough of them have matching rows to fill a move. Objects without a match are added to
+    /// `finished`.
     async fn read_matching(
         &mut self,
         task: &Task<'_>,
@@ -126,7 +131,7 @@ impl Mover<'_> {
         Ok(batch)
     }
 
-    /// Moves the remaining rows of a batch. `manifest` was read before its sources.
+    /// Moves the remaining rows of a batch. `manifest` must have been read before the batch's sources.
     async fn move_remaining(
         &mut self,
         table: Table,
@@ -136,9 +141,11 @@ impl Mover<'_> {
         report: &mut Report,
     ) -> Result<()> {
         let storage = &self.context.storage;
-        // A move that cannot delete its sources would make other engines fail for good.
+        // Test deleting first. A move that cannot delete its sources leaves its guards behind, and other engines would
+        // fail on the guards for good.
         self.context.try_deleting().await?;
-        // Such a source has been moved and stored again, so most of its rows are in the table already.
+        // A source that does not count has been moved before and stored again, so most of its rows are in the table
+        // already. An ordinary repeated move must deal with that source first.
         if sources.iter().any(|source| !manifest.moves.counts(&source.listed.path)) {
             return Err(Error::Moved(table));
         }

@@ -1,26 +1,29 @@
 //! Moves rows from the unknown partition to their hours, so that imported history becomes ordinary history.
 //!
-//! A listener gives only 64 small hours of a segment their own objects, and stores the rest in one object without an
-//! hour. Such *sources* are cut into *pieces*, one for each hour, which passes then merge like any other originals.
+//! A listener gives only 64 small hours of a segment their own objects, and stores the remaining rows in one object
+//! without an hour. A move cuts such *sources* into *pieces*, one for each hour. Passes then merge the pieces like any
+//! other originals.
 //!
 //! # Example
 //!
-//! The source `web-7` has rows of 3 and 4 o'clock, and one of the year 2099.
+//! The source `web-7` has rows of 3 and 4 o'clock, and one row of the year 2099.
 //!
 //! 1. Three pieces are staged in `merged/moving/`: one for each hour, and one for the row that stays.
 //! 2. A commit begins the move. Readers still use `web-7`, and ignore the pieces.
 //! 3. Guards go into the unknown partition. The pieces are copied into the table, read back, and announced by markers.
 //! 4. The staged pieces are deleted, and a second commit finishes the move. Readers now use the pieces, not `web-7`.
-//! 5. The pieces are exported. Then `web-7` is deleted, and then the guards, on which other engines fail. Queries on
-//!    an earlier snapshot go on, since that names not `web-7` but a link to it, which stays for them.
+//! 5. The pieces are exported. Then `web-7` is deleted, and finally the guards, which have made other engines fail.
+//!    Queries on an earlier Iceberg snapshot keep working, because a snapshot names a link to `web-7`, and the link
+//!    stays.
 //!
 //! # Invariants
 //!
 //! - After a kill, any compactor takes the move over from step 1, and keeps the pieces that are already in the table.
-//! - Pieces enter the table only as copies of staged ones. So once those are deleted, a stalled compactor adds none.
-//! - A source is deleted unread only by the attempt that made all pieces from it. Any other source that is found after
-//!   its move has begun is moved again, without the rows that the table has. That covers a kill in step 5, a segment
-//!   that is stored again, a restore, and a lost catalog.
+//! - Pieces enter the table only as copies of staged pieces. So once the staged pieces are deleted, a stalled compactor
+//!   can add nothing.
+//! - Only the attempt that made all pieces from a source may delete that source without reading it again. Any other
+//!   source that is found after its move has begun is moved again, without the rows that the table already has. This
+//!   *repeated move* covers a kill in step 5, a segment that is stored again, a restore, and a lost catalog.
 //! - Other engines see the guards for as long as a row is in the table twice.
 mod attempt;
 mod days;
@@ -50,20 +53,20 @@ use metlog_store::MOVED;
 use object_store::path::Path;
 use std::collections::BTreeSet;
 
-/// A background pass leaves a source alone for this many µs. By then its listener has most likely got its receipt, and
-/// the next segments of an import can go into the same pieces.
+/// A background pass leaves a new source alone for this many µs. By then the listener has most likely got its receipt
+/// and will not store the source again, and the next segments of an import can go into the same pieces.
 const REST_MICROS: i64 = 5 * 60 * SECOND;
 /// A background pass begins no further move after this many µs, so that a long import does not hold up merging.
 const STAGE_MICROS: i64 = 60 * SECOND;
 /// Moving is given up for this pass after this many conflicts.
 const CONFLICTS_MAX: usize = 4;
 
-/// How much a caller wants moved.
+/// Which moves a caller wants carried out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Extent {
-    /// Only what it takes for each row to be in the table once.
+    /// Only the unfinished and repeated moves, which are needed for each row to be in the table once.
     Unfinished,
-    /// All that a pass in this mode finds due.
+    /// Also the new moves that are due for a pass in this mode.
     Due(Mode),
 }
 
@@ -78,13 +81,13 @@ fn staging_directory(table: Table) -> String {
     format!("{COPIES}/moving/{}", table.name())
 }
 
-/// Deletes what killed compactors have staged. At worst, a running move fails and is taken up again.
+/// Deletes the pieces that killed compactors have staged. At worst, a running move fails and is started again.
 pub(super) async fn delete_staged(storage: &Storage, table: Table) -> Result<()> {
     let staged = storage.list(&staging_directory(table)).await?;
     storage.delete(staged.into_iter().map(|meta| meta.location).collect()).await
 }
 
-/// True if some of these objects of an hour are pieces that do not count yet.
+/// True if an hour's `objects` include a piece of an unfinished move. Readers ignore such a piece.
 pub(super) async fn has_unfinished_piece(storage: &Storage, table: Table, objects: &[Listed]) -> Result<bool> {
     if objects.iter().all(|object| object.path.listener != MOVED) {
         return Ok(false);
@@ -97,12 +100,13 @@ pub(super) async fn has_unfinished_piece(storage: &Storage, table: Table, object
 pub(super) struct Mover<'a> {
     pub(super) context: &'a Context,
     pub(super) crashes: &'a Crashes,
-    /// The objects that were deleted from a full volume ahead of the commit. They are not lost.
+    /// The objects that were deleted to make room on a full volume, before a commit could record that. These objects
+    /// must not be reported as lost.
     pub(super) freed: &'a BTreeSet<Path>,
     pub(super) outlines: &'a mut Outlines,
     pub(super) lease: &'a mut Lease,
     pub(super) skipped: &'a mut SkippedObjects,
-    /// False if it only finishes the moves that others have begun.
+    /// False if this compactor only finishes the moves that other compactors have begun.
     pub(super) begins_moves: bool,
 }
 
@@ -111,7 +115,8 @@ impl Mover<'_> {
         UnpartitionedKeeper { context: self.context, freed: self.freed, outlines: self.outlines }
     }
 
-    /// Exports the unknown partition and these others, before sources are deleted. See [`Release`] for `moved`.
+    /// Exports the unknown partition and the `others`, which must happen before sources are deleted. See [`Release`]
+    /// for `moved`.
     async fn release(&mut self, table: Table, others: &[Partition], moved: Cover) -> Result<()> {
         let partitions = others.iter().copied().chain([Partition::Unknown]).collect();
         let release = Release { partitions, moved, is_final: others.is_empty() };
@@ -137,7 +142,8 @@ impl Mover<'_> {
         }
     }
 
-    /// Returns false if there was nothing to do.
+    /// Takes over the unfinished move, or else carries out the next move that is due. Returns false if there was
+    /// nothing to do.
     async fn move_next(&mut self, table: Table, extent: Extent, report: &mut Report) -> Result<bool> {
         let mut manifest = load_unpartitioned(&self.context.storage, table).await?;
         let listing = self.context.storage.list_objects(&layout::directory(table.name(), Partition::Unknown)).await?;
@@ -150,7 +156,8 @@ impl Mover<'_> {
             return Ok(true);
         }
         objects.retain(|object| {
-            // A piece is a source only to lose rows. Without a catalog, only the history tells whether it has been one.
+            // A piece in the unknown partition becomes a source only when rows are removed from it. If the catalog was
+            // lost, only `history/` tells whether that has happened, so the piece remains a candidate.
             let may_be_source =
                 manifest.moves.finished.contains(&object.path) || manifest.moves.epoch == 0 || !guards.is_empty();
             (object.path.listener != MOVED || may_be_source)
@@ -165,7 +172,8 @@ impl Mover<'_> {
         let (mut repeated, mut fresh): (Vec<Listed>, Vec<Listed>) =
             objects.into_iter().partition(|object| begun.contains(&object.path));
         let is_repeated = !repeated.is_empty();
-        // A piece has the same rows as its own sources, and one move would keep both.
+        // A piece is moved alone. The piece has the same rows as the sources that it was made from, so a move of both
+        // would keep the rows twice.
         if let Some(piece) = repeated.iter().find(|object| object.path.listener == MOVED).cloned() {
             repeated = vec![piece];
         }
@@ -174,14 +182,17 @@ impl Mover<'_> {
             fresh.retain(|object| object.path.listener != MOVED && self.is_due(object, extent));
         }
         let candidates = if is_repeated { repeated } else { fresh };
-        // A move that cannot delete its sources would make other engines fail for good.
+        // A move that cannot delete its sources would leave its guards behind, and other engines would fail on the
+        // guards for good.
         if candidates.is_empty() || self.context.try_deleting().await.is_err() {
             return Ok(false);
         }
-        // After a crash for lack of memory, only a move of one source tells which is to blame.
+        // After a crash for lack of memory, move one source at a time, so that the next crash shows which source is to
+        // blame.
         let bytes_max = if self.crashes.has_any() { 1 } else { MOVE_BYTES };
         let mut sources = self.read_sources(candidates.clone(), bytes_max, report).await?;
-        // All rows of these sources were moved, so their damage is no loss.
+        // An unreadable source whose move was finished is simply deleted: all its rows are in pieces, so nothing is
+        // lost.
         let finished = candidates.into_iter().filter(|object| manifest.moves.finished.contains(&object.path));
         let void = finished.filter(|object| report.unreadable.remove(&object.path.key()));
         let void: Vec<Path> = void.map(|object| object.meta.location).collect();
@@ -213,7 +224,7 @@ impl Mover<'_> {
             && !self.context.is_low_on_disk()
     }
 
-    /// Deletes guards that were listed after `manifest` was read, without any source that they would guard.
+    /// Deletes guards that have no source left to guard. The guards must have been listed after `manifest` was read.
     async fn delete_guards(&self, table: Table, manifest: &Manifest, guards: Vec<Listed>) -> Result<()> {
         if guards.is_empty() {
             return Ok(());
@@ -226,7 +237,8 @@ impl Mover<'_> {
         self.context.storage.delete(guards.into_iter().map(|guard| guard.meta.location).collect()).await
     }
 
-    /// Reads objects until they have `bytes_max`. Those that cannot be read are reported, and skipped from now on.
+    /// Downloads and decodes objects until they add up to `bytes_max`. Unreadable objects are reported, and skipped
+    /// from now on.
     async fn read_sources(&mut self, objects: Vec<Listed>, bytes_max: u64, report: &mut Report) -> Result<Vec<Source>> {
         let mut sources = Vec::new();
         let mut total = 0;

@@ -1,7 +1,15 @@
 //! Decides what one hour needs, by comparing its listing with its manifest.
 //!
-//! Nothing here writes to the store or reads an object: the decisions only change the hour's state in memory, which the
-//! caller commits. Those that decide whether an object survives are the plain functions of `rules`.
+//! Nothing here writes to the store or reads an object. The decisions only change the hour's state in memory, which the
+//! caller commits. The decisions about whether an object survives are plain functions in `rules`.
+//!
+//! The planner moves each merged object through these states:
+//!
+//! | state | entered when |
+//! |---|---|
+//! | `Copy` | a merge has stored the object |
+//! | `Replacing` | the hour is old enough, and no listener will store an input again |
+//! | `Replaced` | a listing shows the object in the table, and none of its inputs |
 pub(super) mod rules;
 
 use super::context::{Context, is_guard};
@@ -19,11 +27,11 @@ use object_store::ObjectMeta;
 use object_store::path::Path;
 use std::collections::BTreeMap;
 
-/// What an hour holds.
+/// The result of listing one hour: its objects, and the trace summaries of its originals.
 #[derive(Debug, Default)]
 pub(super) struct Listing {
     pub(super) started_at: i64,
-    /// When its local directory had last changed.
+    /// In a local warehouse, when the hour's directory had last changed, in µs.
     pub(super) modified_at: Option<i64>,
     pub(super) objects: Vec<Listed>,
     pub(super) summaries: Vec<ObjectMeta>,
@@ -39,14 +47,15 @@ pub(super) struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// True if an hour must be listed in this pass. `is_wanted` tells whether the caller has a reason of its own,
-    /// and no listing may be older than `age_max` µs.
+    /// True if an hour must be listed in this pass. `is_wanted` means that the caller has a reason of its own, such as
+    /// a marker. An hour is also listed if its last listing is older than `age_max` µs.
     pub(super) fn needs_planning(&self, hour: Hour, outline: &Outline, is_wanted: bool, age_max: i64) -> bool {
         let state = outline.head.hour(hour);
         let now = self.context.now();
         let cutoffs = &self.task.cutoffs;
         let sums = outline.hour(hour);
-        // The size cap either deletes such an hour later in the pass, or has it planned and so exported again.
+        // The size cap decides about a withheld hour later in the pass. The cap either deletes the hour, or has the
+        // hour planned and so exported again.
         let is_up_to_cap = self.context.is_withheld(state) && !cutoffs.expires_all(hour);
         if is_up_to_cap && self.task.awaits_cap {
             return false;
@@ -75,19 +84,21 @@ impl Planner<'_> {
             || outline.is_modified(&self.context.storage, self.table, hour)
     }
 
-    /// How long objects stay, in µs, after a commit has hidden them: queries that began earlier are still reading them.
+    /// Returns how long objects are kept after a commit has hidden them, in µs. Queries that began before the commit
+    /// may still be reading these objects.
     pub(super) fn wait(&self) -> i64 {
         let wait = micros(self.context.settings.replace_after.unwrap_or(REPLACE_AFTER)).min(GRACE_MICROS);
         if self.task.waits && !self.context.is_disk_full() { wait } else { 0 }
     }
 
-    /// True for an hour that has left the export only a short time ago.
+    /// True for an hour that has left the export so recently that running queries may still read its objects.
     fn is_waiting(&self, state: &HourState) -> bool {
         let now = self.context.now();
         state.released_at.is_some_and(|at| self.wait() > 0 && (at - CLOCK_LEAD_MICROS..at + self.wait()).contains(&now))
     }
 
-    /// True if retention or the size cap takes an hour, but queries on an export may still be reading its objects.
+    /// True if retention or the size cap expires an hour, but deleting must wait because queries on the export may
+    /// still be reading the hour's objects.
     pub(super) fn waits_to_expire(&self, hour: Hour, state: &HourState, listing: &[Listed]) -> bool {
         let was_exported = self.context.export_url.is_some() && state.listed.objects > 0 && !state.is_expired;
         was_exported
@@ -97,21 +108,22 @@ impl Planner<'_> {
             && !listing.iter().any(is_guard)
     }
 
-    /// The merged objects that are `Replacing`, and whose inputs may be deleted now.
+    /// Returns the merged objects that are `Replacing`, and whose inputs may be deleted now.
     pub(super) fn due_swaps(&self, state: &HourState, hour: Hour, listing: &[Listed]) -> Vec<MergedId> {
         let is_due = |merged: &&Merged| {
             let is_own = |kind| matches!(kind, Kind::Guard(id) | Kind::Replacement(id) if id == merged.id);
             let is_earlier_attempt = |kind| matches!(kind, Kind::Guard(id) if merged.holds(id));
-            // Another machine's clock may be ahead, and an erasure must not pass over the object for that.
+            // A task that does not wait ignores `created_at` altogether. That time may come from a clock that is ahead,
+            // and an erasure must not skip the object for that reason.
             let has_waited = !self.task.waits || merged.created_at + self.wait() <= self.context.now();
             (!merged.is_held && (has_waited || self.task.cutoffs.expires_all(hour)))
-                // Other engines fail until a swap that has begun is finished.
+                // A swap that has begun is always due, because other engines fail until the swap is finished.
                 || listing.iter().map(|it| Kind::from(&it.path)).any(|kind| is_own(kind) || is_earlier_attempt(kind))
         };
         state.merged.iter().filter(|it| it.state == State::Replacing).filter(is_due).map(|merged| merged.id).collect()
     }
 
-    /// Records a listing that has been surveyed, and drops the copies that are gone.
+    /// Records a surveyed listing in the hour's state, and drops the copies that no longer exist.
     pub(super) fn reconcile(&self, state: &mut HourState, hour: Hour, listing: &Listing, copies: &BTreeMap<Path, u64>) {
         let objects = &listing.objects;
         state.merged.retain_mut(|merged| {
@@ -126,11 +138,13 @@ impl Planner<'_> {
         });
         let listed = catalog::fingerprint(objects);
         state.checked_rules = state.checked_rules.filter(|_| listed == state.listed);
-        // Nobody is deleting this hour any more. If a stalled compactor still does, it marks the hour as expired again.
+        // An hour that is unchanged and within this compactor's retention is no longer being deleted. If a stalled
+        // compactor resumes deleting, that compactor marks the hour as expired again.
         let is_spared = listed == state.listed && self.task.erase.is_none() && !self.task.cutoffs.expires_all(hour);
         state.is_expired &= !objects.is_empty() && !is_spared;
         state.listed = listed;
-        // An erasure applies no retention, so it must not make an expired hour wait again.
+        // An erasure applies no retention, so it keeps `released_at`. Clearing the time would make an expired hour wait
+        // for running queries a second time.
         state.released_at = state.released_at.filter(|_| self.task.erase.is_some() && !objects.is_empty());
         state.first_stored_at = objects.iter().map(|it| it.meta.last_modified.timestamp_micros()).min();
         state.listed_at = listing.started_at;
@@ -141,7 +155,7 @@ impl Planner<'_> {
         state.unseal();
     }
 
-    /// Forgets the side objects that are not among `existing`.
+    /// Forgets the side objects that are not among `existing` with the right size, so that they are built again.
     fn drop_lost_sides(&self, merged: &mut Merged, hour: Hour, existing: &BTreeMap<Path, u64>) {
         merged.sides.retain(|name, stored| {
             let path = |side: Side| self.context.storage.path(&side.key(self.table, hour, stored.id));
@@ -150,7 +164,7 @@ impl Planner<'_> {
         });
     }
 
-    /// True if an original's listener will not store it again.
+    /// True if an original is *settled*: its listener will not store the original again.
     pub(super) fn is_settled(&self, original: &Listed) -> bool {
         let last_segment = self.outlines.last_segments.get(&original.path.listener).copied();
         rules::is_settled(original, last_segment, self.context.now())
@@ -161,18 +175,18 @@ impl Planner<'_> {
         merged.inputs_in(objects).all(|input| self.is_settled(input))
     }
 
-    /// True if a copy has enough settled inputs to make one of their own.
+    /// True if a copy has at least two settled inputs, which are enough for a separate copy.
     pub(super) fn is_worth_splitting(&self, merged: &Merged, listing: &[Listed]) -> bool {
         merged.inputs_in(listing).filter(|input| self.is_settled(input)).nth(1).is_some()
     }
 
-    /// True if the hour's originals may be replaced now. An erasure replaces none.
+    /// True if the hour's originals may be replaced now. An erasure starts no ordinary replacements.
     pub(super) fn is_replace_due(&self, hour: Hour) -> bool {
         self.task.erase.is_none() && self.context.is_replace_due(hour)
     }
 
-    /// Marks the copies that are ready to replace their inputs, and returns them. Once committed, this cannot be
-    /// undone.
+    /// Sets the copies that are ready to replace their inputs to `Replacing`, and returns their IDs. Once committed,
+    /// this change cannot be undone.
     pub(super) fn start_replacing(&self, state: &mut HourState, hour: Hour, objects: &[Listed]) -> Vec<MergedId> {
         let created_before = self.context.now() - self.wait();
         let is_due = self.is_replace_due(hour);
@@ -181,7 +195,8 @@ impl Planner<'_> {
             if !is_due || merged.state != State::Copy {
                 continue;
             }
-            // The hour may have become due during this round, so its copies can still have both kinds of inputs.
+            // The hour may have become due during this round, so a copy can still have both settled and unsettled
+            // inputs.
             let is_settled = self.has_settled(merged, objects);
             merged.is_held = !is_settled && !self.is_worth_splitting(merged, objects);
             if !is_settled || merged.created_at > created_before {

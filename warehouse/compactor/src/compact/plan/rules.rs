@@ -1,4 +1,5 @@
-//! The rules on which objects and rows survive, as functions of a listing, a manifest and the time. They do no I/O.
+//! The rules that decide which objects and rows survive. Each rule is a pure function of a listing, a manifest and the
+//! time, so the tests below can cover every case without a store.
 use super::Listing;
 use crate::catalog::{HourState, Merged, State};
 use crate::compact::context::is_guard;
@@ -10,7 +11,8 @@ use metlog_store::MOVED;
 use object_store::path::Path;
 use std::collections::BTreeSet;
 
-/// A listener's last segment is taken to have its receipt after this many µs.
+/// A listener's last segment counts as settled after this many µs, because the listener is assumed to have got its
+/// receipt by then.
 const SETTLED_AFTER_MICROS: i64 = 7 * 24 * HOUR;
 
 /// Which of an hour's rows a pass must remove.
@@ -24,8 +26,8 @@ pub(in crate::compact) enum Removal {
     MatchingRows,
 }
 
-/// What must be removed from an hour that has objects. `checked_rules` identifies the retention rules that an earlier
-/// pass has found to match none of its rows.
+/// Decides what must be removed from an hour that has objects. `checked_rules` identifies the retention rules that an
+/// earlier pass has found to match none of the hour's rows.
 pub(in crate::compact) fn removal(
     cutoffs: &Cutoffs,
     hour: Hour,
@@ -42,9 +44,9 @@ pub(in crate::compact) fn removal(
     }
 }
 
-/// True if an original's listener will not store it again, so that it may be deleted in favour of a merged object.
+/// True if an original is *settled*: its listener will not store the original again, so a merged object may replace it.
 ///
-/// A listener starts a segment only when the one before is stored, so only its `last_segment` is in doubt.
+/// A listener starts storing a segment only when the previous one is stored, so only the `last_segment` is in doubt.
 pub(super) fn is_settled(original: &Listed, last_segment: Option<u64>, now: i64) -> bool {
     original.path.listener == MOVED
         || Kind::from(&original.path) != Kind::Original
@@ -52,8 +54,10 @@ pub(super) fn is_settled(original: &Listed, last_segment: Option<u64>, now: i64)
         || original.meta.last_modified.timestamp_micros() + SETTLED_AFTER_MICROS <= now
 }
 
-/// The state that a listing of its hour shows a merged object to be in; `None` if it leaves the manifest, so that its
-/// inputs are read instead. `copy_size` is the size of its copy, if that exists.
+/// Returns the state of a merged object according to a listing of its hour. `copy_size` is the size of the object's
+/// copy, if the copy exists.
+///
+/// `None` means that the object is dropped from the manifest, so that readers use its inputs instead.
 pub(super) fn state_after_listing(merged: &Merged, objects: &[Listed], copy_size: Option<u64>) -> Option<State> {
     let is_swapped = || merged.replacement_in(objects).is_some() && merged.inputs_in(objects).next().is_none();
     match merged.state {
@@ -63,12 +67,13 @@ pub(super) fn state_after_listing(merged: &Merged, objects: &[Listed], copy_size
     }
 }
 
-/// The objects that no reader uses: guards of finished replacements, inputs that were stored again after one, and
-/// summaries of deleted originals.
+/// Returns the objects that no reader uses: the guards of finished replacements, inputs that were stored again after a
+/// replacement, and the summaries of deleted originals.
 pub(in crate::compact) fn leftovers(state: &HourState, listing: &Listing) -> Vec<Path> {
     let replaced = Merged::joint_cover(state.merged.iter().filter(|merged| merged.state == State::Replaced));
     let is_replaced = |object: &Listed| replaced.contains(&object.path);
-    // Guards go last, because other engines would count the others twice.
+    // Guards are deleted only once the returned inputs are gone. Otherwise other engines would count the rows of these
+    // inputs twice.
     let has_doubles = listing.objects.iter().any(is_replaced);
     let is_leftover = |object: &&Listed| if has_doubles { is_replaced(object) } else { is_guard(object) };
     let names: BTreeSet<_> = listing.objects.iter().filter_map(|object| object.meta.location.filename()).collect();
@@ -92,7 +97,7 @@ mod tests {
     const AT: Hour = Hour(1_000);
     const SIZE: u64 = 100;
 
-    /// An object that was stored at the time 0.
+    /// Builds an object that was stored at the time 0.
     fn listed(path: ObjectPath) -> Listed {
         let location = Path::from(path.key());
         let meta = ObjectMeta { location, size: SIZE, last_modified: Default::default(), e_tag: None, version: None };
@@ -107,7 +112,7 @@ mod tests {
         MergedId::new(1, 1)
     }
 
-    /// The merged object of `web-7` and `web-8`.
+    /// Builds the merged object of `web-7` and `web-8`.
     fn merged(state: State) -> Merged {
         let inputs = [original("web", 7), original("web", 8)];
         Merged {

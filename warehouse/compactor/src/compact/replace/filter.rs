@@ -1,11 +1,11 @@
-//! Merged objects that leave out the rows that have expired or are being erased.
+//! Writes merged objects that leave out the rows that have expired or are being erased.
 //!
-//! No object is overwritten, because other engines cache objects by path. The remaining rows get a new name instead,
+//! No object is overwritten, because other engines cache objects by path. Instead, the remaining rows get a new name,
 //! and replace their inputs as any merged object does.
 //!
-//! Other engines would count those rows twice if a listener then stored an input again. So for retention, the copy of
-//! an original that is not settled is *held back*: queries and the export use the copy, but the table keeps the
-//! original until it is settled. An erasure cannot wait for that.
+//! Other engines would count the remaining rows twice if a listener then stored an input again. So for retention, the
+//! copy of an original that is not settled is *held back*: queries and the export use the copy, but the original stays
+//! in the table until it is settled. An erasure cannot wait so long, and replaces the original at once.
 use super::Replacer;
 use crate::catalog::{Cover, HourState, Merged};
 use crate::codec::RowFilter;
@@ -21,14 +21,14 @@ use std::collections::{BTreeSet, VecDeque};
 pub(in crate::compact) struct Matching {
     pub(in crate::compact) key: String,
     pub(in crate::compact) size: u64,
-    /// What it holds, if it is a merged object.
+    /// The object's cover, if it is a merged object.
     pub(in crate::compact) cover: Option<Cover>,
-    /// The number of its rows that match.
+    /// The number of rows that must be removed.
     pub(in crate::compact) rows: u64,
 }
 
 impl Replacer<'_> {
-    /// Writes the remaining rows of `inputs` as copies for the manifest `version`, and enters those in `state`.
+    /// Writes the remaining rows of `inputs` as copies for the manifest `version`, and records the copies in `state`.
     pub(in crate::compact) async fn remove_rows(
         &mut self,
         state: &mut HourState,
@@ -40,7 +40,8 @@ impl Replacer<'_> {
         let worker = Worker::for_task(self.context, self.task, self.table);
         let unsettled = listing.iter().filter(|it| self.task.erase.is_none() && !self.planner.is_settled(it));
         let unsettled: BTreeSet<String> = unsettled.map(|original| original.path.key()).collect();
-        // An original that is not settled would hold back the others.
+        // A merged object is filtered alone. So is an unsettled original, which would otherwise hold back the
+        // replacement of the other inputs.
         let goes_alone = |input: &Matching| input.cover.is_some() || unsettled.contains(&input.key);
         inputs.sort_by_key(goes_alone);
         let mut pending = VecDeque::from(inputs);
@@ -85,7 +86,8 @@ impl Replacer<'_> {
     }
 }
 
-/// The inputs of the next job: one that goes alone, or as many others as fit in `job_bytes`, but at least one.
+/// Takes the inputs of the next job: either one input that must go alone, or as many other inputs as fit in
+/// `job_bytes`, but at least one.
 fn take_inputs(
     pending: &mut VecDeque<Matching>,
     job_bytes: u64,

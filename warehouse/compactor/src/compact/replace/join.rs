@@ -1,8 +1,12 @@
-//! Merged objects that replace other merged objects: the small ones that late rows leave in an hour, a damaged one,
-//! one that has been written again under its name, or one of an earlier release that has lost its search index.
+//! Writes merged objects that replace other merged objects. That is needed for:
 //!
-//! The commit that introduces such an object takes the entries of its inputs out of the manifest. Its cover has all
-//! that theirs had, and their own paths.
+//! - the small replacements that late rows leave in an hour, which are *joined* into one;
+//! - a replacement that is damaged;
+//! - a replacement that has been rewritten under its old name;
+//! - a replacement from an earlier release that has lost its search index.
+//!
+//! The commit that introduces the new object removes the entries of its inputs from the manifest. The new cover
+//! includes the inputs' covers, and the paths of the inputs themselves.
 use super::Replacer;
 use crate::catalog::{Cover, HourState, Merged, State};
 use crate::compact::policy::{self, Candidate};
@@ -13,7 +17,7 @@ use crate::storage::Listed;
 use metlog_model::time::Hour;
 
 impl Replacer<'_> {
-    /// Merges the hour's small replacements for the manifest `version`.
+    /// Joins the hour's small replacements, and rewrites the outdated ones, for the manifest `version`.
     pub(in crate::compact) async fn join(
         &mut self,
         state: &mut HourState,
@@ -26,12 +30,14 @@ impl Replacer<'_> {
             return Ok(());
         }
         let is_skipped = |listed: &Listed| self.skipped.contains(&(listed.path.key(), listed.meta.size));
-        // What this pass has joined waits for the next, which bounds the work on one hour.
+        // An object that this pass has joined is not joined again before the next pass, which bounds the work on one
+        // hour.
         let is_new = |merged: &Merged| merged.created_at >= self.started_at && merged.joined().next().is_some();
         let replaced = state.merged.iter().filter(|merged| merged.state == State::Replaced && !is_new(merged));
         let found = replaced.filter_map(|merged| Some((merged, merged.replacement_in(listing)?)));
         let mut found: Vec<(&Merged, &Listed)> = found.filter(|(_, listed)| !is_skipped(listed)).collect();
-        // Traces are looked up in all objects whose originals are unknown, but in only some of the others.
+        // Replacements with unknown originals are not joined with others. Every trace lookup must read such an object,
+        // so joining would make lookups read more rows.
         found.sort_by_key(|(merged, _)| !merged.knows_originals());
         let joinable =
             found.iter().take_while(|(merged, _)| merged.knows_originals() && self.planner.is_replace_due(hour));
@@ -61,8 +67,8 @@ impl Replacer<'_> {
         Ok(())
     }
 
-    /// Merges the inputs of a bad replacement into one that replaces it too. Returns `None` if one is gone or
-    /// unreadable.
+    /// Merges the inputs of a damaged replacement again, into an object that also replaces the damaged one. Returns
+    /// `None` if an input is gone or unreadable.
     pub(super) async fn merge_again(
         &mut self,
         state: &mut HourState,
@@ -91,7 +97,7 @@ impl Replacer<'_> {
         Ok(Some(id))
     }
 
-    /// Carries out all jobs without other servers, and notes the inputs that cannot be read.
+    /// Runs all jobs in this process, without offering any to other servers, and reports the unreadable inputs.
     async fn run_here(&mut self, jobs: &[Job]) -> Result<Vec<JobResult>> {
         let worker = Worker::for_task(self.context, self.task, self.table);
         let results = self.runner.run_claimed(&worker, jobs, i64::MAX, None).await?;

@@ -1,13 +1,17 @@
-//! Decides whether a merged object may take the place of its inputs: only once it has been read back whole.
+//! Lets a merged object take the place of its inputs, but only after the object has been read back whole.
 //!
-//! Every change has one order. A copy is committed, and then exported. Queries that began earlier get their time, and
-//! only then does `swap` delete the inputs. That holds whether the copy merges originals, joins merged objects
-//! (`join`), or leaves out rows (`filter`). The last two are `Replacing` from the start, since readers must not go back
-//! to their inputs.
+//! Every replacement follows the same order:
 //!
-//! A copy is read before the commit that starts its replacement, and a bad one is merged again. The object in the table
-//! is read before the inputs are deleted, and a bad one is replaced together with them. Nothing is deleted for being
-//! damaged until a good substitute is committed.
+//! 1. The copy is committed, and then exported.
+//! 2. Queries that began earlier get time to finish.
+//! 3. `swap` puts the copy into the table, and deletes the inputs.
+//!
+//! This holds whether the copy merges originals, joins merged objects (`join`), or leaves out rows (`filter`). The last
+//! two kinds are `Replacing` from the start, since readers must not fall back to their inputs.
+//!
+//! The object is checked twice. The copy is read before the commit that starts the replacement, and is merged again if
+//! damaged. The object in the table is read before the inputs are deleted; if damaged, that object is replaced together
+//! with the inputs. Nothing is deleted for being damaged until a good substitute is committed.
 pub(super) mod filter;
 mod join;
 mod swap;
@@ -39,7 +43,7 @@ pub(super) struct Replacer<'a> {
     pub(super) planner: Planner<'a>,
     pub(super) runner: JobRunner<'a>,
     pub(super) skipped: &'a mut SkippedObjects,
-    /// The merged objects that were found bad in the table, until the next round merges them again.
+    /// The merged objects that failed their check after being copied into the table. The next round merges them again.
     pub(super) unsound: &'a mut BTreeSet<MergedId>,
     pub(super) report: &'a mut Report,
 }
@@ -49,7 +53,7 @@ impl Replacer<'_> {
         CopyChecker { context: self.context, table: self.table, cutoffs: &self.task.cutoffs, skipped: self.skipped }
     }
 
-    /// Reports the inputs of a job that could not be read, and leaves them out from now on.
+    /// Reports the inputs of a job that could not be read, and skips these inputs from now on.
     fn note_unreadable(&mut self, job: &Job, done: &JobResult) {
         for at in done.unreadable.keys() {
             done.report_input(*at, &job.inputs[*at].0, self.context, self.report);
@@ -57,7 +61,7 @@ impl Replacer<'_> {
         }
     }
 
-    /// Reads a job's copy back to check that it is sound, and returns its entry for the manifest.
+    /// Reads a job's copy back to check for damage, and returns the copy's entry for the manifest.
     async fn read_back(&self, job: &Job, mut done: JobResult, listing: &[Listed]) -> Result<Merged> {
         let hour = Hour(job.hour);
         let cover = job.cover(&done);
@@ -73,7 +77,7 @@ impl Replacer<'_> {
         Ok(merged)
     }
 
-    /// Enters a merged object that is `Replacing`, in the place of the entries that have any of its rows.
+    /// Adds a merged object that is `Replacing` to `state`, and removes the entries that have any of the same rows.
     fn start(&self, state: &mut HourState, hour: Hour, merged: Merged) {
         state.merged.retain(|other| {
             let is_outdated = other.state == State::Copy && other.cover.overlaps(&merged.cover);
@@ -83,8 +87,10 @@ impl Replacer<'_> {
         state.epoch += 1;
     }
 
-    /// Reads the copies that have just `started` replacing, and takes the bad ones out of `state`. Those that the store
-    /// refuses remain copies. Returns `None` if that is all of them.
+    /// Reads back the copies that have just `started` replacing, and returns what the hour needs next.
+    ///
+    /// A damaged copy is removed from `state`, and a copy that the store refuses goes back to the state `Copy`. Returns
+    /// `None` if the store has refused all of the copies.
     pub(super) async fn confirm_replacing(
         &mut self,
         state: &mut HourState,
@@ -118,7 +124,8 @@ impl Replacer<'_> {
         if !started.is_empty() {
             return Ok(Some(HourOutcome::Act(Action::Replace(listing.to_vec(), started))));
         }
-        // A store that damages each new copy must not keep the pass here for ever.
+        // Merge again only if the damaged copy is from an earlier pass. A store that damages every new copy would
+        // otherwise keep the pass in a loop.
         let Some((id, _)) = bad.iter().find(|(_, created_at)| *created_at >= self.started_at) else {
             return Ok(Some(HourOutcome::MoreToMerge));
         };
@@ -126,7 +133,8 @@ impl Replacer<'_> {
         Ok(Some(HourOutcome::Finished))
     }
 
-    /// What continues the hour's replacements, if any is due. One whose object was found bad is merged again.
+    /// Returns the action that continues the hour's replacements, if any is due. A replacement that was found damaged
+    /// in the table is first merged again.
     pub(super) async fn resume_replacing(
         &mut self,
         manifest: &mut Manifest,

@@ -1,4 +1,10 @@
-//! Carries out a committed replacement: puts a merged object into the table, and deletes its inputs.
+//! Carries out a committed replacement, called a *swap*:
+//!
+//! 1. Write guards into the hour's directory. Guards are not Parquet, so other engines fail instead of counting rows
+//!    twice.
+//! 2. Copy the merged object into the directory, and read it back.
+//! 3. Delete the inputs.
+//! 4. Delete the guards.
 //!
 //! Every step can be repeated, so the next pass finishes a swap that was killed at any point.
 use super::Replacer;
@@ -18,14 +24,15 @@ Parquet, so that queries fail rather than count rows twice. If it stays, run `me
 
 /// How a replacement ended.
 enum SwapOutcome {
-    /// It has deleted this many originals for no other reason than that they were merged.
+    /// The swap is finished. `originals` counts the deleted originals, and is 0 if the swap's purpose was to remove
+    /// rows.
     Swapped { originals: u64 },
-    /// The object in the table is not the one that was merged, so the inputs and the guards stay.
+    /// The object in the table differs from the one that was merged, so the inputs and the guards stay.
     Unsound,
 }
 
 impl Replacer<'_> {
-    /// Swaps the inputs of an hour's merged objects that are `due`.
+    /// Carries out the swaps of an hour's merged objects that are `due`.
     pub(in crate::compact) async fn replace_all(
         &mut self,
         hour: Hour,
@@ -51,23 +58,25 @@ impl Replacer<'_> {
         result
     }
 
-    /// Swaps the inputs of one merged object. A row cannot move in one step, so guards make other engines fail for as
-    /// long as it is there twice.
+    /// Carries out the swap of one merged object. A store cannot exchange objects in one step, so guards make other
+    /// engines fail for as long as the rows are in the table twice.
     async fn replace(&self, hour: Hour, merged: &Merged, listing: &[Listed]) -> Result<SwapOutcome> {
         let storage = &self.context.storage;
-        // A stalled server could put an input back from its copy.
+        // First delete the copies of the joined inputs. Otherwise a stalled server could resume an earlier swap, and
+        // put such an input back into the table.
         storage.delete(merged.joined().map(|id| storage.path(&id.copy_key(self.table, hour))).collect()).await?;
         let guards = merged.id.guard_keys(self.table, hour);
         for guard in &guards {
             storage.put(guard, Bytes::from_static(GUARD_TEXT)).await?;
         }
         let target = merged.id.path(self.table, hour).key();
-        // Gives `None` if the object is not in the table.
+        // Checks the merged object in the table. Gives `None` if the object is not there.
         let check_target = async || match storage.head(&target).await? {
             Some(meta) if meta.size == merged.size => self.checker().is_sound(meta, merged, listing).await.map(Some),
             other => Ok(other.map(|_| false)),
         };
-        // An earlier attempt may have got this far, and the copy may have been damaged or deleted since.
+        // Copy only if necessary. An earlier attempt may have put a good object into the table, and the copy may have
+        // been damaged or deleted since.
         if check_target().await? != Some(true) {
             match storage.copy(&merged.id.copy_key(self.table, hour), &target).await {
                 Ok(()) | Err(Error::Conflict) => (),
@@ -84,10 +93,12 @@ impl Replacer<'_> {
         Ok(SwapOutcome::Swapped { originals: originals.count() as u64 })
     }
 
-    /// Makes the next pass list an hour in which guards are left. After a stall, another server may have finished the
-    /// replacement and sealed the hour, and this one may have lost its turn.
+    /// Writes a marker that makes the next pass list an hour in which guards are left.
+    ///
+    /// Without the marker, the guards could go unnoticed: while this server was stalled, another may have finished the
+    /// replacement and sealed the hour, and this server may have lost its turn.
     async fn announce_guards(&mut self, hour: Hour, merged: &Merged) -> Result<()> {
-        // The marker gets a new name, since a pass that has listed an existing one may be about to delete it.
+        // The marker gets a new name, since a pass that has listed an existing marker may be about to delete that one.
         let path = ObjectPath { segment: self.context.random(), ..merged.id.path(self.table, hour) };
         let Some(marker) = late::key(&path, i64::MAX) else { return Ok(()) };
         self.context.storage.put(&marker, Bytes::new()).await

@@ -1,7 +1,14 @@
-//! Makes room on a volume that is too full for a commit, by deleting what the commit would have allowed to delete.
+//! Makes room on a volume that is too full for a commit.
 //!
-//! This is the one exception to "commit, export, wait, delete". It is safe because it only deletes: rows that are due
-//! to go, and objects that can be made again. The pass that follows records it. `snapshot` keeps the export readable.
+//! Objects are normally deleted in the order "commit, export, wait, delete". But a full volume takes no commit, so
+//! retention could never free any space. When a pass fails for lack of space, this module therefore:
+//!
+//! 1. deletes the objects whose rows are all due to go, without a commit;
+//! 2. deletes garbage and, if necessary, objects that can be built again;
+//! 3. runs the pass again, which records the deletions.
+//!
+//! This exception is safe because no row is lost that the commit would have kept. `note` tells other compactors about
+//! the deletions, and `snapshot` keeps the Iceberg export readable.
 mod note;
 mod snapshot;
 
@@ -30,17 +37,18 @@ use std::time::Duration;
 
 /// The space that a pass needs to write the manifests, the export and the status.
 const COMMIT_BYTES: u64 = 256 << 10;
-/// A file that is being written is younger than this.
+/// A temporary file that is older than this is assumed to be abandoned, and no longer being written.
 const WRITE_TIME: Duration = Duration::from_secs(60);
 
-/// What was deleted ahead of a pass.
+/// What was deleted to make room before a pass is repeated.
 #[derive(Debug, Default)]
 struct Room {
     report: Report,
     note: FreedNote,
-    /// The size cap deleted all earlier hours.
+    /// The size cap has deleted all hours before this one.
     deleted_before: Option<Hour>,
-    /// The size of the largest object that must be written to remove rows, if any are to go.
+    /// The size of the largest object that must be written in order to remove rows. `None` if no rows are to be
+    /// removed.
     rewritten_bytes: Option<u64>,
 }
 
@@ -51,7 +59,8 @@ impl Room {
 }
 
 impl Compactor {
-    /// Runs a pass, or the `erasure` of some rows. If it runs out of space, makes room and runs it again.
+    /// Runs `pass`. If the pass runs out of space, this makes room and runs the pass again. For an erasure, `erasure`
+    /// gives the table and the rows that may be deleted.
     pub(crate) async fn with_room(
         &mut self,
         erasure: Option<(Table, &dyn RowFilter)>,
@@ -61,7 +70,8 @@ impl Compactor {
         let failed = match Box::pin(pass(self)).await {
             Ok(Some(report)) if report.errors.iter().any(|(_, _, error)| is_full(error)) => report,
             Err(error) if is_full(&error) => Report::default(),
-            // Only a whole pass has a status.
+            // Only a pass over the whole warehouse has a status. Such a pass has recorded all earlier deletions, so the
+            // notes about them can go.
             Ok(Some(report)) if report.errors.is_empty() && report.status.updated_at > 0 => {
                 self.freed.clear();
                 return delete_old_notes(&self.context, notes).await.map(|()| Some(report));
@@ -97,11 +107,11 @@ impl Compactor {
         Ok(Some(report))
     }
 
-    /// Applies retention and the size cap.
+    /// Deletes what retention and the size cap would delete, without a commit.
     async fn delete_expired(&mut self, room: &mut Room) -> Result<()> {
         self.context.check_clock(Mode::Complete).await?;
         if self.context.settings.max_bytes.is_some() {
-            // The dry run takes no turn: that would write a lease.
+            // Run the dry run without the lease, because renewing the lease would write to the full volume.
             let lease = std::mem::take(&mut self.lease);
             let outcome = Box::pin(self.run_tables(Mode::DryRun, &Table::ALL)).await;
             self.lease = lease;
@@ -127,12 +137,12 @@ impl Compactor {
 /// Deletes objects without committing anything first.
 struct RoomMaker<'a> {
     context: &'a Context,
-    /// The objects that it has deleted, which the next pass must not take for lost.
+    /// The objects that have been deleted, which the next pass must not report as lost.
     freed: &'a mut BTreeSet<Path>,
 }
 
 impl RoomMaker<'_> {
-    /// Deletes the hours that have expired, and the objects all of whose rows have expired or are to be erased.
+    /// Deletes the hours that have expired, and the objects in which every row has expired or is to be erased.
     async fn delete_due(
         &mut self,
         table: Table,
@@ -167,7 +177,8 @@ impl RoomMaker<'_> {
         Ok(())
     }
 
-    /// A day's newest manifest, or an empty one if that is damaged, which the pass reports.
+    /// Loads a day's newest manifest. A damaged manifest is treated as empty here, and the pass reports the damage
+    /// later.
     async fn readable_manifest(&self, versions: &Versions, day: Day) -> Result<Manifest> {
         match catalog::load(&self.context.storage, versions.newest(day)).await {
             Err(Error::Manifest { .. } | Error::DamagedManifest(_)) => Ok(Manifest::default()),
@@ -177,7 +188,7 @@ impl RoomMaker<'_> {
 
     async fn delete_hour(&mut self, table: Table, hour: Hour, room: &mut Room) -> Result<()> {
         let storage = &self.context.storage;
-        // The history goes first. If it outlived the objects, it would report them as lost.
+        // Delete the hour's inventory first. If the inventory outlived the objects, they would be reported as lost.
         storage.delete(history_of(storage, table, hour).await?).await?;
         let mut doomed = Doomed::new();
         for root in layout::roots(table).flat_map(|root| [format!("{COPIES}/{root}"), root.to_owned()]) {
@@ -201,12 +212,14 @@ impl RoomMaker<'_> {
         room: &mut Room,
     ) -> Result<()> {
         let objects = self.context.storage.list_objects(&layout::directory(table.name(), partition)).await?;
-        // Some rows are there twice until the replacement is finished.
+        // A guard means that a replacement is unfinished, and some rows are present twice. Leave the partition to the
+        // pass, and only note how much room the pass needs.
         if objects.iter().any(|object| matches!(Kind::from(&object.path), Kind::Guard(_))) {
             room.needs(objects.iter().map(|object| object.meta.size).max().unwrap_or_default());
             return Ok(());
         }
-        // Deleting an original ends its copy, which may have the rows of a damaged one.
+        // Deleting an original invalidates its copy, which may be the last source of a damaged original's rows. So
+        // leave an hour with an unreadable object alone.
         if partition != Partition::Unknown && self.context.unreadable_input(table, objects.iter()).await?.is_some() {
             return Ok(());
         }
@@ -232,8 +245,8 @@ impl RoomMaker<'_> {
         write_trace_note(self.context, partition, traces).await
     }
 
-    /// Deletes garbage without waiting for its grace period. If that leaves too little room to remove rows, it also
-    /// deletes what can be built again.
+    /// Deletes garbage without waiting for the grace period. If there is still too little room to remove rows, this
+    /// also deletes objects that can be built again.
     async fn delete_spare(&self, room: &Room) -> Result<()> {
         self.context.storage.remove_temporary_files(WRITE_TIME);
         let needed = room.rewritten_bytes.map_or(0, |bytes| bytes + COMMIT_BYTES);
@@ -256,7 +269,8 @@ impl RoomMaker<'_> {
         Ok(())
     }
 
-    /// Deletes a day's garbage, except the copies that the export still names because it could not be written.
+    /// Deletes a day's garbage. Copies are kept if the export still names them because the next snapshot could not be
+    /// written.
     async fn delete_garbage(&self, table: Table, day: Day, versions: &Versions) -> Result<()> {
         let collector = GarbageCollector { context: self.context, table, day, copies: &BTreeMap::new() };
         let mut garbage = collector.find(versions, Collect::WithoutGrace).await?;
@@ -267,9 +281,9 @@ impl RoomMaker<'_> {
         garbage.delete(&self.context.storage).await
     }
 
-    /// Deletes a day's side objects, its daily objects, and the copies whose originals are all readable.
+    /// Deletes a day's side objects and daily objects, and the copies whose originals are all readable.
     async fn delete_derived(&self, table: Table, day: Day, manifest: &Manifest) -> Result<()> {
-        // A daily object may be the last that has the rows of a lost object.
+        // A daily object may be the last source of a lost object's rows, so a day with losses keeps its daily objects.
         let daily = manifest.daily_files(table, day).filter(|_| !manifest.has_losses());
         let mut keys: Vec<String> = daily.map(|(key, _)| key).collect();
         let mut doomed = Doomed::new();

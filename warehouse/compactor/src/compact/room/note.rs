@@ -1,4 +1,7 @@
-//! Tells other compactors what was deleted ahead of a commit. If this one is killed, they would take that for lost.
+//! The *notes* that tell other compactors which objects were deleted to make room, before a commit could record that.
+//!
+//! If the deleting compactor is killed before its commit, the next compactor would otherwise report these objects as
+//! lost.
 use crate::compact::context::Context;
 use crate::compact::garbage::GRACE_MICROS;
 use crate::error::Result;
@@ -8,14 +11,14 @@ use object_store::ObjectMeta;
 use object_store::path::Path;
 use std::collections::BTreeSet;
 
-/// Each object here is a list of keys.
+/// The directory of the notes. Each note is a JSON list of keys.
 const DIRECTORY: &str = "catalog/freed";
 
 /// One compactor's note.
 #[derive(Debug)]
 pub(super) struct FreedNote {
     key: String,
-    /// How many keys it has in the store.
+    /// The number of keys in the stored note.
     written: usize,
 }
 
@@ -26,8 +29,8 @@ impl Default for FreedNote {
 }
 
 impl FreedNote {
-    /// Stores the keys of what is `freed`, if there are new ones. The caller goes on without the note if there is no
-    /// room for it yet.
+    /// Stores the keys of the `freed` objects, if there are new ones. A failure is ignored, because there may be no
+    /// room for the note yet.
     pub(super) async fn write(&mut self, storage: &Storage, freed: &BTreeSet<Path>) {
         if storage.directory.is_some() && freed.len() > self.written {
             let keys: Vec<&str> = freed.iter().map(|path| storage.key(path)).collect();
@@ -43,7 +46,8 @@ impl FreedNote {
     }
 }
 
-/// Learns what others have deleted, and returns their notes. Only a directory can be full.
+/// Adds the objects that other compactors have deleted to `freed`, and returns the notes. A remote store is never full,
+/// so only a directory has notes.
 pub(super) async fn read_freed(storage: &Storage, freed: &mut BTreeSet<Path>) -> Result<Vec<ObjectMeta>> {
     let notes = if storage.directory.is_some() { storage.list(DIRECTORY).await? } else { Vec::new() };
     for note in &notes {
@@ -54,8 +58,8 @@ pub(super) async fn read_freed(storage: &Storage, freed: &mut BTreeSet<Path>) ->
     Ok(notes)
 }
 
-/// Deletes the notes whose deletions a whole pass has committed. A young note stays: it may be of an erasure that still
-/// holds its days.
+/// Deletes old notes, after a whole pass has committed their deletions. A young note stays, because it may belong to a
+/// running erasure whose days the pass had to skip.
 pub(super) async fn delete_old_notes(context: &Context, notes: Vec<ObjectMeta>) -> Result<()> {
     let is_old = |note: &ObjectMeta| note.last_modified.timestamp_micros() + GRACE_MICROS <= context.now();
     context.storage.delete(notes.into_iter().filter(is_old).map(|note| note.location).collect()).await

@@ -1,7 +1,10 @@
-//! Keeps the current Iceberg snapshot readable while objects are deleted from a full volume ahead of the commit.
+//! Keeps the current Iceberg snapshot readable while objects are deleted from a full volume without a commit.
 //!
-//! What the snapshot does not name goes first, and so do older versions. That makes room for a version without the
-//! other objects. Only if even that cannot be written does the snapshot name missing files, until the pass exports.
+//! 1. Delete the objects that the snapshot does not name, and the export's older versions.
+//! 2. Use the freed space to write a snapshot without the remaining objects.
+//! 3. Delete the remaining objects.
+//!
+//! Only if step 2 still finds no room does the snapshot name missing files, until the pass exports again.
 use crate::compact::context::{Context, is_full};
 use crate::error::Result;
 use crate::iceberg::{DataFile, Files, Transaction};
@@ -11,10 +14,11 @@ use metlog_model::table::Table;
 use object_store::path::Path;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The objects to delete, each with those that have its rows from then on.
+/// The objects to delete, each with the objects that hold its rows from then on. A copy maps to its originals, for
+/// example.
 pub(super) type Doomed = BTreeMap<Path, Vec<Object>>;
 
-/// The files that the current snapshot names in a day.
+/// Returns the files that the current snapshot names for a day.
 pub(super) async fn exported_paths(context: &Context, table: Table, day: Day) -> Result<BTreeSet<Path>> {
     let Some(url) = &context.export_url else { return Ok(BTreeSet::new()) };
     let transaction = Transaction::begin(context.storage.clone(), url, table).await?;
@@ -22,7 +26,8 @@ pub(super) async fn exported_paths(context: &Context, table: Table, day: Day) ->
     Ok(files.iter().map(|file| context.storage.path(file.exported_key())).collect())
 }
 
-/// Deletes objects of a day, or of the unknown partition, and takes them out of the snapshot before.
+/// Takes objects out of the snapshot, and deletes them. The objects belong to `day`, or to the unknown partition if
+/// `day` is `None`.
 pub(super) async fn delete_exported(context: &Context, table: Table, day: Option<Day>, doomed: Doomed) -> Result<()> {
     let storage = &context.storage;
     let Some(url) = context.export_url.as_ref().filter(|_| !doomed.is_empty()) else {
@@ -51,8 +56,8 @@ pub(super) async fn delete_exported(context: &Context, table: Table, day: Option
     storage.delete(named.into_iter().collect()).await
 }
 
-/// Commits a version in which a day has those of its `files` that it `keeps`, and the `substitutes`. No older version
-/// stays.
+/// Commits a version in which a day consists of the `files` that `keeps` accepts, and of the `substitutes`. All older
+/// versions are deleted.
 async fn commit_day(
     mut transaction: Transaction,
     day: Option<Day>,

@@ -1,4 +1,7 @@
-//! Reads objects whole, and tells whether they are as they were written.
+//! Downloads whole objects for a verification, and checks each against its checksums. An object from an earlier release
+//! has no checksums, and is decoded instead.
+//!
+//! The results are cached by key and version, so that a second look at an hour downloads only what has changed.
 use super::remedy::Fix;
 use super::{Inspector, Problem};
 use crate::catalog::{Defect, version_of};
@@ -19,28 +22,28 @@ use std::fmt;
 use std::ops::Range;
 use std::panic::catch_unwind;
 
-/// Rows that are decoded at a time.
+/// The number of rows that are decoded at a time.
 const BATCH_ROWS: usize = 256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Format {
     Parquet,
-    /// Parquet with spans, whose traces the index must have for this hour.
+    /// Parquet with spans. The trace index must have an entry for each trace and this hour.
     Spans(i64),
     SearchIndex,
 }
 
-/// What reading an object has shown.
+/// The result of reading one object.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Content {
-    /// True if the store has not delivered it, so that nothing is known.
+    /// True if the store has refused to deliver the object, so that nothing is known about its content.
     pub(super) is_refused: bool,
     pub(super) damage: Option<String>,
-    /// True if the damage is only in what is derived from its rows.
+    /// True if the object is damaged only in data derived from the rows, such as the search index.
     pub(super) has_whole_rows: bool,
-    /// According to its footer.
+    /// The number of rows, according to the object's footer.
     pub(super) rows: Option<u64>,
-    /// The traces that the index lacked at the time.
+    /// The object's traces that the index lacked when the object was read.
     pub(super) unindexed: Vec<String>,
 }
 
@@ -51,7 +54,7 @@ impl Content {
 }
 
 impl Inspector<'_> {
-    /// What [`Inspector::read`] has found.
+    /// Returns the cached result of [`Inspector::read`] for this version of an object.
     pub(super) fn content(&self, meta: &ObjectMeta) -> Option<&Content> {
         self.state.contents.get(&self.version(meta))
     }
@@ -60,7 +63,7 @@ impl Inspector<'_> {
         (self.context.storage.key(&meta.location).to_owned(), version_of(meta))
     }
 
-    /// Reads the objects among these that have not been read yet.
+    /// Downloads and checks the `objects` that are not in the cache yet.
     pub(super) async fn read(&mut self, mut objects: Vec<ObjectMeta>, format: Format) -> Result<()> {
         let storage = self.context.storage.clone();
         objects.retain(|meta| self.content(meta).is_none());
@@ -75,7 +78,8 @@ impl Inspector<'_> {
             let has_whole_rows = damage.is_some() && Remains::of(&bytes).is_some_and(|it| it.lost_rows == 0);
             let mut content = Content { damage, has_whole_rows, rows: rows(&bytes), ..Content::default() };
             if let (Format::Spans(hour), Ok(_)) = (format, &integrity) {
-                // A newer release may have added a column.
+                // An object that matches its checksums but cannot be decoded is not an error: a newer release may have
+                // added a column.
                 let traces = traces_in(self.context, bytes).unwrap_or_default();
                 content.unindexed = self.unindexed(hour, traces.into_iter().collect()).await?;
             }
@@ -89,14 +93,14 @@ impl Inspector<'_> {
         Ok(())
     }
 
-    /// An object and its content; `None` if there is none.
+    /// Reads and checks the object at `key`. Returns `None` if the object does not exist.
     pub(super) async fn read_key(&mut self, key: &str, format: Format) -> Result<Option<(ObjectMeta, Content)>> {
         let Some(meta) = self.context.storage.head(key).await? else { return Ok(None) };
         self.read(vec![meta.clone()], format).await?;
         Ok(self.content(&meta).cloned().map(|content| (meta, content)))
     }
 
-    /// Looks at objects that a pass can build again.
+    /// Checks objects that a pass can build again, such as copies and side objects.
     pub(super) async fn look_at_derived(
         &mut self,
         files: Vec<(String, Format)>,

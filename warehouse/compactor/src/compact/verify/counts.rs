@@ -1,6 +1,8 @@
-//! Compares the numbers that queries count by with the rows: the catalog's with the objects, and tallies with those.
+//! Checks the precomputed counts from which queries answer without reading rows. The catalog's row counts are compared
+//! with the objects, and the tallies with the catalog's row counts.
 //!
-//! Checksums show only that a file is as it was written, and not that it is the right one.
+//! Checksums cannot replace this check. They show that a file is unchanged since it was written, but not that the file
+//! has the right content.
 use super::hour::only;
 use super::remedy::Fix;
 use super::{Inspector, Problem, hours_of};
@@ -14,7 +16,8 @@ use metlog_model::time::Hour;
 use std::collections::BTreeMap;
 
 impl Inspector<'_> {
-    /// Takes out of `state` the numbers of rows that differ from what was read, so that a survey records them again.
+    /// Removes from `state` the row counts that differ from the objects' footers, so that a survey records them again.
+    /// Returns a problem for each wrong count.
     pub(super) fn drop_wrong_counts(&self, state: &mut HourState, hour: Hour, listing: &[Listed]) -> Vec<Problem> {
         let mut problems = Vec::new();
         for Listed { path, meta } in listing {
@@ -33,7 +36,7 @@ impl Inspector<'_> {
         problems
     }
 
-    /// The tallies that can be read, but do not add up to the rows of their hours.
+    /// Returns a problem for each readable tally whose counts do not add up to the rows of its hours.
     pub(super) async fn look_at_tallies(&self, manifest: &Manifest, day: Day) -> Result<Vec<Problem>> {
         let storage = &self.context.storage;
         let rows_of = |hour: Hour| Some((hour, manifest.hour(hour).totals(self.table, hour)?.rows?));
@@ -47,7 +50,7 @@ impl Inspector<'_> {
             else {
                 continue;
             };
-            // A message may have any number of tokens.
+            // A message may have any number of tokens, so the counts by token need not add up to the rows.
             let mut groupings = tally.groupings.iter().filter(|grouping| **grouping != Grouping::Tokens as i32);
             if groupings.any(|grouping| counted.remove(grouping).unwrap_or_default() != expected) {
                 let reason = "its counts do not add up to the rows of its hours";

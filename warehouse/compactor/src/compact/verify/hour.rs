@@ -1,4 +1,5 @@
-//! Looks at one partition: reads its objects, and compares them with its manifest as a pass would. Changes nothing.
+//! Inspects one partition: reads its objects, and compares them with the manifest as a pass would. The result is a list
+//! of problems, each with the fix that a repair would apply. Nothing here writes to the store.
 use super::content::{Content, Format};
 use super::remedy::{Fix, Source};
 use super::{ATTEMPTS_MAX, Inspector, Problem, directory};
@@ -23,14 +24,14 @@ const REPLACING_MICROS_MAX: i64 = 10 * 60 * SECOND;
 
 const NOT_DELETED: &str = "metlog did not delete it";
 
-/// What was seen of a partition.
+/// The result of inspecting one partition.
 pub(super) struct Inspection {
     pub(super) problems: Vec<Problem>,
-    /// The manifest of its day, with the hour's state as it should be. The unknown partition has none.
+    /// The day's manifest, with the hour's state corrected to match the objects. `None` for the unknown partition.
     pub(super) manifest: Option<Manifest>,
     /// The objects that are not damaged.
     pub(super) listing: Vec<Listed>,
-    /// The damaged objects that no manifest has.
+    /// The damaged objects of the unknown partition. For an hour, the damage is recorded in `manifest` instead.
     pub(super) damaged: Vec<Listed>,
 }
 
@@ -39,7 +40,7 @@ pub(super) fn only(hour: Hour) -> Range<Hour> {
 }
 
 impl Inspector<'_> {
-    /// A day's newest manifest that is whole.
+    /// Loads a day's newest undamaged manifest.
     pub(super) async fn manifest(&self, day: Day) -> Result<Arc<Manifest>> {
         let storage = &self.context.storage;
         let versions = Versions::list(storage, self.table).await?;
@@ -49,7 +50,8 @@ impl Inspector<'_> {
         }
     }
 
-    /// Looks again while the problems may be the work of a running compactor.
+    /// Inspects a partition. A running compactor can cause apparent problems, so the inspection is repeated until the
+    /// manifest or the findings stay the same.
     pub(super) async fn look(&mut self, partition: Partition) -> Result<Inspection> {
         let mut previous = None;
         for _ in 0..ATTEMPTS_MAX {
@@ -115,7 +117,8 @@ impl Inspector<'_> {
         let storage = self.context.storage.clone();
         let table = self.table;
         let stored = self.manifest(hour.into()).await?;
-        // A copy is written after its inputs, so the later listing must have those.
+        // List the copies first. A copy is written after its inputs, so the later listing of the hour must have these
+        // inputs.
         let copies = storage.list(&layout::directory(&format!("{COPIES}/{}", table.name()), hour)).await?;
         let mut expected = self.state.noted.get(&Partition::Hour(hour)).cloned().unwrap_or_default();
         if stored.hour(hour).listed_at == 0 {
@@ -129,7 +132,8 @@ impl Inspector<'_> {
         }
         let mut problems = self.update_marks(state, &all);
         problems.extend(self.drop_wrong_counts(state, hour, &all));
-        // The upload of a copy can outlast its hour.
+        // The upload of a copy can finish after its hour has expired. Such a copy does not show that originals are
+        // lost.
         let has_expired = all.is_empty() && stored.expired.objects > 0;
         let sizes = copies.into_iter().map(|meta| (meta.location, meta.size)).collect();
         if !has_expired {
@@ -139,7 +143,8 @@ impl Inspector<'_> {
         self.surveyor.survey((table, hour), state, &mut listing, &sizes, &BTreeSet::new()).await?;
 
         for loss in manifest.hour(hour).losses.iter(table, hour) {
-            // Reading its footer may have met damage outside its rows.
+            // The survey reads footers, and may have marked an object whose rows are intact. That object has a
+            // `Rewrite` problem already, and is not a loss.
             if problems.iter().all(|problem| !matches!(&problem.fix, Fix::Rewrite(path) if *path == loss.path)) {
                 problems.push(self.explain(&loss, &manifest, hour, &all).await?);
             }
@@ -158,7 +163,8 @@ impl Inspector<'_> {
         Ok(Inspection { problems, manifest: Some(manifest), listing, damaged: Vec::new() })
     }
 
-    /// Marks as damaged in `state` just those objects that have lost rows. Returns the problems that cost no rows.
+    /// Updates the marks of damage in `state`, so that exactly the objects that have lost rows are marked. Returns the
+    /// problems that cost no rows: damage outside the rows, and outdated marks.
     fn update_marks(&self, state: &mut HourState, listing: &[Listed]) -> Vec<Problem> {
         let mut problems = Vec::new();
         for object in listing {
@@ -181,7 +187,7 @@ impl Inspector<'_> {
         problems
     }
 
-    /// What is left of moves that were interrupted, or that a restore has partly undone.
+    /// Finds the guards and sources that remain of moves that were interrupted, or that a restore has partly undone.
     async fn look_at_moves(&self, manifest: &Manifest, listing: &[Listed]) -> Result<Vec<Problem>> {
         if listing.is_empty() {
             return Ok(Vec::new());
@@ -219,7 +225,7 @@ impl Inspector<'_> {
         Ok(Problem::new(&key, loss.defect, &reason, Some(only(hour)), fix).with_rows(rows))
     }
 
-    /// Where else the rows of a missing or damaged object are.
+    /// Looks for another source of a missing or damaged object's rows: a copy, the object's inputs, or a daily object.
     async fn find_fix(&mut self, loss: &Loss, manifest: &Manifest, hour: Hour, all: &[Listed]) -> Result<Fix> {
         let table = self.table;
         let state = manifest.hour(hour);
@@ -229,7 +235,8 @@ impl Inspector<'_> {
         holders.sort_by_key(|merged| std::cmp::Reverse(merged.cover.len()));
         for merged in holders {
             let put_back = |source| Fix::PutBack { merged: Box::new(merged.clone()), source };
-            // Its copy and inputs would bring back what an earlier release has erased from it.
+            // If the size has changed, an earlier release has erased rows from the object in place. The copy and the
+            // inputs would bring these rows back, so neither may be used.
             let checked = state.checked.get(&merged.id.path(table, hour).key());
             if checked.is_none_or(|checked| checked.size == merged.size) {
                 let key = merged.id.copy_key(table, hour);
@@ -256,7 +263,10 @@ impl Inspector<'_> {
         Ok(self.read_key(key, Format::Parquet).await?.is_some_and(|(_, it)| it.damage.is_none() && !it.is_refused))
     }
 
-    /// What other engines would count twice or fail on, and what only the footers say. `stored` is the manifest's state.
+    /// Finds guards, on which other engines fail, and replaced inputs, which other engines count twice. Also finds
+    /// replacements that the catalog does not know.
+    ///
+    /// `stored` is the hour's state in the stored manifest, and `state` is the corrected state.
     fn look_for_doubles(&self, stored: &HourState, state: &HourState, hour: Hour, listing: &[Listed]) -> Vec<Problem> {
         let mut problems = Vec::new();
         let replaced = Merged::joint_cover(state.replacements());
@@ -274,7 +284,8 @@ impl Inspector<'_> {
                     let fix = match entry(id) {
                         Some(merged) if merged.state == State::Replacing && age < REPLACING_MICROS_MAX => continue,
                         Some(merged) if state.merged.contains(merged) && merged.state != State::Copy => Fix::Pass,
-                        // Nothing tells whether the originals are all there.
+                        // Without a manifest or a merged object, there is no way to tell whether the interrupted
+                        // replacement had deleted originals.
                         None if stored.listed_at == 0 && state.merged.is_empty() => Fix::None,
                         _ => Fix::Delete,
                     };
@@ -284,7 +295,7 @@ impl Inspector<'_> {
                     let reason = format!("{} has replaced it", holder.id.path(self.table, hour).key());
                     Some(problem(Defect::Doubled, &reason, Fix::Pass))
                 }
-                // It has been healed, which is a problem of its own.
+                // The object was marked as damaged and is whole again. `update_marks` reports that separately.
                 (Kind::Replacement(_), None) if stored.losses.is_damaged(object) => None,
                 (Kind::Replacement(id), None) if stored.replacements().all(|merged| merged.id != id) => {
                     let key = format!("the catalog's entry for {}", object.path.key());
@@ -297,7 +308,7 @@ impl Inspector<'_> {
         problems
     }
 
-    /// The copies, side objects and trace summaries that queries may read.
+    /// Returns the keys of the hour's copies, side objects and trace summaries that queries may read.
     async fn derived_files(&self, state: &HourState, hour: Hour) -> Result<Vec<(String, Format)>> {
         let storage = &self.context.storage;
         let mut files = Vec::new();

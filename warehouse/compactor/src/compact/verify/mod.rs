@@ -1,7 +1,13 @@
-//! Reads everything that a warehouse holds, names what is damaged, missing or doubled, and on request mends it.
+//! Verification: reads everything that a warehouse holds, reports what is damaged, missing or doubled, and on request
+//! repairs it.
 //!
-//! It takes one hour and a few objects at a time, beside any number of listeners and compactors. It only puts objects
-//! back and takes damaged ones away; an ordinary pass over the day, without retention, then rebuilds what is derived.
+//! A verification handles one hour and a few objects at a time, and may run beside any number of listeners and
+//! compactors. A repair of one day has these steps:
+//!
+//! 1. An `Inspector` reads the day's objects, and lists the problems.
+//! 2. The remedies put lost objects back, and remove damaged ones.
+//! 3. An ordinary pass over the day, without retention, rebuilds the derived objects.
+//! 4. A second inspection shows which problems are left.
 mod content;
 mod counts;
 mod hour;
@@ -31,85 +37,86 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use trace_index::TraceIndex;
 
-/// How often something is looked at again because it was changing.
+/// How often an inspection is repeated because the warehouse changed meanwhile.
 const ATTEMPTS_MAX: usize = 16;
 
-/// What to verify, and what to do about it.
+/// What to verify, and what to do about the findings.
 #[derive(Debug, Clone)]
 pub struct Scope {
-    /// The tables, each with what is derived from it.
+    /// The tables to check, each together with its derived objects.
     pub tables: Vec<Table>,
-    /// Objects that belong to no hour are always read.
+    /// The hours to check. Objects that belong to no hour are always checked.
     pub hours: Range<Hour>,
-    /// Rebuild what can be derived, and put back what has a copy.
+    /// True to rebuild derived objects, and to put back the lost objects that have a copy.
     pub repairs: bool,
-    /// Give up the rows of what is still missing or damaged after that.
+    /// True to give up the rows of the objects that are still missing or damaged after any repair.
     pub accepts_losses: bool,
-    /// Says what is wrong with a file in `saved/`. That directory and `_owners/` are checked unless the scope has only
-    /// some tables.
+    /// Describes the damage in a file of `saved/`, or returns `None` for a sound file. `saved/` and `_owners/` are
+    /// checked only if the scope has all tables.
     pub damage_of_saved: fn(&[u8]) -> Option<String>,
 }
 
 /// What became of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FindingOutcome {
-    /// A repair would mend it.
+    /// A repair would mend the object, but none has done so yet.
     Repairable,
-    /// Only a backup has its rows.
+    /// No repair can mend the object. Only a backup has its rows.
     Lost,
-    /// It is mended.
+    /// This verification has mended the object.
     Repaired,
-    /// Its rows are given up.
+    /// The loss is accepted, and the object's rows are given up.
     Accepted,
-    /// It could not be checked, and is left as it is.
+    /// The store refused to deliver the object, so it was not checked or changed.
     Skipped,
 }
 
-/// An object that is not as it should be.
+/// A problem that a verification has found with one object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
-    /// Relative to the warehouse.
+    /// The object's key, relative to the warehouse. If the problem is with an entry of the catalog or the trace index,
+    /// this describes the entry.
     pub key: String,
-    /// What is wrong with it.
+    /// The kind of problem.
     pub defect: Defect,
-    /// How that shows.
+    /// The evidence for the problem, in words for the user.
     pub reason: String,
-    /// The hours that it belongs to, if any.
+    /// The hours that the object belongs to, if any.
     pub hours: Option<Range<Hour>>,
-    /// The number of its rows, if that is known.
+    /// The number of the object's rows, if known.
     pub rows: Option<u64>,
-    /// What became of it.
+    /// Whether the problem was repaired, can be repaired, or means a loss.
     pub outcome: FindingOutcome,
 }
 
-/// What a verification tells as it goes.
+/// What a verification reports while it runs.
 #[derive(Debug)]
 pub enum Event {
-    /// It has come this far in a table.
+    /// The verification is about to check another hour.
     Progress {
-        /// The table.
+        /// The table that is being checked.
         table: Table,
-        /// Its hours that are finished.
+        /// The number of the table's hours that are finished.
         hours_done: usize,
-        /// Its hours in all.
+        /// The number of hours in all of the table's days that are checked.
         hours: usize,
     },
-    /// Each comes once, with its final outcome.
+    /// A problem. Each finding is reported once, with its final outcome.
     Finding(Finding),
 }
 
-/// What was read.
+/// How much a verification has read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// Objects with rows, and those that are derived from them.
+    /// The number of objects, both with rows and derived from rows.
     pub objects: u64,
-    /// Their size.
+    /// The total size of these objects.
     pub bytes: u64,
-    /// The objects of an earlier release, which could only be decoded.
+    /// The number of objects from an earlier release that have no checksums, and so could only be checked by decoding.
     pub without_checksums: u64,
 }
 
-/// A finding, and how a repair would go about it.
+/// A finding, together with the fix that a repair would apply.
 struct Problem {
     finding: Finding,
     fix: Fix,
@@ -128,8 +135,9 @@ impl Problem {
     }
 }
 
-/// Directs the verification of one table, as `DayJob` directs the work on a day: it has an [`Inspector`] look, applies
-/// the remedies, and runs a pass. That pass may need any part of the compactor.
+/// Directs the verification of one table, as `DayJob` directs the work on a day. The verifier lets an [`Inspector`]
+/// find the problems, applies the remedies, and runs a pass. The whole compactor is borrowed, because the pass may need
+/// any part.
 struct Verifier<'v> {
     compactor: &'v mut Compactor,
     scope: &'v Scope,
@@ -137,13 +145,13 @@ struct Verifier<'v> {
     on_event: &'v mut dyn FnMut(Event),
     totals: &'v mut Totals,
     state: InspectorState,
-    /// The entries for the trace index that are not stored yet, each a trace and an hour.
+    /// The entries for the trace index that are not stored yet, each a trace ID and an hour.
     new_entries: Vec<(String, i64)>,
-    /// The keys of what has been given up.
+    /// The keys of the objects whose loss has been accepted.
     accepted: BTreeSet<String>,
 }
 
-/// Reads a table's objects and names their problems. It changes neither the warehouse nor the compactor.
+/// Reads a table's objects and finds their problems. An inspector changes neither the warehouse nor the compactor.
 struct Inspector<'i> {
     context: &'i Context,
     surveyor: Surveyor<'i>,
@@ -152,21 +160,22 @@ struct Inspector<'i> {
     state: &'i mut InspectorState,
 }
 
-/// What an [`Inspector`] remembers from one look to the next.
+/// What an [`Inspector`] remembers from one inspection to the next.
 #[derive(Default)]
 struct InspectorState {
     manifests: ManifestCache,
-    /// What has been read for the current hour, by key and version.
+    /// The results of reading the current hour's objects, by key and version.
     contents: HashMap<(String, u32), Content>,
-    /// True while objects are read for the second time.
+    /// True while objects are read for the second time, which does not count towards the totals.
     is_rereading: bool,
     index: TraceIndex,
-    /// What listeners have stored, as far as the catalog may not know yet.
+    /// The objects that listeners have reported as stored, and that the catalog may not know yet.
     noted: BTreeMap<Partition, Cover>,
 }
 
 impl Compactor {
-    /// Checks the objects in `scope`. Unless that says to mend them, it writes nothing.
+    /// Checks the objects in `scope`, and passes each finding to `on_event`. Nothing is written unless the scope asks
+    /// to repair or to accept losses.
     ///
     /// # Errors
     /// If the store fails, a newer release has written a manifest, or an hour keeps changing.
@@ -185,7 +194,8 @@ impl Compactor {
         if scope.tables == Table::ALL {
             Box::pin(verify_records(&self.context, scope, on_event)).await?;
         }
-        // Those that a repair cannot delete would tell of an accepted loss again.
+        // When accepting losses, ignore the notes that could not be deleted above. Such a note would report an accepted
+        // loss again.
         let notes = if scope.accepts_losses { Default::default() } else { read_notes(&self.context.storage).await? };
         let mut totals = Totals::default();
         for table in scope.tables.iter().copied() {
@@ -250,7 +260,8 @@ impl Verifier<'_> {
         self.mend(&index).await?;
         let left = if self.scope.repairs { Vec::new() } else { self.inspector().look_at_index().await? };
         self.tell(index, left);
-        // Only a repair of all hours adds every trace that the index has lost.
+        // The gaps of the trace index may be closed only by a repair of all hours, because only such a repair adds
+        // every lost trace.
         let has_all_hours = self.scope.hours.start <= Hour(0) && self.scope.hours.end >= Hour::of(TIMESTAMP_END);
         let index_gaps = match layout::has_traces(table) && self.scope.repairs && has_all_hours {
             true => Box::pin(self.compactor.index_keeper().survey(&Cover::default(), true)).await?,
@@ -290,7 +301,8 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    /// Verifies the hours of a day. `progress` runs from the number of the table's finished hours to the number of all.
+    /// Verifies the hours of a day. `progress.start` is the number of the table's finished hours, and `progress.end` is
+    /// the number of all its hours.
     async fn verify_day(&mut self, day: Day, progress: Range<usize>) -> Result<()> {
         let storage = self.compactor.context.storage.clone();
         let mut found = self.inspector().look_at_manifests(day).await?;
@@ -336,12 +348,13 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    /// Returns what was wrong before any remedy.
+    /// Inspects a partition, and applies the remedies that the scope allows. Returns the problems from before any
+    /// remedy.
     async fn verify_partition(&mut self, partition: Partition) -> Result<Vec<Problem>> {
         self.state.contents.clear();
         let problems = self.inspector().look(partition).await?.problems;
         if self.scope.repairs && !problems.is_empty() {
-            // Putting an object back changes what the remaining problems need.
+            // Putting an object back changes what the remaining problems need, so repair a second time.
             if Box::pin(self.repair(partition)).await? {
                 Box::pin(self.repair(partition)).await?;
             }
@@ -360,7 +373,7 @@ impl Verifier<'_> {
         let job = DayJob::new(self.compactor, &task, self.table, day, BTreeMap::new(), &mut report);
         match Box::pin(job.run(&versions, exists)).await {
             Err(error @ Error::Store(_)) => return Err(error),
-            // An error is only reported: the second look shows what the pass has left undone.
+            // Other errors are only logged, because the second inspection shows what the pass has left undone.
             outcome => report.errors.extend(outcome.err().map(|error| (self.table, day, error))),
         }
         warn_of(&report);
@@ -371,7 +384,8 @@ impl Verifier<'_> {
         found.into_iter().for_each(|problem| (self.on_event)(Event::Finding(problem.finding)));
     }
 
-    /// Tells of the problems that are `left` after the remedies, and of those that were `found` and are gone.
+    /// Reports the `found` problems that are gone as repaired or accepted, and the problems that are `left` after the
+    /// remedies as they are.
     fn tell(&mut self, found: Vec<Problem>, left: Vec<Problem>) {
         let keys: BTreeSet<&str> = left.iter().map(|problem| problem.finding.key.as_str()).collect();
         for Problem { finding, .. } in found.into_iter().filter(|problem| !keys.contains(problem.finding.key.as_str()))

@@ -1,4 +1,5 @@
-//! Checks what the warehouse holds besides rows: what users have saved, listeners' names, and the history of partitions.
+//! Verifies the records that a warehouse holds besides rows: the items that users have saved (`saved/`), the claims on
+//! listeners' names (`_owners/`), and the history of partitions (`history/`).
 use super::remedy::{Fix, move_aside};
 use super::{Event, Finding, FindingOutcome, Inspector, Problem, Scope};
 use crate::catalog::Defect;
@@ -14,7 +15,7 @@ use object_store::ObjectMeta;
 const SAVED: &str = "saved";
 const OWNERS: &str = "_owners";
 
-/// Looks at `saved/` and `_owners/`, and mends or gives up what `scope` says.
+/// Checks `saved/` and `_owners/`. Damaged files are repaired or moved aside, as far as `scope` allows.
 pub(super) async fn verify_records(context: &Context, scope: &Scope, on_event: &mut dyn FnMut(Event)) -> Result<()> {
     let storage = &context.storage;
     let mut objects = storage.list(SAVED).await?;
@@ -41,7 +42,8 @@ pub(super) async fn verify_records(context: &Context, scope: &Scope, on_event: &
     Ok(())
 }
 
-/// A listener's name has two objects with the same content: its claim, and `owner.json`.
+/// Returns the content of a damaged object's undamaged twin, if there is one. In `_owners/`, each listener's name has
+/// two objects with the same content: the claim, and `owner.json`.
 async fn twin_of(storage: &Storage, key: &str) -> Result<Option<Bytes>> {
     let [OWNERS, name, _] = key.split('/').collect::<Vec<_>>()[..] else { return Ok(None) };
     let mut others = storage.list(&format!("{OWNERS}/{name}")).await?;

@@ -1,4 +1,5 @@
-//! The only changes that a verification makes by itself: it records losses, puts objects back, and takes them away.
+//! The changes that a verification makes directly: recording losses, putting objects back, and removing damaged
+//! objects. All other repairs are left to an ordinary pass.
 use super::hour::Inspection;
 use super::{ATTEMPTS_MAX, Problem, Verifier};
 use crate::catalog::{Cover, Defect, HourState, Manifest, Merged, State};
@@ -22,36 +23,38 @@ use metlog_model::trace_summary;
 use metlog_store::checksum::{Integrity, check_parquet};
 use std::collections::BTreeSet;
 
-/// Where damaged objects go when their loss is accepted. Other tools may still get most of their rows out.
+/// The directory to which damaged objects are moved when their loss is accepted. Other tools may still get most of the
+/// rows out.
 const DAMAGED: &str = "damaged";
 
 /// How a repair mends a problem.
 pub(super) enum Fix {
-    /// No repair can mend it.
+    /// No repair can mend the problem.
     None,
-    /// An ordinary pass mends it.
+    /// An ordinary pass mends the problem.
     Pass,
-    /// The object is deleted, and a pass builds it again.
+    /// The object is deleted, and a pass builds it again if necessary.
     Delete,
     /// The object is written again from its own rows.
     Rewrite(ObjectPath),
-    /// The object is whole again, so committing what was seen removes its mark of damage.
+    /// The object is whole again, so committing the inspected state removes its mark of damage.
     Unmark,
-    /// The moves of the unknown partition are finished.
+    /// The unfinished moves of the unknown partition are carried out.
     Move,
-    /// A merged object that has the rows is stored in the table.
+    /// The rows are taken from `source`, and stored in the table as a merged object.
     PutBack { merged: Box<Merged>, source: Source },
-    /// These traces are added to the index, for this hour.
+    /// These traces are added to the trace index, for this hour.
     Index { traces: Vec<String>, hour: i64 },
 }
 
-/// The key of an object that has all rows of a merged one.
+/// The key of a copy or a daily object that has all rows of a merged object.
 pub(super) enum Source {
     Copy(String),
     Daily(String),
 }
 
-/// Matches the rows of a daily object that belong to other hours, or to other objects.
+/// Matches the rows of a daily object that are not in the part to be restored: the rows of other hours, and of the
+/// hour's other objects.
 struct OtherParts<'o, F> {
     time: &'o str,
     hour: Hour,
@@ -67,7 +70,8 @@ impl<F: RowFilter> RowFilter for OtherParts<'_, F> {
     }
 }
 
-/// A move also makes a lost piece again, if its sources have been restored.
+/// True if carrying out moves may mend a problem. That includes a lost piece, which a move makes again if its sources
+/// have been restored.
 fn may_need_move(Problem { finding, fix }: &Problem) -> bool {
     let is_piece = || ObjectPath::parse(&finding.key).is_some_and(|path| path.listener == metlog_store::MOVED);
     matches!(fix, Fix::Move) || (matches!((fix, finding.defect), (Fix::None, Defect::Missing)) && is_piece())
@@ -81,7 +85,7 @@ pub(super) async fn move_aside(storage: &Storage, key: &str) -> Result<()> {
 }
 
 impl Verifier<'_> {
-    /// Carries out the fixes that need no manifest, if this is a repair.
+    /// In a repair, applies the fixes that need no manifest. Otherwise this does nothing.
     pub(super) async fn mend(&mut self, problems: &[Problem]) -> Result<()> {
         let storage = self.compactor.context.storage.clone();
         for Problem { finding, fix } in problems.iter().filter(|_| self.scope.repairs) {
@@ -95,7 +99,7 @@ impl Verifier<'_> {
         if self.scope.repairs && problems.iter().any(may_need_move) {
             match self.compactor.mover().move_rows(self.table, Extent::Unfinished, &mut Report::default()).await {
                 Err(error @ Error::Store(_)) => return Err(error),
-                // An error is only logged: the second look shows what the move has left undone.
+                // Other errors are only logged, because the second inspection shows what the move has left undone.
                 Err(error) => tracing::warn!("warehouse: cannot finish moving rows of {}: {error}", self.table.name()),
                 Ok(()) => (),
             }
@@ -103,17 +107,19 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    /// Returns true if it tried to put an object back, or to write one again.
+    /// Records a partition's problems and applies their fixes. Returns true if the repair tried to put back or rewrite
+    /// an object.
     pub(super) async fn repair(&mut self, partition: Partition) -> Result<bool> {
         let look = self.record(partition, |_| ()).await?;
         self.mend(&look.problems).await?;
         let has_rewritten = look.problems.iter().any(|problem| matches!(problem.fix, Fix::Rewrite(_)));
         if has_rewritten {
-            // What was read of them need not differ in size or ETag from what is stored now.
+            // Forget the cached results of the rewritten objects. A rewritten object may keep its size and ETag, so the
+            // cache would not notice the change.
             self.state.contents.retain(|_, content| !content.has_whole_rows);
         }
         let Some((hour, manifest)) = partition.hour().zip(look.manifest) else {
-            // Its inventory is written again, in case that has just been deleted.
+            // Have the unknown partition's inventory written again, in case `mend` has just deleted a damaged one.
             self.compactor
                 .unpartitioned()
                 .update(self.table, &Cover::default(), |state| state.inventory = None)
@@ -140,7 +146,8 @@ impl Verifier<'_> {
         Ok(has_rewritten || !done.is_empty())
     }
 
-    /// Stores the rows of a merged object in the table. A copy takes the place of only those originals that are lost.
+    /// Stores the rows of a merged object in the table. If the object is a waiting copy and some of its originals are
+    /// intact, only the rows of the lost originals are stored.
     async fn put_back(
         &self,
         object: Bytes,
@@ -161,7 +168,8 @@ impl Verifier<'_> {
         context.storage.put(&path.key(), context.codec.with_cover(rest, &lost)?).await
     }
 
-    /// The rows of one part; `None` if they cannot be told from the others.
+    /// Extracts the rows of one part from a daily object. Returns `None` if these rows cannot be told apart from the
+    /// rows of other parts.
     async fn cut_from_daily(
         &self,
         daily: Bytes,
@@ -183,18 +191,19 @@ impl Verifier<'_> {
         self.compactor.context.codec.with_cover(object, &part.cover).map(Some)
     }
 
-    /// Gives up what is missing or damaged in the table. Queries are whole without it from then on.
+    /// Accepts the loss of a partition's missing and damaged objects. From then on, query results count as complete
+    /// without these objects.
     pub(super) async fn accept(&mut self, partition: Partition) -> Result<()> {
         let storage = self.compactor.context.storage.clone();
         let look = self.inspector().look(partition).await?;
-        // A copy or a daily object that the store refuses may still have the rows.
+        // Accept nothing while the store refuses a copy or a daily object of this day, which may still have the rows.
         let copies = partition.hour().map(|hour| Day::from(hour).directory(&format!("{COPIES}/{}", self.table.name())));
         if copies.is_some_and(|copies| self.compactor.context.refusals.has_any_below(&copies)) {
             return Ok(());
         }
         let mut given_up = Vec::new();
         let accepted_before = self.accepted.len();
-        // Rows that have another copy are given up only if a repair has been tried.
+        // Rows that could be restored from a copy are given up only if a repair has been tried.
         let hopeless = look.problems.iter().filter(|it| self.scope.repairs || matches!(it.fix, Fix::None));
         for Problem { finding, fix } in hopeless {
             let path = ObjectPath::parse(&finding.key);
@@ -213,7 +222,8 @@ impl Verifier<'_> {
             self.accepted.insert(finding.key.clone());
             given_up.extend(path);
         }
-        // Recording damage that a repair could mend would only keep queries from the copy that has its rows.
+        // Commit nothing unless a loss was accepted or an object is whole again. Recording repairable damage would only
+        // keep queries from reading the copy that has the rows.
         let has_healed = look.problems.iter().any(|problem| matches!(problem.fix, Fix::Unmark));
         if self.accepted.len() == accepted_before && !has_healed {
             return Ok(());
@@ -228,7 +238,8 @@ impl Verifier<'_> {
                 .update(table, &Cover::default(), |state| state.release(&accepted))
                 .await;
         };
-        // These copies are damaged too, or a repair had used them. They would tell of the loss again.
+        // Delete the copies of the accepted objects, because their covers would report the loss again. Such a copy is
+        // either damaged too, or has already been used by a repair.
         let is_useless =
             |merged: &&Merged| accepted.contains(&merged.id.path(table, hour)) || merged.cover.overlaps(&accepted);
         let useless = manifest.hour(hour).losses.merged.iter().filter(is_useless);
@@ -239,7 +250,7 @@ impl Verifier<'_> {
             state.losses.forget(&accepted, table, hour);
         };
         self.record(partition, forget).await?;
-        // The pass that follows writes it again.
+        // The inventory still names the accepted objects. The pass that follows writes a new one.
         storage.delete(vec![storage.path(&history::inventory_key(table, hour))]).await?;
         if let Some(root) = &storage.directory {
             // This removes the directory only if it is empty.
@@ -248,12 +259,13 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    /// Gives up only the damaged row groups of an object, and keeps all of it aside. Returns false if none is whole.
+    /// Rewrites a damaged object with only its intact row groups, and keeps the whole damaged object in `damaged/`.
+    /// Returns false if no row group is intact.
     async fn keep_whole_groups(&mut self, key: &str) -> Result<bool> {
         let storage = &self.compactor.context.storage;
         let Some((path, meta)) = ObjectPath::parse(key).zip(storage.head(key).await?) else { return Ok(false) };
         let content = storage.get(&meta.location).await?.ok_or(Error::Conflict)?;
-        // It may have been healed since it was read.
+        // The object may have been healed since the inspection.
         if check_parquet(&content) == Ok(Integrity::Verified) {
             self.state.contents.clear();
             return Ok(true);
@@ -268,7 +280,8 @@ impl Verifier<'_> {
         storage.update(&meta, rest).await.map(|()| true)
     }
 
-    /// Commits what a look shows, after `change`, so that queries and passes know of the damage too.
+    /// Inspects a partition, applies `change` to the corrected manifest, and commits the result, so that queries and
+    /// passes know of the damage too.
     async fn record(&mut self, partition: Partition, change: impl Fn(&mut Manifest)) -> Result<Inspection> {
         for _ in 0..ATTEMPTS_MAX {
             let mut look = self.inspector().look(partition).await?;
@@ -285,7 +298,7 @@ impl Verifier<'_> {
             change(manifest);
             let state = manifest.hour_mut(hour);
             state.unseal();
-            // Any pass finishes the work if this one is interrupted.
+            // Mark the hour as pending, so that any pass finishes the work if this repair is interrupted.
             state.pending_since = Some(self.compactor.context.now());
             match self.compactor.context.commit(self.table, hour.into(), manifest).await {
                 Err(Error::Conflict) => (),

@@ -1,6 +1,7 @@
-//! Checks that the trace index finds every stored trace, and adds those that it does not.
+//! Checks that the trace index finds every stored trace, and adds the traces that are missing.
 //!
-//! The index is sorted by trace rather than by time, so it is read again for each run of hours that fits in memory.
+//! A verification goes hour by hour, but the index is sorted by trace ID. So the index is read again for each range of
+//! hours whose entries fit in memory.
 use super::content::Format;
 use super::remedy::Fix;
 use super::{ATTEMPTS_MAX, Inspector, Problem, Verifier};
@@ -21,24 +22,26 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 use std::time::Duration;
 
-/// Entries that are held at a time, as hashes of eight bytes, unless one hour has more.
+/// The most entries that are held at a time, each as a hash of eight bytes. A single hour with more entries is still
+/// loaded whole.
 const LOADED_ENTRIES_MAX: u64 = 8 << 20;
-/// A listener stores entries after their spans. If those are younger than this many µs, it gets a moment to do so.
+/// A listener stores index entries after their spans. If unindexed spans are younger than this many µs, the check waits
+/// for `PATIENCE` and looks again.
 const FRESH_MICROS: i64 = 60 * SECOND;
 const PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct TraceIndex {
-    /// The objects that lookups use.
+    /// The objects of the index that lookups use.
     objects: BTreeMap<IndexPath, CountedObject>,
     loaded: Range<i64>,
-    /// The sorted hashes of the entries of the hours that are loaded.
+    /// The sorted hashes of the entries of the `loaded` hours.
     hashes: Vec<u64>,
 }
 
 struct CountedObject {
     meta: ObjectMeta,
-    /// The number of its entries for each hour. A damaged object has none.
+    /// The number of the object's entries for each hour. The map is empty for a damaged object.
     counts: BTreeMap<i64, u64>,
 }
 
@@ -47,7 +50,7 @@ fn hash(trace: &str, hour: i64) -> u64 {
 }
 
 impl Inspector<'_> {
-    /// The damaged objects of the index.
+    /// Checks the objects of the index, and returns a problem for each damaged one.
     pub(super) async fn look_at_index(&mut self) -> Result<Vec<Problem>> {
         if !layout::has_traces(self.table) {
             return Ok(Vec::new());
@@ -70,7 +73,7 @@ impl Inspector<'_> {
         Err(Error::Conflict)
     }
 
-    /// Reads the objects that are new since the last call.
+    /// Lists the index, and counts the entries of the objects that are new since the last call.
     async fn list_index(&mut self) -> Result<()> {
         let mut listed = list_index(self.context).await?;
         listed.retain(|object| object.meta.size > 0);
@@ -82,7 +85,7 @@ impl Inspector<'_> {
             if index.objects.contains_key(&path) {
                 continue;
             }
-            // If it has been merged, the next listing has its entries.
+            // If the object has been merged meanwhile, the next listing has its entries in another object.
             let Some(bytes) = self.context.get_unless_refused(&meta.location).await? else { continue };
             let mut counts = BTreeMap::new();
             if read_index(&path, bytes, |entry| *counts.entry(entry.hour).or_default() += 1).is_err() {
@@ -96,7 +99,7 @@ impl Inspector<'_> {
         Ok(())
     }
 
-    /// Loads the entries of this hour, and of as many later ones as fit.
+    /// Loads the entries of the hour `first`, and of as many later hours as fit in memory.
     async fn load_index(&mut self, first: i64) -> Result<()> {
         let index = &mut self.state.index;
         let mut counts = BTreeMap::<i64, u64>::new();
@@ -125,16 +128,16 @@ impl Inspector<'_> {
         Ok(())
     }
 
-    /// Those of these traces that the index lacks for this hour.
+    /// Returns the `traces` that have no index entry for `hour`.
     pub(super) async fn unindexed(&mut self, hour: i64, mut traces: Vec<String>) -> Result<Vec<String>> {
-        // A refused object of the index may have any entry.
+        // A refused object of the index may have any entry, so no trace is known to be missing.
         if self.context.refusals.has_any_below(FOLDER) {
             return Ok(Vec::new());
         }
         if !self.state.index.loaded.contains(&hour)
             && let Err(error) = self.load_index(hour).await
         {
-            // Some of its objects may have been merged.
+            // Objects of the index may have been merged meanwhile. Refresh the listing for the caller's next attempt.
             self.list_index().await?;
             return Err(error);
         }
@@ -142,7 +145,7 @@ impl Inspector<'_> {
         Ok(traces)
     }
 
-    /// The traces of one partition's objects that no lookup would find.
+    /// Returns a problem for each object of a partition that has traces which no lookup would find.
     pub(super) async fn look_at_traces(&mut self, listing: &[Listed]) -> Result<Vec<Problem>> {
         let lacking = listing.iter().filter_map(|object| Some((object, self.content(&object.meta)?.unindexed.clone())));
         let lacking: Vec<_> = lacking.filter(|(_, traces)| !traces.is_empty()).collect();
@@ -176,11 +179,13 @@ impl Inspector<'_> {
 }
 
 impl Verifier<'_> {
-    /// Adds the traces that are in several objects of a partition whose entries may be among these `gaps`. One entry
-    /// that is left makes such a trace look indexed, but leads a lookup to only one of its objects.
+    /// Indexes the traces that are spread over several objects, in the partitions that `gaps` may affect.
+    ///
+    /// Such a trace needs an entry for each object. If only one entry has survived, the trace passes the ordinary
+    /// check, but a lookup finds only some of its spans.
     pub(super) async fn add_split_traces(&mut self, gaps: &Cover) -> Result<()> {
         let storage = self.compactor.context.storage.clone();
-        // Added entries, and those of shards, may be for any partition.
+        // A lost shard, or a lost object with added entries, may have had entries for any partition.
         let affects_all = gaps.listeners().any(|(name, _)| name.starts_with(OWN_PREFIX));
         let is_affected = |segments: &Cover| segments.overlaps(gaps) || (affects_all && !segments.is_empty());
         for partition in span_partitions(&self.compactor.context.storage, is_affected).await? {
@@ -188,7 +193,7 @@ impl Verifier<'_> {
             let mut seen = HashSet::new();
             for object in storage.list_objects(&layout::directory(self.table.name(), partition)).await? {
                 let bytes = storage.get(&object.meta.location).await?.ok_or(Error::Conflict)?;
-                // An object that cannot be read is a finding of its own.
+                // An object that cannot be decoded is reported by the inspection of its hour.
                 let traces = traces_in(&self.compactor.context, bytes).unwrap_or_default();
                 let split: Vec<String> = traces.into_iter().filter(|trace| !seen.insert(hash(trace, hour))).collect();
                 self.add_to_index(&split, hour).await?;

@@ -1,6 +1,7 @@
-//! One merge, as data that any thread or machine can carry out: it reads the inputs and uploads a copy.
+//! One merge [`Job`], and the [`Worker`] that reads the job's inputs and uploads a copy.
 //!
-//! A job decides and commits nothing. Each attempt names its copy anew, so none can overwrite a committed one.
+//! A job is plain data, so any thread or machine can run it. A job decides and commits nothing. Each attempt gives its
+//! copy a new name, so no attempt can overwrite a committed copy.
 use super::memory::{Memory, Share};
 use crate::catalog::{Cover, Fingerprint, Merged, State, StoredSide};
 use crate::codec::{Codec, Fit, Output, Reading, RowFilter};
@@ -23,26 +24,26 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// An object without rows is never larger, so the footer of a larger one is not decoded to find out.
+/// No object without rows exceeds this size, so the footer of a larger object need not be decoded to find out.
 const ROWLESS_BYTES_MAX: usize = 16 << 10;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Job {
     pub(crate) hour: i64,
-    /// The only manifest version that may introduce its copy.
+    /// The only version of the manifest that may introduce the job's copy.
     pub(crate) version: u64,
     /// The key and size of each input.
     pub(crate) inputs: Vec<(String, u64)>,
-    /// What the inputs that are merged objects hold, by position.
+    /// The covers of the inputs that are merged objects, by position in `inputs`.
     pub(crate) covers: BTreeMap<usize, Cover>,
-    /// The size of the inputs at which it must stop, if larger merges have crashed.
+    /// The job takes no further input once it has this many bytes. The limit is set after larger merges have crashed.
     pub(crate) piece_bytes: Option<u64>,
-    /// True if it must leave no input to another job.
+    /// True if the job must merge all inputs, however large the copy gets.
     pub(crate) takes_all: bool,
 }
 
 impl Job {
-    /// A job without inputs.
+    /// Creates a job without inputs.
     pub(crate) fn new(hour: Hour, version: u64) -> Job {
         Job { hour: hour.0, version, inputs: Vec::new(), covers: BTreeMap::new(), piece_bytes: None, takes_all: false }
     }
@@ -51,13 +52,13 @@ impl Job {
         self.inputs.iter().map(|(_, size)| size).sum()
     }
 
-    /// The positions of the inputs that its copy holds.
+    /// Returns the positions of the inputs whose rows are in the job's copy.
     pub(crate) fn added(&self, done: &JobResult) -> impl Iterator<Item = usize> {
         let taken = if done.copy.is_some() { self.inputs.len().saturating_sub(done.left) } else { 0 };
         (0..taken).filter(|at| !done.unreadable.contains_key(at))
     }
 
-    /// The objects of the table that its copy replaces.
+    /// Returns the cover of the job's copy: the objects of the table that the copy replaces.
     pub(crate) fn cover(&self, done: &JobResult) -> Cover {
         let paths: Vec<ObjectPath> = self.added(done).filter_map(|at| ObjectPath::parse(&self.inputs[at].0)).collect();
         self.added(done)
@@ -65,40 +66,41 @@ impl Job {
             .fold(paths.iter().collect(), |all: Cover, it| all.union(it))
     }
 
-    /// How many inputs it takes however large its copy gets. A merged object gains nothing from being merged alone.
+    /// Returns how many inputs the job takes however large the copy gets. If the first input is a merged object, the
+    /// minimum is two, because merging that object alone gains nothing.
     fn inputs_min(&self) -> usize {
         if self.takes_all { self.inputs.len() } else { 1 + usize::from(self.covers.contains_key(&0)) }
     }
 }
 
-/// What came of a job. The default is that of one that was not carried out.
+/// The result of a job. The default value stands for a job that was not carried out.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct JobResult {
-    /// The copy, which holds all inputs except the unreadable ones and those that are left.
+    /// The copy, which holds all inputs except the `unreadable` ones and the ones that are `left`.
     pub(crate) copy: Option<Uploaded>,
     /// The inputs that cannot be read, by position, with the reason.
     pub(crate) unreadable: BTreeMap<usize, String>,
-    /// Those of the unreadable inputs that the store refuses.
+    /// The positions of the inputs that are unreadable because the store refuses to deliver them.
     #[serde(default)]
     pub(crate) refused: BTreeSet<usize>,
-    /// The inputs that have no rows.
+    /// The positions of the inputs that have no rows.
     #[serde(default)]
     pub(crate) rowless: BTreeSet<usize>,
-    /// True if it had a filter, and some rows have passed that.
+    /// True if the job had a filter, and some rows were not removed by the filter.
     #[serde(skip)]
     pub(crate) keeps_rows: bool,
-    /// How many inputs at the end did not fit.
+    /// How many inputs at the end of the list did not fit in the copy.
     pub(crate) left: usize,
 }
 
 impl JobResult {
-    /// What a dry run that builds no objects takes a job to have made. `random` names the copy.
+    /// Returns the result that a dry run assumes when it builds no objects. `random` names the copy.
     pub(in crate::compact) fn pretended(job: &Job, random: u32) -> JobResult {
         let copy = Uploaded { id: MergedId::new(job.version, random), size: 0, sides: BTreeMap::new() };
         JobResult { copy: Some(copy), ..JobResult::default() }
     }
 
-    /// Reports the input at a position, which has this key, if it could not be read.
+    /// Reports the input at the position `at`, whose key is `key`, if that input could not be read.
     pub(in crate::compact) fn report_input(&self, at: usize, key: &str, context: &Context, report: &mut Report) {
         match self.unreadable.get(&at) {
             Some(reason) if self.refused.contains(&at) => context.refusals.note(key, reason),
@@ -116,7 +118,7 @@ pub(crate) struct Uploaded {
 }
 
 impl Uploaded {
-    /// Its entry in the manifest.
+    /// Returns the copy's entry for the manifest.
     pub(crate) fn entry(self, created_at: i64, inputs: Fingerprint, cover: Cover) -> Merged {
         let Uploaded { id, size, sides } = self;
         Merged {
@@ -134,11 +136,12 @@ impl Uploaded {
     }
 }
 
-/// What came of one attempt at a job.
+/// The result of one attempt at a job.
 enum AttemptOutcome {
-    /// There is no output if the job has to be planned again without an input that cannot be decoded.
+    /// The attempt is final. `output` is `None` if the job must be planned again without an input that cannot be
+    /// decoded.
     Ended { done: JobResult, output: Option<Output>, share: Share },
-    /// The copy grew too large. This many inputs should fit.
+    /// The copy grew too large. The value is the number of inputs that should fit.
     TooLarge(usize),
 }
 
@@ -148,11 +151,12 @@ pub(crate) struct Worker {
     pub(crate) storage: Storage,
     pub(crate) codec: Arc<dyn Codec>,
     pub(crate) table: Table,
-    /// False in a dry run.
+    /// False in a dry run, which builds copies without uploading them.
     pub(crate) stores: bool,
-    /// What the jobs that run side by side have to share.
+    /// The memory budget that this worker shares with concurrent jobs.
     pub(crate) memory: Memory,
-    /// A copy that is half as large again as its inputs is given up at this size, and made from fewer.
+    /// A copy is abandoned and made from fewer inputs if it exceeds both this size and 1.5 times the size of its
+    /// inputs.
     pub(crate) copy_bytes_max: u64,
 }
 
@@ -168,7 +172,7 @@ impl Worker {
         }
     }
 
-    /// A worker that stores nothing if `task` is a dry run.
+    /// Creates a worker that stores nothing if `task` is a dry run.
     pub(in crate::compact) fn for_task(context: &Context, task: &Task<'_>, table: Table) -> Worker {
         Worker { stores: task.mode != Mode::DryRun, ..Worker::new(context, table) }
     }
@@ -186,7 +190,8 @@ impl Worker {
         random: u32,
         on_step: &dyn Fn(Step),
     ) -> Result<JobResult> {
-        // Only an eager merger can tell which input is at fault, for an error or for a crash.
+        // Lazy reading needs less memory, but only an eager merger can tell which input caused an error or a crash. So
+        // read eagerly after either.
         let mut reading = if job.piece_bytes.is_some() { Reading::Eager } else { Reading::Lazy };
         let mut taken = job.inputs.len();
         let (mut done, output, _share) = loop {
@@ -218,7 +223,8 @@ impl Worker {
         on_step: &dyn Fn(Step),
     ) -> Result<AttemptOutcome> {
         let hour = Hour(job.hour);
-        // One input cannot be merged in smaller pieces, so it is to blame for a crash until its copy is stored.
+        // A job with one input cannot be merged in smaller pieces. So that input is blamed for any crash until the copy
+        // is stored.
         let blamed = job.inputs.first().filter(|_| job.inputs.len() == 1);
         let step = |input: Option<&(String, u64)>, bytes| on_step(Step::new(self.table, hour).merging(input, bytes));
         step(blamed, 0);
@@ -248,7 +254,7 @@ impl Worker {
         let mut input_bytes = 0;
         for (at, (input, bytes)) in job.inputs.iter().zip(objects).enumerate() {
             let is_full = merger.is_full() || job.piece_bytes.is_some_and(|bytes| input_bytes >= bytes);
-            // At least two, so that every merge reduces the number of objects.
+            // Take at least two inputs, so that every merge reduces the number of objects.
             if merger.is_spoiled() || (added >= 2 && is_full && !job.takes_all) {
                 break;
             }
@@ -284,7 +290,7 @@ impl Worker {
         })
     }
 
-    /// An input without the rows that match `filter`. Notes in `done` if any are left.
+    /// Returns an input without the rows that match `filter`, and records in `done` whether any rows are left.
     fn rows_to_merge(
         &self,
         key: &str,
@@ -293,7 +299,8 @@ impl Worker {
         done: &mut JobResult,
     ) -> Result<Bytes> {
         let key_in_table = key.strip_prefix(COPIES).map(|rest| rest.trim_start_matches('/'));
-        // Damage in a copy without checksums would get valid ones, although the originals are still there.
+        // Reject a copy without checksums. Merging would give undetected damage valid checksums, and the copy can still
+        // be made again from its originals.
         if key_in_table.is_some() && self.codec.check(&object)? == Integrity::NoChecksum {
             return Err(ParquetError::General("it has no checksums".to_owned()).into());
         }

@@ -1,11 +1,16 @@
-//! Divides the compactor's memory among the jobs that run side by side, by the unpacked size of their rows.
+//! Divides the compactor's memory among the jobs that run side by side.
+//!
+//! Each job reserves twice the stored size of its inputs, plus working memory that depends on the unpacked size of
+//! their rows. With 512 MiB, for example, two jobs of 32 MiB run together if each unpacks to 160 MiB, but one after the
+//! other if each unpacks to 400 MiB.
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 const MIB: u64 = 1 << 20;
-/// The memory that is set aside for the process itself, its listings and its manifests.
+/// The memory that is set aside for the process itself, including listings and manifests.
 const BASE_BYTES: u64 = 64 * MIB;
-/// Sorting, the open row group and the index grow with the unpacked rows, until each reaches its limit.
+/// A job's working memory is its unpacked size divided by this number, up to `WORKING_BYTES_MAX`. The sort buffers, the
+/// open row group and the index all grow with the unpacked rows, until each reaches a limit of its own.
 const UNPACKED_BYTES_PER_BYTE: u64 = 2;
 const WORKING_BYTES_MAX: u64 = 160 * MIB;
 
@@ -13,19 +18,20 @@ const WORKING_BYTES_MAX: u64 = 160 * MIB;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Memory(Option<(Arc<Semaphore>, u32)>);
 
-/// Memory that is a job's until it drops this.
+/// A job's reservation of memory, which is released on drop.
 pub(super) type Share = Option<OwnedSemaphorePermit>;
 
 impl Memory {
-    /// Shares `memory_bytes` among jobs whose inputs take up to `input_bytes` together. That much is set aside, since
-    /// inputs are downloaded before a job waits.
+    /// Creates a budget of `memory_bytes` for jobs whose inputs take up to `input_bytes` together. The inputs' bytes
+    /// are set aside in advance, because a job downloads its inputs before it waits for a share.
     pub(super) fn shared(memory_bytes: u64, input_bytes: u64) -> Memory {
         let mebibytes = memory_bytes.saturating_sub(BASE_BYTES).saturating_sub(input_bytes) / MIB;
         let mebibytes = mebibytes.clamp(1, 1 << 24) as u32;
         Memory(Some((Arc::new(Semaphore::new(mebibytes as usize)), mebibytes)))
     }
 
-    /// Waits until there is room to merge inputs of these sizes. A job that needs more than there is runs alone.
+    /// Waits until there is enough memory to merge inputs of these sizes. A job that needs more than the whole budget
+    /// runs alone.
     pub(super) async fn wait_for_share(&self, stored_bytes: u64, unpacked_bytes: impl FnOnce() -> u64) -> Share {
         let (free, total) = self.0.as_ref()?;
         let bytes = 2 * stored_bytes + (unpacked_bytes() / UNPACKED_BYTES_PER_BYTE).min(WORKING_BYTES_MAX);

@@ -1,4 +1,7 @@
-//! Carries out a round's jobs, several at a time, and shares them with other servers through an `offer`.
+//! Runs a round's merge jobs, several at a time, and shares the jobs with other servers.
+//!
+//! `job` carries out one merge, `threads` and `memory` let several jobs run side by side, and `offer` is the protocol
+//! between the server that has planned the jobs and the servers that help.
 mod job;
 mod memory;
 mod offer;
@@ -23,13 +26,14 @@ use threads::Threads;
 /// The memory that a worker needs for a job of the usual size.
 const WORKER_BYTES: u64 = 256 << 20;
 
-/// As many workers as there are cores, and as fit in this many bytes.
+/// Returns the default number of workers: one for each core, as far as the workers fit in `memory_bytes`, but at least
+/// one.
 pub fn default_workers(memory_bytes: u64) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     cores.min((memory_bytes / WORKER_BYTES) as usize).max(1)
 }
 
-/// Runs merge jobs, on threads of its own and on other servers.
+/// Runs merge jobs, on local threads and on other servers.
 pub(super) struct JobRunner<'a> {
     pub(super) context: &'a Context,
     pub(super) crashes: &'a Crashes,
@@ -41,18 +45,19 @@ pub(super) struct JobRunner<'a> {
 
 impl JobRunner<'_> {
     pub(super) fn workers(&self) -> usize {
-        // Several jobs may have needed more memory than there is.
+        // An earlier crash may have come from several jobs that together needed too much memory.
         if self.crashes.has_any() { 1 } else { self.workers }
     }
 
-    /// What came of each job. After `deadline`, in µs, workers start none but their first.
+    /// Runs the jobs, and returns the result of each, or `None` for a job that was not run. After `deadline`, in µs, a
+    /// worker starts a job only if that job is the worker's first.
     pub(super) async fn run_jobs(
         &mut self,
         worker: &Worker,
         jobs: &[Job],
         deadline: i64,
     ) -> Result<Vec<Option<JobResult>>> {
-        // An hour that has crashed this server is not passed on to the others.
+        // An hour that has crashed this server is not offered, because it could crash the other servers too.
         let shares = self.lease.role == Role::Server && jobs.len() > self.workers() && !self.crashes.is_retrying();
         let name = shares.then(|| Offer::name(deadline, self.context.random()));
         let Some(name) = name else { return self.run_claimed(worker, jobs, deadline, None).await };
@@ -66,8 +71,10 @@ impl JobRunner<'_> {
         outcome
     }
 
-    /// Adds the results of other servers to its own. What one of them cannot read may only be of a newer release than
-    /// that server, so such a job is done again here.
+    /// Adds the results of other servers to `results`.
+    ///
+    /// If another server could not read an input, the job is run again here. That server may run an older release, so
+    /// its failure does not prove that the input is damaged.
     async fn collect(
         &mut self,
         worker: &Worker,
@@ -87,7 +94,7 @@ impl JobRunner<'_> {
         Ok(results)
     }
 
-    /// Merges what the planner of another server offers. Returns the number of jobs that it took.
+    /// Runs jobs that other servers have offered, and returns the number of jobs taken.
     pub(super) async fn help(&mut self) -> Result<usize> {
         if !self.lease.may_have_busy_peers() || self.context.is_low_on_disk() {
             return Ok(0);
@@ -102,7 +109,8 @@ impl JobRunner<'_> {
         Ok(taken)
     }
 
-    /// Gives `None` for the jobs that there was no time for, and those that another server has claimed.
+    /// Runs jobs in this process, and claims each one first if there is an `offer`. The result is `None` for a job that
+    /// there was no time for, or that another server has claimed.
     pub(super) async fn run_claimed(
         &mut self,
         worker: &Worker,
@@ -138,13 +146,14 @@ impl JobRunner<'_> {
             started.set(started.get() + 1);
             let done = this.run_job(worker, &jobs[at], names[at], threads.as_ref()).await;
             if let Some(offer) = offer.filter(|offer| offer.is_foreign()) {
-                // A result is delivered after a failure too, so that the planner does not wait for it.
+                // Deliver a result even after a failure, so that the planner does not wait for this job.
                 offer.deliver(at, done.as_ref().unwrap_or(&JobResult::default())).await?;
             }
             done.map(Some)
         };
         let attempt = async |at| (at, attempt(at).await.inspect_err(|_| has_failed.set(true)));
-        // Even after an error all are awaited: their threads would go on, and hold memory that the next round needs.
+        // Wait for all jobs even after an error. Otherwise their threads would keep running, and hold memory that the
+        // next round needs.
         let mut results: Vec<_> = stream::iter(0..jobs.len()).map(&attempt).buffer_unordered(width).collect().await;
         *self.lease = lease.into_inner();
         results.sort_by_key(|(at, _)| *at);
@@ -159,7 +168,8 @@ impl JobRunner<'_> {
         let Some((threads, runtime)) = threads.zip(tokio::runtime::Handle::try_current().ok()) else {
             return worker.run(job, name, &|step| self.crashes.step(Some(step))).await;
         };
-        // Which of several jobs ran out of memory cannot be told, so a successor merges one at a time.
+        // With concurrent jobs, a crash cannot be blamed on one input, so only the hour is reported. After a crash, the
+        // next process runs one job at a time.
         self.crashes.step(Some(Step::new(worker.table, Hour(job.hour))));
         let worker = worker.clone();
         let job = job.clone();

@@ -1,12 +1,14 @@
-//! How a planner shares a round's jobs with other servers. They meet only in the store:
+//! How the server that has planned a round, the *planner*, shares the round's jobs with other servers. The servers
+//! communicate only through files in the store:
 //!
-//! | file in `catalog/jobs` | written by | means |
+//! | file in `catalog/jobs` | written by | meaning |
 //! |---|---|---|
 //! | `<deadline>-<random>.offer` | the planner | these jobs may be started until the deadline |
-//! | `….<job>.claim` | whoever starts a job, unless it exists | the others leave that job alone |
-//! | `….<job>.result` | another server, after its upload | what came of it |
+//! | `….<job>.claim` | the first server to start the job | the other servers leave this job alone |
+//! | `….<job>.result` | a helping server, after its upload | the job's result |
 //!
-//! The planner alone commits, and leaves out what is late. A name is never used again, so neither is a result.
+//! Only the planner commits, and results that arrive too late are left out. The name of an offer is never used again,
+//! so a late result cannot be mistaken for the result of another round.
 use super::job::{Job, JobResult};
 use crate::compact::garbage::GRACE_MICROS;
 use crate::error::{Error, Result};
@@ -20,24 +22,24 @@ use std::time::Duration;
 
 const DIRECTORY: &str = "catalog/jobs";
 const OFFER: &str = "offer";
-/// The version of the offers' format. Servers ignore offers of other versions. Version 1 had no number, and gave copies
-/// without checksums.
+/// The version of the offers' format. Servers ignore offers of other versions. An offer without a number is of version
+/// 1, whose jobs produce copies without checksums.
 const FORMAT: u32 = 2;
 
-/// How long a planner waits for the jobs that others have claimed.
+/// How long a planner waits for the jobs that other servers have claimed: `polls` listings, with a `pause` after each.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Patience {
     pub(crate) polls: usize,
     pub(crate) pause: Duration,
 }
 
-/// The wait is several times as long as a job takes.
+/// The default wait of 30 s, which is several times as long as a job takes.
 pub(crate) const PATIENCE: Patience = Patience { polls: 120, pause: Duration::from_millis(250) };
 
 pub(crate) struct Offer {
     storage: Storage,
     name: String,
-    /// For another server's offer, the files that existed when it was found.
+    /// For another server's offer, the files that existed when the offer was found. `None` for this server's own offer.
     found: Option<BTreeSet<Path>>,
 }
 
@@ -52,7 +54,7 @@ impl Offer {
         Ok(offer)
     }
 
-    /// The offers whose deadline is after `now`, if this release understands them.
+    /// Returns the offers whose deadline is after `now`, and whose format this release understands.
     pub(super) async fn open(storage: &Storage, now: i64) -> Result<Vec<(Offer, Table, Vec<Job>)>> {
         let files = list(storage).await?;
         let mut offers = Vec::new();
@@ -77,7 +79,7 @@ impl Offer {
         deadline(&self.name)
     }
 
-    /// True if the job is the caller's.
+    /// Tries to claim a job, and returns true if the caller got the job.
     pub(super) async fn claim(&self, job: usize) -> Result<bool> {
         let key = self.key(&format!("{job}.claim"));
         if let Some(found) = &self.found
@@ -92,9 +94,10 @@ impl Offer {
         self.storage.put(&self.key(&format!("{job}.result")), encode_json(done)).await
     }
 
-    /// Withdraws the offer, and fills `results` with those of the jobs that others have claimed.
+    /// Withdraws the offer, and waits for the jobs that other servers have claimed. Their results are added to
+    /// `results`.
     pub(super) async fn collect(&self, results: &mut [Option<JobResult>], patience: Patience) -> Result<()> {
-        // If deleting is forbidden, the offer ends at its deadline.
+        // A failure is ignored, because the offer ends at its deadline anyway.
         let _ = self.storage.delete(vec![self.storage.path(&self.key(OFFER))]).await;
         for _ in 0..patience.polls {
             let files = list(&self.storage).await?;
@@ -119,7 +122,7 @@ impl Offer {
         Ok(())
     }
 
-    /// Deletes its files. Those that remain only take up space until [`remove_expired`].
+    /// Deletes the offer's files. After a failure, the files only take up space until [`remove_expired`] deletes them.
     pub(super) async fn remove(self) {
         let _ = remove_if(&self.storage, |name| name == self.name).await;
     }
@@ -142,7 +145,7 @@ async fn list(storage: &Storage) -> Result<BTreeSet<Path>> {
     Ok(storage.list(DIRECTORY).await?.into_iter().map(|meta| meta.location).collect())
 }
 
-/// The name of the offer that a file belongs to.
+/// Returns the name of the offer that a file belongs to.
 fn stem(path: &Path) -> &str {
     path.filename().and_then(|name| name.split('.').next()).unwrap_or_default()
 }

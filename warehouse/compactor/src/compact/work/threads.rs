@@ -1,5 +1,7 @@
-//! The threads on which a round's jobs run. They end with the round, and not with each job: every thread leaves several
-//! KiB behind in the allocator, which would exhaust the memory in a pass over a year of small jobs.
+//! The pool of threads on which a round's jobs run.
+//!
+//! Threads are reused until the round ends. Every thread that ends leaves several KiB behind in the allocator, so a
+//! thread for each job would exhaust the memory in a pass over a year of small jobs.
 use crate::error::{Error, Result};
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -13,7 +15,7 @@ pub(super) struct Threads {
 }
 
 impl Threads {
-    /// Runs `work` on an idle thread, or on a new one. Its panic goes on in the caller.
+    /// Runs `work` on an idle thread, or on a new thread if none is idle. A panic in `work` is resumed in the caller.
     pub(super) async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
         let thread = self.idle.borrow_mut().pop().map_or_else(start, Ok)?;
         let (sender, receiver) = tokio::sync::oneshot::channel();

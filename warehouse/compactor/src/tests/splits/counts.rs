@@ -1,4 +1,5 @@
-//! What queries count by, when objects are lost, records are wrong, or the size cap is near.
+//! Tests of the row counts and tallies from which queries answer, when objects are lost, records are wrong, or the size
+//! cap is near.
 use super::*;
 use crate::layout;
 use crate::tests::spans;
@@ -7,14 +8,14 @@ use metlog_sink::parquet::{Config, Parquet};
 use metlog_sink::{Batch, Sink};
 
 impl Fleet {
-    /// Two sealed hours, each with one object.
+    /// Returns a fleet with two sealed hours, each of which has one replacement.
     async fn replaced() -> Fleet {
         let fleet = Fleet::new(Warehouse::remote(), Some(Duration::ZERO)).await;
         fleet.compact(Mode::Complete).await;
         fleet
     }
 
-    /// Runs a pass that tallies every hour, and returns the size of the warehouse by its status.
+    /// Runs a pass that tallies every hour, and returns the warehouse's size according to the status.
     async fn tally(&self) -> u64 {
         let mut compactor = self.compactor();
         compactor.context.limits.tallied_objects_min = 1;
@@ -116,7 +117,7 @@ async fn size_cap_counts_tallies_and_shards() {
     assert!(capped < tallied);
     assert_eq!(fleet.warehouse.bytes_except(&[]).await, capped);
     assert_eq!(fleet.manifest().await.tallies.len(), 1);
-    // An entry may be in several objects.
+    // The same index entry may be in several objects, so duplicates are ignored.
     let mut indexed = fleet.warehouse.glob("trace_index", "trace_id").await;
     indexed.dedup();
     assert_eq!(indexed.len(), 17);

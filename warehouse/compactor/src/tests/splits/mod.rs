@@ -1,4 +1,4 @@
-//! Splits of manifests, and the rows and times that the catalog records, compared with what the objects hold.
+//! Tests that the splits of manifests, and the row counts and times in the catalog, agree with what the objects hold.
 mod counts;
 
 use super::{Logger, Warehouse, messages, strings};
@@ -18,14 +18,14 @@ use rand::{RngExt, SeedableRng};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The tests use this hour and the one before, which are of one day.
+/// The age in hours of the hour that the tests use. They also use the hour before, which is on the same day.
 const AGE: i64 = 96;
 
 /// A warehouse in which every manifest counts as large, and every hour as busy.
 struct Fleet {
     warehouse: Warehouse,
     settings: Settings,
-    /// The payloads that it should have. Each begins with its logger.
+    /// The payloads that the warehouse should have. Each payload begins with its logger.
     model: Vec<String>,
 }
 
@@ -40,7 +40,7 @@ impl Fleet {
         for offset in 0..8 {
             fleet.store(AGE + offset % 2, offset, "app").await;
         }
-        // This settles the others.
+        // A later segment settles the originals above.
         fleet.warehouse.store(0, "app", &["today"]).await;
         fleet
     }
@@ -85,7 +85,7 @@ impl Fleet {
         catalog::load(&self.storage(), self.versions().await.newest(self.day())).await.unwrap()
     }
 
-    /// The key and the content of the newest manifest's split.
+    /// Returns the key and the content of the newest manifest's split.
     async fn split(&self) -> Option<(String, Bytes)> {
         let versions = self.versions().await;
         let (_, meta) = versions.split(self.day(), versions.newest(self.day())?.0)?;
@@ -103,7 +103,7 @@ impl Fleet {
         self.view(&Arc::new(Catalog::new(prefix, directory))).await
     }
 
-    /// Checks all that a view says about the day, and returns the totals of [`Fleet::hour`].
+    /// Checks everything that a view says about the day against the objects, and returns the totals of [`Fleet::hour`].
     async fn check_view(&self, view: &TableView) -> Option<HourTotals> {
         let partitions: Vec<Partition> = self.day().hours().map(Partition::Hour).collect();
         let found = view.find(&partitions).await.unwrap();
@@ -136,7 +136,7 @@ impl Fleet {
         totals
     }
 
-    /// Commits the manifest without what an earlier release would drop.
+    /// Commits the manifest again without the fields that an earlier release does not know.
     async fn commit_as_earlier_release(&self) {
         let mut manifest = self.manifest().await;
         for hour in self.day().hours() {
@@ -220,7 +220,7 @@ async fn background_pass_converts_what_an_earlier_release_has_committed() {
     fleet.compact(Mode::Background).await;
     assert_eq!(fleet.check().await, Some(converted));
 
-    // As if the compactor had been killed right after its commit.
+    // Delete the split, as if the compactor had been killed right after its commit.
     let split = fleet.split().await.unwrap();
     fleet.warehouse.delete(&split.0).await;
     fleet.compact(Mode::Background).await;
@@ -254,7 +254,8 @@ async fn split_is_not_used_for_another_manifest_of_the_same_name() {
     fleet.check().await;
     fleet.store(AGE, 9, "app").await;
     fleet.compact(Mode::Complete).await;
-    // As a restore does from a backup whose catalog has counted its versions differently.
+    // Give newer content the name of an old version, as a restore does from a backup whose catalog has numbered its
+    // versions differently.
     for (_, later) in fleet.versions().await.all(fleet.day()).filter(|(_, meta)| meta.location > name) {
         fleet.warehouse.store.objects.rename(&later.location, &name).await.unwrap();
     }
