@@ -1,8 +1,8 @@
 //! Incidents: what is wrong with the services at some time, since when, and why.
 //!
-//! [`Report::read`] takes a time and a [`Warehouse`] that runs SQL. `read` has the queries, `judge` the rules, and
-//! `describe` turns their result into the [`Incident`] that pages, alerts and the API share. The caller keeps a
-//! [`Memory`] between judgements, which has the baselines of long incidents.
+//! [`Report::read`] takes a time and a [`Warehouse`] that runs SQL. `read` has the queries, `judge` has the rules, and
+//! `describe` turns the result into the [`Incident`] that pages, alerts and the API share. One such run is called a
+//! judgement. Between judgements, the caller keeps a [`Memory`] with the baselines of long incidents.
 //!
 //! This crate is internal: its API may change in any release.
 #![cfg_attr(test, allow(clippy::unwrap_used))]

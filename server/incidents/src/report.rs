@@ -1,4 +1,4 @@
-//! The judgement of all services at one time: reads their figures, and follows what is wrong to its cause.
+//! Runs one judgement of all services: reads the figures, finds what is wrong, and traces each fault to its cause.
 use crate::describe::incident::Incident;
 use crate::judge::blame::{Comparison, Verdict};
 use crate::judge::deploys::Deploy;
@@ -19,27 +19,28 @@ use futures::future::{BoxFuture, join_all};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Details take queries of their own, so only so many incidents get them.
+/// The most incidents that get details, since the details take extra queries.
 const DETAILED_MAX: usize = 8;
 
-/// What is wrong at the end of a time range, and what was during it.
+/// The incidents that are open at the end of a time range, or that ended during the range.
 #[derive(Debug)]
 pub struct Report {
     /// The figures that were judged.
     pub system: System,
-    /// Those of each service and dependency. Several may overlap.
+    /// The episodes of each service and dependency. Episodes may overlap.
     pub episodes: BTreeMap<Node, Vec<Episode>>,
-    /// Those that last, the most harmful first, and then those that ended in the time range, the latest first.
+    /// The open incidents, with the most harmful first. The incidents that ended in the range follow, with the latest
+    /// first.
     pub incidents: Vec<Incident>,
-    /// Why traces could not be read, so that causes may be missing.
+    /// The error from reading traces, if any. Incidents may then lack their causes.
     pub trace_error: Option<Error>,
-    /// Why Prometheus's histograms could not be read, so that services may be missing.
+    /// The error from reading Prometheus histograms, if any. Services may then be missing.
     pub histogram_error: Option<Error>,
-    /// True if an incident that was open may be missing for that reason, and so would seem to have ended.
+    /// True if `histogram_error` may hide an open incident, which would then seem to have ended.
     pub may_lack_known_incident: bool,
-    /// What the next judgement is to be given; `None` unless this one is complete, and about the present.
+    /// The memory to pass to the next judgement. `None` unless this judgement is complete and about the present.
     pub memory: Option<Memory>,
-    /// Those of the time range; `None` if it reaches back further than what was read.
+    /// The deploys in the requested range. `None` if the equally long period before that range was not read in full.
     pub deploys: Option<Vec<Deploy>>,
 }
 
@@ -64,7 +65,7 @@ impl Report {
             for onset in onsets::choose(&system, &search.findings) {
                 match traces::samples(&traced, &system, &search.findings, &onset).await {
                     Ok(samples) => search.explain(&onset, &samples),
-                    // What is wrong is worth telling even if its traces cannot be read.
+                    // An incident is worth reporting even if its traces cannot be read.
                     Err(error) => {
                         trace_error = Some(error);
                         break;
@@ -90,8 +91,8 @@ impl Report {
         })
     }
 
-    /// Judges figures that are at hand, as a simulation has them. `traces` returns the spans of some traces of a time.
-    /// The sentences lack the details that take queries of their own.
+    /// Judges figures that are already in memory, as in a simulation. `traces` returns the spans of some traces in a
+    /// time range. The descriptions lack the details that take extra queries.
     pub fn from_figures(mut system: System, traces: &dyn Fn(&Range<Micros>) -> Vec<Span>, memory: &Memory) -> Report {
         let mut search = Search::new(&mut system, memory, &|_| true);
         for onset in onsets::choose(&system, &search.findings) {
@@ -114,13 +115,13 @@ impl Report {
     }
 }
 
-/// A judgement between its findings and its incidents, which traces lead to.
+/// A judgement in progress: the findings are known, and traces are adding the verdicts that lead to incidents.
 struct Search {
-    /// Those of the time range, each with its verdict.
+    /// The findings in the requested range. `verdicts` has the verdict for each finding at the same index.
     findings: Vec<Finding>,
     verdicts: Vec<Verdict>,
     episodes: BTreeMap<Node, Vec<Episode>>,
-    /// For the next judgement.
+    /// The memory to pass to the next judgement.
     memory: Memory,
 }
 
@@ -147,7 +148,7 @@ impl Search {
         let explained = Vec::from_iter(pairs.map(|(finding, verdict)| Explained { finding, verdict }));
         let diagnoses = incidents::join(system, &explained);
         for origin in diagnoses.iter().map(|diagnosis| &diagnosis.origins[0]) {
-            // A cause whose own figures look well must still show its state.
+            // The cause must show as affected even if its own figures look healthy.
             self.episodes.entry(origin.node.clone()).and_modify(|own| own.push(origin.worst().finding.episode));
         }
         diagnoses

@@ -2,29 +2,30 @@
 
 /// The filter for messages that are errors.
 pub const ERRORS: &str = "severity<=error";
-/// The filter for spans that are requests: those that a service served, or that begin a trace with its own work.
-/// Node's instrumentation begins one for each connection that is opened outside a request.
+/// The filter for spans that are requests: server and consumer spans, and root spans of a service's own work. The named
+/// exceptions are the root spans that Node's instrumentation creates for connections opened outside a request.
 pub const REQUESTS: &str = "(kind=server or kind=consumer or (parent_span_id=\"\" and kind!=client \
      and kind!=producer and name!=tcp.connect and name!=tls.connect and name!=dns.lookup))";
-/// Calls, in SQL. Node reports a client that cannot connect only with a root span of its own.
+/// The SQL condition for spans that are calls. Node reports a client that cannot connect only with a `tcp.connect` root
+/// span.
 pub(crate) const CALLS: &str =
     "(kind in ('client', 'producer') or (name = 'tcp.connect' and parent_span_id = '' and status = 'error'))";
 /// The filter for the lines of access logs. A status alone is not enough: many programs log one only if it is bad.
 pub const ACCESSES: &str = "fields.status>=100 fields.status<600 (fields.method~\"\" or fields.client~\"\" \
      or fields.duration_ms~\"\" or fields.request_method~\"\" or fields.remote_addr~\"\")";
-/// The filter for those of them that failed.
+/// The filter for the access log lines whose request failed.
 pub const FAILED_ACCESSES: &str = "fields.status>=500";
 
-/// Such a line's duration in SQL; null unless it is a believable number.
+/// The SQL for an access log line's duration in ms. The result is null unless the field is a plausible number.
 pub const ACCESS_MS: &str = "case when try_cast(fields['duration_ms'] as double) between 0 and 1e12 \
      then try_cast(fields['duration_ms'] as double) end";
 
-/// The same in whole nanoseconds, as a span has it.
+/// Returns the SQL for an access log line's duration in whole nanoseconds, which is the unit of spans.
 pub fn access_nanos() -> String {
     format!("cast(round(1e6 * {ACCESS_MS}) as bigint)")
 }
 
-/// The words by which health checks and scrapes are known.
+/// The words in an operation's name that mark a health check or a scrape.
 pub(crate) const PROBES: [&str; 11] = [
     "health",
     "healthz",
@@ -45,8 +46,8 @@ pub(crate) fn is_probe(operation: &str) -> bool {
     words.any(|word| PROBES.iter().any(|probe| probe.eq_ignore_ascii_case(word)))
 }
 
-/// True if a metric with so many samples is to be believed rather than so many request spans, which are then only a
-/// selection. Spans tell more, so they are preferred while they are about as many.
+/// Returns true if a metric with `samples` samples should be used instead of `spans` request spans, because the spans
+/// cover only some requests. Spans have more detail, so they are preferred while the two counts are similar.
 pub fn is_more_complete(samples: f64, spans: f64) -> bool {
     samples > 2.0 * spans
 }

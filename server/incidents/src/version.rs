@@ -1,7 +1,7 @@
 //! Where spans and messages name the version of their service, and the environment that it runs in.
 
-/// The fields of a message that hold its version, the likeliest first: from metlog's clients and ECS, OpenTelemetry, a
-/// pod's labels, Loki's labels, and Fluent Bit's.
+/// The fields in which a message may name its version, with the likeliest first. The fields come from metlog's clients
+/// and ECS, OpenTelemetry, a pod's labels, Loki's labels, and Fluent Bit's labels.
 pub const FIELDS: [&str; 6] = [
     "service.version",
     "resource.service.version",
@@ -13,7 +13,7 @@ pub const FIELDS: [&str; 6] = [
 const ENVIRONMENT_FIELDS: [&str; 4] =
     ["resource.deployment.environment.name", "resource.deployment.environment", "service.environment", "namespace"];
 
-/// A span's version, in SQL. Zipkin has no resource.
+/// A span's version, in SQL. Zipkin spans have no resource, so the span's own attributes are the fallback.
 pub const OF_SPAN: &str = "coalesce(resource_attributes['service.version'], attributes['service.version'], '')";
 /// A span's environment, in SQL.
 pub const ENVIRONMENT_OF_SPAN: &str = "coalesce(resource_attributes['deployment.environment.name'], \
@@ -33,12 +33,13 @@ fn first_of(fields: &[&str]) -> String {
     format!("coalesce({}'')", fields.iter().map(|key| format!("fields['{key}'], ")).collect::<String>())
 }
 
-/// SQL for a version without the `v` of `v1.2`, which an image's tag has and the program in it does not.
+/// Returns SQL for a version without the `v` of `v1.2`. An image's tag often has that prefix while the program in the
+/// image does not.
 pub fn normalised(version: &str) -> String {
     format!("regexp_replace({version}, '^[vV]([0-9])', '\\1')")
 }
 
-/// The same for a version that has been read.
+/// Removes the `v` of `v1.2` from a version that has already been read, as [`normalised`] does in SQL.
 pub(crate) fn without_prefix(version: &str) -> &str {
     let number = version.strip_prefix(['v', 'V']).filter(|rest| rest.starts_with(|first: char| first.is_ascii_digit()));
     number.unwrap_or(version)

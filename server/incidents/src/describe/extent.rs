@@ -2,7 +2,9 @@
 use crate::judge::findings::{Extent, Finding, Measure};
 use crate::judge::rules::Symptom;
 
-/// `None` if the finding's rows are out of sight. `is_own` is false if they belong to a caller of the incident's cause.
+/// Writes the sentence about a finding's extent, or returns `None` if the figures for that sentence are missing.
+///
+/// If `is_own` is true, the requests are those of the incident's only cause, so the sentence need not name the service.
 pub(super) fn write(finding: &Finding, is_own: bool, is_over: bool) -> Option<String> {
     let tense = |present: &'static str, past: &'static str| if is_over { past } else { present };
     let rows = match finding.measure {
@@ -41,7 +43,7 @@ fn duration(ms: f64) -> String {
     if ms < 995.0 { format!("{} ms", number(ms)) } else { format!("{} s", number(ms / 1e3)) }
 }
 
-/// With two significant digits, since all figures are estimates.
+/// Formats a number with two significant digits, since all figures are estimates.
 fn number(value: f64) -> String {
     if !value.is_normal() {
         return "0".to_owned();

@@ -1,4 +1,4 @@
-//! An incident as pages, alerts and the API get it.
+//! The public form of an incident, which pages, alerts and the API share.
 use super::links::{self, Link};
 use super::sentence::{self, Phrase};
 use crate::judge::blame::Contribution;
@@ -11,66 +11,66 @@ use crate::judge::system::{Node, System};
 use crate::read::evidence::Evidence;
 use crate::read::warehouse::Error;
 
-/// The path of the incidents' page. With the parameter `cause`, it shows only those of that cause.
+/// The path of the incidents page. The parameter `cause` limits the page to the incidents with that cause.
 pub const PAGE: &str = "/incidents";
-/// Parts that lost less than this share of the largest are not listed, nor more than so many.
+/// A loss is listed only if it is at least this share of the largest loss. At most [`LOSSES_MAX`] are listed.
 const LOSS_SHARE_MIN: f64 = 0.01;
 const LOSSES_MAX: usize = 8;
 
-/// One fault, and all that it affects.
+/// One fault, together with all the services that the fault affects.
 #[derive(Debug, Clone)]
 pub struct Incident {
-    /// The service or dependency where it begins, as far as that is known.
+    /// The service or dependency in which the fault begins, as far as the data shows.
     pub cause: String,
-    /// Where it happens, if the cause also runs in other environments; otherwise empty.
+    /// The affected environments, if the cause also runs in unaffected ones. Otherwise empty.
     pub environment: String,
-    /// Its worst symptom.
+    /// The worst symptom of the cause or of the affected services.
     pub symptom: Symptom,
-    /// When it began, or became clearly worse.
+    /// When the incident began, or when it last became clearly worse.
     pub since: Micros,
-    /// When it began, even if it has become worse since.
+    /// When the incident first began. Unlike `since`, this stays the same when the incident becomes worse.
     pub began: Micros,
-    /// `None` while it lasts.
+    /// When the incident ended, or `None` while it is open.
     pub until: Option<Micros>,
-    /// `None` unless requests or jobs suffer now.
+    /// The current harm to requests or jobs, or `None` if there is no such harm.
     pub harm: Option<Harm>,
-    /// Its cause, and then the services that it affects.
+    /// The cause, followed by the affected services.
     pub members: Vec<Member>,
-    /// The deploy that brought it.
+    /// The deploy that is blamed for the incident.
     pub deploy: Option<Deploy>,
-    /// The rollback with which it ended.
+    /// The rollback with which the incident ended.
     pub rollback: Option<Deploy>,
-    /// What it is, in words.
+    /// The description of the incident, split into phrases that can carry links.
     pub sentence: Vec<Phrase>,
-    /// The same in the past tense, and without its time: `web failed. 25 % of 600 requests failed.`
+    /// The description in the past tense and without the time: `web failed. 25 % of 600 requests failed.`
     pub in_past_tense: String,
-    /// Where an average slow request lost its time, the most first.
+    /// Where an average slow request lost time, with the largest loss first.
     pub losses: Vec<Loss>,
-    /// Leads to the comparison of its bad spans with the others.
+    /// A link to the page that compares the incident's bad spans with the other spans.
     pub comparison: Option<Link>,
 }
 
 /// A service's or a dependency's part in an incident.
 #[derive(Debug, Clone)]
 pub struct Member {
-    /// Its name.
+    /// The name of the service or dependency.
     pub name: String,
-    /// Its worst symptom.
+    /// The member's worst symptom.
     pub symptom: Symptom,
-    /// When that began.
+    /// When the member's symptoms began.
     pub since: Micros,
-    /// `None` while it lasts.
+    /// When the member recovered, or `None` if it is still affected.
     pub until: Option<Micros>,
 }
 
 /// Time that a request lost in one place.
 #[derive(Debug, Clone)]
 pub struct Loss {
-    /// Such as `in web` or `between web and cart`.
+    /// Where the time was lost, such as `in web` or `between web and cart`.
     pub place: String,
-    /// The name of the spans, or their statement.
+    /// The name of the spans that lost the time, or their database statement.
     pub operation: String,
-    /// How much longer it took than usual.
+    /// The extra time compared with a usual request, in milliseconds.
     pub ms: f64,
 }
 
@@ -105,17 +105,17 @@ impl Incident {
         }
     }
 
-    /// The name of its symptom, or `recovered`.
+    /// Returns the name of the symptom while the incident is open, and `recovered` afterwards.
     pub fn state(&self) -> &'static str {
         if self.until.is_some() { "recovered" } else { self.symptom.name() }
     }
 
-    /// The severity with which it pages; `None` while it wakes nobody.
+    /// Returns the severity with which the incident pages, or `None` while the harm does not justify a page.
     pub fn severity(&self) -> Option<Severity> {
         self.harm.filter(|harm| harm.pages).map(|harm| harm.severity)
     }
 
-    /// Its sentence as plain text.
+    /// Returns the description as plain text, without links.
     pub fn text(&self) -> String {
         self.sentence.iter().map(|phrase| phrase.text.as_str()).collect()
     }

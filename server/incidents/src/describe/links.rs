@@ -1,4 +1,4 @@
-//! The views that show a claim's rows, with their filters.
+//! Builds links to the web UI, with the filters and the time range that show the rows behind a claim.
 use crate::judge::findings::{Finding, Measure};
 use crate::judge::rules::Symptom;
 use crate::judge::system::{Source, System};
@@ -9,19 +9,19 @@ use crate::requests::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS};
 use metlog_filter::term;
 use metlog_model::time::{MINUTE, SECOND, minute_of};
 
-/// A link to what fell silent shows this much before it.
+/// A link about a silence starts this much earlier, so that the page shows the traffic that stopped.
 const BEFORE_SILENCE: i64 = 10 * MINUTE;
-/// A comparison includes this much of the good past, since nearly all spans of an incident may be bad.
+/// A comparison starts this long before the incident, since nearly all spans during an incident may be bad.
 const BEFORE_COMPARISON: i64 = 15 * MINUTE;
 
-/// A view of the web UI.
+/// A link to a page of the web UI.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Link {
-    /// Such as `/traces`.
+    /// The path of the page, such as `/traces`.
     pub path: &'static str,
-    /// Such as its `filter`, `from` and `to`.
+    /// The query parameters, such as `filter`, `from` and `to`.
     pub parameters: Vec<(&'static str, String)>,
-    /// Empty, or a part of the page such as `#versions`.
+    /// A section of the page, such as `#versions`, or the empty string.
     pub fragment: &'static str,
 }
 
@@ -29,7 +29,8 @@ pub(super) fn service(name: &str) -> Link {
     Link { path: "/services", parameters: vec![("service", name.to_owned())], fragment: "" }
 }
 
-/// A view at the time of a finding. Its first bad requests may be too few to begin it, and lie in the minute before.
+/// Returns a link to a page for the time of a finding. The range starts at least a minute early, because the first bad
+/// requests may have been too few to begin the episode.
 pub(super) fn during(
     system: &System,
     finding: &Finding,
@@ -41,14 +42,14 @@ pub(super) fn during(
     Link { path, parameters, fragment: "" }
 }
 
-/// The parameters for a finding's time and a `lead` before it, in whole seconds.
+/// Returns `from` and `to`, in whole seconds, for the time of a finding and a `lead` before that time.
 fn time_range(system: &System, finding: &Finding, lead: i64) -> [(&'static str, String); 2] {
     let start = minute_of(finding.episode.since) - lead;
     let end = finding.episode.until.unwrap_or(system.observed.end);
     [("from", iso(start)), ("to", iso((end + SECOND - 1).div_euclid(SECOND) * SECOND))]
 }
 
-/// The calls to a peer. `more` is empty, or SQL that begins with `and`.
+/// Returns a link to the calls to a peer. `more` is empty, or an SQL condition that begins with `and`.
 pub(super) fn calls(system: &System, finding: &Finding, peer: usize, more: &str) -> Link {
     during(system, finding, "/explore", vec![("sql", system.peers[peer].listing(more))])
 }
@@ -57,13 +58,13 @@ fn criterion(finding: &Finding) -> Option<Bad> {
     finding.worst_operations().first().map(|(_, outcome)| outcome.criterion)
 }
 
-/// The filter for those rows of a finding's service that match all terms.
+/// Returns the filter for the rows of a finding's service that match all `terms`.
 fn filter(finding: &Finding, terms: &[&str]) -> String {
     let terms = terms.iter().filter(|more| !more.is_empty());
     terms.fold(term("service", "=", &finding.service), |filter, more| format!("{filter} {more}"))
 }
 
-/// The rows that show a finding. If they are requests, they also match the filter `more`.
+/// Returns a link to the rows behind a finding. The filter `more` further restricts requests and jobs.
 pub(super) fn rows(system: &System, finding: &Finding, more: &str) -> Link {
     let only = |symptom: Symptom, text: &'static str| if finding.episode.symptom == symptom { text } else { "" };
     let messages = |terms: &[&str]| during(system, finding, "/messages", vec![("filter", filter(finding, terms))]);
@@ -97,7 +98,7 @@ pub(super) fn rows(system: &System, finding: &Finding, more: &str) -> Link {
     }
 }
 
-/// The comparison of a finding's bad spans with the others of their kind.
+/// Returns a link that compares a finding's bad spans with the service's other spans of the same kind.
 pub(super) fn comparison(system: &System, finding: &Finding) -> Option<Link> {
     let kind = match finding.measure {
         Measure::Requests if system.services.get(&finding.service)?.is_traced => REQUESTS,

@@ -1,5 +1,9 @@
-//! Puts a diagnosis into words: an `incident` is a value with a `sentence`, whose claims have `links` to their rows.
-//! `extent` says how bad it is.
+//! Puts a diagnosis into words.
+//!
+//! - `incident` defines the public value that describes an incident.
+//! - `sentence` writes the description.
+//! - `links` points each claim of the description to the supporting rows.
+//! - `extent` says how many requests are affected.
 mod extent;
 pub(crate) mod incident;
 pub(crate) mod links;

@@ -1,4 +1,8 @@
-//! An incident in words, in which each claim links to the rows that show it.
+//! Writes the description of an incident, in which each claim links to the supporting rows.
+//!
+//! ```text
+//! Since 11:40 UTC, api is slow. 100 % of 180 requests take about 400 ms, usually 30 ms.
+//! ```
 use super::extent;
 use super::links::{self, Link};
 use crate::judge::blame::Repeats;
@@ -14,31 +18,31 @@ use metlog_filter::term;
 use metlog_model::time::{HOUR, MINUTE, minute_of};
 use std::collections::BTreeMap;
 
-/// More services are only counted.
+/// The most services that a clause names. A longer list ends with "and N others".
 const NAMES_MAX: usize = 6;
-/// Longer names and statements are cut.
+/// The text of a link is cut to this many characters.
 const CHARS_MAX: usize = 200;
-/// A statement is named if it has this share of the lost time or of the failures.
+/// A statement is named only if it accounts for at least this share of the lost time or of the failures.
 const STATEMENT_SHARE_MIN: f64 = 0.3;
-/// The words in a span's name that do not say what it calls.
+/// A span name that has only these words does not say what the span calls.
 const HTTP_WORDS: [&str; 9] = ["", "HTTP", "GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
 
-/// A part of a sentence.
+/// A run of words in an incident's description, with an optional link or time.
 #[derive(Debug, Clone, Default)]
 pub struct Phrase {
-    /// Plain text, which may come from any sender.
+    /// The words, as plain text. Any sender can influence this text, so pages must escape it.
     pub text: String,
     /// True in the words that name the cause and its symptoms.
     pub is_headline: bool,
-    /// The time that it states, for pages that show another zone than UTC.
+    /// The time that the phrase states, so that a page can show the time in another zone than UTC.
     pub time: Option<Micros>,
-    /// The rows that show it.
+    /// A link to the rows that support the phrase.
     pub link: Option<Link>,
 }
 
 struct Writer<'w> {
     system: &'w System,
-    /// True if all is told as if it were over.
+    /// True if the past tense is used even for an open incident.
     is_past: bool,
     phrases: Vec<Phrase>,
 }
@@ -53,14 +57,14 @@ pub(crate) fn write(system: &System, diagnosis: &Diagnosis, evidence: &Result<Ev
     writer.phrases
 }
 
-/// The same in the past tense, as plain text and without the time.
+/// Writes the description in the past tense, as plain text and without the time.
 pub(crate) fn write_past(system: &System, diagnosis: &Diagnosis, evidence: Option<&Evidence>) -> String {
     let mut writer = Writer { system, is_past: true, phrases: Vec::new() };
     writer.account(diagnosis, evidence);
     writer.phrases.into_iter().map(|phrase| phrase.text).collect()
 }
 
-/// A time of day, such as `05:21 UTC`.
+/// Formats a time of day, such as `05:21 UTC`.
 pub fn time_of_day(at: Micros) -> String {
     format!("{:02}:{:02} UTC", at.div_euclid(HOUR).rem_euclid(24), at.rem_euclid(HOUR) / MINUTE)
 }
@@ -84,7 +88,7 @@ fn verb(finding: &Finding, is_plural: bool, is_over: bool) -> &'static str {
     }
 }
 
-/// What precedes an item in a list of so many: `a, b and c`.
+/// Returns the text before item `at` in a list of `count` items, as in `a, b and c`.
 fn separator(at: usize, count: usize) -> &'static str {
     match at {
         0 => "",
@@ -94,7 +98,7 @@ fn separator(at: usize, count: usize) -> &'static str {
 }
 
 impl Writer<'_> {
-    /// All that follows the time.
+    /// Writes everything after the opening time: the headline, the details, the extent and the consequences.
     fn account(&mut self, diagnosis: &Diagnosis, evidence: Option<&Evidence>) {
         let headline = self.phrases.len();
         self.clauses(&diagnosis.origins);
@@ -116,7 +120,7 @@ impl Writer<'_> {
         self.phrases.push(Phrase { text: text.to_owned(), ..Phrase::default() });
     }
 
-    /// Some words, and then a link.
+    /// Writes the plain words `lead`, followed by `text` as a link.
     fn claim(&mut self, lead: &str, text: &str, link: Link) {
         self.say(lead);
         self.phrases.push(Phrase {
@@ -126,7 +130,7 @@ impl Writer<'_> {
         });
     }
 
-    /// Some words, and then a time of day.
+    /// Writes the plain words `lead`, followed by a time of day.
     fn clock(&mut self, lead: &str, at: Micros) {
         self.say(lead);
         self.phrases.push(Phrase { text: time_of_day(at), time: Some(minute_of(at)), ..Phrase::default() });
@@ -150,7 +154,7 @@ impl Writer<'_> {
         self.say(", ");
     }
 
-    /// `a and b fail, and c is slow`.
+    /// Writes one clause for each group of nodes with the same symptoms: `a and b fail, and c is slow`.
     fn clauses(&mut self, troubles: &[Trouble]) {
         let mut alike: BTreeMap<_, Vec<&Trouble>> = BTreeMap::new();
         for trouble in troubles {
@@ -188,7 +192,8 @@ impl Writer<'_> {
         }
     }
 
-    /// The rest of the first sentence.
+    /// Completes the first sentence with whatever is known: the error, environment, operation, attribute, deploy and
+    /// new exception.
     fn details(&mut self, diagnosis: &Diagnosis, evidence: &Evidence) {
         let system = self.system;
         let origin = &diagnosis.origins[0];
@@ -230,16 +235,18 @@ impl Writer<'_> {
         self.claim(&lead, value, links::rows(self.system, finding, &filter));
     }
 
-    /// It leads to the comparison of the service's versions.
+    /// Names a deploy, with a link to the comparison of the service's versions.
     fn deploy(&mut self, lead: &str, deploy: &Deploy) {
         let link = Link { fragment: "#versions", ..links::service(&deploy.service) };
         self.claim(lead, &format!("{} {}", deploy.service, deploy.to), link);
     }
 
-    /// What the traces add, if anything.
+    /// Writes what the traces add: that no single cause stands out, that a call is repeated, or which statement is
+    /// worst.
     fn explanation(&mut self, Explained { verdict, .. }: &Explained, is_over: bool) {
         let is = if is_over { "was" } else { "is" };
-        // Repeated calls also cost their caller time, often more than they take themselves.
+        // A repeated call is preferred to the largest contribution. The repetition also costs time in the caller, often
+        // more than the calls themselves take.
         let repeated =
             verdict.contributions.iter().find(|it| it.repeats.is_some() && verdict.cause.as_ref() == Some(&it.node));
         let Some(top) = repeated.or(verdict.contributions.first()) else { return };

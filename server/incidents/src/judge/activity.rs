@@ -1,26 +1,26 @@
-//! When and how much each version of each service sent.
+//! Summarises when each version of each service sent rows, and how many. Deploys are derived from these summaries.
 use super::figures::Micros;
 use std::collections::BTreeMap;
 
-/// When and how much something sent.
+/// The number and the times of the rows that one sender sent.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Seen {
-    /// Its rows.
+    /// The number of rows.
     pub count: f64,
-    /// Error messages; 0 for spans.
+    /// The number of error messages. Always 0 for spans.
     pub errors: f64,
-    /// The number of buckets in which it sent.
+    /// The number of time buckets that have rows.
     pub buckets: i64,
-    /// The total length of those buckets.
+    /// The total length of the buckets that have rows.
     pub busy: Micros,
-    /// The time of its first row.
+    /// The time of the first row.
     pub first: Micros,
-    /// The time of its last row.
+    /// The time of the last row.
     pub last: Micros,
 }
 
 impl Seen {
-    /// Both together.
+    /// Combines two summaries.
     pub fn and(self, other: Seen) -> Seen {
         Seen {
             count: self.count + other.count,
@@ -36,15 +36,15 @@ impl Seen {
 /// What one version sent in one environment and period.
 #[derive(Debug, Clone)]
 pub struct Sender {
-    /// Its service.
+    /// The name of the service.
     pub service: String,
-    /// Empty if it named none.
+    /// The environment, or the empty string if the rows name none.
     pub environment: String,
-    /// Empty if it named none.
+    /// The version, or the empty string if the rows name none.
     pub version: String,
-    /// 0 for the time range, 1 for the period before.
+    /// 0 for the requested time range, and 1 for the period before that range.
     pub period: usize,
-    /// Its rows in that period.
+    /// The summary of the rows in the period.
     pub seen: Seen,
 }
 

@@ -1,4 +1,17 @@
-//! What is usual: the successful requests at the same time of day on earlier days, or else those of the recent hours.
+//! Computes the baseline: how long an operation's requests usually take, and what share of them is usually bad.
+//!
+//! The baseline comes from the same time of day 1, 3 and 7 days ago. The median day counts, so that a fault on one day
+//! does not hide today's. A service without earlier days is compared with its own recent hours.
+//!
+//! # Example
+//!
+//! | p95 of successful requests 1, 3 and 7 days ago | usual p95 | a request is slow above |
+//! |---|---|---|
+//! | 400 ms, 30 ms, 40 ms | 40 ms | 80 ms |
+//! | 400 ms, 30 ms, no data | 30 ms | 60 ms |
+//! | 5 ms, 5 ms, 5 ms | 5 ms | 25 ms |
+//!
+//! On a weekend, the requests of a week ago count instead if they were slower.
 use super::figures::{Figures, Micros, Minutes, during};
 use super::tally::{Bad, DIFFERS, FACTOR, SAMPLES_MIN, Tally, surprise};
 use metlog_model::time::{DAY, HOUR, minute_of};
@@ -7,17 +20,18 @@ use std::ops::Range;
 /// How many days ago the earlier days are. One of the first two is always a working day, and the last is the same day
 /// of the week. So weekends are respected without knowing the time zone.
 pub const DAYS: [i64; 3] = [1, 3, 7];
-/// What happens daily happens up to this much earlier or later on other days, as after a change to summer time.
+/// A daily event may happen up to this much earlier or later on other days, for example after a change to summer time.
 pub const SLACK: Micros = HOUR;
-/// The recent hours are cut into at most so many periods, so that a fault of some minutes spoils only a few.
+/// The recent hours are cut into at most this many periods, so that a fault of some minutes spoils only a few periods.
 const PERIODS: usize = 12;
-/// A request is slow only if it also takes this much longer than the usual p95, in ms. Nobody notices less.
+/// A slow request must exceed the usual p95 by at least this many ms. Nobody notices a smaller delay.
 const SLOWER_MIN: f64 = 20.0;
 
 /// A value for each of the [`DAYS`] that has one.
 pub(super) type Daily<T> = [Option<T>; DAYS.len()];
 
-/// The day that is the measure: the median of three, or the better of two. So a fault on one day does not hide today's.
+/// Returns the typical day: the median of three days, or the better of two. A fault on one earlier day then does not
+/// hide today's fault.
 fn typical<T: Copy>(days: Daily<T>, badness: impl Fn(&T) -> f64) -> Option<T> {
     median(days.into_iter().flatten().collect(), badness)
 }
@@ -27,7 +41,7 @@ pub(super) fn is_weekend_somewhere(at: Micros) -> bool {
     [at - DAY / 2, at + DAY / 2].into_iter().any(|local| matches!(local.div_euclid(DAY).rem_euclid(7), 2 | 3))
 }
 
-/// A time with its [`SLACK`], on each of the [`DAYS`].
+/// Returns the same time range on each of the [`DAYS`], widened by [`SLACK`] at both ends.
 pub fn on_earlier_days(time: &Range<Micros>) -> [Range<Micros>; DAYS.len()] {
     DAYS.map(|days| time.start - SLACK - days * DAY..time.end + SLACK - days * DAY)
 }
@@ -46,8 +60,8 @@ impl Durations {
         Some(Durations { median, p95 })
     }
 
-    /// Those of the median period in the first half of the minutes from a time on. An incident that lasts is at the
-    /// end, and so does not become its own baseline.
+    /// Returns the durations of the median period in the first half of the minutes since `from`. An open incident lies
+    /// at the end of these minutes, and so does not become its own baseline.
     pub(crate) fn from_recent(minutes: &Minutes, from: Micros) -> Option<Durations> {
         let minutes = Vec::from_iter(minutes.range(from..).map(|(_, figures)| figures));
         let mut periods = periods(minutes.iter().map(|figures| figures.stored - figures.stored_errors));
@@ -65,19 +79,19 @@ impl Durations {
 /// What one operation is compared with.
 #[derive(Debug, Default)]
 pub(super) struct Baseline {
-    /// Its requests on the earlier days, at the time that is judged.
+    /// The operation's requests on the earlier days, at the time of day that is judged.
     pub(super) days: Daily<Figures>,
-    /// On a weekend, the requests of a week ago without their faults. The other days may all be working days, so
-    /// these requests are the measure if they fared worse.
+    /// On a weekend, the requests of a week ago, without any brief faults. The other earlier days may all be working
+    /// days, so these requests become the baseline if they were slower or failed more often.
     pub(super) weekend: Option<Figures>,
     /// `None` if too few requests have a duration.
     pub(super) durations: Option<Durations>,
-    /// The requests that the durations come from, if these are from an earlier hour of the last day.
+    /// The requests behind `durations`, if the durations were taken from an earlier hour of the last 24 hours.
     pub(super) earlier_hour: Option<Figures>,
 }
 
 impl Baseline {
-    /// `earlier` has the figures from before the `recent` minutes. `time` is what is judged.
+    /// Computes the baseline for judging `time`. `earlier` has the figures from before the `recent` minutes.
     pub(super) fn new(recent: &Minutes, earlier: Option<&Minutes>, time: &Range<Micros>) -> Baseline {
         let Some(earlier) = earlier else {
             return Baseline { durations: Durations::from_recent(recent, Micros::MIN), ..Baseline::default() };
@@ -93,7 +107,8 @@ impl Baseline {
             return Baseline { days, weekend, durations, earlier_hour: None };
         }
         let durations = Durations::from_recent(recent, Micros::MIN);
-        // A slowdown may fill all recent hours. Another time of day has another load, so only a far quicker one counts.
+        // A slowdown may fill all recent hours, so look at earlier hours too. The load differs at another time of day,
+        // so such an hour becomes the baseline only if its requests were far quicker.
         for hour in earlier.range(times[0].end..).map(|(_, figures)| figures).rev() {
             let once = Durations::from_figures(hour);
             if once.zip(durations).is_some_and(|(once, now)| now.median > FACTOR * once.limit()) {
@@ -104,7 +119,8 @@ impl Baseline {
     }
 }
 
-/// The requests of a time, without the buckets that failed far more often or were far slower than the median bucket.
+/// Sums the requests in `time`, without the buckets that failed far more often or were far slower than the median
+/// bucket.
 fn without_faults(buckets: &Minutes, time: &Range<Micros>) -> Option<Figures> {
     let mut own = Vec::new();
     for (_, bucket) in buckets.range(minute_of(time.start)..time.end) {
@@ -119,13 +135,13 @@ fn without_faults(buckets: &Minutes, time: &Range<Micros>) -> Option<Figures> {
     Some(Figures::sum(own.into_iter().map(|(bucket, ..)| bucket))).filter(|sum| sum.stored >= SAMPLES_MIN)
 }
 
-/// The samples of the [typical] day, and of the other days that are not clearly worse.
+/// Pools the samples of the [typical] day with the samples of the other days that are not clearly worse.
 pub(super) fn of_days(days: Daily<Tally>) -> Option<Tally> {
     let measure = typical(days, |day| day.share())?;
     Some(pooled(measure, days.into_iter().flatten()))
 }
 
-/// The samples of the median period in the first half of some minutes, and of all periods that are not clearly worse.
+/// Pools the samples of the median period in the first half of `minutes` with all periods that are not clearly worse.
 pub(super) fn of_recent(minutes: &[Tally]) -> Option<Tally> {
     let periods = periods(minutes.iter().map(|tally| tally.all));
     let periods = Vec::from_iter(periods.into_iter().map(|period| Tally::sum(&minutes[period])));
@@ -133,7 +149,8 @@ pub(super) fn of_recent(minutes: &[Tally]) -> Option<Tally> {
     Some(pooled(measure, periods))
 }
 
-/// `measure` is among `all`, and is known by the time of its first sample.
+/// Adds to `measure` each tally that is not clearly worse. `all` includes `measure` itself, which is recognised by the
+/// time of its first sample.
 fn pooled(measure: Tally, all: impl IntoIterator<Item = Tally>) -> Tally {
     let mut pool = measure;
     for other in all.into_iter().filter(|other| other.first != measure.first) {
@@ -146,13 +163,14 @@ fn pooled(measure: Tally, all: impl IntoIterator<Item = Tally>) -> Tally {
     pool
 }
 
-/// Of an even number, the lower of the two in the middle.
+/// Returns the median by `key`. With an even number of values, returns the lower of the two in the middle.
 fn median<T: Copy>(mut values: Vec<T>, key: impl Fn(&T) -> f64) -> Option<T> {
     values.sort_by(|one, two| key(one).total_cmp(&key(two)));
     values.get(values.len().checked_sub(1)? / 2).copied()
 }
 
-/// Cuts minutes with these numbers of samples into periods. The last few samples may be left out.
+/// Groups consecutive minutes into periods that have enough samples. `counts` has the number of samples in each minute.
+/// The last minutes are left out if they do not fill a period.
 fn periods(counts: impl ExactSizeIterator<Item = f64>) -> Vec<Range<usize>> {
     let length = counts.len().div_ceil(PERIODS);
     let mut periods = Vec::new();

@@ -1,4 +1,15 @@
-//! Finds the cause of each finding in traces: the node where most of its time was lost, or most of its failures began.
+//! Finds the cause of a finding in traces: the node where most of the time was lost, or most of the failures began.
+//!
+//! Traces from the start of the finding are compared with traces from just before. For example, with each part's own
+//! time in a request to `web`:
+//!
+//! | part | before | during | lost |
+//! |---|---|---|---|
+//! | the work of `web` | 20 ms | 20 ms | 0 ms |
+//! | the work of `cart` | 10 ms | 110 ms | 100 ms |
+//! | the calls from `cart` to Redis | 1 ms | 601 ms | 600 ms |
+//!
+//! Redis accounts for more than half of the lost time, so Redis is the cause.
 use super::findings::{Finding, Measure};
 use super::rules::Symptom;
 use super::sample::{Part, Placed, Role, Sample};
@@ -8,20 +19,21 @@ use std::collections::BTreeMap;
 
 /// A cause has at least this share of the lost time or of the failures, so there is never a second one.
 const MOST: f64 = 0.5;
-/// A call is repeated if a request makes it this many times as often as usual, counting a new call as usually made
-/// once. Retries stop sooner.
+/// A call counts as repeated if a request makes the call this many times as often as usual. A new call is treated as
+/// usually made once. Retries give up before they reach this factor.
 const REPEATED: f64 = 5.0;
-/// A caller may be the slow end of a call if its other calls lose this share of what that one does. A slow
-/// callee leaves them alone.
+/// The caller is suspected of slowing a call down if the caller's other calls lose this share of the time that the one
+/// call loses. A slow callee would not affect the other calls.
 const OTHER_CALLS_MIN: f64 = 0.15;
-/// Retries are looked for among so many of a span's children, since that is done again for each call of a long loop.
+/// The search for retries looks at only this many children of a span, since the search runs again for each call of a
+/// long loop.
 const CHILDREN_MAX: usize = 100;
 
 /// What one part contributed to a finding.
 #[derive(Debug, Clone)]
 pub(crate) struct Contribution {
     pub(crate) part: Part,
-    /// Who answers for it.
+    /// The node that is blamed for this contribution.
     pub(crate) node: Node,
     /// For an average bad request: the ms lost here, or the chance that its failure began here.
     pub(crate) amount: f64,
@@ -39,19 +51,19 @@ pub(crate) struct Repeats {
 /// What traces say about a finding.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Verdict {
-    /// `None` if nothing explains most of it.
+    /// `None` if no single node explains most of the finding.
     pub(crate) cause: Option<Node>,
-    /// The largest first. There are none if no trace shows the finding.
+    /// Sorted with the largest first. Empty if no trace shows the finding.
     pub(crate) contributions: Vec<Contribution>,
     /// For a silence, the service that used to send most of the requests.
     pub(crate) caller: Option<String>,
-    /// For a silence, true if its callers have spans for their calls.
+    /// For a silence, true if the silent service's callers record a client span for each call.
     pub(crate) has_client_spans: bool,
-    /// True for calls that are part of no request.
+    /// True if the finding is about calls that belong to no request, such as background connections.
     pub(crate) is_detached: bool,
 }
 
-/// What a part was like before.
+/// How a part behaved before the onset.
 #[derive(Debug, Clone, Copy, Default)]
 struct Usual {
     median_ms: f64,
@@ -61,12 +73,12 @@ struct Usual {
 
 type Amounts<'s> = BTreeMap<&'s Part, f64>;
 
-/// The traces of an onset beside those before it.
+/// A comparison of the traces during an onset with the traces before the onset.
 pub(crate) struct Comparison<'s> {
     before: &'s Sample,
     during: &'s Sample,
     usual: BTreeMap<&'s Part, Usual>,
-    /// The calls whose time is lost at the caller's end: by service and callee.
+    /// The pairs of caller and callee for which the caller is blamed for the time that the calls lose.
     slow_callers: Vec<(&'s String, &'s Node)>,
 }
 
@@ -75,7 +87,7 @@ fn quantile(mut values: Vec<f64>, rank: f64) -> f64 {
     values.get((rank * values.len() as f64) as usize).copied().unwrap_or_default()
 }
 
-/// The key with the largest sum, and its share of all.
+/// Sums the amounts by key, and returns the key with the largest sum and that key's share of the total.
 fn largest<K: Ord>(amounts: impl IntoIterator<Item = (K, f64)>) -> Option<(K, f64)> {
     let mut sums: BTreeMap<K, f64> = BTreeMap::new();
     amounts.into_iter().for_each(|(key, amount)| *sums.entry(key).or_default() += amount);
@@ -83,7 +95,7 @@ fn largest<K: Ord>(amounts: impl IntoIterator<Item = (K, f64)>) -> Option<(K, f6
     sums.into_iter().max_by(|one, two| one.1.total_cmp(&two.1)).map(|(key, sum)| (key, sum / total))
 }
 
-/// The key that has [`MOST`] of all.
+/// Returns the key whose share of the total is at least [`MOST`], if there is one.
 fn majority<K: Ord>(amounts: impl IntoIterator<Item = (K, f64)>) -> Option<K> {
     largest(amounts).filter(|(_, share)| *share >= MOST).map(|(key, _)| key)
 }
@@ -106,14 +118,17 @@ impl<'s> Comparison<'s> {
         self.usual.get(part).copied().unwrap_or_default()
     }
 
-    /// The ms that a span lost itself. The ordinary scatter of many spans must not add up to a loss.
+    /// Returns the ms that a span lost in its own time. Only a time above the usual p90 counts, so that the ordinary
+    /// scatter of many spans does not add up to a loss.
     fn lost_ms(&self, placed: &Placed) -> f64 {
         let usual = self.usual(&placed.part);
         if placed.own_ms > usual.p90_ms { placed.own_ms - usual.median_ms } else { 0.0 }
     }
 
+    /// Finds the calls whose lost time is the caller's fault.
+    ///
     /// Time between two nodes may be lost at either end: a process that lacks CPU, or has a slow network, sees all its
-    /// calls as slow. The end that also loses more elsewhere answers for it, and in doubt the callee.
+    /// calls as slow. The end that also loses more time elsewhere is blamed. In doubt, the callee is blamed.
     fn find_slow_callers(&self) -> Vec<(&'s String, &'s Node)> {
         let mut of_calls: BTreeMap<(&String, &Node), f64> = BTreeMap::new();
         let mut in_calls: BTreeMap<Node, f64> = BTreeMap::new();
@@ -132,15 +147,15 @@ impl<'s> Comparison<'s> {
             let caller = Node::Service((*caller).clone());
             let in_other_calls = |node: &Node| in_calls[node] - *lost;
             let elsewhere = |node: &Node| in_other_calls(node) + in_own_work.get(node).unwrap_or(&0.0);
-            // A caller's own time proves less, since it also grows while requests wait for a connection to a slow
-            // callee.
+            // The caller's own work is weaker evidence than its other calls, since that time also grows while requests
+            // wait for a connection to a slow callee.
             let is_suspect = in_other_calls(&caller) > OTHER_CALLS_MIN * *lost || elsewhere(&caller) > *lost;
             is_suspect && elsewhere(&caller) > elsewhere(callee)
         });
         of_calls.into_keys().collect()
     }
 
-    /// Who answers for the time that a part loses.
+    /// Returns the node that is blamed for the time that a part loses.
     fn slow_end(&self, part: &Part) -> Node {
         let callee = part.callee.as_ref().filter(|callee| !self.slow_callers.contains(&(&part.service, callee)));
         callee.cloned().unwrap_or_else(|| Node::Service(part.service.clone()))
@@ -173,8 +188,10 @@ impl<'s> Comparison<'s> {
         }
     }
 
-    /// A slowdown that took hours is in the earlier traces too, so comparing them explains little. Whatever now takes
-    /// most of the time has then grown.
+    /// Returns the time lost in each part or, after a gradual slowdown, the whole time spent in each part.
+    ///
+    /// A slowdown that built up over hours is in the earlier traces too, so the comparison explains little. In that
+    /// case, the part that now takes most of the time is assumed to have grown.
     fn losses_or_times(&self, finding: &Finding, bad: &[usize]) -> Vec<Contribution> {
         let losses = self.losses(finding, bad);
         let Some(usual_ms) = finding.usually.ms else { return losses };
@@ -187,7 +204,7 @@ impl<'s> Comparison<'s> {
         losses
     }
 
-    /// The earlier spans of the operations that have bad ones.
+    /// Returns the indices of the earlier spans of the operations that now have bad spans.
     fn alike_before(&self, finding: &Finding, bad: &[usize]) -> Vec<usize> {
         let is_alike = |at: &usize| {
             let span = &self.before.spans[*at].span;
@@ -206,7 +223,7 @@ impl<'s> Comparison<'s> {
                 let caller = placed.parent.filter(|_| repeats.is_some()).map_or(placed, |at| &self.during.spans[at]);
                 let node = match self.retried_call(caller) {
                     Some(failed) => self.origin(failed).1,
-                    // Whoever repeats a call that works answers for all that the callee then does.
+                    // A service that repeats a successful call is blamed for all the work that the repeats cause.
                     None if repeats.is_some() => Node::Service(part.service.clone()),
                     None => self.slow_end(part),
                 };
@@ -221,8 +238,8 @@ impl<'s> Comparison<'s> {
         lost.into_values().collect()
     }
 
-    /// A failed call that a span made again, so that the time it lost went into further attempts and the pauses between
-    /// them.
+    /// Returns a failed call that `caller` retried, if there is one. The time that the caller lost then went into the
+    /// further attempts and the pauses between attempts.
     fn retried_call(&self, caller: &Placed) -> Option<usize> {
         let spans = &self.during.spans;
         let calls = caller.children.iter().copied().take(CHILDREN_MAX).filter(|at| spans[*at].span.is_call());
@@ -233,7 +250,7 @@ impl<'s> Comparison<'s> {
         (attempts.len() > 1 && 2 * failures >= attempts.len()).then_some(failed)
     }
 
-    /// The calls that most bad requests make far more often than any earlier one did.
+    /// Returns the calls that most bad requests make far more often than any earlier request did.
     fn repeated_calls(&self, finding: &Finding, bad: &[usize]) -> BTreeMap<&'s Part, Repeats> {
         let count = |sample: &'s Sample, top: usize| {
             let mut calls = Amounts::new();
@@ -268,7 +285,7 @@ impl<'s> Comparison<'s> {
         began.into_values().collect()
     }
 
-    /// Where a span's failure began, and who answers for it.
+    /// Returns the span in which a failure began, and the node that is blamed for the failure.
     fn origin(&self, top: usize) -> (&'s Placed, Node) {
         let deepest = std::iter::successors(Some(top), |at| self.failed_child(*at)).last().unwrap_or(top);
         let failed = &self.during.spans[deepest];
@@ -279,9 +296,12 @@ impl<'s> Comparison<'s> {
         }
     }
 
-    /// The last span to fail below a failed one. Steps in between often have no status. A call that has always failed
-    /// explains nothing about a span that used to succeed. A failed step without children comes last: it may only
-    /// report the failure, as `http send` does in Python's ASGI applications.
+    /// Returns the latest failed span below a failed `parent`.
+    ///
+    /// - The search descends through steps that did not fail, since intermediate steps often have no status.
+    /// - A call that has always failed is skipped, because it cannot explain why a span that used to succeed fails now.
+    /// - A failed step without children is the last choice. Such a step may only report the failure, as `http send`
+    ///   does in Python's ASGI applications.
     fn failed_child(&self, parent: usize) -> Option<usize> {
         let spans = &self.during.spans;
         let is_new = |at: usize| !self.usual(&spans[at].part).mostly_fails;
@@ -298,7 +318,8 @@ impl<'s> Comparison<'s> {
         failed.into_iter().max_by_key(|at| (!is_leaf(&spans[*at]), spans[*at].span.start))
     }
 
-    /// The span below a failed one that lost most of its time, so that the failure is probably a timeout.
+    /// Returns a descendant that lost more than half of a failed span's duration. The failure is then probably a
+    /// timeout.
     fn held_up_by(&self, failed: usize) -> Option<&'s Placed> {
         let top = &self.during.spans[failed];
         let mut slow = None;

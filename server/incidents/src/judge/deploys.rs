@@ -1,32 +1,41 @@
-//! Deploys: where a service's spans or messages began to name another version.
+//! Detects deploys and rollbacks from the versions that a service's spans or messages name.
+//!
+//! A new version is a deploy. A version that ends while an older one keeps running was rolled back. For example:
+//!
+//! | version | sends in minutes | change |
+//! |---|---|---|
+//! | a | 0 to 40 | |
+//! | b | 20 to 30 | a deploy from a to b at 20, and a rollback to a at 30 |
+//! | c | 40 to 60 | a deploy from a to c at 40 |
 use super::activity::{Seen, Sender, sum_by};
 use super::figures::Micros;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A version has ended once it is silent for this long, which is more than rows take to arrive.
+/// A version has ended only after a silence of at least this length, which is more than rows take to arrive.
 const SILENCE_MIN: Micros = 120_000_000;
-/// It must also be silent for this many of its usual gaps. By chance, about one gap in 3,000 is that long.
+/// The silence must also last this many of the version's usual gaps between rows. By chance, about one gap in 3,000 is
+/// that long.
 const GAPS: Micros = 8;
 
-/// A change of version.
+/// A change of a service's version in one environment.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Deploy {
-    /// Its service.
+    /// The service whose version changed.
     pub service: String,
-    /// Empty if the service names none.
+    /// The environment, or the empty string if the service names none.
     pub environment: String,
-    /// When it happened.
+    /// The time of the new version's first row or, for a rollback, of the withdrawn version's last row.
     pub at: Micros,
-    /// The version before it.
+    /// The version before the change.
     pub from: String,
-    /// The version after it.
+    /// The version after the change.
     pub to: String,
     /// True if an older version took over again.
     pub is_rollback: bool,
 }
 
-/// How long a version may be silent while it runs; `None` if it has sent too little to tell.
+/// Returns the longest silence that is plausible for a running version, or `None` if there are too few rows to tell.
 pub fn silence(seen: &Seen) -> Option<Micros> {
     let length = seen.last - seen.first;
     let between_rows = length.checked_div(seen.count as i64 - 1)?;
@@ -34,7 +43,7 @@ pub fn silence(seen: &Seen) -> Option<Micros> {
     Some(SILENCE_MIN.max(GAPS.saturating_mul(between_rows.max(between_bursts))))
 }
 
-/// The time, both versions, and whether it is a rollback, for each change between versions that were read from `start`.
+/// Returns each change between `versions` as `(time, from, to, is_rollback)`. The rows were read from `start` on.
 fn changes(mut versions: Vec<(&str, Seen)>, start: Micros) -> Vec<(Micros, &str, &str, bool)> {
     versions.sort_by_key(|(_, seen)| seen.first);
     let mut changes = Vec::new();
@@ -72,10 +81,11 @@ fn among(senders: &[Sender], start: Micros) -> Vec<Deploy> {
     deploys.collect()
 }
 
-/// The deploys between the versions of spans and messages that were read from `start` on, the latest first.
+/// Returns the deploys that spans and messages show, with the latest first. The rows were read from `start` on.
 pub fn between(spans: &[Sender], messages: &[Sender], start: Micros) -> Vec<Deploy> {
     let mut deploys = among(spans, start);
-    // Messages often name no environment, or another than the spans of the same process.
+    // Messages often name no environment, or a different one than the spans of the same process. A deploy between two
+    // versions that both have spans is therefore taken from the spans only, or it would appear twice.
     let traced: BTreeSet<(&str, &str)> = spans.iter().map(|it| (&*it.service, &*it.version)).collect();
     let is_traced = |it: &Deploy| [&it.from, &it.to].iter().all(|version| traced.contains(&(&it.service, version)));
     deploys.extend(among(messages, start).into_iter().filter(|deploy| !is_traced(deploy)));
@@ -88,7 +98,7 @@ mod tests {
     use super::*;
     use metlog_model::time::MINUTE;
 
-    /// A version that sends so many rows at once, every so many minutes.
+    /// Returns a version that sends a burst of `rows` rows every `every` minutes, from minute `first` to minute `last`.
     fn sending(first: i64, last: i64, rows: i64, every: i64) -> Seen {
         let buckets = (last - first) / every + 1;
         let count = (rows * buckets) as f64;

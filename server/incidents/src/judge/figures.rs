@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 /// A time in µs since 1970 UTC, or a length of time.
 pub type Micros = i64;
 
-/// A part of a count, in per cent; `None` if nothing was counted.
+/// Returns `part` as a percentage of `count`, or `None` if nothing was counted.
 pub fn percent_of(part: f64, count: f64) -> Option<f64> {
     (count > 0.0).then(|| 100.0 * part / count)
 }
@@ -13,30 +13,30 @@ pub fn percent_of(part: f64, count: f64) -> Option<f64> {
 /// Requests or calls that took about equally long.
 #[derive(Debug, Clone, Copy)]
 pub struct Bin {
-    /// Their mean duration.
+    /// The mean duration, in milliseconds.
     pub ms: f64,
-    /// How many they are.
+    /// The number of requests or calls in the bin.
     pub count: f64,
-    /// How many of them failed.
+    /// How many of `count` failed.
     pub failed: f64,
 }
 
-/// Some requests, calls or messages.
+/// The counts, times and durations of a set of requests, calls or messages.
 #[derive(Debug, Clone, Default)]
 pub struct Figures {
-    /// Like `errors` and the bins, it is scaled by sampling probability.
+    /// The estimated total. Like `errors` and the bins, this is scaled up by the sampling probability.
     pub count: f64,
-    /// How many failed.
+    /// The estimated number of failures.
     pub errors: f64,
-    /// The rows that `count` was estimated from.
+    /// The number of stored rows from which `count` was estimated.
     pub stored: f64,
-    /// The rows that `errors` was estimated from.
+    /// The number of stored rows from which `errors` was estimated.
     pub stored_errors: f64,
     /// The time of the first row.
     pub first: Micros,
     /// The time of the last row.
     pub last: Micros,
-    /// In no order, and only of those rows that have a duration.
+    /// The distribution of the durations, in no particular order. Rows without a duration are in no bin.
     pub bins: Vec<Bin>,
 }
 
@@ -51,7 +51,7 @@ impl Figures {
         Figures { count: 1.0, errors, stored: 1.0, stored_errors: errors, first: at, last: at, bins }
     }
 
-    /// The figures of all their rows together.
+    /// Adds up several sets of figures.
     pub fn sum<'f>(all: impl IntoIterator<Item = &'f Figures>) -> Figures {
         let mut sum = Figures::default();
         all.into_iter().for_each(|figures| sum.add(figures));
@@ -70,7 +70,7 @@ impl Figures {
         self.bins.extend(&other.bins);
     }
 
-    /// The figures of such a part of its rows.
+    /// Returns the figures with every count multiplied by `part`.
     pub(crate) fn scaled(&self, part: f64) -> Figures {
         let bins = self.bins.iter().map(|bin| Bin { ms: bin.ms, count: part * bin.count, failed: part * bin.failed });
         let [count, errors, stored, stored_errors] =
@@ -78,12 +78,12 @@ impl Figures {
         Figures { count, errors, stored, stored_errors, first: self.first, last: self.last, bins: bins.collect() }
     }
 
-    /// The share that failed; `None` if nothing was counted.
+    /// Returns the percentage that failed, or `None` if nothing was counted.
     pub fn error_percent(&self) -> Option<f64> {
         percent_of(self.errors, self.count)
     }
 
-    /// How many took longer than this.
+    /// Returns the number of requests that took longer than `ms`.
     pub fn slower_than(&self, ms: f64) -> f64 {
         let mut count = 0.0;
         for bin in &self.bins {
@@ -99,13 +99,14 @@ impl Figures {
         quantiles(self.bins.clone(), [0.95]).map(|[ms]| ms)
     }
 
-    /// Quantiles of the successful requests' durations, in ms. A refusal is quick, and a timeout is not.
+    /// Returns quantiles of the successful requests' durations, in ms. Failures would distort the result, since
+    /// refusals are unusually quick and timeouts unusually slow.
     pub(crate) fn quantiles_of_successes<const N: usize>(&self, ranks: [f64; N]) -> Option<[f64; N]> {
         let bins = self.bins.iter().filter(|bin| bin.count > bin.failed);
         quantiles(bins.map(|bin| Bin { ms: bin.ms, count: bin.count - bin.failed, failed: 0.0 }).collect(), ranks)
     }
 
-    /// For a source that does not tell which durations belong to failures: takes them to be evenly spread.
+    /// Spreads the failures evenly over the bins, for a source that does not tell how long the failed requests took.
     pub(crate) fn spread_failures(&mut self) {
         for bin in &mut self.bins {
             bin.failed = bin.count * self.errors / self.count;
@@ -119,7 +120,8 @@ pub(crate) fn quantiles<const N: usize>(mut bins: Vec<Bin>, ranks: [f64; N]) -> 
     let longest = bins.last()?;
     let count: f64 = bins.iter().map(|bin| bin.count).sum();
     Some(ranks.map(|rank| {
-        // The sums are rounded, and a rank that falls between two bins must not depend on how.
+        // The sums have rounding errors. The small offset keeps these errors from deciding a rank that falls exactly
+        // between two bins.
         let mut left = (rank - 1e-10) * count;
         let at_rank = bins.iter().find(|bin| {
             left -= bin.count;
@@ -138,7 +140,7 @@ pub fn merged<'m>(all: impl IntoIterator<Item = &'m Minutes>) -> Minutes {
     minutes
 }
 
-/// The figures of the minutes that overlap a time.
+/// Sums the figures of the minutes that overlap `time`.
 pub(crate) fn during(minutes: &Minutes, time: &std::ops::Range<Micros>) -> Figures {
     let overlapping = minutes.range(minute_of(time.start)..).take_while(|(at, _)| **at < time.end);
     Figures::sum(overlapping.map(|(_, figures)| figures))

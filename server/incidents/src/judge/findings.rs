@@ -1,4 +1,5 @@
-//! A finding: an episode of one operation of a service, or of all together, with its baseline and its extent.
+//! Defines a finding: a period in which one operation of a service, or all operations together, had one symptom. A
+//! finding also records the baseline and the number of affected requests.
 use super::deploys::Deploy;
 use super::figures::Micros;
 use super::harm::{Harm, LASTING};
@@ -9,14 +10,14 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// One operation or value with this share of the bad requests is worth naming: the rest may be background.
+/// An operation or attribute value is named if it has this share of the bad requests. The rest may be background noise.
 pub(crate) const NEARLY_ALL: f64 = 0.8;
 
 /// Which figures of a service are meant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Measure {
     Requests,
-    /// Its calls to the peer at this place.
+    /// The service's calls to the peer with this index.
     Calls(usize),
     Waits,
     Messages,
@@ -28,11 +29,12 @@ pub(crate) struct Outcome {
     pub(crate) criterion: Bad,
     pub(crate) all: f64,
     pub(crate) bad: f64,
-    /// The rows that these were estimated from.
+    /// The number of stored rows from which `all` and `bad` were estimated.
     pub(crate) stored: f64,
 }
 
-/// What a sentence compares a finding with. Findings that an earlier release stored have none of this.
+/// The usual values that the description of an incident quotes. They are absent from findings that an earlier release
+/// stored.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Usually {
@@ -40,11 +42,11 @@ pub(crate) struct Usually {
     pub(crate) share: Option<f64>,
     /// The median duration of the worst operation.
     pub(crate) ms: Option<f64>,
-    /// For a silence, the rows in a minute.
+    /// For a silence, the expected number of rows in a minute.
     pub(crate) per_minute: Option<f64>,
 }
 
-/// The requests of an episode: of its last minutes while it lasts, and otherwise all.
+/// The requests of an episode. An open episode counts only its last minutes, and an ended one counts all minutes.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Extent {
     pub(crate) all: f64,
@@ -58,32 +60,33 @@ pub(crate) struct Extent {
 pub(crate) struct Finding {
     pub(crate) service: String,
     pub(crate) measure: Measure,
-    /// `None` for all.
+    /// `None` if the finding covers all environments.
     pub(crate) environment: Option<String>,
-    /// `None` for all.
+    /// `None` if the finding covers all operations.
     pub(crate) operation: Option<String>,
     pub(crate) episode: Episode,
-    /// By name, for every operation of this measure and environment. Silences and messages have none.
+    /// The outcome of every operation of this measure and environment, by name. Empty for silences and for messages.
     pub(crate) outcomes: BTreeMap<String, Outcome>,
-    /// The number of failures in its first minutes, or the ms by which the slow requests exceeded their limit.
+    /// The number of failures in the first minutes, or the total ms by which the slow requests exceeded their limit.
     #[serde(rename = "harm")]
     pub(crate) weight: f64,
-    /// The share of bad requests before it. With the criteria in `outcomes`, this is its baseline.
+    /// The share of bad requests before the episode. Together with the criteria in `outcomes`, this is the baseline.
     pub(crate) usual: f64,
-    /// For a silence with a trickle of requests, the number in a minute above which it ends.
+    /// For a silence in which a trickle of requests continues, the requests per minute above which the silence ends.
     pub(crate) trickle_max: Option<f64>,
-    /// From when rows had been read when it was found.
+    /// The start of the rows that had been read when the finding was first made.
     pub(crate) read_from: Micros,
     /// The deploy that an earlier judgement blamed.
     pub(crate) deploy: Option<Deploy>,
     #[serde(default)]
     pub(crate) usually: Usually,
-    /// True for a silence that no earlier day speaks against, so that it may be how every day ends.
+    /// True for a silence if no earlier day shows traffic at this time. The service may then go quiet like this every
+    /// day.
     #[serde(default)]
     pub(crate) may_be_daily: bool,
     #[serde(skip)]
     pub(crate) extent: Extent,
-    /// `None` unless it lasts, and requests or jobs suffer.
+    /// The current harm. `None` if the episode has ended, or if no requests or jobs suffer.
     #[serde(skip)]
     pub(crate) harm: Option<Harm>,
 }
@@ -123,7 +126,8 @@ impl Finding {
         start..self.episode.time().end.min(start + LASTING)
     }
 
-    /// The environment that its spans must have. Timers name none, although their service's spans may.
+    /// Returns the environment by which to filter the finding's spans. An empty name gives no filter, because timers
+    /// name no environment even if the service's spans do.
     pub(crate) fn named_environment(&self) -> Option<&String> {
         self.environment.as_ref().filter(|name| !name.is_empty())
     }
@@ -132,20 +136,20 @@ impl Finding {
         self.operation.as_ref().is_none_or(|own| own == operation)
     }
 
-    /// What makes a span of this name bad; `None` if the finding is about another operation.
+    /// Returns what makes a span with this name bad, or `None` if the finding is about another operation.
     pub(crate) fn criterion(&self, name: &str) -> Option<Bad> {
         let (operation, outcome) = self.outcomes.get_key_value(name).or_else(|| self.outcomes.get_key_value(""))?;
         self.is_about(operation).then_some(outcome.criterion)
     }
 
-    /// Its operations that had bad requests, those with the most first.
+    /// Returns the finding's operations that had bad requests, starting with the one that had the most.
     pub(crate) fn worst_operations(&self) -> Vec<(&String, &Outcome)> {
         let mut own = Vec::from_iter(self.outcomes.iter().filter(|(name, it)| self.is_about(name) && it.bad > 0.0));
         own.sort_by(|(_, one), (_, two)| two.bad.total_cmp(&one.bad));
         own
     }
 
-    /// The operation that has nearly all bad requests, although it does not have nearly all requests.
+    /// Returns the operation that has nearly all bad requests, unless that operation also has nearly all requests.
     pub(crate) fn main_operation(&self) -> Option<&String> {
         if self.outcomes.is_empty() {
             return self.operation.as_ref();
@@ -156,7 +160,7 @@ impl Finding {
         (!name.is_empty() && has_nearly_all(|it| it.bad) && !has_nearly_all(|it| it.all)).then_some(name)
     }
 
-    /// Sorts what lasts first, then by symptom, and then the weightiest first.
+    /// Returns a sort key: open findings first, then by symptom, and then by descending weight.
     pub(crate) fn rank(&self) -> impl Ord + use<> {
         (self.episode.until.is_some(), self.episode.symptom, std::cmp::Reverse(self.weight as u64))
     }

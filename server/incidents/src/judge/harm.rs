@@ -1,4 +1,11 @@
-//! How much a finding harms requests or jobs, and whether that is certain enough to wake somebody.
+//! Rates how much a finding harms requests or jobs, and decides whether the harm is certain enough to page somebody.
+//!
+//! | finding | severity | pages |
+//! |---|---|---|
+//! | all requests have failed for 1 minute | critical | no |
+//! | all requests have failed for 2 minutes | critical | yes, as a clear outage |
+//! | a quarter have failed for 4 minutes | error | no |
+//! | a quarter have failed for 6 minutes | error | yes, since the failures have lasted |
 use super::figures::Micros;
 use super::rules::{Episode, Judged, MINUTES_MAX, OUTAGE, Shares, Symptom};
 use super::tally::{BAD_MIN, CLUMP_MINUTES, DIFFERS, FACTOR, SAMPLES_MIN, Tally, clump_size_in, surprise};
@@ -6,10 +13,10 @@ use metlog_model::time::{MINUTE, SECOND, minute_of};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 
-/// What is over sooner needed nobody, and late spans have arrived by then. An incident is also explained by this much
-/// of its beginning, so its cause stays the same afterwards.
+/// How long a fault must last to page. A briefer fault needs no response, and late spans have arrived by then. An
+/// incident's cause is also found from only this much of its beginning, so the cause stays the same afterwards.
 pub(crate) const LASTING: Micros = 5 * MINUTE;
-/// An outage is clear once it has cost as many requests as come in this time. A restart or a failover costs fewer.
+/// An outage pages early once it has lost as many requests as arrive in this time. A restart or a failover loses fewer.
 pub(super) const CLEAR_OUTAGE: Micros = 90 * SECOND;
 
 /// How urgent an incident is, the mildest first.
@@ -25,7 +32,7 @@ pub enum Severity {
 }
 
 impl Severity {
-    /// Its name in labels, in JSON and in SQL.
+    /// Returns the name that labels, JSON and SQL use for the severity.
     pub const fn name(self) -> &'static str {
         match self {
             Severity::Warning => "warning",
@@ -35,20 +42,20 @@ impl Severity {
     }
 }
 
-/// What requests or jobs suffer now.
+/// The harm that requests or jobs currently suffer.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Harm {
-    /// How urgent it is.
+    /// How urgent the harm is.
     pub severity: Severity,
-    /// The share of a service's requests that are not served. For a warning, how many times its limit a bad request
-    /// takes, or the share of error messages.
+    /// The share of a service's requests that are not served. For a warning, this is a bad request's duration as a
+    /// multiple of the limit, or the share of error messages.
     pub size: f64,
-    /// True once it has lasted, or is a clear outage.
+    /// True if the harm justifies a page, because it has lasted or is a clear outage.
     pub pages: bool,
 }
 
 impl Harm {
-    /// The harm of a lasting episode; `None` if about as many requests are bad as ever. `part` is the share of its
+    /// Rates an open episode. Returns `None` if about as many requests are bad as usual. `part` is the share of the
     /// service's requests that were judged.
     pub(super) fn new(episode: &Episode, judged: &Judged, shares: Shares, part: f64) -> Option<Harm> {
         let start = minute_of(episode.since);
@@ -76,15 +83,15 @@ impl Harm {
         Some(Harm { severity, size, pages })
     }
 
-    /// True if whoever was told of the `earlier` harm must be told again. A share that wavers around the limit of a
-    /// severity is no news.
+    /// Returns true if someone who was notified of the `earlier` harm must be notified again. A share that wavers
+    /// around the boundary between two severities does not count.
     pub fn is_clearly_worse_than(&self, earlier: &Harm) -> bool {
         // A large share cannot double, but the odds of going unserved can.
         let have_odds_doubled = self.size * (1.0 - earlier.size) >= FACTOR * earlier.size * (1.0 - self.size);
         match (self.severity.cmp(&earlier.severity), earlier.severity) {
             (Ordering::Greater, Severity::Warning) => true,
             (Ordering::Greater, _) => have_odds_doubled,
-            // Half the way from an outage to a total one.
+            // The share must grow by half the distance from the outage threshold to a total outage.
             (Ordering::Equal, Severity::Critical) => self.size - earlier.size > (1.0 - OUTAGE) / FACTOR,
             (Ordering::Equal, _) => self.size >= FACTOR * FACTOR * earlier.size,
             (Ordering::Less, _) => false,
@@ -92,8 +99,8 @@ impl Harm {
     }
 }
 
-/// The share of failures in the last minutes, if they amount to a [`CLEAR_OUTAGE`]. The share leaves out the first
-/// minute, which may be only partly bad, or every outage would seem to get worse.
+/// Returns the share of failures in the last minutes, if the failures amount to a [`CLEAR_OUTAGE`]. The share leaves
+/// out the first minute, which may be only partly bad. Otherwise every outage would seem to get worse.
 fn clear_outage(minutes: &[Tally]) -> Option<f64> {
     let latest = &minutes[minutes.len().saturating_sub(CLUMP_MINUTES + 1)..];
     let mut lost = 0.0;
@@ -106,7 +113,7 @@ fn clear_outage(minutes: &[Tally]) -> Option<f64> {
     (lost >= CLEAR_OUTAGE as f64 && all.bad >= SAMPLES_MIN).then(|| Tally::sum(&latest[1..]).share())
 }
 
-/// All samples but those of the worst minutes, which one clump could explain.
+/// Sums the samples without the worst minutes, which a single clump of failures could explain.
 fn without_worst(minutes: &[Tally]) -> Tally {
     let mut minutes = minutes.to_vec();
     minutes.sort_by(|one, two| two.bad.total_cmp(&one.bad));

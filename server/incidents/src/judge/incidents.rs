@@ -1,4 +1,13 @@
 //! Joins the findings that have the same cause at the same time, so that one fault is one incident.
+//!
+//! For example, when Redis goes down:
+//!
+//! | finding | cause in the traces | role in the incident |
+//! |---|---|---|
+//! | the calls from `stock` to Redis fail | Redis | origin |
+//! | the requests to `stock` fail | Redis | effect |
+//! | the requests to `api` fail | Redis | effect |
+//! | the access log of `nginx` shows failures | no traces | companion, since the failures began at the same time |
 use super::blame::Verdict;
 use super::deploys::Deploy;
 use super::figures::Micros;
@@ -11,11 +20,11 @@ use super::system::{Node, Sent, Source, System};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A slowdown with less than this share of another's weight, in the same services, is a side effect of it:
-/// a starved service makes its neighbours a little slower too.
+/// A slowdown with less than this share of another slowdown's weight, in the same services, is only a side effect. A
+/// starved service makes its neighbours a little slower too.
 const SIDE_EFFECT: f64 = 0.25;
 
-/// A finding, and what traces say about it.
+/// A finding, together with the verdict of the traces.
 #[derive(Debug, Clone)]
 pub(crate) struct Explained {
     pub(crate) finding: Finding,
@@ -43,7 +52,7 @@ impl Explained {
         self.overlaps(other) && (self.finding.episode.since - other.finding.episode.since).abs() <= time
     }
 
-    /// Its cause, or else what it is about.
+    /// Returns the finding's cause. Without a known cause, returns the callee or service that the finding is about.
     fn node(&self, system: &System) -> Node {
         let callee = if let Measure::Calls(peer) = self.finding.measure { system.callee(peer) } else { None };
         self.verdict.cause.clone().or(callee).unwrap_or_else(|| self.service())
@@ -54,9 +63,9 @@ impl Explained {
 #[derive(Debug, Clone)]
 pub(crate) struct Trouble {
     pub(crate) node: Node,
-    /// True if only its callers show it.
+    /// True if the trouble shows only in the rows of the node's callers.
     pub(crate) is_seen_by_callers: bool,
-    /// Never empty, and the worst first.
+    /// Never empty. The worst finding comes first.
     pub(crate) findings: Vec<Explained>,
 }
 
@@ -65,7 +74,7 @@ impl Trouble {
         &self.findings[0]
     }
 
-    /// While it lasts, only the findings that last.
+    /// Returns the open findings, or all findings once the trouble is over.
     pub(crate) fn current(&self) -> impl Iterator<Item = &Finding> {
         let is_over = self.until().is_some();
         self.findings.iter().map(|it| &it.finding).filter(move |finding| finding.episode.until.is_some() == is_over)
@@ -75,12 +84,13 @@ impl Trouble {
         self.current().map(|finding| finding.episode.symptom).collect()
     }
 
-    /// False if only its callers' requests show it, whose hosts and exceptions are not its own.
+    /// Returns false if the trouble shows only in the callers' requests. The hosts and exceptions in these rows say
+    /// nothing about the node itself.
     pub(crate) fn has_own_rows(&self) -> bool {
         !self.is_seen_by_callers || self.worst().is_of_calls()
     }
 
-    /// Where it happens; empty unless its services also run elsewhere.
+    /// Returns the affected environments. The list is empty unless the services also run in other environments.
     pub(crate) fn environments(&self, system: &System) -> Vec<&str> {
         let own: Option<BTreeSet<&str>> = self.current().map(|finding| finding.environment.as_deref()).collect();
         let services = self.current().filter_map(|finding| system.services.get(&finding.service));
@@ -89,7 +99,8 @@ impl Trouble {
         own.into_iter().flatten().collect()
     }
 
-    /// Minor findings have few requests, so their times are less exact.
+    /// Returns the findings with a considerable weight. Minor findings have few requests, so their times are less
+    /// exact.
     fn major(&self) -> impl Iterator<Item = &Finding> {
         let all = self.findings.iter().map(|it| &it.finding);
         all.clone().filter(move |finding| {
@@ -107,7 +118,7 @@ impl Trouble {
     }
 }
 
-/// The last of some ends; `None` if any of them has not come.
+/// Returns the latest of several end times, or `None` if any end is still open.
 pub(crate) fn latest(ends: impl Iterator<Item = Option<Micros>>) -> Option<Micros> {
     ends.collect::<Option<Vec<_>>>()?.into_iter().max()
 }
@@ -115,15 +126,15 @@ pub(crate) fn latest(ends: impl Iterator<Item = Option<Micros>>) -> Option<Micro
 /// An incident before it is put into words.
 #[derive(Debug, Clone)]
 pub(crate) struct Diagnosis {
-    /// Its cause, or several services that fell silent together.
+    /// The cause, or several services that fell silent together.
     pub(crate) origins: Vec<Trouble>,
-    /// The services that suffer from it.
+    /// The services that suffer because of the origins.
     pub(crate) effects: Vec<Trouble>,
-    /// What only began at the same time, and has no spans that could say more.
+    /// Troubles that merely began at the same time, and have no spans that could prove a connection.
     pub(crate) companions: Vec<Trouble>,
-    /// The worst of all its findings.
+    /// The worst finding with this cause.
     pub(crate) worst: Explained,
-    /// True if most calls to its cause have failed since it began.
+    /// True if most calls to the cause have been failing since the incident began.
     has_failing_calls: bool,
 }
 
@@ -132,8 +143,8 @@ impl Diagnosis {
         let worst = members[0].clone();
         let chosen =
             |is_wanted: &dyn Fn(&Explained) -> bool| Vec::from_iter(members.iter().filter(|it| is_wanted(it)).cloned());
-        // The cause is described by its own requests, or else by the calls closest to it. While any finding lasts, one
-        // that has ended will not do.
+        // Describe the cause by its own requests if possible, then by its own calls, and then by the calls closest to
+        // the cause. While any finding is open, a view that has only ended findings is skipped.
         let views = [
             chosen(&|it| it.service() == node && !it.is_of_calls()),
             chosen(&|it| it.service() == node),
@@ -173,13 +184,13 @@ impl Diagnosis {
         self.origins.iter().map(Trouble::since).min().unwrap_or_default()
     }
 
-    /// `None` while any part of it lasts.
+    /// Returns when the last trouble ended, or `None` while any trouble is open.
     pub(crate) fn until(&self) -> Option<Micros> {
         latest(self.troubles().map(Trouble::until))
     }
 
-    /// The deploy that brought it. If only one service calls its cause, a deploy of that one counts too, but only at
-    /// the same time: a new version may have a wrong address or password.
+    /// Returns the deploy that is blamed for the incident. If only one service calls the cause, a deploy of that caller
+    /// counts too, but only right before the onset. A new version may have a wrong address or password.
     pub(crate) fn deploy<'s>(&'s self, system: &'s System) -> Option<&'s Deploy> {
         self.origins.iter().find_map(|origin| {
             let finding = &origin.worst().finding;
@@ -189,14 +200,17 @@ impl Diagnosis {
         })
     }
 
-    /// The rollback with which its cause ended.
+    /// Returns the rollback with which the cause recovered.
     pub(crate) fn rollback<'s>(&self, system: &'s System) -> Option<&'s Deploy> {
         let ended = self.origins.iter().filter(|origin| origin.until().is_some());
         ended.flat_map(Trouble::current).find_map(|finding| releases::rollback(system, finding))
     }
 
-    /// The worst harm that pages, or else the worst; `None` unless requests or jobs suffer. What began together pages
-    /// together, or one fault would be told again as each of its symptoms becomes certain.
+    /// Returns the worst harm among the findings that page, or else the worst harm of all. Returns `None` if no
+    /// requests or jobs suffer.
+    ///
+    /// Findings that began together page together. Otherwise one fault would be notified again as each of its symptoms
+    /// becomes certain.
     pub(crate) fn harm(&self, system: &System) -> Option<Harm> {
         let findings = self.troubles().flat_map(|trouble| &trouble.findings).map(|it| &it.finding);
         let mut harms = Vec::from_iter(findings.filter_map(|finding| Some((finding, finding.harm?))));
@@ -210,10 +224,11 @@ impl Diagnosis {
         harms.max_by(|one, two| rank(one).cmp(&rank(two)).then(one.size.total_cmp(&two.size)))
     }
 
-    /// A brief silence may only be late rows. It is an outage if calls to the service fail, or if its callees lack
-    /// requests too, while other services' spans still arrive.
+    /// Returns true if a silence is certainly an outage. A brief silence may only mean that rows are late. The outage
+    /// is certain if calls to the service fail, or if the service's callees lack requests too while other services'
+    /// spans still arrive.
     ///
-    /// Those spans only have to show that not all rows stopped together. They need not cover the whole
+    /// The other services' spans only have to show that not all rows stopped together. They need not cover the whole
     /// [`CLEAR_OUTAGE`], or the alert would wait for the next request of a quiet service.
     fn is_clear_silence(&self, system: &System, finding: &Finding) -> bool {
         let since = finding.episode.since;
@@ -240,15 +255,16 @@ struct Group {
 }
 
 impl Group {
-    /// An outage is news even if its cause has long been slow.
+    /// Returns true if a finding with the cause `node` belongs in this group. An outage of a node that has long been
+    /// slow is a new incident, and does not join the slowdown's group.
     fn takes(&self, node: &Node, new: &Explained) -> bool {
         let is_alike =
             |known: &Explained| known.symptom().is_outage() == new.symptom().is_outage() && known.overlaps(new);
         self.node == *node && self.members.iter().any(|known| is_alike(known) || known.began_within(LASTING, new))
     }
 
-    /// True if the other group adds nothing: its services already have the same symptoms here, and it either has no
-    /// cause or is a far smaller slowdown.
+    /// Returns true if `other` adds nothing to this group. That is the case if this group has the same symptoms in the
+    /// same services, and `other` either has no cause or is a far smaller slowdown.
     fn outweighs(&self, other: &Group) -> bool {
         let is_covered = |minor: &Explained| {
             self.members.iter().any(|major| {
@@ -266,11 +282,12 @@ impl Group {
     }
 }
 
-/// The incidents: those that last by their weight, and then the others, the latest first. `all` has the worst first.
+/// Joins findings into incidents. `all` must have the worst finding first. The result has the open incidents first,
+/// ordered by rank, and then the ended incidents, starting with the latest.
 pub(crate) fn join(system: &System, all: &[Explained]) -> Vec<Diagnosis> {
     let mut groups: Vec<Group> = Vec::new();
     for explained in all {
-        // Services may call each other in a circle.
+        // The chain is bounded, since services may call each other in a cycle.
         let chain = std::iter::successors(Some(explained), |effect| deeper(all, effect)).take(all.len());
         let node = chain.last().unwrap_or(explained).node(system);
         match groups.iter_mut().find(|group| group.takes(&node, explained)) {
@@ -293,15 +310,16 @@ pub(crate) fn join(system: &System, all: &[Explained]) -> Vec<Diagnosis> {
     incidents
 }
 
-/// The finding that explains another, where no single trace can show that.
+/// Returns the finding that explains `effect`, in the cases where no single trace can show the connection.
 fn deeper<'a>(all: &'a [Explained], effect: &Explained) -> Option<&'a Explained> {
     let mut concurrent = all.iter().filter(|other| other.overlaps(effect));
     let service = effect.service();
     let is_blamed = |it: &Explained| it.symptom() == Symptom::Failing && it.verdict.cause.as_ref() == Some(&service);
     match effect.symptom() {
-        // A service falls silent when nobody calls it any more, but not if calls to it fail.
+        // A service falls silent when its caller stops. If calls to the service fail, the service itself is the cause.
         Symptom::Silent if !concurrent.clone().any(is_blamed) => concurrent.find(|other| {
-            // A caller that fails by itself may do so because this service is gone, unless its calls would show that.
+            // A caller whose failures seem to be its own may be failing because this service is gone. Only client
+            // spans, which would show the failed calls, can rule that out.
             let is_elsewhere = |cause: &Node| *cause != other.service() || effect.verdict.has_client_spans;
             let is_stopped =
                 other.symptom() == Symptom::Silent || other.verdict.cause.as_ref().is_some_and(is_elsewhere);
@@ -309,7 +327,7 @@ fn deeper<'a>(all: &'a [Explained], effect: &Explained) -> Option<&'a Explained>
                 effect.verdict.caller.as_ref() == Some(&other.finding.service) && other.service() != service;
             is_caller && is_stopped && other.symptom().is_outage() && other.began_within(CALM, effect)
         }),
-        // Jobs pile up if each takes longer.
+        // Jobs pile up if each job takes longer.
         Symptom::Behind => {
             concurrent.find(|it| it.service() == service && it.symptom() == Symptom::Slow && !it.is_of_calls())
         }
@@ -322,7 +340,8 @@ fn deeper<'a>(all: &'a [Explained], effect: &Explained) -> Option<&'a Explained>
     }
 }
 
-/// Services that fall silent together have one cause, such as their host or their collector, but no row names it.
+/// Merges the incidents of services that fell silent together. Such services have a common cause, such as a host or a
+/// collector, although no row names that cause.
 fn with_silences_joined(incidents: impl Iterator<Item = Diagnosis>) -> Vec<Diagnosis> {
     let is_silence = |incident: &Diagnosis| incident.worst.symptom() == Symptom::Silent;
     let mut joined: Vec<Diagnosis> = Vec::new();
@@ -340,8 +359,9 @@ fn with_silences_joined(incidents: impl Iterator<Item = Diagnosis>) -> Vec<Diagn
     joined
 }
 
-/// Makes each lone trouble that `follows` a companion of the incident that began with it, if there is exactly one,
-/// or only one with its symptoms.
+/// Turns lone troubles into companions of an incident that began at the same time. `follows` selects the troubles that
+/// may become companions. A trouble is attached only if exactly one incident fits, or if exactly one of several fitting
+/// incidents has the same symptoms.
 fn attach(incidents: &mut Vec<Diagnosis>, system: &System, follows: impl Fn(&Explained) -> bool) {
     let is_follower = |incident: &Diagnosis| {
         let is_deployed = releases::deploy(system, &incident.worst.finding).is_some();
@@ -352,7 +372,7 @@ fn attach(incidents: &mut Vec<Diagnosis>, system: &System, follows: impl Fn(&Exp
     for follower in followers {
         let end = follower.until().unwrap_or(system.observed.end);
         let sent = |incident: &Diagnosis| system.services.get(&incident.worst.finding.service);
-        // Between services that send only metrics, nothing tells which one leads.
+        // Among services that send only metrics, nothing shows which one is the cause, so the leader must have traces.
         let is_timed = sent(&follower).is_some_and(|sent| matches!(sent.source, Source::Timer(_)));
         let needs_traces = is_timed && follower.worst.symptom() != Symptom::MoreErrors;
         let leads = |leader: &Diagnosis| {

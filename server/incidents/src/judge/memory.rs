@@ -1,7 +1,11 @@
-//! What is kept from one judgement to the next, so that an incident can outlast the past that is read.
+//! Keeps findings from one judgement to the next, so that an incident can last longer than the hours that are read.
 //!
-//! Each finding is kept with its baseline. It comes from the rows of one service, so whoever may read that service may
-//! use it. Causes involve other services, and are worked out anew for each reader.
+//! Say a service has been slow for ten hours, and a judgement reads the last three. All these rows are slow, so the
+//! slowness would look usual. The remembered finding still has the limits from before the slowdown, and keeps the
+//! incident open.
+//!
+//! A finding and its baseline come from the rows of one service, so any reader of that service may use the finding.
+//! Causes involve other services, and are worked out anew for each reader.
 use super::figures::Micros;
 use super::findings::{Finding, Measure};
 use super::releases;
@@ -12,12 +16,13 @@ use metlog_model::time::HOUR;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// What has lasted for longer than a weekend is taken to be meant, like a service that was retired.
+/// How long a finding is kept. A change that outlasts a weekend is assumed to be intended, like a retired service.
 const KEPT: Micros = 72 * HOUR;
-/// This bounds the file, which is rewritten whenever a finding changes.
+/// Limits the size of the stored file, which is rewritten whenever a finding changes.
 const FINDINGS_MAX: usize = 500;
 
-/// The findings that last, and the long ones that have ended. Servers store this, so later releases must read it.
+/// The open findings, and the long findings that have ended. Servers store this value, so later releases must be able
+/// to read the format.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Memory {
     findings: Vec<Kept>,
@@ -26,16 +31,16 @@ pub struct Memory {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Kept {
     finding: Finding,
-    /// That of its service's requests.
+    /// Where the requests of the finding's service came from.
     source: Source,
-    /// For calls, how they name their peer, whose place differs between judgements.
+    /// For a finding about calls, the targets that identify the peer. The peer's index differs between judgements.
     targets: BTreeSet<Target>,
-    /// The services that used to answer them.
+    /// The services that used to answer the calls.
     callees: BTreeSet<String>,
 }
 
 impl Memory {
-    /// The services and names of the operations that have a baseline.
+    /// Returns the service and the name of each operation for which an open finding holds a baseline.
     pub(crate) fn operations(&self) -> BTreeSet<(&String, &String)> {
         let mut operations = BTreeSet::new();
         for Kept { finding, .. } in self.findings.iter().filter(|kept| kept.finding.episode.until.is_none()) {
@@ -44,12 +49,13 @@ impl Memory {
         operations
     }
 
-    /// True if a finding that lasts comes from a timer or a histogram.
+    /// Returns true if an open finding comes from a timer or a histogram.
     pub(crate) fn relies_on_metrics(&self) -> bool {
         self.findings.iter().any(|kept| matches!(kept.source, Source::Timer(_)) && kept.finding.episode.until.is_none())
     }
 
-    /// The findings that bear on a system's time, the oldest first. It gains the services that have long been silent.
+    /// Returns the remembered findings that are relevant to the time of `system`, with the oldest first. Also adds to
+    /// `system` the services that have been silent for so long that no rows were read.
     pub(crate) fn recall(&self, system: &mut System, may_see: &dyn Fn(&str) -> bool) -> Vec<Finding> {
         let visible = self.findings.iter().filter(|kept| may_see(&kept.finding.service));
         let mut recalled = Vec::from_iter(visible.filter_map(|kept| kept.recall(system, may_see)));
@@ -57,11 +63,13 @@ impl Memory {
         recalled
     }
 
-    /// The memory after a judgement of the present. `findings` have the worst first.
+    /// Returns the memory for the next judgement, after a judgement of the present. `findings` must have the worst
+    /// first.
     pub(crate) fn after(&self, system: &System, findings: &[Finding]) -> Memory {
         let is_long =
             |finding: &&Finding| finding.episode.until.is_none_or(|it| it - finding.episode.time().start >= SETTLED);
-        // The baseline is that of the judged time, so it says nothing about what ended before.
+        // The baseline was computed for the judged time, and does not apply to an episode that ended earlier. Such an
+        // episode is kept only if it was remembered already.
         let is_sound = |finding: &&Finding| {
             let is_same = |kept: &Kept| {
                 kept.finding.service == finding.service && kept.finding.episode.overlaps(&finding.episode)
@@ -69,7 +77,7 @@ impl Memory {
             finding.episode.time().end >= system.judged_from || self.findings.iter().any(is_same)
         };
         let current = findings.iter().filter(is_long).filter(is_sound).map(|finding| Kept::new(system, finding));
-        // Links in old notifications lead to these.
+        // Older findings stay, because links in old notifications lead to them.
         let earlier = system.observed.end - KEPT..system.read_from;
         let past = self.findings.iter().filter(|kept| earlier.contains(&kept.finding.episode.time().end));
         Memory { findings: current.chain(past.cloned()).take(FINDINGS_MAX).collect() }
@@ -108,7 +116,7 @@ impl Kept {
     }
 }
 
-/// An episode without what happened after a time.
+/// Returns an episode as it looked at the time `end`, without any later worsening or recovery.
 fn as_of(episode: Episode, end: Micros) -> Episode {
     if episode.since >= end {
         return Episode { since: episode.time().start, until: None, milder_since: None, ..episode };

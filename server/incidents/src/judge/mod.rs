@@ -1,10 +1,16 @@
-//! The rules, as functions of figures and spans. They run no query and read no clock.
+//! The rules that find incidents. They are pure functions of figures and spans, which run no query and read no clock.
 //!
-//! A `system` has `figures` by minute. `search` has each `series` of its operations and calls compared with its
-//! `baseline`, by `rules` about a `tally` of samples, and by `silence`. That gives `findings`, some of which do `harm`.
-//! For each onset, a `sample` of traces is split into parts, and `blame` finds the node with most of the lost time or
-//! of the failures. `incidents` joins the findings that have the same cause, and `releases` ties them to the `deploys`
-//! in the versions' `activity`. `memory` keeps findings for the next judgement.
+//! One run of the rules is called a judgement, and has these steps:
+//!
+//! 1. `system` holds the `figures` of every service by minute.
+//! 2. `search` compares each `series` of operations or calls with a `baseline`. `rules` finds failures and slowness in
+//!    a `tally` of samples, and `silence` finds missing traffic.
+//! 3. The results are `findings`, and `harm` rates how urgent each finding is.
+//! 4. `onsets` chooses traces, `sample` splits the traces into parts, and `blame` finds the node with most of the lost
+//!    time or of the failures.
+//! 5. `incidents` joins the findings that have the same cause.
+//! 6. `releases` ties findings to the `deploys` that the versions' `activity` shows.
+//! 7. `memory` keeps findings for the next judgement.
 pub mod activity;
 pub(crate) mod baseline;
 pub(crate) mod blame;

@@ -1,4 +1,4 @@
-//! Chooses the traces that can explain the findings: from which minutes, and with which spans.
+//! Chooses the traces that can explain the findings: the minutes to read, and the spans that the traces must contain.
 use super::figures::Micros;
 use super::findings::{Finding, Measure};
 use super::harm::LASTING;
@@ -7,32 +7,32 @@ use super::system::System;
 use metlog_model::time::{MINUTE, minute_of};
 use std::ops::Range;
 
-/// Each onset takes four queries, so only those of the worst findings are examined.
+/// The most onsets that are examined, starting with the worst findings. Each onset takes four queries.
 const ONSETS_MAX: usize = 6;
-/// Traces are looked for with so many operations of each finding, so that other findings get their turn.
+/// The most operations of one finding for which traces are sought, which leaves room for the other findings.
 const OPERATIONS_MAX: usize = 3;
-/// The same for each onset. Each operation adds a column to a query.
+/// The most operations of one onset for which traces are sought. Each operation adds a column to a query.
 const SUSPECTS_MAX: usize = 24;
 
 /// Findings that began together, and so can share a sample of traces.
 #[derive(Debug)]
 pub(crate) struct Onset {
-    /// Their places among all findings.
+    /// The indices of the findings in the list of all findings.
     pub(crate) findings: Vec<usize>,
     pub(crate) before: Range<Micros>,
     pub(crate) during: Range<Micros>,
-    /// True if all its findings are silences, so that traces need only tell who sent their last requests.
+    /// True if all the findings are silences. The traces then only have to show who sent the last requests.
     pub(crate) is_silence: bool,
 }
 
-/// The spans of one operation of a finding, or of all its operations.
+/// Selects the spans of one operation of a finding, or of all the finding's operations.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Suspect<'f> {
     pub(crate) finding: &'f Finding,
     pub(crate) operation: Option<&'f String>,
 }
 
-/// `findings` have the worst first.
+/// Groups the findings that traces can explain into onsets. `findings` must have the worst first.
 pub(crate) fn choose(system: &System, findings: &[Finding]) -> Vec<Onset> {
     let has_traces = |finding: &Finding| match finding.measure {
         _ if is_lone_silence(finding, findings) => false,
@@ -60,7 +60,8 @@ pub(crate) fn choose(system: &System, findings: &[Finding]) -> Vec<Onset> {
     onsets
 }
 
-/// Only an outage of another service at the same time could explain a silence.
+/// Returns true for a silence that did not begin together with another service's outage. Only such an outage could
+/// explain a silence, so reading traces would be of no use.
 fn is_lone_silence(finding: &Finding, all: &[Finding]) -> bool {
     let mut outages = all.iter().filter(|other| other.service != finding.service && other.episode.symptom.is_outage());
     finding.episode.symptom == Symptom::Silent
@@ -68,7 +69,8 @@ fn is_lone_silence(finding: &Finding, all: &[Finding]) -> bool {
 }
 
 impl Onset {
-    /// The spans whose traces are wanted. Every service gets its turn before any has a second.
+    /// Returns the kinds of spans whose traces are wanted. Every service gets one suspect before any service gets a
+    /// second.
     pub(crate) fn suspects<'f>(&self, findings: &'f [Finding]) -> Vec<Suspect<'f>> {
         let key = |Suspect { finding, operation }: Suspect<'f>| {
             (&finding.service, finding.measure, &finding.environment, finding.episode.symptom, operation)

@@ -1,4 +1,4 @@
-//! Ties a finding to the deploy that brought it and to the rollback that ended it, by each version's own figures.
+//! Finds the deploy that caused a finding and the rollback that ended the finding, from each version's own figures.
 use super::deploys::Deploy;
 use super::figures::{Micros, during};
 use super::findings::{Finding, Measure};
@@ -11,7 +11,8 @@ use std::ops::Range;
 
 /// A version that has run well for longer than this is not blamed: in a busy team, some deploy is always recent.
 const DEPLOY_LEAD: Micros = 10 * MINUTE;
-/// What ends within this time of a rollback ends with it, since both times are known only to about a minute.
+/// An episode that ends within this time of a rollback counts as ended by the rollback, since both times are known only
+/// to about a minute.
 const NEAR_ROLLBACK: Micros = 2 * MINUTE;
 
 #[derive(Default)]
@@ -20,7 +21,7 @@ struct Counts {
     bad: f64,
 }
 
-/// Counts those rows of a time that a finding is about.
+/// Counts the rows in `time` that a finding is about, and how many of these rows are bad.
 fn count(finding: &Finding, operations: Option<&Operations>, time: &Range<Micros>) -> Counts {
     let mut counts = Counts::default();
     for (operation, minutes) in operations.into_iter().flatten() {
@@ -35,7 +36,8 @@ fn count(finding: &Finding, operations: Option<&Operations>, time: &Range<Micros
     counts
 }
 
-/// Messages often name no environment.
+/// Returns true if `environment` fits the finding. An empty name fits any other, since messages often name no
+/// environment.
 fn is_in(finding: &Finding, environment: &str) -> bool {
     finding.environment.as_ref().is_none_or(|own| own == environment || own.is_empty() || environment.is_empty())
 }
@@ -44,7 +46,7 @@ fn changes<'s>(system: &'s System, finding: &Finding) -> impl Iterator<Item = &'
     system.deploys.iter().filter(|deploy| deploy.service == finding.service && is_in(finding, &deploy.environment))
 }
 
-/// The deploy whose version has the finding, while the version before it does not.
+/// Returns the recent deploy whose new version shows the finding's symptom clearly more than the old version does.
 pub(crate) fn deploy<'s>(system: &'s System, finding: &'s Finding) -> Option<&'s Deploy> {
     if finding.deploy.is_some() {
         return finding.deploy.as_ref();
@@ -61,7 +63,7 @@ pub(crate) fn deploy<'s>(system: &'s System, finding: &'s Finding) -> Option<&'s
         _ => None,
     };
     let Some(versions) = versions.filter(|versions| !versions.is_empty()) else {
-        // Without figures by version, only the one that ran in the first bad minute can be meant.
+        // Without figures by version, only the version that ran in the first bad minute can be blamed.
         return recent.filter(|deploy| deploy.at < time.start + MINUTE).max_by_key(|deploy| deploy.at);
     };
     let is_worse = |deploy: &&Deploy| {
@@ -76,7 +78,8 @@ pub(crate) fn rollback<'s>(system: &'s System, finding: &Finding) -> Option<&'s 
     let until = finding.episode.until?;
     let requests = &system.services.get(&finding.service)?.requests;
     // An episode ends with a minute of good requests. In a quiet service, a minute without requests or with a stray
-    // error puts that off, so an earlier rollback counts too, unless the requests after it stayed bad.
+    // error delays that end. An earlier rollback therefore counts too, unless the requests stayed bad after the
+    // rollback.
     let has_helped = |at: Micros| {
         let is_in_time = (finding.episode.since.max(until - LASTING)..until).contains(&at);
         let has_figures = finding.measure == Measure::Requests && !finding.outcomes.is_empty();

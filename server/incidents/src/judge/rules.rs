@@ -1,8 +1,20 @@
-//! When requests or calls were failing or slow, from their figures by minute.
+//! Finds the episodes in which requests or calls were failing or slow, from figures by minute.
 //! `docs/reference/incidents.md` states these rules.
 //!
-//! Failing, slow and logging errors are all judged alike: the share of bad samples in the last minutes against the
-//! share in the baseline.
+//! Failures, slowness and logged errors are all judged alike. The share of bad samples in the last minutes is compared
+//! with the share in the baseline. An episode begins when the share is both large enough to matter and too high to be
+//! chance.
+//!
+//! # Example
+//!
+//! For a service in which 0.1 % of the requests usually fail, one by one:
+//!
+//! | failed requests | result |
+//! |---|---|
+//! | 2 of 10 | no episode: two failures may be one request and its retry |
+//! | 50 of 10,000 | no episode: the share is below 1 % |
+//! | 3 of 200 | no episode: chance can explain the failures |
+//! | 20 of 200 | an episode begins |
 use super::baseline::{self, Durations};
 use super::figures::{Micros, Minutes};
 use super::tally::{self, BAD_MIN, Bad, CLUMP_MINUTES, DIFFERS, FACTOR, Tally, surprise};
@@ -10,29 +22,32 @@ use metlog_model::time::{MINUTE, minute_of};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
-/// Real latency drifts, so a few requests that are barely slow begin no episode. On average, the requests must exceed
-/// their limit by this share of it: one in ten by as much again, say.
+/// Real latency drifts, so a few barely slow requests begin no episode. Averaged over all requests, the excess must be
+/// at least this share of the limit. For example, one request in ten takes twice the limit.
 const EXCESS_MIN: f64 = 0.1;
-/// No share is taken to be usually lower than this, or a stray failure would surprise a service that has had none.
+/// The lowest usual share of bad requests. Without this floor, a stray failure would be a surprise in a service that
+/// has had no failures.
 const USUAL_MIN: f64 = 0.001;
-/// The [`surprise`] that begins an episode: chance explains it less than once in a million times, and thousands of
-/// minutes and operations are judged each day.
+/// The [`surprise`] that begins an episode. Chance reaches this value less than once in a million times. The bar is so
+/// high because thousands of minutes and operations are judged each day.
 const BEGINS: f64 = 14.0;
-/// How many minutes with requests are looked at together, at most. A longer time says little about the present.
+/// The most minutes with requests that are judged together. A longer time says little about the present.
 pub(super) const MINUTES_MAX: usize = 15;
-/// An episode has also ended once the good requests after it span this long, since a quiet service proves nothing
-/// sooner. Findings that begin within this time begin together.
+/// An episode ends at the latest when requests have been good for this long, since a quiet service has too few samples
+/// to prove a recovery sooner. Findings that begin within this time of each other count as beginning together.
 pub(crate) const CALM: Micros = 3 * MINUTE;
-/// A request has the time of its start, but arrives after its end, so the newest minutes have only the quick ones. A
-/// minute can end an episode once its longest request has had time to arrive, which is waited for within these limits.
+/// The limits on how long to wait for a minute's slowest request before that minute can end an episode. A request is
+/// dated by its start but arrives after its end, so the newest minutes have only the quick requests.
 const ARRIVAL: Range<Micros> = MINUTE / 6..2 * MINUTE;
-/// Error messages are counted against this many more messages a minute, since some logs have only errors.
+/// This many messages a minute are added to the total when the share of errors is computed, since some logs have only
+/// errors.
 const IMAGINED_MESSAGES: f64 = 100.0;
 /// Once this share of requests fails, a user is more likely refused than served, whatever is usual.
 pub(super) const OUTAGE: f64 = 0.5;
 /// A smaller share of a service's requests or messages is within most budgets for errors.
 pub(super) const NOTABLE: f64 = 0.01;
-/// The share of requests that are slower than the p95 anyway. As many failures are an episode even without a past.
+/// The share of requests that are slower than the p95 by definition. The same share of failures is an episode even
+/// without a baseline.
 const COMMON: f64 = 0.05;
 
 /// What is wrong, the worst first.
@@ -51,7 +66,7 @@ pub enum Symptom {
 }
 
 impl Symptom {
-    /// Its name on pages, in JSON and in SQL.
+    /// Returns the name that pages, JSON and SQL use for the symptom.
     pub const fn name(self) -> &'static str {
         match self {
             Symptom::Failing => "failing",
@@ -68,21 +83,21 @@ impl Symptom {
     }
 }
 
-/// A time in which something had a symptom.
+/// A period in which a service or an operation had a symptom.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Episode {
-    /// What was wrong.
+    /// What was wrong during the episode.
     pub symptom: Symptom,
-    /// When it began, or became clearly worse.
+    /// When the episode began, or when it last became clearly worse.
     pub since: Micros,
-    /// `None` while it lasts.
+    /// When the episode ended, or `None` while it is open.
     pub until: Option<Micros>,
-    /// When it began, if it later became clearly worse.
+    /// The original beginning, if the episode later became clearly worse.
     pub milder_since: Option<Micros>,
 }
 
 impl Episode {
-    /// Its whole time, with any milder beginning.
+    /// Returns the whole time range, including any milder beginning. An open episode ends at `Micros::MAX`.
     pub fn time(&self) -> Range<Micros> {
         self.milder_since.unwrap_or(self.since)..self.until.unwrap_or(Micros::MAX)
     }
@@ -92,7 +107,8 @@ impl Episode {
     }
 }
 
-/// The shares of bad requests that make an episode: never less than the first, and always from the second on.
+/// The limits on the share of bad requests that makes an episode. A share below `least` never does, and a share of
+/// `always` or more does even if the baseline is just as bad.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Shares {
     pub(super) least: f64,
@@ -100,7 +116,7 @@ pub(super) struct Shares {
 }
 
 impl Shares {
-    /// Those of a whole service's requests or messages.
+    /// Returns the limits for all requests or messages of a service.
     pub(super) fn for_service(symptom: Symptom) -> Shares {
         match symptom {
             Symptom::Failing => Shares { least: NOTABLE, always: COMMON },
@@ -109,27 +125,28 @@ impl Shares {
         }
     }
 
-    /// One operation may always have failed often, so only a change counts.
+    /// Returns the limits for one operation. An operation may always have failed often, so only a change counts.
     pub(super) fn for_operation() -> Shares {
         Shares { least: COMMON, always: 1.0 }
     }
 
-    /// A client's span is an error even if the answer is only 404, so many failed calls may be usual.
+    /// Returns the limits for failed calls. A client's span is an error even for a 404, so many failures may be usual.
     pub(super) fn for_failing_calls() -> Shares {
         Shares { least: NOTABLE, always: OUTAGE }
     }
 
-    /// Databases stall now and then. If that matters, the callers' requests show it.
+    /// Returns the limits for slow calls to a dependency. They are high because databases stall now and then. A stall
+    /// that matters also shows in the callers' requests.
     pub(super) fn for_slow_dependency() -> Shares {
         Shares { least: OUTAGE, always: 1.0 }
     }
 }
 
-/// What an earlier judgement found, when it could still see the good past.
+/// An episode that an earlier judgement found, when the rows from before the episode were still being read.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct EarlierFinding {
     pub(super) episode: Episode,
-    /// The share of bad requests before it.
+    /// The share of bad requests before the episode.
     pub(super) usual: f64,
 }
 
@@ -142,7 +159,7 @@ pub(super) struct Past {
     pub(super) earlier: Option<Tally>,
 }
 
-/// The episodes of some requests, and what they were compared with.
+/// The episodes of a series of requests, and the baseline that was used to find the episodes.
 #[derive(Debug, Default)]
 pub(super) struct Judged {
     pub(super) episodes: Vec<Episode>,
@@ -154,7 +171,8 @@ pub(super) struct Judged {
     pub(super) clump_size: f64,
 }
 
-/// The episodes in which unusually many requests were bad, up to the time `end`. A known one is the first of them.
+/// Finds the episodes in which unusually many requests were bad, up to the time `end`. If `past` has a known episode,
+/// that episode comes first in the result.
 fn episodes(symptom: Symptom, mut minutes: Vec<Tally>, shares: Shares, end: Micros, past: Past) -> Judged {
     let Past { known, earlier } = past;
     let baseline = earlier.or_else(|| baseline::of_recent(&minutes));
@@ -169,7 +187,7 @@ fn episodes(symptom: Symptom, mut minutes: Vec<Tally>, shares: Shares, end: Micr
     minutes.retain(|minute| minute.first >= from);
     let scan = Scan { symptom, minutes: &minutes, expected, bar, clump_size };
     let mut episodes = scan.episodes(known.map(|it| it.episode), end);
-    // What was bad from the start has no better past to be compared with, and so is no change.
+    // If requests were bad from the first minute and there is no earlier baseline, nothing shows a change.
     if always >= 1.0 && known.is_none() && earlier.is_none() {
         episodes.retain(|episode| episode.since > minutes[0].first);
     }
@@ -180,7 +198,7 @@ fn episodes(symptom: Symptom, mut minutes: Vec<Tally>, shares: Shares, end: Micr
 struct Scan<'s> {
     symptom: Symptom,
     minutes: &'s [Tally],
-    /// The usual share of bad requests, and the share that makes an episode.
+    /// The usual share of bad requests. `bar` is the share from which an episode can begin.
     expected: f64,
     bar: f64,
     clump_size: f64,
@@ -208,14 +226,15 @@ impl Scan<'_> {
             }
             if let Some(first) = self.ending(start, now) {
                 episode.until = Some(self.minutes[first].first);
-                // That minute may still have the episode's last bad requests, which must not help to begin another.
+                // Skip that minute, which may still have the episode's last bad requests. These must not count towards
+                // a new episode.
                 start = first + 1;
             }
         }
         episodes
     }
 
-    /// The sums of the last 1 to [`MINUTES_MAX`] minutes up to `now`, each with the place of its first minute.
+    /// Returns the sums of the last 1 to [`MINUTES_MAX`] minutes up to `now`, each with the index of its first minute.
     fn latest(&self, start: usize, now: usize) -> impl Iterator<Item = (usize, Tally)> {
         let earliest = start.max((now + 1).saturating_sub(MINUTES_MAX));
         (earliest..=now).rev().scan(Tally::default(), |later, first| {
@@ -240,7 +259,8 @@ impl Scan<'_> {
     /// The first good minute after the episode that began at `start`, if that is certain by the minute `now`.
     fn ending(&self, start: usize, now: usize) -> Option<usize> {
         let before = |first: usize| Tally::sum(&self.minutes[start..first]);
-        // A few stray errors must not keep a far worse episode open. One or two such minutes may be luck.
+        // A few stray errors must not keep a far worse episode open. One or two better minutes may be luck, so more are
+        // required.
         let is_stray = |first: usize, tally: Tally| {
             now - first >= CLUMP_MINUTES
                 && surprise(tally, self.expected) / self.clump_size < DIFFERS
@@ -259,7 +279,7 @@ fn most_surprising(candidates: impl Iterator<Item = (usize, f64)>) -> Option<(us
     candidates.max_by(|one, two| one.1.total_cmp(&two.1).then(one.0.cmp(&two.0)))
 }
 
-/// False if some operations have too few bad requests for any episode. That is usual, and quick to tell.
+/// A quick check that returns false if the operations have too few bad requests for any episode, as is usual.
 pub(super) fn may_have_episodes(operations: &[(&Minutes, Bad)], shares: Shares) -> bool {
     let mut bad = 0.0;
     let mut has_bad_minute = false;
@@ -273,8 +293,8 @@ pub(super) fn may_have_episodes(operations: &[(&Minutes, Bad)], shares: Shares) 
     has_bad_minute && bad >= BAD_MIN
 }
 
-/// The episodes of some operations together. Each has its own measure of a bad request, so that more requests to one
-/// that has always been slow are no slowdown.
+/// Finds the episodes of several operations together. Each operation has its own criterion for a bad request, so more
+/// traffic to an operation that has always been slow is no slowdown.
 pub(super) fn judge(
     symptom: Symptom,
     operations: &[(&Minutes, Bad)],
@@ -291,9 +311,9 @@ pub(super) fn judge(
     judged
 }
 
-/// The episode within a lasting one in which far more requests are bad, or slow ones take far longer.
+/// Looks within an open episode for a later one in which far more requests are bad, or slow requests take far longer.
 fn worsening(lasting: &Episode, operations: &[(&Minutes, Bad)], shares: Shares, end: Micros) -> Option<Episode> {
-    // Its first minutes may be only partly bad, so they are nothing to compare with.
+    // The episode's first minutes may be only partly bad, so they would make too mild a baseline.
     let from = minute_of(lasting.since) + CALM;
     let find = |operations: &[(&Minutes, Bad)]| {
         let mut settled = episodes(lasting.symptom, tally::by_minute(operations, from), shares, end, Past::default());
@@ -311,7 +331,7 @@ fn worsening(lasting: &Episode, operations: &[(&Minutes, Bad)], shares: Shares, 
     }
 }
 
-/// The messages of a time as samples, with the [`IMAGINED_MESSAGES`].
+/// Returns the messages in `time` as samples, with the [`IMAGINED_MESSAGES`] added to the total.
 pub(super) fn message_tally(messages: &Minutes, time: Range<Micros>) -> Tally {
     let imagined = IMAGINED_MESSAGES * (time.end - time.start) as f64 / MINUTE as f64;
     let mut tally = Tally { first: time.start, last: time.end, all: imagined, ..Tally::default() };

@@ -1,27 +1,35 @@
-//! Some whole traces, in which each moment of a request belongs to one part: a service's own work, or a call.
+//! A sample of whole traces, in which each moment of a request is assigned to one part: a service's own work, or a
+//! call.
 //!
-//! Say a request to `web` takes 100 ms. Its call to `cart` takes 80, of which `cart`'s own span has 30. Then `web` has
-//! 20 ms of its own, `cart` has 30, and 50 lie between the two. Only durations are compared across services, since
-//! their clocks differ.
+//! Say a request to `web` takes 100 ms, and makes one call to `cart`:
+//!
+//! | span | duration | own time | part |
+//! |---|---|---|---|
+//! | the request to `web` | 100 ms | 20 ms | the work of `web` |
+//! | the call from `web` to `cart` | 80 ms | 50 ms | between the two services |
+//! | the request to `cart` | 30 ms | 30 ms | the work of `cart` |
+//!
+//! Only durations are compared across services, since the services' clocks differ.
 use super::figures::Micros;
 use super::findings::{Finding, Measure};
 use super::system::{Node, System};
 use super::tally::Bad;
 use std::collections::{BTreeMap, HashMap};
 
-/// A child that takes this many times as long as its parent was not waited for. Clocks and buffers explain less.
+/// A parent is assumed not to have waited for a child that takes more than this multiple of the parent's duration.
+/// Clocks and buffers explain only smaller differences.
 const DETACHED: f64 = 1.2;
 
 /// What a span stands for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Role {
-    /// A request that its service served.
+    /// A request that the span's service served.
     Request,
-    /// A request from a queue. Its producer does not wait for it.
+    /// A request from a queue. The producer does not wait for the job.
     Job,
-    /// A call to the peer at this place.
+    /// A call to the peer with this index.
     Call(usize),
-    /// Other work of its service.
+    /// Any other work within the span's service.
     #[default]
     Step,
 }
@@ -29,25 +37,25 @@ pub enum Role {
 /// A span of a trace that explains a finding.
 #[derive(Debug, Clone, Default)]
 pub struct Span {
-    /// Like `parent`, it includes the trace's ID.
+    /// The span's ID. Like `parent`, this includes the trace's ID, and so is unique across traces.
     pub id: String,
-    /// The ID of its parent, if it has one.
+    /// The ID of the parent span, if there is one.
     pub parent: String,
-    /// The service that sent it.
+    /// The service that sent the span.
     pub service: String,
-    /// Empty if it names none.
+    /// The environment, or the empty string if the span names none.
     pub environment: String,
-    /// The name of its operation.
+    /// The name of the operation.
     pub name: String,
-    /// What it asked of a database, without literal values; may be empty.
+    /// The database statement without literal values, or the empty string.
     pub statement: String,
-    /// What it stands for.
+    /// Whether the span is a request, a job, a call or other work.
     pub role: Role,
-    /// When it began.
+    /// The start time, by the sender's clock.
     pub start: Micros,
-    /// How long it took.
+    /// The duration, in milliseconds.
     pub ms: f64,
-    /// True if its status is `error`.
+    /// True if the span's status is `error`.
     pub has_failed: bool,
 }
 
@@ -60,7 +68,7 @@ impl Span {
         matches!(self.role, Role::Call(_))
     }
 
-    /// True if it has the service, environment and measure of a finding.
+    /// Returns true if the span has the service, environment and measure of a finding.
     pub(crate) fn belongs_to(&self, finding: &Finding) -> bool {
         let measure = match self.role {
             Role::Request | Role::Job => Measure::Requests,
@@ -72,7 +80,7 @@ impl Span {
             && finding.named_environment().is_none_or(|environment| *environment == self.environment)
     }
 
-    /// True if it is one of the bad requests or calls that a finding is about.
+    /// Returns true if the span is one of the bad requests or calls that a finding is about.
     pub(crate) fn shows(&self, finding: &Finding) -> bool {
         let is_bad = |criterion: Bad| match criterion {
             Bad::Failed => self.has_failed,
@@ -92,17 +100,17 @@ pub(crate) struct Part {
     pub(crate) name: String,
 }
 
-/// A span in its trace.
+/// A span with its position in the trace. `parent` and `children` are indices into the sample's spans.
 #[derive(Debug)]
 pub(super) struct Placed {
     pub(super) span: Span,
     pub(super) part: Part,
     pub(super) parent: Option<usize>,
-    /// The children that it waited for.
+    /// The children that the span waited for.
     pub(super) children: Vec<usize>,
-    /// The time that none of them covers.
+    /// The part of the span's duration that no awaited child covers.
     pub(super) own_ms: f64,
-    /// The share of their time that held it up. It is below 1 if they ran side by side.
+    /// The share of the children's total duration that delayed the span. Below 1 if the children ran in parallel.
     children_weight: f64,
 }
 
@@ -112,7 +120,7 @@ pub(crate) struct Sample {
 }
 
 impl Sample {
-    /// `earlier` tells who used to answer the calls that nobody answers here.
+    /// Links spans into traces. If a call has no server span, the `earlier` sample tells which service used to answer.
     pub(crate) fn new(system: &System, spans: Vec<Span>, earlier: &Sample) -> Sample {
         let parents = parents(&spans);
         let mut children = vec![Vec::new(); spans.len()];
@@ -144,7 +152,7 @@ impl Sample {
         Sample { spans: spans.iter().enumerate().map(place).collect() }
     }
 
-    /// The service that answers each caller's calls of one name to one peer; `None` if there are several.
+    /// Maps each caller, span name and peer to the service that answers the calls, or to `None` if several services do.
     fn callees(&self) -> BTreeMap<(&str, &str, usize), Option<&Node>> {
         let mut callees = BTreeMap::new();
         for Placed { span, part, .. } in &self.spans {
@@ -156,7 +164,7 @@ impl Sample {
         callees
     }
 
-    /// The roots and the jobs, and all spans that they waited for.
+    /// Returns the root spans and the jobs, together with all awaited descendants.
     pub(super) fn awaited(&self) -> Vec<&Placed> {
         let mut awaited = Vec::new();
         for (top, _) in self.spans.iter().enumerate().filter(|(_, it)| it.parent.is_none() || it.span.role == Role::Job)
@@ -169,8 +177,8 @@ impl Sample {
         awaited
     }
 
-    /// Visits a span and all that it waited for, each with the share of its time that held the first one up. The
-    /// children of a span are left out if `visit` returns false.
+    /// Visits the span `top` and all awaited descendants. `visit` also gets the share of each span's time that delayed
+    /// `top`. If `visit` returns false, the children of that span are skipped.
     pub(super) fn walk<'s>(&'s self, top: usize, mut visit: impl FnMut(&'s Placed, f64) -> bool) {
         let mut next = vec![(top, 1.0)];
         while let Some((at, weight)) = next.pop() {
@@ -182,7 +190,7 @@ impl Sample {
     }
 }
 
-/// The place of each span's parent. They form no circle, whatever the spans say.
+/// Returns the index of each span's parent. Cycles in the senders' data are broken.
 fn parents(spans: &[Span]) -> Vec<Option<usize>> {
     let places = |are_calls: bool| -> HashMap<&str, usize> {
         let chosen = spans.iter().enumerate().filter(|(_, span)| span.is_call() == are_calls);
@@ -207,7 +215,7 @@ fn parents(spans: &[Span]) -> Vec<Option<usize>> {
     parents
 }
 
-/// The children that a span waited for.
+/// Returns the children that the span with the index `at` waited for.
 fn awaited(spans: &[Span], children: &[Vec<usize>], at: usize) -> Vec<usize> {
     let parent = &spans[at];
     let calls = children[at].iter().map(|child| &spans[*child]).filter(|child| child.is_call());
@@ -215,18 +223,19 @@ fn awaited(spans: &[Span], children: &[Vec<usize>], at: usize) -> Vec<usize> {
     calls.sort_unstable();
     let is_awaited = |place: &usize| {
         let child = &spans[*place];
-        // Some frameworks put a handler's span beside its calls instead of above them. Its time is theirs.
+        // Some frameworks make a handler's span a sibling of the handler's calls instead of their parent. Such a
+        // wrapper is skipped, because its time is really the calls' time.
         let next_call = calls.get(calls.partition_point(|start| *start < child.start));
         let is_leaf = child.role == Role::Step && children[*place].is_empty() && !child.has_failed;
         let is_wrapper = is_leaf && next_call.is_some_and(|start| *start < child.end());
-        // A parent that timed out has waited too.
+        // A parent that timed out was waiting for the child, even though the child took longer.
         let has_waited = parent.is_call() || parent.has_failed || child.ms <= DETACHED * parent.ms;
         child.role != Role::Job && !is_wrapper && has_waited
     };
     children[at].iter().copied().filter(is_awaited).collect()
 }
 
-/// The time in which any of these spans ran.
+/// Returns the total time during which at least one of the spans ran. Overlaps count once.
 fn covered_ms<'s>(spans: impl Iterator<Item = &'s Span>) -> f64 {
     let mut times = Vec::from_iter(spans.map(|span| (span.start, span.end())));
     times.sort_unstable();

@@ -1,4 +1,4 @@
-//! Collects the findings of all services, and continues those of earlier judgements.
+//! Runs the rules over all services and collects the findings. Also continues the findings of earlier judgements.
 use super::baseline;
 use super::figures::{Figures, Micros, Minutes, during, merged};
 use super::findings::{Extent, Finding, Measure, Usually};
@@ -12,12 +12,13 @@ use crate::requests::is_probe;
 use metlog_model::time::MINUTE;
 use std::collections::BTreeSet;
 
-/// A younger episode is judged anew each time, since late rows may still change it.
+/// An episode younger than this is judged anew each time, since late rows may still change the result.
 pub(super) const SETTLED: Micros = 15 * MINUTE;
-/// A single operation is missed only if it had this share of its service's requests. Smaller ones come and go.
+/// The silence of a single operation counts only if the operation had this share of the service's requests. Smaller
+/// operations come and go.
 const MISSED_SHARE: f64 = 0.25;
 
-/// All findings, in the order of their [rank](Finding::rank). `recalled` are those of earlier judgements, the
+/// Returns all findings, ordered by [rank](Finding::rank). `recalled` has the findings of earlier judgements, with the
 /// oldest first.
 pub(crate) fn find(system: &System, recalled: &[Finding]) -> Vec<Finding> {
     let end = system.observed.end;
@@ -29,7 +30,7 @@ pub(crate) fn find(system: &System, recalled: &[Finding]) -> Vec<Finding> {
         findings.extend(judge(service, Measure::Requests));
         findings.extend(judge(service, Measure::Waits));
         if !system.is_partial {
-            // Scrapes may be a minute apart, and one may fail.
+            // Scrapes may be a minute apart, and one may fail, so a brief silence of a scraped service proves nothing.
             let is_long = |it: &Finding| it.episode.until.unwrap_or(end) - it.episode.since > CALM;
             let is_certain = |it: &Finding| sent.charts.is_none() || is_long(it) || is_clear_outage(system, it);
             findings.extend(silences(system, service, sent).into_iter().filter(is_certain));
@@ -61,7 +62,8 @@ pub(crate) fn find(system: &System, recalled: &[Finding]) -> Vec<Finding> {
     findings
 }
 
-/// Puts an earlier finding as it is now in the place of the new ones of its series, if the rows still bear it out.
+/// Continues an earlier finding with the current rows. If the rows still support the finding, the result replaces the
+/// new findings of the same series.
 fn continue_finding(system: &System, earlier: &Finding, findings: &mut Vec<Finding>) {
     let Some(sent) = system.services.get(&earlier.service) else { return };
     if earlier.episode.symptom == Symptom::Silent {
@@ -91,7 +93,7 @@ fn continue_finding(system: &System, earlier: &Finding, findings: &mut Vec<Findi
     }));
 }
 
-/// `None` if the silence was only late rows.
+/// Continues an earlier silence. Returns `None` if late rows have shown that the silence was brief or never happened.
 fn resume_silence(sent: &Sent, earlier: &Finding) -> Option<Finding> {
     let missed = match &earlier.environment {
         _ if earlier.measure == Measure::Messages => vec![&sent.messages],
@@ -107,8 +109,9 @@ fn resume_silence(sent: &Sent, earlier: &Finding) -> Option<Finding> {
     (!was_brief).then(|| Finding { episode: Episode { until, ..earlier.episode }, ..earlier.clone() })
 }
 
-/// True if a service has had no requests for a [`CLEAR_OUTAGE`], and their rows cannot merely be late: its source has
-/// reported on that time, or its health checks, whose rows take the same way, have arrived.
+/// Returns true if a service has had no requests for a [`CLEAR_OUTAGE`], and the rows cannot merely be late. Lateness
+/// is ruled out if the source has reported on that time, or if health checks have arrived, since their rows take the
+/// same path.
 fn is_clear_outage(system: &System, silence: &Finding) -> bool {
     let Some(sent) = system.services.get(&silence.service) else { return false };
     let mut reported_until = sent.reported_until;
@@ -145,7 +148,7 @@ fn more_errors(system: &System, service: &str, sent: &Sent, earlier: Option<&Fin
     let judged = rules::more_errors(&sent.messages, &system.observed, Past { known, earlier: baseline::of_days(days) });
     let finding = |episode: &Episode| {
         let messages = during(&sent.messages, &counted_time(episode, &judged.minutes));
-        // Where requests are known, they tell whether anybody suffers.
+        // Logged errors count as harm only in a service without known requests. Otherwise the requests show the harm.
         let may_harm = episode.until.is_none() && sent.requests.is_empty();
         Finding {
             usual: judged.usual,
@@ -157,7 +160,7 @@ fn more_errors(system: &System, service: &str, sent: &Sent, earlier: Option<&Fin
     judged.episodes.iter().map(finding).collect()
 }
 
-/// The operations of an environment without its health checks, or the one with a name.
+/// Returns the figures of an environment's operations, or of the one called `name`. Health checks are left out.
 fn of_users<'o>(operations: &'o Operations, environment: &str, name: Option<&String>) -> Vec<&'o Minutes> {
     let own =
         operations.iter().filter(|(it, _)| it.environment == environment && name.is_none_or(|own| *own == it.name));
@@ -173,7 +176,8 @@ fn from_silence(service: &str, measure: Measure, silence: Silence) -> Finding {
     }
 }
 
-/// The silences of a whole service, or else of its users in one environment, or else of one busy operation.
+/// Finds a service's silences at three levels: all requests, the user requests in one environment, and one busy
+/// operation. A narrower silence is reported only if no wider one covers it.
 fn silences(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
     let find = |measure: Measure, recent: &[&Minutes], earlier: &[&Minutes], may_be_absent: bool| {
         let traffic = Traffic::new(system, recent, earlier);
@@ -182,7 +186,8 @@ fn silences(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
     };
     let Sent { requests, earlier, .. } = sent;
     if requests.is_empty() && earlier.requests.is_empty() {
-        // Nobody misses a log of errors, nor notices that a log which is written now and then has nothing new.
+        // The service has only a log. A silence does not count if the log is mostly errors, if the log merely slows
+        // down, or if the log has no recent rows at all, since some logs are written only now and then.
         let logged = Figures::sum(sent.messages.values());
         let mut findings = find(Measure::Messages, &[&sent.messages], &[&earlier.messages], false);
         findings.retain(|it| 2.0 * logged.errors < logged.count && it.trickle_max.is_none());
@@ -194,7 +199,7 @@ fn silences(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
     if operations.len() == 1 {
         return findings;
     }
-    // Health checks may be the trickle, which the finding about users says better.
+    // The trickle may consist of health checks. The search below leaves these out, and gives a clearer finding.
     findings.retain(|it| it.trickle_max.is_none());
     let beginnings = BTreeSet::from_iter(requests.values().filter_map(|minutes| minutes.keys().next().copied()));
     let count = |all: &[&Minutes]| all.iter().flat_map(|minutes| minutes.values()).map(|it| it.count).sum::<f64>();
@@ -209,7 +214,7 @@ fn silences(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
                 let since = finding.episode.since;
                 let is_renamed =
                     beginnings.range(since - LASTING..since + CALM).any(|at| *at >= system.read_from + LASTING);
-                // A trickle has pauses, whose ends are no recovery.
+                // A trickle has pauses. Such a pause is a silence that has ended, and must not hide the open one.
                 let is_trickling = finding.trickle_max.is_some() && finding.episode.until.is_none();
                 let covers = |wider: &Finding| {
                     wider.episode.overlaps(&finding.episode) && (wider.episode.until.is_none() || !is_trickling)

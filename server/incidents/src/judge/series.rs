@@ -12,14 +12,15 @@ use metlog_model::time::{MINUTE, minute_of};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The limit of an operation with too short a past, in ms. It is stored, and JSON has no infinity.
+/// The limit in ms for an operation that has no baseline yet. The value is finite because limits are stored as JSON,
+/// which has no infinity.
 const NO_LIMIT: f64 = 1e15;
-/// An episode is forgotten if no request has come for this long, since nothing says whether it lasts.
+/// An open episode is dropped if no request has come for this long, since nothing shows whether the fault persists.
 const FORGOTTEN: Micros = 30 * MINUTE;
 /// Queues exist to absorb bursts, so a shorter wait is never a symptom. In ms.
 pub(crate) const WAIT_MIN: f64 = 10_000.0;
 
-/// One operation.
+/// One operation of a series, with its baseline.
 struct Member<'s> {
     name: &'s String,
     minutes: &'s Minutes,
@@ -35,10 +36,10 @@ pub(super) struct Series<'s> {
     members: Vec<Member<'s>>,
 }
 
-/// What is asked of a series.
+/// The symptom to look for, and the operations of a series in which to look.
 struct Question<'q> {
     symptom: Symptom,
-    /// `None` for all but the health checks.
+    /// `None` selects all operations except health checks.
     operation: Option<&'q String>,
     /// The finding whose episode and baseline are continued.
     earlier: Option<&'q Finding>,
@@ -57,7 +58,7 @@ impl Question<'_> {
 }
 
 impl<'s> Series<'s> {
-    /// One for each environment of a service's measure, which is not its messages.
+    /// Returns one series for each environment in which the service has this measure. `measure` must not be `Messages`.
     pub(super) fn all(system: &'s System, service: &'s str, measure: Measure) -> Vec<Series<'s>> {
         let sent = system.services.get(service);
         let (recent, earlier): (Option<&Operations>, _) = match measure {
@@ -80,7 +81,7 @@ impl<'s> Series<'s> {
             if self.measure == Measure::Waits { &[Symptom::Behind] } else { &[Symptom::Failing, Symptom::Slow] };
         let mut findings = Vec::new();
         for &symptom in symptoms {
-            // Together they show a fault that is spread too thinly to show in any one.
+            // Judging all operations together reveals a fault that is spread too thinly to show in any single one.
             findings.extend(self.judge(&Question { symptom, operation: None, earlier: None }));
             for member in self.members.iter().filter(|_| self.members.len() > 1) {
                 findings.extend(self.judge(&Question { symptom, operation: Some(member.name), earlier: None }));
@@ -89,7 +90,8 @@ impl<'s> Series<'s> {
         findings
     }
 
-    /// An earlier finding as it is now, and those after it, all by its baseline; `None` in another environment.
+    /// Continues an earlier finding, and uses that finding's baseline to look for later ones. Returns `None` if the
+    /// finding belongs to another environment.
     pub(super) fn resume(&self, earlier: &Finding) -> Option<Vec<Finding>> {
         let operation = earlier.operation.as_ref();
         let question = Question { symptom: earlier.episode.symptom, operation, earlier: Some(earlier) };
@@ -124,7 +126,8 @@ impl<'s> Series<'s> {
         let mut judged = rules::judge(question.symptom, &operations, shares, end, past);
         if let Some(lasting) = judged.episodes.last_mut().filter(|episode| episode.until.is_none()) {
             let minutes = merged(members.iter().map(|member| member.minutes));
-            // A call or an operation may be given up, as by a rollback. A service without requests has not recovered.
+            // The episode of a call or an operation also ends when the traffic stops, as after a rollback. A whole
+            // service that gets no requests has not recovered, however.
             if question.operation.is_some() || self.measure != Measure::Requests {
                 lasting.until = silence::given_up(&minutes, lasting.since, end);
             }
@@ -135,7 +138,7 @@ impl<'s> Series<'s> {
         judged.episodes.iter().map(|episode| self.finding(question, &members, &judged, *episode)).collect()
     }
 
-    /// `members` are those that were judged.
+    /// Builds the finding for an episode. `members` are the operations that were judged.
     fn finding(&self, question: &Question<'_>, members: &[&Member<'_>], judged: &Judged, episode: Episode) -> Finding {
         let mut finding = Finding::new(self.service, self.measure, episode);
         finding.environment = Some(self.environment.clone());
@@ -160,7 +163,7 @@ impl<'s> Series<'s> {
             Some(earlier) => earlier.usually,
             None => Usually { share: judged.measured, ms: usual_ms, per_minute: None },
         };
-        // Calls are only evidence, and no user waits for a health check.
+        // Only user requests and jobs can be harmed. Calls are merely evidence, and no user waits for a health check.
         let is_of_users =
             !matches!(self.measure, Measure::Calls(_)) && question.operation.is_none_or(|it| !is_probe(it));
         if episode.until.is_none() && is_of_users && extent.all > 0.0 {
@@ -172,7 +175,7 @@ impl<'s> Series<'s> {
     }
 }
 
-/// The samples of some operations' baselines, if these lie before the recent minutes.
+/// Returns the baseline samples of `members` from before the recent minutes, if there are any.
 fn earlier_samples(members: &[&Member<'_>], question: &Question<'_>) -> Option<Tally> {
     let tally = |pick: &dyn Fn(&Baseline) -> Option<&Figures>| {
         let own = members.iter().filter_map(|member| Some((pick(&member.baseline)?, question.criterion(member))));
@@ -184,7 +187,8 @@ fn earlier_samples(members: &[&Member<'_>], question: &Question<'_>) -> Option<T
     worse.or_else(|| tally(&|it| it.earlier_hour.as_ref().filter(|_| question.symptom == Symptom::Slow)))
 }
 
-/// The time of an episode's [`Extent`]. Its first minute may be only partly bad, and is left out if others follow.
+/// Returns the time over which an episode's [`Extent`] is counted. The first minute may be only partly bad, and is left
+/// out if at least two more minutes follow.
 pub(super) fn counted_time(episode: &Episode, minutes: &[Tally]) -> Range<Micros> {
     let time = minute_of(episode.since)..episode.until.map_or(Micros::MAX, minute_of);
     let own = Vec::from_iter(minutes.iter().map(|minute| minute_of(minute.first)).filter(|at| time.contains(at)));
@@ -192,7 +196,7 @@ pub(super) fn counted_time(episode: &Episode, minutes: &[Tally]) -> Range<Micros
     own.get(skipped.max(usize::from(own.len() > 2))).copied().unwrap_or(time.start)..time.end
 }
 
-/// The requests of a time, and the usual duration of the operation that has most of the bad ones.
+/// Counts the requests in `time`. Also returns the usual duration of the operation that has the most slow requests.
 fn extent(members: &[&Member<'_>], question: &Question<'_>, time: &Range<Micros>) -> (Extent, Option<f64>) {
     let mut extent = Extent::default();
     let mut usual_ms = None;

@@ -1,4 +1,14 @@
-//! When requests or messages have stopped, or nearly so: far fewer have come than the baseline expects.
+//! Finds silences: periods in which requests or messages have stopped, or are far fewer than the baseline predicts.
+//!
+//! How long a pause may be depends on the pauses that the sender ordinarily makes:
+//!
+//! | sender | longest ordinary pause | can be silent after |
+//! |---|---|---|
+//! | a busy service | 1 second | 1 minute |
+//! | a service with irregular bursts | 10 minutes | 40 minutes |
+//! | a job on a fixed schedule | 10 minutes | 25 minutes |
+//!
+//! Enough rows must also have been expected during the pause, judging by earlier days or else by the recent rate.
 use super::baseline::{DAYS, Daily, SLACK, is_weekend_somewhere, on_earlier_days};
 use super::figures::{Figures, Micros, Minutes};
 use super::rules::{CALM, Episode, Symptom};
@@ -12,13 +22,14 @@ use std::ops::Range;
 pub(super) const SILENCE_MIN: Micros = MINUTE;
 /// Fewer minutes with rows show neither a rate nor a schedule.
 const BUSY_MINUTES_MIN: usize = 5;
-/// A job on a schedule is silent after this many of its pauses: two runs are missing, and the second is not just late.
+/// A scheduled job is silent after this many of its usual pauses. Two runs are then missing, and the second run is not
+/// just late.
 const SCHEDULED_PAUSES: f64 = 2.5;
-/// Anything else is silent after this many times its longest ordinary pause, since clients come in bursts.
+/// Any other sender is silent after this multiple of its longest ordinary pause, since clients come in bursts.
 const PAUSES: f64 = 4.0;
-/// Without earlier days, so many of the longest pauses may have been outages, as in a crash loop.
+/// Without earlier days, this many of the longest pauses are ignored. They may have been outages, as in a crash loop.
 const OUTAGES_MAX: usize = 3;
-/// Less than this share of the expected requests is a trickle. A holiday leaves more.
+/// Less than this share of the expected requests is a trickle. Traffic on a holiday stays above this share.
 const TRICKLE: f64 = 0.1;
 
 /// The rows of one minute, or of one bucket of an earlier day.
@@ -42,7 +53,8 @@ fn added_up(operations: &[&Minutes]) -> Vec<Rows> {
     sums.into_values().collect()
 }
 
-/// The number of rows in a time, if those of each bucket are evenly spread between its first and its last.
+/// Estimates the number of rows in `time`, assuming that each bucket's rows are evenly spread from its first to its
+/// last.
 fn count_in(rows: &[Rows], time: Range<Micros>) -> f64 {
     let mut count = 0.0;
     for it in rows {
@@ -59,13 +71,14 @@ fn pauses(rows: &[Rows]) -> Vec<Micros> {
     pauses
 }
 
-/// The pauses that are a habit, as of a worker that gets its jobs in batches, the longest first. The pauses of one day
-/// may all have been outages, as in a crash loop, so the day with the longest pause is left out.
+/// Returns the pauses that are normal for the sender, with the longest first. A worker that gets jobs in batches has
+/// such pauses. All pauses of one day may have been outages, as in a crash loop, so the day with the longest pause is
+/// left out.
 fn ordinary_pauses(days: &Daily<Vec<Rows>>, recent: &[Rows]) -> Vec<Micros> {
     let mut by_day = Vec::from_iter(days.iter().flatten().map(|rows| pauses(rows)));
     let earlier_days = by_day.len();
     if earlier_days == 0 {
-        // Nobody is woken without earlier days, so a few pauses may stand out.
+        // Without earlier days a silence pages nobody, so it is safe to treat the few longest pauses as unusual.
         let exceptions = if recent.len() >= 2 * BUSY_MINUTES_MIN { OUTAGES_MAX } else { 0 };
         return pauses(recent).into_iter().skip(exceptions).collect();
     }
@@ -85,11 +98,11 @@ fn ordinary_pauses(days: &Daily<Vec<Rows>>, recent: &[Rows]) -> Vec<Micros> {
 /// A time with far too few rows.
 pub(super) struct Silence {
     pub(super) episode: Episode,
-    /// If a trickle of rows goes on, the number in a minute above which the silence ends.
+    /// If a trickle of rows continues, the rows per minute above which the silence ends.
     pub(super) trickle_max: Option<f64>,
     /// The rows that were expected in a minute.
     pub(super) usual_rate: f64,
-    /// True if earlier days had traffic at this time. Otherwise this may be how every day ends.
+    /// True if earlier days had traffic at this time. Otherwise the sender may go quiet like this every day.
     pub(super) is_unusual: bool,
 }
 
@@ -99,7 +112,7 @@ pub(super) struct Traffic<'t> {
     operations: &'t [&'t Minutes],
     recent: Vec<Rows>,
     days: Daily<Vec<Rows>>,
-    /// No shorter time is a silence.
+    /// Only a pause that is longer than this can be a silence.
     pause_max: Micros,
     is_scheduled: bool,
 }
@@ -114,7 +127,7 @@ impl<'t> Traffic<'t> {
         });
         let ordinary = ordinary_pauses(&days, &recent);
         let longest = ordinary.first().copied().unwrap_or_default();
-        // A job on a schedule pauses equally long between its runs, and briefly within them.
+        // A scheduled job has equally long pauses between runs, and only brief pauses within a run.
         let long = &ordinary[..ordinary.partition_point(|pause| 5 * pause > longest)];
         let is_scheduled = long.len() + 1 >= BUSY_MINUTES_MIN && long.iter().all(|pause| 5 * pause >= 4 * longest);
         let allowed_pauses = if is_scheduled { SCHEDULED_PAUSES } else { PAUSES };
@@ -122,7 +135,7 @@ impl<'t> Traffic<'t> {
         Traffic { system, operations, recent, days, pause_max, is_scheduled }
     }
 
-    /// Its silences after its first recent row, the oldest first.
+    /// Returns the silences after the first recent row, with the oldest first.
     pub(super) fn silences(&self) -> Vec<Silence> {
         let mut silences: Vec<Silence> = Vec::new();
         for (at, rows) in self.recent.iter().enumerate() {
@@ -133,15 +146,17 @@ impl<'t> Traffic<'t> {
         silences
     }
 
-    /// The silence before its first recent row, which began before what was read. What sent nothing a week ago,
-    /// while other services did, has the day off. What sent only a week ago was retired, or ran once.
+    /// Returns the silence before the first recent row. Such a silence began before the time that was read.
+    ///
+    /// A sender that was idle a week ago too, while other services were not, has the day off. A sender that has rows
+    /// only from a week ago was retired, or ran once. Neither case is a silence.
     pub(super) fn absence(&self) -> Option<Silence> {
         let [last_days @ .., week_ago] = &self.days;
         if last_days.iter().all(Option::is_none) || (week_ago.is_none() && self.system.has_rows_of(DAYS[2])) {
             return None;
         }
         let silence = self.judge(0, self.system.read_from, 0)?;
-        // Until there is a week, only the calendar tells that today may be a day off.
+        // Without a week of history, only the calendar can tell that today may be a day off.
         Some(Silence { is_unusual: week_ago.is_some() || !is_weekend_somewhere(self.system.observed.end), ..silence })
     }
 
@@ -153,7 +168,8 @@ impl<'t> Traffic<'t> {
         self.judge(at + 1, self.recent[at].last, at + 1)
     }
 
-    /// A sudden fall to a trickle. A plain pause also has a minute with few rows at either end.
+    /// Detects a sudden fall to a trickle after the minute `at`. The trickle must last for some minutes, since a plain
+    /// pause also has a minute with few rows at either end.
     fn slump_after(&self, at: usize) -> Option<Silence> {
         let before = &self.recent[at.saturating_sub(BUSY_MINUTES_MIN)..=at];
         let limit = TRICKLE * before.iter().map(|rows| rows.count).fold(0.0, f64::max);
@@ -163,13 +179,14 @@ impl<'t> Traffic<'t> {
             return None;
         }
         let silence = self.judge(at + 1, self.recent[at].last, at + 1 + trickling)?;
-        // A trickle varies, so only a clearly higher minute ends it.
+        // A trickle varies, so only a clearly busier minute ends the silence.
         let trickle_max = FACTOR * FACTOR * TRICKLE * silence.usual_rate;
         let until = later[trickling..].iter().find(|rows| rows.count > trickle_max).map(|rows| rows.first);
         Some(Silence { episode: Episode { until, ..silence.episode }, trickle_max: Some(trickle_max), ..silence })
     }
 
-    /// Judges the time from `since` to the recent minute at the place `back`. The minutes from `from` on lie within it.
+    /// Decides whether the time from `since` to the start of `recent[back]` is a silence. The minutes
+    /// `recent[from..back]` lie within that time. If `back` is past the last minute, the silence is still open.
     fn judge(&self, from: usize, since: Micros, back: usize) -> Option<Silence> {
         let until = self.recent.get(back).map(|rows| rows.first);
         let time = since..until.unwrap_or(self.system.observed.end);
@@ -190,7 +207,7 @@ impl<'t> Traffic<'t> {
         let missing = expected * sample_rate;
         let came = sample_rate * self.recent[from..back].iter().map(|rows| rows.count).sum::<f64>();
         let is_enough = missing >= if self.is_scheduled { 1.0 } else { SAMPLES_MIN };
-        // What came may be lower than its true rate by two standard errors.
+        // By chance, the count that arrived may be two standard errors below the true rate.
         (is_enough && came + 2.0 * came.sqrt() < TRICKLE * missing).then(|| Silence {
             episode: Episode { symptom: Symptom::Silent, since, until, milder_since: None },
             trickle_max: None,
@@ -199,7 +216,8 @@ impl<'t> Traffic<'t> {
         })
     }
 
-    /// How long the requests before a time took. A span has the time of its start, but arrives after its end.
+    /// Returns the p95 duration of the requests in the hour before `until`. A span is dated by its start but arrives
+    /// after its end, so requests that are still running look like a pause of this length.
     fn running(&self, until: Micros) -> Micros {
         let time = minute_of(until) - SLACK..=until;
         let minutes = self.operations.iter().flat_map(|minutes| minutes.range(time.clone()));
@@ -207,9 +225,12 @@ impl<'t> Traffic<'t> {
         (figures.p95().unwrap_or_default() * 1e3) as Micros
     }
 
-    /// The fewest rows that an earlier day had in so long a time, a little earlier or later. If today has been quieter
-    /// than that day, so many fewer are expected. An outage on one of the last days must not hide today's, so the
-    /// busier day counts, unless a week ago was quieter: each day of the week may have its own hours.
+    /// Estimates how many rows to expect in `time`, from the earlier days.
+    ///
+    /// Each day offers its lowest count in a range of the same length, shifted a little earlier or later. The count is
+    /// scaled down if today has been quieter than that day. Of the two more recent days the busier one counts, so that
+    /// an outage on one day does not hide today's. A lower count from a week ago wins, however, since each day of the
+    /// week may have its own hours.
     fn expected_by_days(&self, before: &[Rows], time: &Range<Micros>) -> f64 {
         let today: f64 = before.iter().map(|rows| rows.count).sum();
         let [yesterday, earlier, week_ago]: Daily<f64> = std::array::from_fn(|place| {
@@ -224,28 +245,28 @@ impl<'t> Traffic<'t> {
         busier.into_iter().chain(week_ago).reduce(f64::min).unwrap_or_default()
     }
 
-    /// The rows per µs in the last minutes with any; `None` if too little was sent to be missed.
+    /// Returns the rows per µs in the last minutes that had rows, or `None` if too few were sent to notice a silence.
     fn recent_rate(&self, before: &[Rows], last_minutes: &[Rows]) -> Option<f64> {
         let has_enough = self.is_scheduled || before.iter().map(|rows| rows.samples).sum::<f64>() >= SAMPLES_MIN;
-        // Where other services have earlier days, one that lacks them is new, or is a job that somebody ran once.
+        // If other services have earlier days, a service without any is new, or is a job that somebody ran once.
         let is_job = before.last()?.last - before[0].first < SLACK && self.system.has_rows_of(DAYS[0]);
         let length = last_minutes.last()?.last + 1 - last_minutes[0].first;
         let mut counts = Vec::from_iter(last_minutes.iter().map(|rows| rows.count));
         counts.sort_by(f64::total_cmp);
-        // A burst raises the mean, and minutes without rows are not in the median.
+        // Take the lower of mean and median. A burst inflates the mean, and the median ignores minutes without rows.
         let rate = (counts.iter().sum::<f64>() / length as f64).min(counts[counts.len() / 2] / MINUTE as f64);
         (has_enough && before.len() >= BUSY_MINUTES_MIN && !is_job).then_some(rate)
     }
 }
 
-/// The rows per µs in the quietest of some minutes, so that neither the end of a burst nor the evening is a slump. The
-/// first and the last minute are only partly busy.
+/// Returns the rows per µs in the quietest of `minutes`, so that neither the end of a burst nor the evening counts as a
+/// slump. The first and the last minute are skipped, since they are only partly busy.
 fn lowest_rate(minutes: &[Rows]) -> Option<f64> {
     let whole = minutes.get(1..minutes.len().checked_sub(1)?)?;
     whole.iter().map(|rows| rows.count / MINUTE as f64).reduce(f64::min)
 }
 
-/// When the requests of an episode stopped coming, if they have by the time `end`.
+/// Returns when the requests of an open episode stopped coming, or `None` if requests may still be coming at `end`.
 pub(super) fn given_up(minutes: &Minutes, since: Micros, end: Micros) -> Option<Micros> {
     let last = minutes.values().next_back()?.last;
     let longest_pause = |since: Micros| {

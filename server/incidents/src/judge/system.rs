@@ -1,4 +1,4 @@
-//! All that is known of the services and of what they call, by minute.
+//! The input of a judgement: the figures, by minute, of all services and of the peers that the services call.
 use super::baseline::{DAYS, on_earlier_days};
 use super::deploys::Deploy;
 use super::figures::{Figures, Micros, Minutes, merged};
@@ -12,10 +12,10 @@ use std::ops::Range;
 /// Where a service's requests come from.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Source {
-    /// Its request spans.
+    /// The service's request spans.
     #[default]
     Spans,
-    /// The lines of its access log.
+    /// The lines of the service's access log.
     AccessLog,
     /// The samples of the timer or histogram with this name.
     Timer(String),
@@ -24,48 +24,49 @@ pub enum Source {
 /// PromQL for charts of a service's requests.
 #[derive(Debug, Clone)]
 pub struct Charts {
-    /// Their rates by status.
+    /// The query for the request rates by status.
     pub rates: String,
-    /// The 95th percentile of their durations.
+    /// The query for the 95th percentile of the requests' durations.
     pub p95: String,
 }
 
 /// Requests or calls of one kind.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Operation {
-    /// Empty if its rows name none.
+    /// The environment, or the empty string if the rows name none.
     pub environment: String,
-    /// The name of its spans. It is empty for all that are too rare to be judged alone, and for rows without a name.
+    /// The name of the spans. The empty name collects the spans that are too rare to be judged alone, and all rows
+    /// without a name.
     pub name: String,
 }
 
 /// The figures of each operation.
 pub type Operations = BTreeMap<Operation, Minutes>;
 
-/// What a service sent.
+/// The requests, messages and queue waits of one service.
 #[derive(Debug, Clone, Default)]
 pub struct Sent {
-    /// By minute.
+    /// The figures of the service's requests, by operation and minute.
     pub requests: Operations,
-    /// True if it has request spans, even if its requests come from a more complete source.
+    /// True if the service has request spans, even if `requests` comes from a more complete source.
     pub is_traced: bool,
-    /// Where its requests come from.
+    /// Where `requests` comes from.
     pub source: Source,
-    /// True if that source cannot tell which requests failed.
+    /// True if the source cannot tell which requests failed.
     pub lacks_statuses: bool,
-    /// What shows that source, if it is a histogram of Prometheus's.
+    /// Queries that chart the source, if the source is a Prometheus histogram.
     pub charts: Option<Charts>,
-    /// That source has reported all requests up to this time, even if there were none. It is 0 for a source that says
-    /// nothing without requests, and whose rows may be late.
+    /// The source has reported all requests up to this time, even if there were none. The value is 0 for a source that
+    /// sends nothing without requests, and whose rows may be late.
     pub reported_until: Micros,
-    /// Its messages, whose errors are those of that severity.
+    /// The figures of the service's log messages. Messages with the severity `error` or worse count as errors.
     pub messages: Minutes,
-    /// How long a sample of its jobs waited in a queue, by the minute in which they began to run.
+    /// How long a sample of the service's jobs waited in a queue, by the minute in which each job began to run.
     pub(crate) waits: Operations,
-    /// Its request spans and its messages again, by version.
+    /// The request spans, split by version. `messages_by_version` splits the messages in the same way.
     pub(crate) requests_by_version: BTreeMap<String, Operations>,
     pub(crate) messages_by_version: BTreeMap<String, Operations>,
-    /// What it sent before the minutes that were read.
+    /// What the service sent before the recent minutes, for the baseline.
     pub earlier: Earlier,
 }
 
@@ -73,14 +74,15 @@ pub struct Sent {
 /// day stand in.
 #[derive(Debug, Clone, Default)]
 pub struct Earlier {
-    /// From the same source as its recent requests.
+    /// The earlier requests, from the same source as the recent requests.
     pub requests: Operations,
     pub(crate) messages: Minutes,
     pub(crate) waits: Operations,
 }
 
 impl Sent {
-    /// Takes its requests from another source, if it has none, or only a sample of the other's.
+    /// Takes the requests from `other` if the service has no requests yet, or if its spans are only a sample of the
+    /// requests that `other` counted.
     pub fn offer(&mut self, other: Sent) {
         let all = || self.requests.values().chain(other.requests.values());
         let latest = all().filter_map(|minutes| minutes.keys().next_back().copied()).max().unwrap_or_default();
@@ -100,7 +102,7 @@ impl Sent {
         }
     }
 
-    /// True if it sent nothing in the minutes that were read, and is known only from earlier days.
+    /// Returns true if the service sent nothing in the recent minutes, and is known only from earlier days.
     pub(crate) fn is_absent(&self) -> bool {
         self.requests.is_empty() && self.messages.is_empty() && !self.earlier.requests.is_empty()
     }
@@ -109,66 +111,66 @@ impl Sent {
 /// What a span says about its peer. Any part may be empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Target {
-    /// The system of a database or cache.
+    /// The kind of database or cache, such as `postgresql`.
     pub store: String,
-    /// The system of a queue.
+    /// The kind of message queue, such as `kafka`.
     pub queue: String,
-    /// Its name or address.
+    /// The peer's host name or address.
     pub host: String,
-    /// Its port.
+    /// The peer's port, as the span spells it.
     pub port: String,
 }
 
-/// Something that is called.
+/// Something that services call: a database, a cache, a queue or a host.
 #[derive(Debug, Clone, Default)]
 pub struct Peer {
-    /// Empty for the one peer that has all calls without an address.
+    /// The name to display. The calls without an address are collected in one peer with an empty name.
     pub name: String,
     /// `database`, `cache`, `queue` or `host`.
     pub kind: &'static str,
-    /// The services that answer at its address. A dependency has none.
+    /// The services that answer at the peer's address. A dependency has none.
     pub services: BTreeSet<String>,
-    /// The calls of each service.
+    /// The calls to the peer, by calling service.
     pub calls: BTreeMap<String, Operations>,
-    /// The ways in which spans name it.
+    /// The different ways in which spans name the peer.
     pub targets: BTreeSet<Target>,
     /// The times of some calls that succeeded.
     pub successes: BTreeSet<Micros>,
 }
 
 impl Peer {
-    /// True if it is known only from the calls to it.
+    /// Returns true if the peer sends no spans of its own, and is known only from the calls that services make.
     pub fn is_dependency(&self) -> bool {
         self.services.is_empty() && !self.name.is_empty()
     }
 
-    /// The services that call it.
+    /// Returns the names of the services that call the peer.
     pub fn callers(&self) -> impl Iterator<Item = &String> {
         self.calls.keys()
     }
 
-    /// All calls of one service.
+    /// Sums all calls from one service. Returns `None` if that service does not call the peer.
     pub fn calls_from(&self, caller: &str) -> Option<Figures> {
         Some(Figures::sum(self.calls.get(caller)?.values().flat_map(Minutes::values)))
     }
 }
 
-/// The services and their peers.
+/// The figures of all services and their peers, and the time that the figures cover.
 #[derive(Debug, Clone, Default)]
 pub struct System {
-    /// From when rows were read.
+    /// The start of the time that was read.
     pub read_from: Micros,
-    /// From the first row that was read to the time that is judged.
+    /// The range from the first row that was read to the moment that is judged.
     pub observed: Range<Micros>,
-    /// The start of the time range, whose time of day is looked up on earlier days.
+    /// The start of the requested time range. The baseline uses the same time of day on earlier days.
     pub judged_from: Micros,
     /// True if rows may be missing, so that nothing can be called silent.
     pub is_partial: bool,
-    /// By name.
+    /// What each service sent, by the service's name.
     pub services: BTreeMap<String, Sent>,
-    /// In the order of their names.
+    /// The peers, sorted by name.
     pub peers: Vec<Peer>,
-    /// The changes of version in what was read.
+    /// The changes of version during the time that was read.
     pub deploys: Vec<Deploy>,
 }
 
@@ -177,7 +179,7 @@ pub struct System {
 pub enum Node {
     /// The service with this name.
     Service(String),
-    /// The one at this place in [`System::peers`].
+    /// The peer with this index in [`System::peers`].
     Peer(usize),
 }
 
@@ -187,7 +189,8 @@ impl System {
         self.judged_from.max(self.read_from).min(self.observed.end)..self.observed.end
     }
 
-    /// True if any service had requests or messages at this time of day so many days ago, which is one of the [`DAYS`].
+    /// Returns true if any service had requests or messages at this time of day `days` days ago. `days` must be one of
+    /// the [`DAYS`].
     pub(crate) fn has_rows_of(&self, days: i64) -> bool {
         let times = DAYS.into_iter().zip(on_earlier_days(&(self.read_from..self.observed.end)));
         let all =
@@ -211,7 +214,7 @@ impl System {
         }
     }
 
-    /// What calls to a peer reach; `None` if they have no address.
+    /// Returns the node that calls to a peer reach, or `None` if the calls have no address.
     pub(crate) fn callee(&self, place: usize) -> Option<Node> {
         let peer = &self.peers[place];
         match peer.services.first() {

@@ -1,15 +1,24 @@
-//! Samples of requests, how many of them were bad, and how surprising that is.
+//! Counts samples and bad samples, and measures how surprising a count is.
+//!
+//! For example, if 0.1 % of the requests are expected to be bad:
+//!
+//! | bad samples | [`surprise`] | the chance of so many is at most |
+//! |---|---|---|
+//! | 1 of 200 | 0.8 | 1 in 2 |
+//! | 3 of 200 | 5.3 | 1 in 200 |
+//! | 10 of 200 | 29.6 | 1 in 10^12 |
 use super::figures::{Figures, Micros, Minutes};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// A share or a duration is unusual once it has grown by this factor. Load alone moves both by less.
 pub(super) const FACTOR: f64 = 2.0;
-/// Fewer bad samples may be one client's request and its retry.
+/// The fewest bad samples that count as a fault. Two may be just one client's request and its retry.
 pub(crate) const BAD_MIN: f64 = 3.0;
-/// Fewer samples have no 95th percentile, and too uncertain a rate.
+/// The fewest samples for a baseline. Fewer have no 95th percentile, and give too uncertain a rate.
 pub(super) const SAMPLES_MIN: f64 = 20.0;
-/// The [`surprise`] from which two shares differ: chance explains it less than once in a thousand times.
+/// The [`surprise`] from which two shares count as different. Chance reaches this value less than once in a thousand
+/// times.
 pub(super) const DIFFERS: f64 = 7.0;
 /// A clump of bad requests is over within a minute, so it touches at most this many minutes of the clock.
 pub(super) const CLUMP_MINUTES: usize = 2;
@@ -18,7 +27,7 @@ pub(super) const CLUMP_MINUTES: usize = 2;
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Bad {
     Failed,
-    /// In ms.
+    /// The request took longer than this many milliseconds.
     SlowerThan(f64),
 }
 
@@ -46,7 +55,8 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// The share of bad requests is weighted by sampling probability, but only samples count as evidence.
+    /// Tallies several operations, each with its own criterion. The share of bad requests is weighted by sampling
+    /// probability, but the counts are scaled to the stored samples, since only these are evidence.
     pub(super) fn new(operations: &[(&Figures, Bad)]) -> Tally {
         let mut weighted = Tally { first: Micros::MAX, last: Micros::MIN, ..Tally::default() };
         let mut samples = 0.0;
@@ -76,7 +86,7 @@ impl Tally {
         Tally { all: weighted.all * scale, bad: weighted.bad * scale, excess: weighted.excess * scale, ..weighted }
     }
 
-    /// `later` follows this tally in time.
+    /// Adds two tallies. `later` must follow this tally in time.
     pub(super) fn and(self, later: Tally) -> Tally {
         Tally {
             first: self.first,
@@ -102,7 +112,7 @@ impl Tally {
     }
 }
 
-/// A tally for each minute with requests, from a time on.
+/// Returns a tally for each minute that has requests, starting at `from`.
 pub(super) fn by_minute(operations: &[(&Minutes, Bad)], from: Micros) -> Vec<Tally> {
     if let [(minutes, bad)] = operations {
         return minutes.range(from..).map(|(_, figures)| Tally::new(&[(figures, *bad)])).collect();
@@ -116,8 +126,8 @@ pub(super) fn by_minute(operations: &[(&Minutes, Bad)], from: Micros) -> Vec<Tal
     minutes.values().map(|operations| Tally::new(operations)).collect()
 }
 
-/// How unlikely a tally is if each sample is bad with the probability `expected`, independently of the others. By the
-/// Chernoff bound, the chance of a share so far from `expected` is at most e to the minus this.
+/// Measures how unlikely a tally is if each sample is independently bad with the probability `expected`. By the
+/// Chernoff bound, the chance of a share so far from `expected` is at most `exp(-surprise)`.
 pub(super) fn surprise(tally: Tally, expected: f64) -> f64 {
     let term = |share: f64, expected: f64| if share > 0.0 { share * (share / expected).ln() } else { 0.0 };
     tally.all * (term(tally.share(), expected) + term(1.0 - tally.share(), 1.0 - expected))
@@ -140,8 +150,8 @@ pub(super) fn clump_size(minutes: &[Tally], usual: f64) -> f64 {
     if clumps.len() as f64 >= BAD_MIN { clumps[clumps.len() / 2] } else { 1.0 }
 }
 
-/// The usual size of a clump, but no more than a clump in these minutes can have had. Otherwise a few brief outages
-/// would hide milder failures that last.
+/// Returns the usual size of a clump, capped at the largest clump that `minutes` can contain. Without the cap, a few
+/// brief outages would hide milder failures that last.
 pub(super) fn clump_size_in(minutes: &[Tally], usual_size: f64) -> f64 {
     let worst = minutes.iter().map(|minute| minute.bad).fold(1.0, f64::max);
     usual_size.min(CLUMP_MINUTES as f64 * worst)

@@ -9,11 +9,12 @@ use parking_lot::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 const BYTES_MAX: usize = 16 << 20;
-/// This frees the results that nobody asks for any more.
+/// How long a result about recent spans is kept. Expiry frees the results that nobody asks for any more.
 const AGE_MAX: Duration = Duration::from_mins(10);
-/// The digest of the past changes each hour.
+/// How long a result about the past is kept if it has a digest. That digest changes each hour anyway.
 const PAST_AGE_MAX: Duration = Duration::from_hours(1);
-/// The rule for incidents looks at an hour of an earlier day for this long.
+/// How long a result without a digest is kept. The alert rule for incidents needs an hour of an earlier day for this
+/// long.
 const HOUR_AGE_MAX: Duration = Duration::from_hours(5);
 
 /// The results of recent queries.
@@ -23,7 +24,7 @@ pub struct Cache(Mutex<Vec<Entry>>);
 #[derive(Debug)]
 struct Entry {
     sql: String,
-    /// Identifies the rows that the query read; `None` if they are taken not to change.
+    /// A digest of the rows that the query read, or `None` if the rows are assumed not to change.
     digest: Option<u64>,
     batches: Vec<RecordBatch>,
     bytes: usize,
@@ -47,13 +48,13 @@ impl Cache {
         self.insert(sql, Some(digest), batches, AGE_MAX);
     }
 
-    /// Keeps a result about earlier days. Without a digest, it holds whatever rows arrive.
+    /// Keeps a result about earlier days. A result without a digest stays valid even if more rows arrive.
     pub(super) fn put_past(&self, sql: String, digest: Option<u64>, batches: Vec<RecordBatch>) {
         self.insert(sql, digest, batches, if digest.is_some() { PAST_AGE_MAX } else { HOUR_AGE_MAX });
     }
 
-    /// A full cache takes nothing more. If it made room instead, a judgement with more results than fit would evict
-    /// each one before the next judgement asks for it.
+    /// Adds a result, unless the cache is full. Nothing is evicted to make room: a judgement with more results than fit
+    /// would otherwise evict each result before the next judgement could use it.
     fn insert(&self, sql: String, digest: Option<u64>, batches: Vec<RecordBatch>, age_max: Duration) {
         let bytes = sql.len() + batches.iter().map(RecordBatch::get_array_memory_size).sum::<usize>();
         let mut entries = self.entries();
@@ -70,7 +71,8 @@ pub(super) fn times_in<'b>(batch: &'b RecordBatch, name: &str) -> Result<&'b [Mi
     Ok(column.ok_or_else(|| Error::from_column(name))?.values())
 }
 
-/// A result's columns share the buffer in which it arrived. Those of a copy take only their own memory.
+/// Copies the wanted rows of a batch. A query result's columns share the whole buffer in which the result arrived,
+/// while a copy holds only the memory that it needs.
 pub(super) fn copy(batch: &RecordBatch, is_wanted: impl Fn(usize) -> bool) -> Result<RecordBatch, ArrowError> {
     let rows = (0..batch.num_rows()).filter(|row| is_wanted(*row)).map(|row| row as u32);
     take_record_batch(batch, &UInt32Array::from_iter_values(rows))

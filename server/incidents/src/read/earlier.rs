@@ -1,7 +1,7 @@
 //! Reads what the services sent at the same time of day on earlier days.
 //!
-//! Each query covers whole hours, in coarse buckets. Their results are [`Kept`], so most judgements run none of these
-//! queries, and the first of an hour reads one more hour of each day.
+//! Each query covers whole hours, in coarse buckets. The results are [`Kept`], so most judgements run none of these
+//! queries. The first judgement of an hour reads one more hour of each day.
 use super::figures::{self, Counted};
 use super::histograms::Names;
 use super::kept::Kept;
@@ -17,12 +17,12 @@ use metlog_model::table::Table;
 use metlog_model::time::{HOUR, MINUTE};
 use std::ops::Range;
 
-/// The length of a bucket. It divides the slack around a time of day.
+/// The length of a bucket. The slack around a time of day must be a multiple of this length.
 const BUCKET: Micros = 10 * MINUTE;
-/// A service without earlier days gets a bucket from so long before the recent minutes, to notice a slowdown that fills
-/// them all.
+/// For a service without earlier days, one bucket is read at each of these distances before the recent minutes. The
+/// buckets reveal a slowdown that fills all recent minutes.
 const EARLIER_HOURS: [Micros; 2] = [3 * HOUR, 12 * HOUR];
-/// An earlier day may have had IDs in its spans' names. The fullest rows are then enough.
+/// Limits the result for an earlier day whose span names contained IDs. The rows with the most spans are enough.
 const ROWS_PER_HOUR_MAX: Micros = 3_000;
 
 /// The times that are read: from the start of the recent minutes to the end of their last hour, on each earlier day.
@@ -71,7 +71,7 @@ pub(super) async fn add(kept: &Kept<'_>, system: &mut System, chosen: &Chosen, j
     queues::add_earlier_waits(kept, system, &days, jobs, BUCKET).await
 }
 
-/// Like [`add`], for the services whose requests come from Prometheus's histograms.
+/// Like [`add`], for the services whose requests come from Prometheus histograms.
 pub(super) async fn add_histograms(kept: &Kept<'_>, system: &mut System, names: &Names) -> Result<(), Error> {
     let days = times(system);
     histograms::add_earlier(kept, system, names, &days, BUCKET).await
@@ -81,7 +81,7 @@ fn lacks_days(sent: &Sent) -> bool {
     !sent.requests.is_empty() && sent.earlier.requests.is_empty()
 }
 
-/// The request spans of some times. Like the query for the recent minutes, this one is answered from stored tallies.
+/// Reads the request spans in `times`. Like the query for the recent minutes, this one is answered from stored tallies.
 async fn requests(kept: &Kept<'_>, times: &[Range<Micros>], chosen: &Chosen) -> Result<Vec<Counted>, Error> {
     let is_request = condition(Table::Spans, REQUESTS)?;
     let columns = figures::of_span("true", chosen);
@@ -93,7 +93,8 @@ async fn requests(kept: &Kept<'_>, times: &[Range<Micros>], chosen: &Chosen) -> 
     rows(&kept.query_buckets(times, &sql).await?, |row| Counted::from_row(row, &Chosen::default()))
 }
 
-/// A name is an operation if it is one now, or was busy then. The others are the rare ones, as they are now.
+/// Adds earlier request spans to the services. A span name gets its own operation if the name has one now, or was
+/// frequent then. All other names are pooled, as in the recent minutes.
 fn add_spans(system: &mut System, mut rows: Vec<Counted>) {
     rows.sort_unstable_by(|one, two| (&one.service, &one.rare_name).cmp(&(&two.service, &two.rare_name)));
     for alike in rows.chunk_by_mut(|one, two| one.service == two.service && one.rare_name == two.rare_name) {

@@ -4,7 +4,7 @@
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
-    /// What happened, for the reader.
+    /// A description of the failure that can be shown to the user.
     pub message: String,
     /// True if trying again may help.
     pub is_temporary: bool,

@@ -1,7 +1,9 @@
-//! What an incident's sentence says beyond its figures: the error of failing calls, a host or a tenant that stands out,
-//! a new exception. Each takes a query over the first minutes of the incident, so it does not change once those are
-//! over. The results are then [`Kept`], until late or erased rows change the service's counts, or the time since those
-//! minutes has doubled.
+//! Reads the details of an incident's description: the error of failing calls, a host or a tenant that stands out, and
+//! a new exception.
+//!
+//! Each detail takes a query over the first minutes of the incident, so the detail does not change after these minutes.
+//! The results are then [`Kept`] until late or erased rows change the service's counts, or until the age of the minutes
+//! has doubled.
 use super::kept::Kept;
 use super::traces;
 use super::warehouse::{Error, NewException, Warehouse, condition, select, some_traces, within};
@@ -20,29 +22,30 @@ use metlog_model::time::MINUTE;
 
 /// Maximum length of an error's text.
 const ERROR_CHARS_MAX: usize = 80;
-/// Where a span or a message names its host, the narrowest first.
+/// The keys under which a span or a message names its host, with the most specific first.
 pub(crate) const HOST_KEYS: [&str; 4] = ["k8s.pod.name", "host.name", "service.instance.id", "hostname"];
-/// Keys with these words tell how a request ended, or repeat its route or its deploy.
+/// Keys that contain these words are never named. They only tell how a request ended, or repeat the route or the
+/// deploy.
 const UNINFORMATIVE: &str = "status|error|exception|response|state|result|outcome|route|method|version|process|thread";
-/// A value stands out if it has nearly all bad requests, and at most this share of all.
+/// A value stands out if it has nearly all bad requests, but at most this share of all requests.
 const ALL_SHARE_MAX: f64 = 0.6;
-/// Fewer requests often share a value by chance.
+/// The fewest requests from which a conclusion is drawn. Fewer requests often share a value by chance.
 const COUNT_MIN: f64 = 10.0;
-/// Of more requests, a sample is compared.
+/// Above this number of requests, only a sample is compared.
 const REQUESTS_MAX: f64 = 20_000.0;
-/// So many of a finding's operations are compared, and so many of their most frequent values.
+/// The most operations of a finding that are compared. `VALUES_MAX` limits the attribute values in the same way.
 const OPERATIONS_MAX: usize = 20;
 const VALUES_MAX: usize = 300;
 
 #[derive(Debug, Default)]
 pub(crate) struct Evidence {
-    /// What most failed calls say.
+    /// The most common error text of the failed calls.
     pub(crate) error: Option<String>,
     pub(crate) attribute: Option<Attribute>,
     pub(crate) exception: Option<NewException>,
 }
 
-/// The requests that have one value. An empty key stands for all requests.
+/// The counts of good and bad requests that have one attribute value. An empty key stands for all requests.
 #[derive(Debug, Clone)]
 pub(crate) struct Attribute {
     pub(crate) key: String,
@@ -51,7 +54,8 @@ pub(crate) struct Attribute {
     bad: f64,
 }
 
-/// An exception is new if it did not occur in the past that the finding was compared with.
+/// Reads the evidence for a finding. An exception counts as new if it did not occur in the earlier rows that were read
+/// when the finding was made.
 pub(crate) async fn read(
     warehouse: &dyn Warehouse,
     system: &System,
@@ -63,7 +67,7 @@ pub(crate) async fn read(
         let error = if has_errors { error(warehouse, &system.peers[peer], finding).await? } else { None };
         return Ok(Evidence { error, ..Evidence::default() });
     }
-    // Its first occurrences may be too few to begin the episode.
+    // Start earlier, since an exception's first occurrences may be too few to begin the episode.
     let mut time = finding.first_minutes();
     time.start -= 2 * MINUTE;
     let kept = count_rows(system, finding, time.end).map(|count| Kept::new(warehouse, digest(count, now - time.end)));
@@ -82,15 +86,16 @@ pub(crate) async fn read(
     Ok(Evidence { error: None, attribute: outstanding(&attributes).cloned(), exception })
 }
 
-/// Changes with the count of rows, and each time that the age of the rows doubles. A late span that is no request
-/// changes no count, so it goes unseen for a minute, or at most for as long again as it was late.
+/// Returns a digest that changes with the count of rows, and each time that the age of the rows doubles. A late span
+/// that is not a request changes no count. Such a span goes unseen for a minute, or at most for as long again as the
+/// span was late.
 fn digest(count: u64, age: Micros) -> u64 {
     let doublings = (age / MINUTE).max(0).cast_unsigned().checked_ilog2().map_or(0, |log| log + 1);
     (count << 8) | u64::from(doublings)
 }
 
-/// The messages and requests that a finding's service sent before `end`. `None` if that time is still to come, or if
-/// the service's spans were not counted, since a metric counts its requests.
+/// Counts the messages and requests that a finding's service sent before `end`. Returns `None` if `end` is still to
+/// come, or if the service's spans were not counted because its requests come from a metric.
 fn count_rows(system: &System, finding: &Finding, end: Micros) -> Option<u64> {
     let sent = system.services.get(&finding.service)?;
     if end >= system.observed.end || (sent.is_traced && sent.source != Source::Spans) {
@@ -116,7 +121,7 @@ async fn error(warehouse: &dyn Warehouse, peer: &Peer, finding: &Finding) -> Res
     Ok(texts.iter().find_map(|text| text.lines().next().map(str::to_owned)))
 }
 
-/// The most frequent values of the bad requests. Only operations that have any are compared.
+/// Reads the most frequent attribute values of the bad requests. Only operations that have bad requests are compared.
 async fn attributes(warehouse: &dyn Warehouse, system: &System, finding: &Finding) -> Result<Vec<Attribute>, Error> {
     let mut operations = finding.worst_operations();
     operations.truncate(if finding.main_operation().is_some() { 1 } else { OPERATIONS_MAX });
@@ -126,7 +131,7 @@ async fn attributes(warehouse: &dyn Warehouse, system: &System, finding: &Findin
     let own = |table: Table, requests: &str| {
         condition(table, &format!("{} {requests}", term("service", "=", &finding.service)))
     };
-    // Of a service whose requests a metric counts, the spans are a sample already.
+    // If a metric counts the service's requests, the spans are already a sample, and are not sampled again.
     let spans = operations.iter().filter(|_| sent.source == Source::Spans).map(|(_, outcome)| outcome.stored).sum();
     let pairs = match sent.source {
         Source::Timer(_) if !sent.is_traced => return Ok(Vec::new()),
@@ -170,7 +175,8 @@ async fn attributes(warehouse: &dyn Warehouse, system: &System, finding: &Findin
     .await
 }
 
-/// The value that sets the bad requests apart. A host comes first, since many other values follow from it.
+/// Returns the value that sets the bad requests apart. A host is preferred, since many other values follow from the
+/// host.
 fn outstanding(attributes: &[Attribute]) -> Option<&Attribute> {
     let all = attributes.iter().find(|it| it.key.is_empty() && it.good >= COUNT_MIN)?;
     let stands_out = |it: &&Attribute| {

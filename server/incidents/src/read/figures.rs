@@ -1,6 +1,8 @@
-//! The query for figures by minute. It has one aggregate over the rows, in which the time range appears only as a
-//! predicate, so the engine's cache of aggregates serves it for all objects that it has read before. Other objects are
-//! answered from their stored tallies, as long as the keys are among those that the warehouse's writer tallies by.
+//! Builds the query for figures by minute, and parses the resulting rows.
+//!
+//! The query has one aggregate over the rows, in which the time range appears only as a predicate. The engine's cache
+//! of aggregates can therefore answer for every object that was read before. Other objects are answered from their
+//! stored tallies, as long as the warehouse's writer tallies by all the keys that the query groups by.
 use super::operations::Chosen;
 use super::warehouse::{Error, Row};
 use crate::judge::baseline::Durations;
@@ -11,7 +13,8 @@ use crate::version::ENVIRONMENT_OF_SPAN;
 use metlog_model::time::SECOND;
 use std::collections::BTreeMap;
 
-/// The columns that [`sql`] needs, for a span. Its name and duration count only if it meets a condition.
+/// Returns the columns that [`sql`] needs from a span. The name and the duration count only for spans that meet the SQL
+/// condition `is_timed`.
 pub(super) fn of_span(is_timed: &str, chosen: &Chosen) -> String {
     format!(
         "service, {ENVIRONMENT_OF_SPAN} as environment, case when {is_timed} then {} else '' end as span_name, \
@@ -21,8 +24,9 @@ pub(super) fn of_span(is_timed: &str, chosen: &Chosen) -> String {
     )
 }
 
-/// A row for each bucket of time, service, environment, operation and combination of further `keys`. `rows` is a query
-/// with these, and the columns of [`of_span`]. Each row also has the time of its `first_success`.
+/// Returns a query with one row for each time bucket, service, environment, operation and combination of further
+/// `keys`. `rows` is a subquery with the `keys` and the columns of [`of_span`]. Each result row also has the time of
+/// the first successful span, as `first_success`.
 pub(super) fn sql(rows: &str, keys: &[&str], chosen: &Chosen, bucket: Micros) -> String {
     let keys = [&["service", "environment"], keys].concat().join(", ");
     let seconds = bucket / SECOND;
@@ -56,7 +60,7 @@ pub(super) fn sql(rows: &str, keys: &[&str], chosen: &Chosen, bucket: Micros) ->
 pub(super) struct Counted {
     pub(super) service: String,
     pub(super) operation: Operation,
-    /// The name of its spans, if they are too rare to be an operation of their own.
+    /// The name of the spans, if they are too rare to be an operation of their own. Otherwise empty.
     pub(super) rare_name: String,
     pub(super) at: Micros,
     pub(super) figures: Figures,
@@ -91,8 +95,8 @@ impl Counted {
     }
 }
 
-/// Makes an operation of each rare name whose requests have never been quick. Among the other rare ones, a few exports
-/// in a row would look like a slowdown.
+/// Gives a rare span name its own operation if all its requests are slow compared with the pool of rare names. Within
+/// the pool, a few slow exports in a row would look like a slowdown.
 pub(super) fn separate_slow_names<'r>(requests: impl Iterator<Item = &'r mut Counted>) {
     let mut pools: BTreeMap<(String, Operation), Vec<&mut Counted>> = BTreeMap::new();
     for row in requests.filter(|row| !row.rare_name.is_empty()) {

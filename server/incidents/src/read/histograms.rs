@@ -1,5 +1,5 @@
-//! The requests of services as Prometheus's histograms show them. PromQL reads them, since it knows of counters that
-//! begin anew and of samples that arrived twice.
+//! Reads the requests of services from Prometheus histograms. The queries use PromQL, which already handles counter
+//! resets and duplicate samples.
 use super::warehouse::{Error, Row, Warehouse, one_of, rows, select, within};
 use crate::conventions::{self, COUNTERS, HISTOGRAMS};
 use crate::judge::figures::{Bin, Figures, Micros, Minutes, during};
@@ -36,11 +36,11 @@ pub(super) async fn names(warehouse: &dyn Warehouse, time: &str) -> Result<Names
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Series {
     histogram: String,
-    /// Where statuses are counted if the histogram has none.
+    /// The counter that supplies statuses if the histogram has no status label.
     counter: Option<&'static str>,
 }
 
-/// The jobs whose requests the same series show.
+/// The jobs, grouped by the series that show their requests, so that one query serves a whole group.
 type Jobs<'j> = BTreeMap<Series, Vec<&'j str>>;
 
 fn group<'j>(names: &'j Names, is_wanted: impl Fn(&str) -> bool) -> Jobs<'j> {
@@ -54,7 +54,8 @@ fn group<'j>(names: &'j Names, is_wanted: impl Fn(&str) -> bool) -> Jobs<'j> {
     jobs
 }
 
-/// Offers each job the requests of its histogram, up to the time `end`. `kept` keeps its results for an hour.
+/// Reads each job's histogram up to `end`, and offers the result as the source of the job's requests. `kept` is a
+/// warehouse that caches results for an hour.
 pub(super) async fn add(
     warehouse: &dyn Warehouse,
     kept: &dyn Warehouse,
@@ -72,7 +73,8 @@ pub(super) async fn add(
     for (series, jobs) in group(names, may_be_better) {
         for (job, mut sent) in series.read(warehouse, &jobs, system.read_from..last + MINUTE).await? {
             if let Some(figures) = sent.requests.values_mut().find_map(|minutes| minutes.get_mut(&last)) {
-                // In the past, the last minute also has the samples after the end.
+                // For an `end` in the past, the last minute also has samples from after the end, so scale the minute
+                // down.
                 let part = if is_present { 1.0 } else { (end - last) as f64 / MINUTE as f64 };
                 *figures = Figures { last: end - 1, ..figures.scaled(part) };
             }
@@ -112,7 +114,7 @@ async fn add_scrapes(
     for (job, tried, answered) in select(warehouse, sql, read).await? {
         let Some(sent) = system.services.get_mut(&job) else { continue };
         sent.reported_until = tried;
-        // The job's last minute was busy only until its last answer.
+        // The job was active in its last minute only until the last successful scrape.
         let latest = sent.requests.values_mut().find_map(|minutes| minutes.values_mut().next_back());
         if let Some((figures, answered)) = latest.zip(answered) {
             figures.last = answered.clamp(figures.first, figures.last);
@@ -121,8 +123,8 @@ async fn add_scrapes(
     Ok(())
 }
 
-/// The traced jobs whose histogram counted no more than their spans in the last whole hour. Such a histogram would only
-/// add queries to each judgement.
+/// Returns the traced jobs whose spans were about as complete as the histogram in the last whole hour. Reading such a
+/// histogram would only add queries to each judgement.
 async fn fully_traced(kept: &dyn Warehouse, system: &System, names: &Names, end: Micros) -> Result<Vec<String>, Error> {
     let hour = end.div_euclid(HOUR) * HOUR;
     let traced = |job: &str| system.services.get(job).filter(|sent| sent.is_traced && sent.source == Source::Spans);
@@ -142,7 +144,7 @@ async fn fully_traced(kept: &dyn Warehouse, system: &System, names: &Names, end:
     Ok(complete)
 }
 
-/// Gives each job whose requests come from a histogram those of some earlier times, in buckets of this length.
+/// Adds the requests in the earlier `times`, in buckets of length `bucket`, to each job that uses a histogram.
 pub(super) async fn add_earlier(
     warehouse: &dyn Warehouse,
     system: &mut System,
@@ -165,7 +167,7 @@ pub(super) async fn add_earlier(
 }
 
 impl Series {
-    /// The requests of some jobs in a time of whole minutes.
+    /// Reads the requests of `jobs` in `time`, which must consist of whole minutes.
     async fn read(
         &self,
         warehouse: &dyn Warehouse,
@@ -215,7 +217,7 @@ impl Series {
     }
 }
 
-/// One job's figures, from its counts, its counts by status and its buckets.
+/// Builds one job's figures from the request counts, the counts by status and the histogram's buckets.
 fn minutes(counts: &Points, statuses: Option<&Points>, buckets: Option<&Points>, unit_ms: f64) -> Minutes {
     let mut minutes = Minutes::new();
     for (&at, counted) in counts.iter().filter(|(_, counted)| total(counted.iter()) > 0.0) {
@@ -231,17 +233,20 @@ fn minutes(counts: &Points, statuses: Option<&Points>, buckets: Option<&Points>,
     minutes
 }
 
-/// Selects the series of some jobs, without those of health checks.
+/// Returns the label matchers that select the series of `jobs`, except for health checks.
 fn matchers(jobs: &[&str]) -> String {
     let jobs = Vec::from_iter(jobs.iter().map(|job| regex::escape(job))).join("|");
     let jobs = jobs.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-    // With the slash, this leaves alone the label `endpoint="metrics"` that Prometheus's operator gives every series.
+    // The pattern requires a slash, so that it does not match the label `endpoint="metrics"` that the Prometheus
+    // operator gives every series.
     let routes = ROUTE_LABELS.map(|label| format!(r#", {label}!~".*/({})/?""#, PROBES.join("|")));
     format!(r#"{{job=~"{jobs}"{}}}"#, routes.concat())
 }
 
-/// PromQL for the growth of some counters in the last minute, by job and status. `increase` would need two scrapes in
-/// it, and miss the first failures, which begin a series. What a new target has counted before is left out.
+/// Returns PromQL for the growth of counters in the last minute, by job and status.
+///
+/// `increase` would need two scrapes within the minute, and would miss the first failures, which begin a new series.
+/// The counts that a new target had before its first scrape are left out.
 fn increases(series: &str) -> String {
     let now = format!("last_over_time({series}[1m])");
     let before = format!("last_over_time({series}[10m] offset 1m)");
@@ -251,14 +256,14 @@ fn increases(series: &str) -> String {
 
 /// The value of one series in one minute.
 struct Point {
-    /// Its bucket's upper bound, if it has one.
+    /// The upper bound `le`, if the series is a histogram bucket.
     bound: Option<f64>,
-    /// `None` if its labels do not say.
+    /// Whether the series counts failed requests, or `None` if the labels do not say.
     has_failed: Option<bool>,
     value: f64,
 }
 
-/// By the start of their minute.
+/// Points by the start of the minute that they cover.
 type Points = BTreeMap<Micros, Vec<Point>>;
 
 fn has_statuses(points: &Points) -> bool {
@@ -269,7 +274,8 @@ fn total<'p>(points: impl Iterator<Item = &'p Point>) -> f64 {
     points.map(|point| point.value).sum()
 }
 
-/// The result of an expression about a `metric` by job, whose name is quoted as it is there.
+/// Evaluates an expression about `metric`, and groups the points by job. The keys are the job names in quotes, as they
+/// appear in the names of the series.
 async fn points(
     warehouse: &dyn Warehouse,
     metric: &str,
@@ -293,8 +299,8 @@ async fn points(
     Ok(jobs)
 }
 
-/// Spreads so many requests as some cumulative buckets are. Each counts at the middle of its bucket, and those beyond
-/// the last bound at twice that.
+/// Distributes `count` requests over bins in proportion to cumulative buckets. Each request counts at the middle of its
+/// bucket, and requests beyond the last finite bound count at twice that bound.
 fn bins(buckets: &[Point], count: f64, unit_ms: f64) -> Vec<Bin> {
     let mut bounds = Vec::from_iter(buckets.iter().filter_map(|it| Some((it.bound?, it.value))));
     bounds.sort_by(|one, two| one.0.total_cmp(&two.0));

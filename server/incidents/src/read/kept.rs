@@ -1,4 +1,11 @@
-//! Keeps the results of queries about the past, hour by hour, so that a later judgement reads only the hours it lacks.
+//! Caches the results of queries about the past hour by hour, so that a later judgement reads only the missing hours.
+//!
+//! ```text
+//! judgement   needs the hours   reads the hours
+//! first       0 1 2 3 4         0 1 2 3 4
+//! second      0 1 2 3 4         none
+//! third         1 2 3 4 5       5
+//! ```
 use super::cache::{Cache, copy, times_in};
 use super::warehouse::{Error, NewException, SqlForTime, Warehouse, normalised, rows, union};
 use crate::judge::figures::Micros;
@@ -10,18 +17,18 @@ use std::sync::Arc;
 
 type Rows<'r> = BoxFuture<'r, Result<Vec<RecordBatch>, Error>>;
 
-/// A warehouse that keeps its results.
+/// A wrapper around a warehouse that caches the results of queries.
 pub(super) struct Kept<'w> {
     warehouse: &'w dyn Warehouse,
-    /// Changes when the results may have changed.
+    /// A cached result with a different digest is stale. The caller changes the digest when the rows may have changed.
     digest: u64,
 }
 
-/// How a result says what time each row is about.
+/// The column of a result that holds each row's time.
 #[derive(Clone, Copy)]
 struct TimeColumn {
     name: &'static str,
-    /// How long after the start of its bucket a row's time is.
+    /// The offset of a row's time from the start of the row's bucket.
     delay: Micros,
 }
 
@@ -30,7 +37,8 @@ impl<'w> Kept<'w> {
         Kept { warehouse, digest }
     }
 
-    /// Keeps a result as a whole, while the digest stays the same. `query` identifies it, and `run` reads it.
+    /// Caches a result as a whole, for as long as the digest stays the same. `query` is the cache key, and `run` reads
+    /// the result on a miss.
     async fn whole(&self, query: &str, run: Rows<'_>) -> Result<Vec<RecordBatch>, Error> {
         let Some((cache, reader)) = self.warehouse.cache_of_past() else { return run.await };
         let key = format!("{reader}\n{query}");
@@ -47,7 +55,8 @@ impl<'w> Kept<'w> {
         Ok(batches)
     }
 
-    /// The rows of some times. `query` identifies the query apart from its time, and `run` reads the missing times.
+    /// Returns the rows in `times`, and caches each hour separately. `query` identifies the query apart from the time,
+    /// and `run` reads the times that are not cached.
     async fn by_hour(
         &self,
         times: &[Range<Micros>],
@@ -75,7 +84,8 @@ impl<'w> Kept<'w> {
         if !self.warehouse.is_partial() {
             let hours = Vec::from_iter(missing.iter().flat_map(hours));
             for (hour, batches) in hours.iter().zip(split(&read, column, &hours)?) {
-                // An hour without rows may yet be imported, and is quick to read again.
+                // An empty hour is cached only until the digest changes. Its rows may yet be imported, and reading an
+                // empty hour again is quick.
                 let digest = batches.is_empty().then_some(self.digest);
                 cache.put_past(key(hour), digest, batches);
             }
@@ -85,14 +95,14 @@ impl<'w> Kept<'w> {
     }
 }
 
-/// A time, cut at each whole hour.
+/// Cuts a time range at each whole hour.
 fn hours(time: &Range<Micros>) -> impl Iterator<Item = Range<Micros>> {
     let starts = (time.start.div_euclid(HOUR) * HOUR..time.end).step_by(HOUR as usize);
     starts.map(|start| start.max(time.start)..time.end.min(start + HOUR))
 }
 
-/// The rows of each hour. A window of metrics that ends as a time begins has a bucket just before that time, so each
-/// row goes to the nearest hour.
+/// Splits the rows by hour. Each row goes to the nearest hour, because a window of metrics that ends exactly at the
+/// start of a range has its bucket just before that range.
 fn split(batches: &[RecordBatch], column: TimeColumn, hours: &[Range<Micros>]) -> Result<Vec<Vec<RecordBatch>>, Error> {
     let mut parts = vec![Vec::new(); hours.len()];
     for batch in batches {
@@ -109,7 +119,7 @@ fn split(batches: &[RecordBatch], column: TimeColumn, hours: &[Range<Micros>]) -
     Ok(parts)
 }
 
-/// An exception in the form that the cache takes.
+/// Converts an exception to record batches, which is the only form that the cache stores.
 fn as_rows(exception: Option<NewException>) -> Result<Vec<RecordBatch>, Error> {
     let Some(NewException { id, name }) = exception else { return Ok(Vec::new()) };
     let column = |text: String| Arc::new(StringArray::from(vec![text])) as ArrayRef;
@@ -179,7 +189,7 @@ mod tests {
 
     const BUCKET: Micros = 10 * MINUTE;
 
-    /// Has a window of metrics that ends at each multiple of [`BUCKET`], from the time `first` on.
+    /// A fake warehouse with a window of metrics that ends at each multiple of [`BUCKET`], from the time `first` on.
     #[derive(Default)]
     struct Windows {
         cache: Cache,
@@ -195,7 +205,7 @@ mod tests {
             Box::pin(async move { Ok(vec![batch]) })
         }
 
-        /// The sorted times in a result, and how many hours were read for it.
+        /// Returns the sorted times in a result, and the number of hours that were read to produce the result.
         fn outcome(&self, rows: Rows<'_>, column: &str) -> (Vec<Micros>, Micros) {
             let batches = rows.now_or_never().unwrap().unwrap();
             let mut times = Vec::from_iter(batches.iter().flat_map(|it| times_in(it, column).unwrap()).copied());

@@ -1,4 +1,4 @@
-//! The figures of messages: of all, and of those that are the lines of an access log.
+//! Reads figures from log messages: the counts of all messages and errors, and the requests in access logs.
 use super::figures::{self, Counted};
 use super::operations::Chosen;
 use super::warehouse::{Error, Warehouse, condition, rows, within};
@@ -10,8 +10,8 @@ use metlog_model::table::Table;
 use metlog_model::time::SECOND;
 use std::ops::Range;
 
-/// Writes the query for the messages of a time by version. It has the columns of [`figures::sql`], but needs only one
-/// aggregate, since messages have no durations.
+/// Returns a function that writes the query for the messages in a time range, by version. The query has the columns of
+/// [`figures::sql`], but needs only one aggregate, since messages have no durations.
 pub(super) fn sql(bucket: Micros) -> Result<impl Fn(&Range<Micros>) -> String, Error> {
     let is_error = condition(Table::Messages, ERRORS)?;
     Ok(move |time: &Range<Micros>| {
@@ -41,7 +41,7 @@ pub(super) async fn counts(
     rows(&warehouse.query_buckets(times, &sql).await?, |row| Counted::from_row(row, &Chosen::default()))
 }
 
-/// The requests in access logs. They are in no stored tally.
+/// Reads the requests in access logs. No stored tally covers these requests, so the query has to read the rows.
 pub(super) async fn accesses(
     warehouse: &dyn Warehouse,
     times: &[Range<Micros>],

@@ -1,9 +1,10 @@
-//! The queries, which all go through a `warehouse`.
+//! The queries of a judgement, which all go through the trait in `warehouse`.
 //!
-//! `system` reads the `figures` of all services by minute: of their `operations`, `peers`, `messages`, `queues`,
-//! `timers` and `histograms`. `earlier` adds the same hours of earlier days. `traces` and `evidence` run only if
-//! something is wrong, and read only its first minutes. A `cache` has the results about `spans`, and those that are
-//! `kept` of earlier days.
+//! - `system` reads the `figures` of all services by minute, with the help of `operations`, `peers`, `messages`,
+//!   `queues`, `timers` and `histograms`.
+//! - `earlier` adds the same hours of earlier days.
+//! - `traces` and `evidence` run only if something is wrong, and read only the first minutes of the fault.
+//! - `cache` stores results between judgements: `spans` uses the cache for recent spans, and `kept` for the past.
 pub(crate) mod cache;
 mod earlier;
 mod error;

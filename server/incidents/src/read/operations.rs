@@ -1,5 +1,5 @@
-//! Chooses the operations that are judged by themselves. The others of a service are judged together, which keeps the
-//! figures few even if every span has a name of its own.
+//! Chooses the operations that are judged by themselves. A service's other operations are pooled and judged together,
+//! which keeps the figures small even if every span has a different name.
 use super::spans::Digests;
 use super::warehouse::{Error, Row, Warehouse, condition, one_of, select, within};
 use crate::judge::figures::Micros;
@@ -11,19 +11,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 
-/// An operation with fewer spans has too little of a past.
+/// An operation with fewer spans than this has too little history to be judged alone.
 pub(super) const SPANS_MIN: u64 = 40;
-/// The busiest operations are chosen until they may have so many rows of figures, or take so much of a query's text.
+/// The busiest operations are chosen until they could produce this many rows of figures, or their names take
+/// `TEXT_BYTES_MAX` bytes of a query's text.
 const ROWS_MAX: u64 = 40_000;
 const TEXT_BYTES_MAX: usize = 24_000;
-/// A service with more names than this has IDs in them.
+/// A service with more span names than this is assumed to have IDs in the names.
 const NAMES_MAX: usize = 1_000;
-/// A longer name would take much room in the rows of each minute.
+/// A longer name would take too much room, since the name is repeated in the row of each minute.
 const NAME_BYTES_MAX: usize = 500;
-/// So many counts are read, each of one operation and hour.
+/// The most rows that the census reads. Each row counts one operation in one hour.
 const COUNTED_MAX: usize = 20_000;
 
-/// The requests or the calls of one name.
+/// The count of one service's requests or calls with one span name.
 #[derive(Default, Hash)]
 struct Counted {
     service: String,
@@ -61,7 +62,7 @@ impl Counted {
         self.last = self.last.max(other.last);
     }
 
-    /// How many rows of figures it may have.
+    /// Returns the most rows of figures that the operation can produce: one for each minute with a span.
     fn rows(&self) -> u64 {
         let minutes = (self.last - minute_of(self.first)) / MINUTE + 1;
         self.spans.min(minutes.unsigned_abs())
@@ -91,7 +92,7 @@ fn totals(mut hourly: Vec<Counted>) -> Vec<Counted> {
     totals
 }
 
-/// What kinds of spans a time has. No query is run for those that it lacks.
+/// Which kinds of spans occur in a time range. The queries for the absent kinds are skipped.
 pub(super) struct Census {
     pub(super) has_spans: bool,
     pub(super) has_calls: bool,
@@ -135,22 +136,23 @@ impl Census {
     }
 }
 
-/// The operations of some spans. By default, none is judged by itself.
+/// The span names that are judged as separate operations. The default value chooses none.
 #[derive(Debug, Default)]
 pub(super) struct Chosen {
-    /// The names of each service.
+    /// The chosen span names, by service.
     operations: BTreeMap<String, BTreeSet<String>>,
     services_with_ids: Vec<String>,
-    /// True if any other service has such spans. Even their rare names are read.
+    /// True if any service outside `services_with_ids` has such spans. For these services, even rare names are read.
     has_names: bool,
-    /// True if a query would return too many rows unless it added up the other operations itself.
+    /// True if a query would return too many rows unless the query itself pooled the operations that were not chosen.
     is_crowded: bool,
     /// The number of producers' and consumers' spans.
     pub(super) jobs: f64,
 }
 
 impl Chosen {
-    /// `counted` has the busiest first, and lacks the rarest if it `is_cut`.
+    /// Chooses among `counted`, which must have the busiest operation first. `is_cut` means that the rarest operations
+    /// are missing from the list. The `remembered` operations have open findings, and are chosen first.
     fn new(mut counted: Vec<&Counted>, is_cut: bool, remembered: &BTreeSet<(&String, &String)>) -> Chosen {
         let jobs = counted.iter().map(|it| it.jobs as f64).sum();
         let mut names: BTreeMap<&String, usize> = BTreeMap::new();
@@ -184,7 +186,8 @@ impl Chosen {
         self.operations.get(service).is_some_and(|names| names.contains(name))
     }
 
-    /// The SQL for the name by which spans are first counted. It rarely changes, so those counts stay cached.
+    /// Returns the SQL for the name by which the inner aggregate groups spans. The expression rarely changes, so that
+    /// aggregate stays cached.
     pub(super) fn span_name(&self) -> String {
         if !self.has_names {
             return "''".to_owned();
@@ -192,8 +195,8 @@ impl Chosen {
         format!("case when {} then '' else name end", one_of("service", &self.services_with_ids))
     }
 
-    /// The SQL for the operation of such a count, which has the columns `service` and `span_name`; `None` if the counts
-    /// are few enough to be returned as they are.
+    /// Returns the SQL that maps the inner aggregate's `service` and `span_name` to an operation. Returns `None` if
+    /// that aggregate has few enough rows to be returned as it is.
     pub(super) fn operation(&self) -> Option<String> {
         let pairs = self
             .operations

@@ -1,6 +1,7 @@
-//! What services call, according to their client and producer spans: databases, caches, queues and hosts.
+//! Reads the peers that services call, according to client and producer spans: databases, caches, queues and hosts.
 //!
-//! A host is another service if one answered there, which a few traces tell. All other peers are dependencies.
+//! A few example traces show whether a host is really another service, by having a server span for the call. All other
+//! peers are dependencies.
 use super::figures::{self, Counted};
 use super::operations::Chosen;
 use super::spans::Spans;
@@ -23,20 +24,21 @@ const HOST: &str = "coalesce(attributes['server.address'], attributes['net.peer.
 const PORT: &str =
     "coalesce(attributes['server.port'], attributes['net.peer.port'], attributes['network.peer.port'], '')";
 
-/// How their makers write the names of common systems.
+/// The official spellings of common systems, for display.
 const STORES: [&str; 8] =
     ["PostgreSQL", "MySQL", "MariaDB", "SQLite", "MongoDB", "Elasticsearch", "Cassandra", "ClickHouse"];
 const CACHES: [&str; 3] = ["Redis", "Valkey", "Memcached"];
 const QUEUES: [&str; 4] = ["Kafka", "RabbitMQ", "ActiveMQ", "Pulsar"];
 
-/// So many calls to each host are looked up, since a trace may lack spans, and so many in all.
+/// The number of calls that are looked up for each host. One would not do, since a trace may lack spans. `EXAMPLES_MAX`
+/// limits the total.
 const EXAMPLES_PER_HOST: usize = 3;
 const EXAMPLES_MAX: usize = 300;
-/// An example is a trace's ID followed by a span's.
+/// The length of the trace ID in an example call, which is written as the trace ID followed by the span ID.
 const TRACE_ID_CHARS: usize = 32;
 
 impl Target {
-    /// The row has the [`target_columns`].
+    /// Reads a target from a row that has the [`target_columns`].
     pub(super) fn from_row(row: &Row<'_>) -> Result<Target, Error> {
         Ok(Target {
             store: row.text("store")?,
@@ -50,7 +52,7 @@ impl Target {
         if self.store.is_empty() { &self.queue } else { &self.store }
     }
 
-    /// Host and port, written alike for all libraries.
+    /// Returns the host and port in a form that is the same for all instrumentation libraries.
     fn address(&self) -> String {
         let host = self.host.strip_suffix(&format!(":{}", self.port)).unwrap_or(&self.host);
         let host = if matches!(host, "127.0.0.1" | "::1") { "localhost" } else { host };
@@ -65,8 +67,8 @@ impl Target {
 }
 
 impl Peer {
-    /// The successes with the least hashes. They are spread over the time range and rarely change, so the cache of
-    /// aggregates serves the queries about them too.
+    /// Picks the times of a few successful calls, by smallest hash. The picks are spread over the time range and rarely
+    /// change, so the cache of aggregates can serve the queries about these calls too.
     fn example_times(&self) -> Vec<Micros> {
         let mut times = Vec::from_iter(self.successes.iter().copied());
         times.sort_by_cached_key(|time| BuildHasherDefault::<DefaultHasher>::default().hash_one(time));
@@ -74,17 +76,18 @@ impl Peer {
         times
     }
 
-    /// Which calls are to it, as a condition on the [`target_columns`].
+    /// Returns the SQL condition on the [`target_columns`] that selects the calls to this peer.
     pub(super) fn condition(&self) -> String {
         Vec::from_iter(self.targets.iter().map(Target::condition)).join(" or ")
     }
 
-    /// The query for its spans that meet a condition.
+    /// Returns the query for the calls to this peer that meet `condition`.
     pub(super) fn spans(&self, condition: &str) -> String {
         format!("select * from ({})\nwhere {}", calls("*", condition), self.condition())
     }
 
-    /// The query that lists its spans between `:from` and `:to`. `more` is empty, or SQL that begins with `and`.
+    /// Returns the query that lists the calls to this peer between `:from` and `:to`. `more` is empty, or an SQL
+    /// condition that begins with `and`.
     pub fn listing(&self, more: &str) -> String {
         format!(
             "select timestamp, trace_id, service, name, status, status_message, duration_nanos / 1e6 as duration_ms\n\
@@ -99,7 +102,7 @@ pub(super) fn target_columns() -> String {
     format!("{STORE} as store,\n  {QUEUE} as queue,\n  {HOST} as host,\n  {PORT} as port")
 }
 
-/// The query for some columns of the calls that meet a condition, and for their [`Target`].
+/// Returns the query for `columns` and the [`Target`] of each call that meets `condition`.
 fn calls(columns: &str, condition: &str) -> String {
     format!("select {columns},\n  {}\nfrom spans where {condition} and {CALLS}", target_columns())
 }
@@ -111,7 +114,7 @@ struct Called {
     first_success: Option<Micros>,
 }
 
-/// The peers of some spans. They are those of one `caller`, or of all.
+/// Reads the peers that one `caller` calls, or that any service calls if `caller` is `None`.
 pub(super) async fn read(
     spans: &Spans<'_>,
     caller: Option<&str>,
@@ -142,8 +145,8 @@ pub(super) async fn read(
     Ok(peers)
 }
 
-/// The peers in a time that are no services: those of one `caller`, or of all. Each `bucket` of time offers one call by
-/// which to tell.
+/// Reads the dependencies of one `caller`, or of all services, in `time`. A dependency is a peer that is not a service.
+/// Each `bucket` of time offers one example call for telling the two apart.
 ///
 /// # Errors
 /// If spans cannot be read.
@@ -164,8 +167,8 @@ struct Name {
     kind: &'static str,
 }
 
-/// The peer of each target that names one. Failed calls often say less than others: they may lack the address of the
-/// only server of their system, or have only its address.
+/// Maps each target that identifies a peer to that peer's name. Failed calls often say less than others, and must still
+/// map to the same peer: they may lack the address of a system's only server, or have nothing but the address.
 fn names(targets: &BTreeSet<Target>) -> BTreeMap<Target, Name> {
     let mut addresses: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     let mut systems: BTreeMap<String, &Target> = BTreeMap::new();
@@ -194,10 +197,10 @@ fn names(targets: &BTreeSet<Target>) -> BTreeMap<Target, Name> {
     targets.iter().filter_map(|target| Some((target.clone(), name(target)?))).collect()
 }
 
-/// Some successful calls to each host, among those that meet a condition. Each is its trace's ID followed by its own,
-/// with the place of its peer.
+/// Reads a few successful calls to each host, among the calls that meet `condition`. Maps each call's trace ID and span
+/// ID, concatenated, to the index of the peer.
 async fn examples(spans: &Spans<'_>, condition: &str, peers: &[Peer]) -> Result<BTreeMap<String, usize>, Error> {
-    // If there are too many hosts, those that are called most often come first.
+    // If there are too many hosts, the most frequently called ones come first.
     let mut busiest = Vec::from_iter(peers);
     busiest.sort_by_key(|peer| std::cmp::Reverse(peer.successes.len()));
     let times: BTreeSet<Micros> = busiest.into_iter().flat_map(Peer::example_times).take(EXAMPLES_MAX).collect();

@@ -1,5 +1,5 @@
-//! How long jobs waited in queues: from the start of a producer's span to that of the consumer's span, which links
-//! to it or is its child.
+//! Reads how long jobs waited in queues. A wait lasts from the start of the producer's span to the start of the
+//! consumer's span, which is either a child of the producer's span or has a link to that span.
 use super::warehouse::{Error, Warehouse, select, some_traces, union, within};
 use crate::judge::figures::{Figures, Micros};
 use crate::judge::series::WAIT_MIN;
@@ -9,15 +9,15 @@ use metlog_model::time::MINUTE;
 use std::collections::HashMap;
 use std::ops::Range;
 
-/// Of more producers' and consumers' spans, a sample is read.
+/// Above this number of producer and consumer spans, only a sample is read.
 const SPANS_MAX: f64 = 20_000.0;
-/// The IDs of a job's producer, on either side of the queue. Of a batch, the first job counts.
+/// The IDs of the producer's span, which identify a job on both sides of the queue. For a batch, the first job counts.
 const PRODUCER_TRACE: &str =
     "case when kind = 'producer' then trace_id else coalesce(links[1]['trace_id'], trace_id) end";
 const PRODUCER_SPAN: &str =
     "case when kind = 'producer' then span_id else coalesce(links[1]['span_id'], parent_span_id) end";
 
-/// A job's way into its queue, or out of it.
+/// The moment at which a job entered or left a queue.
 struct Passage {
     job: String,
     is_consumer: bool,
@@ -26,7 +26,7 @@ struct Passage {
     at: Micros,
 }
 
-/// `spans` is the number of producers' and consumers' spans in that time.
+/// Adds the waits in `time` to the services. `spans` is the number of producer and consumer spans in that time.
 pub(super) async fn add_waits(
     warehouse: &dyn Warehouse,
     system: &mut System,
@@ -36,7 +36,7 @@ pub(super) async fn add_waits(
     add(warehouse, system, std::slice::from_ref(time), spans, MINUTE, |sent| &mut sent.waits).await
 }
 
-/// The same for earlier days. Waits are in no stored tally, so they are read only if a recent one was long.
+/// Adds the waits on earlier days. No stored tally covers waits, so the query runs only if a recent wait was long.
 pub(super) async fn add_earlier_waits(
     warehouse: &dyn Warehouse,
     system: &mut System,

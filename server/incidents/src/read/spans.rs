@@ -1,8 +1,9 @@
-//! Runs queries about spans, and uses the results of earlier judgements where they still hold.
+//! Runs queries about spans, and reuses the results of earlier judgements that are still valid.
 //!
-//! The engine's cache saves reading rows, but it would still merge the figures of every operation and minute each time.
-//! A judgement begins by counting the spans of each operation and hour anyway. A result is used again only while its
-//! hours have the same counts and times, so late and erased spans show at once.
+//! The engine's cache avoids reading rows again, but would still merge the figures of every operation and minute each
+//! time. This module caches the merged results. A judgement begins by counting the spans of each operation and hour
+//! anyway, and a result is reused only while its hours have the same counts and times. Late and erased spans therefore
+//! show at once.
 use super::cache::{Cache, copy, times_in};
 use super::warehouse::{Error, Warehouse, normalised, within};
 use crate::judge::figures::Micros;
@@ -11,14 +12,14 @@ use metlog_model::time::HOUR;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// For each hour with spans, a hash of their counts and times.
+/// Maps the start of each hour that has spans to a hash of the spans' counts and times.
 pub(super) type Digests = BTreeMap<Micros, u64>;
 
-/// The spans of a time, as one judgement reads them.
+/// Cached access to the spans in one time range, for one judgement.
 pub(crate) struct Spans<'w> {
     pub(super) warehouse: &'w dyn Warehouse,
     pub(super) time: Range<Micros>,
-    /// `None` unless all spans of that time were counted. It then begins with an hour.
+    /// `None` unless all spans in `time` were counted. With digests, `time` begins at a whole hour.
     pub(super) digests: Option<Digests>,
 }
 
@@ -27,7 +28,7 @@ impl Spans<'_> {
         self.warehouse.cache().zip(self.digests.as_ref())
     }
 
-    /// Runs a query that reads nothing but the spans of this `time`.
+    /// Runs a query or returns the cached result. The query must read nothing but the spans in `time`.
     pub(super) async fn query(&self, time: &Range<Micros>, sql: String) -> Result<Vec<RecordBatch>, Error> {
         let is_counted = self.time.start <= time.start && time.end <= self.time.end;
         let Some((cache, digests)) = self.cache().filter(|_| is_counted) else {
@@ -46,8 +47,8 @@ impl Spans<'_> {
         Ok(batches)
     }
 
-    /// The rows of a query that is grouped by the minute `at`. `sql` writes it, given a condition on the time. It runs
-    /// only from the first hour that has changed, which is usually the last.
+    /// Returns the rows of a query that is grouped by the minute `at`. `sql` writes the query, given a condition on the
+    /// time. The query runs only from the first hour that has changed, which is usually the last hour.
     pub(super) async fn by_minute(
         &self,
         sql: impl Fn(&str) -> Result<String, Error>,

@@ -1,7 +1,7 @@
 //! Reads all services' spans, calls, messages, access logs, request timers and histograms.
 //!
-//! Each query is grouped by minute, and its range begins and ends at whole hours. So it is the same from one time to
-//! the next, and the engine's cache of aggregates leaves only new objects to be read.
+//! Each query is grouped by minute, over a range that begins and ends at whole hours. The query text therefore stays
+//! the same from one judgement to the next, and the engine's cache of aggregates leaves only new objects to be read.
 use super::earlier;
 use super::figures::{self, Counted};
 use super::kept::Kept;
@@ -22,7 +22,8 @@ use metlog_model::time::{HOUR, MINUTE, minute_of};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The past that is read is twice the time range, within these limits, and back to a whole hour.
+/// A judgement reads twice the length of the requested range, within these limits, and extends that back to a whole
+/// hour.
 const PAST_MIN: Micros = 2 * HOUR;
 const PAST_MAX: Micros = 6 * HOUR;
 /// A range that ended less than this long ago is about the present.
@@ -30,14 +31,14 @@ const RECENT: Micros = 5 * MINUTE;
 
 pub(crate) struct Observed<'w> {
     pub(crate) system: System,
-    /// The way to its traces.
+    /// Access to the spans of the same time, for reading traces later.
     pub(crate) traced: Spans<'w>,
-    /// True if the present was compared with the shortest past, as it is for alerts. Only such a judgement is
-    /// remembered, so that nobody is paged because of the time range that somebody else looked at.
+    /// True if the judgement is about the present and read the shortest history, as judgements for alerts do. Only such
+    /// a judgement is remembered, so that nobody is paged because of a time range that somebody else viewed.
     pub(crate) is_routine: bool,
     /// Why histograms could not be read.
     pub(crate) histogram_error: Option<Error>,
-    /// Those of the time range; `None` if it reaches back further than what was read.
+    /// The deploys in the requested range. `None` if the equally long period before that range was not read in full.
     pub(crate) deploys: Option<Vec<Deploy>>,
 }
 
@@ -73,7 +74,8 @@ pub(crate) async fn read<'w>(
     let before = (2 * range.start - range.end).max(range.start.min(0));
     let end = range.end.min(now);
     let start = (end - (end - before).clamp(PAST_MIN, PAST_MAX)).div_euclid(HOUR) * HOUR;
-    // Only a range in the past has rows after its end.
+    // For the present, extend the range to a whole hour so that the query stays cached. A range in the past must end
+    // exactly, because there are rows after its end.
     let time = start..if end == now { end.div_euclid(HOUR) * HOUR + HOUR } else { end };
     let times = std::slice::from_ref(&time);
     let in_time = within(&time);
@@ -112,7 +114,8 @@ pub(crate) async fn read<'w>(
     for (service, timed) in timers::requests(warehouse, &system.services, &timers, end) {
         system.services.entry(service).or_default().offer(timed);
     }
-    // The time of the first row changes each hour, and when old rows arrive, as when a history is imported.
+    // The time of the first row serves as the cache's digest. That time changes each hour, and also when old rows
+    // arrive, as when a history is imported.
     let kept = Kept::new(warehouse, first_row(&system, &spans).cast_unsigned());
     let mut histogram_error = histograms::add(warehouse, &kept, &mut system, &histograms, end, end == now).await.err();
     system.observed = first_row(&system, &spans).min(end)..end;
@@ -152,8 +155,8 @@ fn add_rows(system: &mut System, spans: &[Versioned], messages: &[Versioned]) {
     }
 }
 
-/// Gives each service without request spans the requests in its access log. They are in no stored tally, so they are
-/// looked for only if there is such a service.
+/// Gives each service without request spans the requests in its access log. No stored tally covers access logs, so the
+/// query runs only if there is such a service.
 async fn add_accesses(
     warehouse: &dyn Warehouse,
     system: &mut System,
@@ -191,7 +194,7 @@ fn of_spans(wanted: &str, chosen: &Chosen) -> Result<String, Error> {
     Ok(figures::sql(&rows, &["version", "is_request"], chosen, MINUTE))
 }
 
-/// What each version sent from a time on.
+/// Summarises what each version sent since `from`.
 fn senders(rows: &[Versioned], from: Micros) -> Vec<Sender> {
     let mut versions: BTreeMap<[&String; 3], BTreeMap<Micros, Seen>> = BTreeMap::new();
     for Versioned { counted, version, .. } in rows.iter().filter(|row| row.counted.at >= minute_of(from)) {
@@ -214,7 +217,7 @@ mod tests {
     use metlog_search::dimensions::OF_TABLES;
     use std::collections::BTreeSet;
 
-    /// Otherwise the first load of the overview would read every row.
+    /// If a field were missing from the tallies, the first load of the overview would read every row.
     #[test]
     fn stored_tallies_have_every_field_that_the_passes_over_all_rows_use() {
         let sql = [

@@ -1,4 +1,4 @@
-//! The requests of services that send only metrics: statsd's timers and counters, and OpenTelemetry's histograms.
+//! Reads the requests of services that send only metrics: statsd's timers and counters, and OpenTelemetry's histograms.
 use super::warehouse::{Error, Row, Warehouse, one_of, rows, within};
 use crate::conventions::{self, HAS_FAILED};
 use crate::judge::figures::{Bin, Figures, Micros, Minutes};
@@ -8,9 +8,9 @@ use metlog_model::time::SECOND;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// More series are not named one by one.
+/// The most names that a query lists. With more names, the query selects the series by a general condition.
 const NAMES_MAX: usize = 100;
-/// The quantiles that stand for a timer's samples in a minute, each with the share of them that it stands for.
+/// The quantiles that approximate a timer's distribution in a minute, as `(rank, share of the samples)`.
 const QUANTILES: [(f64, f64); 4] = [(0.5, 0.75), (0.85, 0.15), (0.95, 0.07), (0.99, 0.03)];
 
 /// One bucket of time of the series with one name and owner.
@@ -20,7 +20,7 @@ pub(super) struct Window {
     tags: Vec<String>,
     is_timer: bool,
     has_statuses: bool,
-    /// True if a listener gave its samples their time as they arrived, as with statsd. Such rows cannot be late.
+    /// True if a listener timestamped the samples on arrival, as with statsd. Such rows cannot be late.
     is_timed_on_arrival: bool,
     at: Micros,
     figures: Figures,
@@ -36,7 +36,7 @@ impl Window {
             let bin = |ms| Bin { ms, count: share * count, failed: failing * share * count };
             bins.extend(row.optional_number(&format!("q{at}"))?.map(bin));
         }
-        // Counters and the oldest rows do not say how many samples they had.
+        // Counters, and rows in the oldest format, do not say how many samples they had.
         let stored = row.optional_number("samples")?.map_or(count, |samples| samples.clamp(count.min(1.0), count));
         let first = row.time("earliest")?;
         let last = row.time("latest")?;
@@ -60,8 +60,8 @@ impl Window {
     }
 }
 
-/// The series that can stand in for request spans. Merging the sketches of all others would be most of the work. The
-/// names are read first: that is cheap, and lets the second query skip the other series.
+/// Reads the series that can stand in for request spans. A cheap first query reads the names, so that the second query
+/// can skip all other series. Merging the sketches of these would be most of the work.
 pub(super) async fn read(
     warehouse: &dyn Warehouse,
     times: &[Range<Micros>],
@@ -107,7 +107,7 @@ pub(super) async fn read(
     Ok(windows)
 }
 
-/// The requests of each service that has a timer, up to the time `end`. `services` are those that are known so far.
+/// Returns the requests of each service that has a timer, up to `end`. `services` has the services known so far.
 pub(super) fn requests(
     warehouse: &dyn Warehouse,
     services: &BTreeMap<String, Sent>,
@@ -122,10 +122,10 @@ pub(super) fn requests(
         let known = prefixes(&window.name).filter(|owner| services.contains_key(*owner));
         let mut owners = BTreeSet::from_iter(named.chain(known));
         if owners.is_empty() && stem(warehouse, &window.name).is_some() {
-            // The shortest joins `shop.api.request_time` with `shop.response.500`.
+            // The shortest stem gives `shop.api.request_time` and `shop.response.500` the same owner.
             owners.extend(prefixes(&window.name).find(|prefix| stems.contains(prefix)));
         }
-        // A visible series may also be tagged with somebody else's service.
+        // A series that the reader may see can be tagged with a service that the reader may not see.
         for owner in owners.into_iter().filter(|owner| warehouse.may_see(owner)) {
             by_owner.entry(owner).or_default().push(window);
         }
@@ -136,7 +136,7 @@ pub(super) fn requests(
     by_owner.into_iter().filter_map(of_owner).collect()
 }
 
-/// The requests that one service's series show; `None` if none of them is a timer.
+/// Builds one service's requests from its series. Returns `None` if no series is a timer.
 fn from_windows(windows: &[&Window], current: Option<&Source>) -> Option<Sent> {
     let (name, mut minutes) = busiest_timer(windows, current)?;
     let mut own = windows.iter().filter(|it| it.is_timer && it.name == *name);
@@ -145,7 +145,7 @@ fn from_windows(windows: &[&Window], current: Option<&Source>) -> Option<Sent> {
     for counter in &counters {
         if let Some(figures) = minutes.get_mut(&counter.at) {
             figures.errors = figures.count.min(figures.errors + counter.figures.errors);
-            // A counter is taken to be sampled like its timer.
+            // Assume that the counter is sampled at the same rate as the timer.
             figures.stored_errors = figures.errors * figures.stored / figures.count;
             figures.spread_failures();
         }
@@ -169,7 +169,8 @@ fn stem<'n>(warehouse: &dyn Warehouse, name: &'n str) -> Option<&'n str> {
     stem.filter(|_| !conventions::is_standard(name) && !conventions::may_be_callee(name))
 }
 
-/// A timer of a time is preferred to one of a size. On earlier days, the `current` one must be chosen again.
+/// Chooses the timer that stands for a service's requests. The `current` source wins, so that earlier days use the same
+/// timer. Next, a timer that measures durations beats one that measures sizes, and then the busiest wins.
 fn busiest_timer<'w>(windows: &[&'w Window], current: Option<&Source>) -> Option<(&'w String, Minutes)> {
     let mut timers: BTreeMap<&String, Minutes> = BTreeMap::new();
     for window in windows.iter().filter(|window| window.is_timer) {

@@ -1,4 +1,5 @@
-//! Reads the traces that explain an onset: some with its bad spans, and some with the same operations before it.
+//! Reads the traces that explain an onset: some that contain bad spans, and some with the same operations from before
+//! the onset.
 use super::peers::target_columns;
 use super::spans::Spans;
 use super::warehouse::{Error, Row, condition, one_of, rows, within};
@@ -26,7 +27,8 @@ const SPANS_MAX: usize = 60_000;
 const TEXT_BYTES_MAX: usize = 32_000;
 const STATEMENT: &str = "left(coalesce(attributes['db.query.text'], attributes['db.statement'], ''), 200)";
 
-/// The texts and numbers in a statement. They would make each statement unique, and may be private.
+/// Matches the string and number literals in a statement. Literals would make each statement unique, and may be
+/// private.
 static LITERAL: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"'[^']*'?|\$?\b[0-9][0-9.]*").expect("a constant pattern is valid"));
 
@@ -77,7 +79,7 @@ pub(crate) fn is_bad(criterion: Bad) -> String {
     }
 }
 
-/// A suspect's spans, as a condition on those of [`classified`].
+/// Returns the SQL condition on the rows of [`classified`] that selects a suspect's spans.
 fn spans_of(system: &System, Suspect { finding, operation }: Suspect<'_>) -> String {
     let mut terms = vec![format!("service = {}", string(&finding.service))];
     terms.push(match finding.measure {
@@ -97,8 +99,8 @@ pub(super) fn has_name(finding: &Finding, operation: &str) -> String {
     }
 }
 
-/// The query for the spans that meet a condition, with what they are and what they call. The latter takes reading all
-/// their attributes, and says nothing about a silence.
+/// Returns the query for the spans that meet `wanted`, with each span's role and target. For a silence the target is
+/// left empty, because finding the target means reading all attributes and adds nothing to the explanation.
 fn classified(wanted: &str, is_silence: bool) -> Result<String, Error> {
     let call = match is_silence {
         true => "'' as statement, '' as store, '' as queue, '' as host, '' as port".to_owned(),
@@ -112,7 +114,8 @@ fn classified(wanted: &str, is_silence: bool) -> Result<String, Error> {
     ))
 }
 
-/// The IDs of up to four traces of each suspect, which are enough to tell who called it before it fell silent.
+/// Reads the IDs of up to four traces of each suspect, which are enough to tell who called a service before the
+/// silence.
 async fn last_requests(
     spans: &Spans<'_>,
     time: &Range<Micros>,
@@ -134,7 +137,8 @@ async fn last_requests(
     Ok(BTreeSet::from_iter(rows(&spans.query(time, sql).await?, |row| row.text("id"))?))
 }
 
-/// For each condition, up to 16 traces with such a span: one for each last digit of their IDs.
+/// Reads up to 16 traces for each condition, one for each last hex digit of the trace ID. Each trace has a span that
+/// meets the condition.
 async fn traces_with(
     spans: &Spans<'_>,
     system: &System,
@@ -159,7 +163,7 @@ async fn traces_with(
     whole_traces(spans, system, time, &ids, false).await
 }
 
-/// The spans of some traces of that time.
+/// Reads all spans of the traces `ids`, which lie in or around `time`.
 async fn whole_traces(
     spans: &Spans<'_>,
     system: &System,
@@ -182,7 +186,8 @@ async fn whole_traces(
     for (at, peer) in system.peers.iter().enumerate() {
         peers.extend(peer.targets.iter().map(|target| (target, at)));
     }
-    // A client must still be told from a server that shares its span's ID, whatever it calls.
+    // For a silence no targets are read. Assign every call to an arbitrary peer, since a client span must still be told
+    // from a server span with the same ID.
     let unknown = Target::default();
     if is_silence && !peers.is_empty() {
         peers.insert(&unknown, 0);

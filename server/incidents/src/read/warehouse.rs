@@ -1,4 +1,4 @@
-//! What the analysis needs from its caller, and the rows that it gets.
+//! The interface through which the caller runs this crate's queries, and helpers for writing SQL and reading results.
 use super::cache::Cache;
 pub use super::error::Error;
 use crate::judge::figures::Micros;
@@ -14,21 +14,21 @@ use std::ops::Range;
 /// An exception that a service did not have before.
 #[derive(Debug, Clone)]
 pub struct NewException {
-    /// The ID of its group.
+    /// The ID of the exception's group.
     pub id: String,
-    /// Its type and place.
+    /// The exception's type and its place in the code.
     pub name: String,
 }
 
-/// Writes a query about the rows of a time.
+/// A function that writes a query for the rows in a time range.
 pub type SqlForTime<'s> = &'s (dyn Fn(&Range<Micros>) -> String + Sync);
 
-/// The rows that one reader may see.
+/// Runs queries over the rows that one reader may see.
 pub trait Warehouse: Sync {
-    /// Runs SQL.
+    /// Runs an SQL query and returns the whole result.
     fn query(&self, sql: String) -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>>;
 
-    /// Runs a query for each of some times. Its rows are grouped by a bucket `at` that divides an hour.
+    /// Runs a query for each of `times`. The query must group rows by a bucket `at` whose length divides an hour.
     fn query_buckets<'q>(
         &'q self,
         times: &'q [Range<Micros>],
@@ -41,10 +41,11 @@ pub trait Warehouse: Sync {
     fn promql(&self, expression: String, first: Micros, last: Micros)
     -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>>;
 
-    /// Where the results of a reader who sees all rows may be kept.
+    /// Returns the cache for results about recent spans. Only a reader who sees all rows gets that cache.
     fn cache(&self) -> Option<&Cache>;
 
-    /// Where any reader's results about earlier days may be kept, and a text that only readers of the same rows have.
+    /// Returns the cache for results about earlier days, and a key that is equal only for readers who see the same
+    /// rows.
     fn cache_of_past(&self) -> Option<(&Cache, String)>;
 
     /// True if any result so far lacked rows.
@@ -53,7 +54,8 @@ pub trait Warehouse: Sync {
     /// True if the reader may know of this service.
     fn may_see(&self, service: &str) -> bool;
 
-    /// A service's most frequent exception in a time, of those that it did not have between `start` and that time.
+    /// Returns a service's most frequent new exception in `time`. An exception is new if the service did not have it
+    /// between `start` and the beginning of `time`.
     fn new_exception(
         &self,
         service: String,
@@ -62,21 +64,21 @@ pub trait Warehouse: Sync {
     ) -> BoxFuture<'_, Result<Option<NewException>, Error>>;
 }
 
-/// A row of a result. Asking for a column that it lacks, or has with another type, is an error.
+/// A row of a result. Asking for a missing column, or for a column with the wrong type, is an error.
 pub(super) struct Row<'r> {
     columns: &'r [(&'r str, ArrayRef)],
     at: usize,
 }
 
 impl Row<'_> {
-    /// The column, unless it has a null in this row.
+    /// Returns the named column, or `None` if the column is null in this row.
     fn column<A>(&self, name: &str, downcast: fn(&ArrayRef) -> Option<&A>) -> Result<Option<&A>, Error> {
         let found = self.columns.iter().find(|(own, _)| *own == name);
         let typed = found.and_then(|(_, column)| Some(column.is_valid(self.at).then_some(downcast(column)?)));
         typed.ok_or_else(|| Error::from_column(name))
     }
 
-    /// Empty for a null.
+    /// Returns a text value, or the empty string for a null.
     pub(super) fn text(&self, name: &str) -> Result<String, Error> {
         let column = self.column(name, |column| column.as_string_opt::<i32>())?;
         Ok(column.map_or("", |column| column.value(self.at)).to_owned())
@@ -86,7 +88,7 @@ impl Row<'_> {
         Ok(self.column(name, |column| column.as_primitive_opt::<Float64Type>())?.map(|column| column.value(self.at)))
     }
 
-    /// 0 for a null, which is the sum of no rows.
+    /// Returns a number, or 0 for a null, which is what SQL gives for the sum of no rows.
     pub(super) fn number(&self, name: &str) -> Result<f64, Error> {
         Ok(self.optional_number(name)?.unwrap_or_default())
     }
@@ -95,7 +97,7 @@ impl Row<'_> {
         Ok(self.column(name, |column| column.as_boolean_opt())?.map(|column| column.value(self.at)))
     }
 
-    /// False for a null.
+    /// Returns a boolean, or false for a null.
     pub(super) fn flag(&self, name: &str) -> Result<bool, Error> {
         Ok(self.optional_flag(name)?.unwrap_or_default())
     }
@@ -110,7 +112,7 @@ impl Row<'_> {
     }
 }
 
-/// Runs a query, and makes a value of each row.
+/// Runs a query, and converts each row with `read`.
 pub(super) async fn select<T>(
     warehouse: &dyn Warehouse,
     sql: String,
@@ -119,7 +121,7 @@ pub(super) async fn select<T>(
     rows(&warehouse.query(sql).await?, read)
 }
 
-/// Makes a value of each row.
+/// Converts each row of a result with `read`.
 pub(super) fn rows<T>(batches: &[RecordBatch], read: impl Fn(&Row<'_>) -> Result<T, Error>) -> Result<Vec<T>, Error> {
     let mut values = Vec::new();
     for batch in batches {
@@ -133,7 +135,7 @@ pub(super) fn rows<T>(batches: &[RecordBatch], read: impl Fn(&Row<'_>) -> Result
     Ok(values)
 }
 
-/// The batch with only the types that a [`Row`] reads.
+/// Casts a batch's columns to the few types that a [`Row`] reads.
 pub(super) fn normalised(batch: &RecordBatch) -> Result<RecordBatch, Error> {
     let mut columns = Vec::new();
     for (field, column) in batch.schema_ref().fields().iter().zip(batch.columns()) {
@@ -163,8 +165,8 @@ pub(super) fn within(time: &Range<Micros>) -> String {
     format!("timestamp >= {} and timestamp < {}", timestamp(time.start), timestamp(time.end))
 }
 
-/// The rows of a query for each of some times. One condition for all times would make the engine list and read all that
-/// lies between them.
+/// Returns the union of one query for each of `times`. A single condition for all times would make the engine list and
+/// read everything in between.
 pub(super) fn union(times: &[Range<Micros>], sql: SqlForTime<'_>) -> String {
     match times {
         [only] => sql(only),
@@ -172,19 +174,19 @@ pub(super) fn union(times: &[Range<Micros>], sql: SqlForTime<'_>) -> String {
     }
 }
 
-/// A filter as an SQL condition.
+/// Compiles a filter to an SQL condition.
 pub(super) fn condition(table: Table, filter: &str) -> Result<String, Error> {
     Ok(format!("({})", Filter::parse(table, filter).map_err(Error::new)?.to_sql()))
 }
 
-/// The SQL condition that an expression is one of some texts.
+/// Returns the SQL condition that `expression` equals one of `texts`.
 pub(super) fn one_of(expression: &str, texts: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let texts = Vec::from_iter(texts.into_iter().map(|text| metlog_model::sql::string(text.as_ref())));
     if texts.is_empty() { "false".to_owned() } else { format!("{expression} in ({})", texts.join(", ")) }
 }
 
-/// The SQL condition for at most about `wanted` of so many spans, in whole traces. The share is a power of two, so that
-/// the query rarely changes and stays cached.
+/// Returns an SQL condition that samples whole traces, so that at most about `wanted` of `spans` spans remain. The
+/// sampled share is a power of two, so that the query rarely changes and stays cached.
 pub(super) fn some_traces(trace_id: &str, wanted: f64, spans: f64) -> String {
     match (spans / wanted).log2().ceil().clamp(0.0, 16.0) as u32 {
         0 => "true".to_owned(),

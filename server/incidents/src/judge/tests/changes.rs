@@ -1,4 +1,5 @@
-//! Regular traffic with one change, which comes at every second of a minute in turn.
+//! Tests of regular traffic with one change. Most tests repeat with the change at each second of a minute, so that no
+//! result depends on the minute boundary.
 use super::recording::{Recording, record};
 use super::{deploy, found, requests};
 use crate::judge::deploys::Deploy;
@@ -11,7 +12,7 @@ fn onsets() -> impl Iterator<Item = Micros> {
     (30 * MINUTE..31 * MINUTE).step_by(SECOND as usize)
 }
 
-/// Two requests a second up to `end`. `request` gets the number and the time of each.
+/// Records two requests a second up to `end`. `request` gets the number and the time of each request.
 fn traffic(end: Micros, request: impl Fn(&mut Recording, usize, Micros)) -> Recording {
     let mut recording = Recording::default();
     recording.system.observed = 0..end;
@@ -154,7 +155,7 @@ fn failing_calls_that_are_given_up_have_ended() {
 
 #[test]
 fn a_quiet_services_rollback_is_named_only_if_it_helped() {
-    // Four requests a minute, which are bad for twelve minutes. The two minutes after those have none.
+    // There are four requests a minute. The requests are bad for twelve minutes, and then pause for two minutes.
     let bad = 60 * MINUTE..72 * MINUTE;
     let pause = bad.end..74 * MINUTE;
     for (ms, has_failed) in [(8.0, true), (900.0, false)] {

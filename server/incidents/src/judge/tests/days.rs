@@ -1,4 +1,4 @@
-//! What earlier days make usual, and who is woken.
+//! Tests of the baseline from earlier days, and of which incidents page.
 use super::recording::record;
 use crate::judge::figures::{Micros, Minutes};
 use crate::judge::sample::{Role, Span};
@@ -13,8 +13,8 @@ const SATURDAY: Micros = WEDNESDAY + 3 * DAY;
 type Request = Option<(f64, bool)>;
 const WELL: Request = Some((30.0, false));
 
-/// The lasting incidents of a service that has been stored for so many days, each as its severity and sentence.
-/// `request` gets the time before `now`, every five seconds.
+/// Returns the severity and description of each open incident of a service with `days` days of history. `request` is
+/// called for every five seconds of the history, with the time before `now`.
 fn judged(now: Micros, days: i64, request: impl Fn(Micros) -> Request) -> Vec<(Option<Severity>, String)> {
     lasting(stored(now, days, request))
 }
@@ -125,7 +125,7 @@ fn one_later_span_of_another_service_shows_that_a_silence_is_no_delay() {
 fn a_weekend_wakes_nobody_and_is_usual_once_there_is_a_week() {
     let on_working_days = |ago: Micros| {
         let is_weekend = matches!((SATURDAY - ago) / DAY % 7, 2 | 3);
-        // Somebody looks in now and then.
+        // A single stray request arrived on the last weekend.
         WELL.filter(|_| !is_weekend || ago == 7 * DAY)
     };
     assert_eq!(severities(SATURDAY, 3, on_working_days), [None]);

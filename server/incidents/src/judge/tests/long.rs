@@ -1,4 +1,4 @@
-//! Incidents that outlast the past that is read, on a server that restarts after each judgement.
+//! Tests of incidents that last longer than the hours that are read, on a server that restarts after each judgement.
 use super::recording::{Recording, record};
 use super::requests;
 use crate::judge::figures::Micros;
@@ -14,7 +14,7 @@ const SYMPTOMS: [Symptom; 4] = [Symptom::Silent, Symptom::Slow, Symptom::Failing
 struct Server {
     symptom: Symptom,
     faults: Vec<Range<Micros>>,
-    /// True if it has twice the requests, and one a minute even while it is silent.
+    /// True if the service has twice the requests, and still gets one request a minute during a silence.
     has_trickle: bool,
     stored: String,
 }
@@ -29,7 +29,7 @@ impl Server {
         }
     }
 
-    /// The last two to three hours, with a request every five seconds.
+    /// Returns the last two to three hours before `end`, with a request every five seconds.
     fn read(&self, end: Micros) -> Recording {
         let mut recording = Recording::default();
         let start = (end / HOUR - 2) * HOUR;
@@ -50,7 +50,7 @@ impl Server {
         recording
     }
 
-    /// The times of its findings, in minutes from [`ONSET`].
+    /// Runs a judgement, and returns the start and end of each finding in minutes from [`ONSET`].
     fn judge(&mut self, minute: i64) -> Vec<(i64, Option<i64>)> {
         let mut system = self.read(ONSET + minute * MINUTE).system;
         let memory: Memory = serde_json::from_str(&self.stored).unwrap();

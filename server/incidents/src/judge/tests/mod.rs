@@ -1,4 +1,4 @@
-//! The rules' tests, and what they share.
+//! Helpers that the tests of the rules share: seeds, random numbers and a short notation for incidents.
 mod changes;
 mod days;
 mod long;
@@ -14,24 +14,26 @@ use super::system::{Operation, System};
 use metlog_test_libraries::random_cases;
 use recording::Recording;
 
-/// The seeds that `METLOG_SCENARIO_SEEDS` names, as in `1000..1300`, or else the first few or many.
+/// Returns the seeds that `METLOG_SCENARIO_SEEDS` names, as in `1000..1300`. By default, returns the first `few` or
+/// `many` seeds, as `random_cases` decides.
 fn seeds(few: u64, many: u64) -> std::ops::Range<u64> {
     let Ok(named) = std::env::var("METLOG_SCENARIO_SEEDS") else { return 0..random_cases(few, many) };
     let (first, end) = named.split_once("..").unwrap();
     first.parse().unwrap()..end.parse().unwrap()
 }
 
-/// A second of the minute. Sixty seeds in a row have each once, and a few have some of each quarter.
+/// Maps a seed to a second of the minute. Sixty consecutive seeds cover every second, and a few seeds are already
+/// spread over the whole minute.
 fn second(seed: u64) -> Micros {
     (seed * 23 % 60) as Micros * metlog_model::time::SECOND
 }
 
-/// SplitMix64.
+/// The SplitMix64 generator, so that a seed always gives the same traffic.
 #[derive(Clone)]
 struct Random(u64);
 
 impl Random {
-    /// Above 0 and below 1.
+    /// Returns a uniform number above 0 and below 1.
     fn next(&mut self) -> f64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -43,13 +45,13 @@ impl Random {
         self.next() < share
     }
 
-    /// Log-normal around a median.
+    /// Returns a log-normally distributed duration around `median`.
     fn ms(&mut self, median: f64, spread: f64) -> f64 {
         let normal = (-2.0 * self.next().ln()).sqrt() * (std::f64::consts::TAU * self.next()).cos();
         median * (spread * normal).exp()
     }
 
-    /// The time to the next of independent requests.
+    /// Returns the time to the next request of a Poisson process.
     fn pause(&mut self, per_second: f64) -> Micros {
         (-self.next().ln() / per_second * 1e6) as Micros
     }
@@ -67,7 +69,7 @@ fn deploy(service: &str, at: Micros) -> Deploy {
     Deploy { service: service.to_owned(), at, from: "1".to_owned(), to: "2".to_owned(), ..Deploy::default() }
 }
 
-/// Each incident as `origins > effects + companions`, in the order of their names.
+/// Returns each incident as `{symptoms} origins > effects + companions`, sorted alphabetically.
 fn found(recording: &Recording) -> Vec<String> {
     in_words(&recording.system, &recording.incidents())
 }

@@ -1,4 +1,4 @@
-//! A shop as quiet as the demo's, in which a single stray error is a large share of a minute's requests.
+//! Tests a shop with as little traffic as the demo, in which one stray error is a large share of a minute's requests.
 //!
 //! A release of `payments` fails for twelve minutes and is rolled back. Later, the Redis of `accounts` becomes slow.
 use super::recording::{Recording, record};
@@ -10,7 +10,7 @@ use crate::judge::sample::{Role, Span};
 use crate::judge::system::Operation;
 use metlog_model::time::MINUTE;
 
-/// Each seed stands for so many shops.
+/// The number of shops that are simulated for each seed.
 const SHOPS: u64 = 5;
 const PASSING_MIN: f64 = 0.995;
 
@@ -34,7 +34,7 @@ fn shop(seed: u64) -> Recording {
             has_failed,
             ..Span::default()
         };
-        // Those whose payment failed try again.
+        // Customers whose payment failed try again, which raises the load.
         let load = if is_broken { 1.4 } else { 1.0 };
         let trace = match random.next() * load {
             ..0.76 => vec![span(0, "web", "/", random.ms(30.0, 0.5), false)],

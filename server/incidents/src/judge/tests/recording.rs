@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
 
-/// Adds a request to a bin that is about as wide as those of the query.
+/// Adds a request to a bin that is about as wide as the bins of the real query.
 pub(super) fn record(minutes: &mut Minutes, at: Micros, ms: f64, has_failed: bool) {
     let ms = ((10.0 * ms.ln()).round() / 10.0).exp();
     let errors = f64::from(u8::from(has_failed));
@@ -71,7 +71,7 @@ impl Recording {
         let mut candidates = Vec::from_iter(
             (0..self.traces.len()).filter(|at| self.traces[*at].first().is_some_and(|span| time.contains(&span.start))),
         );
-        // Traces' IDs are in no order of time.
+        // Shuffle the traces, since the real query picks traces by ID and IDs are unrelated to time.
         candidates.sort_by_key(|at| (*at as u32).wrapping_mul(0x9e37_79b9));
         let mut chosen: BTreeSet<usize> = BTreeSet::new();
         for Suspect { finding, operation } in suspects {

@@ -1,5 +1,7 @@
-//! Random traffic, and the incidents that the rules must find in it, or must not. The rules are statistical, so a share
-//! of the seeds must pass all scenarios. `METLOG_SCENARIO_SEEDS=1000..1300` chooses others.
+//! Random traffic, and the incidents that the rules must or must not find in that traffic.
+//!
+//! The rules are statistical, so only a share of the seeds must pass all scenarios. `METLOG_SCENARIO_SEEDS=1000..1300`
+//! chooses other seeds.
 use super::recording::{Recording, record};
 use super::shop::Fault::{Dead, Fails, LacksCpu, Repeated, Slow, SlowNetwork};
 use super::shop::{Fault, Shop};
@@ -11,13 +13,13 @@ use metlog_model::time::{DAY, MINUTE, SECOND, minute_of};
 
 const PASSING_MIN: f64 = 0.98;
 
-/// Faults, the seconds for which they have lasted, and the incidents.
+/// Each case has the faults, how many seconds the faults have lasted, and the expected incidents.
 const FAULTS: &[(&[Fault], i64, &[&str])] = &[
     (&[Dead("Redis")], 60, &["{Failing} Redis > api > stock + nginx"]),
     (&[Slow("Redis", 1.0)], 60, &["{Slow} Redis > api > stock + nginx"]),
     (&[Dead("api")], 180, &["{Silent} api > mailer > stock + nginx"]),
     (&[Dead("stock")], 120, &["{Silent} stock > api + nginx"]),
-    // Failing calls are named before their callee is missed.
+    // The failing calls are reported before the callee's silence is long enough to count.
     (&[Dead("stock")], 30, &["{Failing} stock > api + nginx"]),
     // One bad host of eight.
     (&[Fails("api", 0.125)], 120, &["{Failing} api + nginx"]),
@@ -34,7 +36,7 @@ const FAULTS: &[(&[Fault], i64, &[&str])] = &[
     (&[Dead("cron")], 3_000, &["{Silent} cron"]),
 ];
 
-/// The scenarios of one seed, and what went wrong in them.
+/// Runs the scenarios with one seed, and collects the mismatches.
 struct Trial {
     seed: u64,
     mistakes: Vec<String>,
@@ -107,13 +109,14 @@ impl Trial {
         self.expect(&third.recording, &["{Silent} mailer", "{Silent} mailer over", "{Silent} mailer over"]);
     }
 
-    /// A single service with this rate at each time, of which a share fails. Nothing may be found at any time.
+    /// Simulates one healthy service, and expects no incident at any time. `rate` gives the requests per second at each
+    /// time, and `failing` is the share of requests that fail.
     #[track_caller]
     fn expect_calm(&mut self, rate: impl Fn(Micros) -> f64, failing: f64, ms: impl Fn(&mut Random, Micros) -> f64) {
         self.expect_calm_in(Recording::default(), rate, failing, ms);
     }
 
-    /// The same for a service that had this rate yesterday too.
+    /// Like `expect_calm`, for a service that had the same rate yesterday.
     #[track_caller]
     fn expect_daily_calm(&mut self, rate: impl Fn(Micros) -> f64, ms: impl Fn(&mut Random, Micros) -> f64) {
         let mut recording = Recording::default();
@@ -139,7 +142,7 @@ impl Trial {
         let mut at = 0;
         for end in (7 * MINUTE..180 * MINUTE).step_by(433 * SECOND as usize) {
             let minutes = requests(&mut recording, "");
-            // Thinning gives a rate that varies, up to 5 a second.
+            // Generate 5 requests a second and drop some at random, which gives a rate that varies over time.
             while at < end {
                 if random.chance(rate(at) / 5.0) {
                     record(minutes, at, ms(&mut random, at), random.chance(failing));
@@ -164,7 +167,8 @@ impl Trial {
         self.expect_daily_calm(bursts(20, 30), ms);
         self.expect_daily_calm(|at| if (70..110).contains(&(at / MINUTE)) { 2.0 } else { 0.0 }, ms);
         self.expect_calm(|at| if at / MINUTE % 20 == 9 { 5.0 } else { 0.1 }, 0.01, ms);
-        // The steepest hours of a day whose night has a hundredth of its peak, and half its latency.
+        // The hours in which the load changes fastest, on a day whose night has a hundredth of the peak load and a
+        // lower latency.
         for direction in [-1.0, 1.0] {
             let load = |at: Micros| (0.5 + direction * (at as f64 / (180 * MINUTE) as f64 - 0.5)).powi(2).max(0.01);
             self.expect_calm(|at| 3.0 * load(at), 0.005, |random, at| random.ms(40.0 + 20.0 * load(at), 0.5));

@@ -11,16 +11,16 @@ use metlog_model::time::{MINUTE, SECOND};
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Fault {
-    /// This share of the requests to something fails.
+    /// This share of the requests to the named service or dependency fails.
     Fails(&'static str, f64),
-    /// This share takes 600 ms longer.
+    /// This share of the requests takes 600 ms longer.
     Slow(&'static str, f64),
     Dead(&'static str),
-    /// All calls from it and to it take 200 ms longer.
+    /// All calls from and to the named service take 200 ms longer.
     SlowNetwork(&'static str),
-    /// Its work takes 2 s longer, and its calls 60 ms.
+    /// The service's own work takes 2 s longer, and each of its calls takes 60 ms longer.
     LacksCpu(&'static str),
-    /// It is called 20 times for a request.
+    /// The named callee is called 20 times for each request.
     Repeated(&'static str),
 }
 
@@ -44,7 +44,7 @@ impl Shop {
         self.recording.system.observed.end
     }
 
-    /// The shop after a further time with these faults.
+    /// Returns a copy of the shop that has run for a further `time` with these faults.
     pub(super) fn after(&self, time: Micros, faults: &[Fault]) -> Shop {
         let mut shop = Shop { faults: faults.to_vec(), ..self.clone() };
         let end = self.now() + time;
@@ -70,7 +70,7 @@ impl Shop {
         root
     }
 
-    /// A span that begins after all that its parent has done so far.
+    /// Returns a span that begins after everything that the parent has done so far.
     fn span(&mut self, service: &str, parent: &Span, role: Role) -> Span {
         self.spans += 1;
         let start = parent.start + (parent.ms * 1e3) as Micros;
@@ -127,7 +127,7 @@ impl Shop {
             _ => 0.0,
         };
         call.ms = answer.ms + self.faults.iter().map(delay).sum::<f64>();
-        // Repeated calls are to add time, and no stray errors.
+        // Repeated calls should only add time, and not multiply the stray errors.
         call.has_failed = answer.has_failed && !self.faults.contains(&Fault::Repeated(callee));
         request.ms += call.ms;
         request.has_failed |= call.has_failed;
